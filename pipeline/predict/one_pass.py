@@ -89,7 +89,7 @@ def predict(
             fitted = {flow: flow.fitted(head, length) for flow in flows}
         sources = {flow: FilmFlow(film, flow, reporter) for flow in dict.fromkeys(fitted.values())}
         references = _references(film, networks, fitted, sources)
-        start = _start(finished, networks, fitted)
+        start = _start(finished, film.length, networks, fitted)
         frames = islice(frames, start, None)
         stream = stack.enter_context(closing(_with_flow(frames, sources, start)))
         window = FlowWindow(film, stream, references, start)
@@ -121,13 +121,17 @@ def predict(
             reporter.warn(f"{film.video.name}: {text}")
 
 
-def _start(done: int, networks: Sequence[Predictor], fitted: Mapping[LiveFlow, LiveFlow]) -> int:
+def _start(
+    done: int, length: int, networks: Sequence[Predictor], fitted: Mapping[LiveFlow, LiveFlow]
+) -> int:
     """Return the first frame whose flow and map have to be computed."""
     steps = [fitted[network.flow].step if network.flow else 1 for network in networks]
     spans = (n.span(step) for n, step in zip(networks, steps, strict=True))
     # the flow of the last frames may lead back by two gaps
     gap = max((flow.options.gap for flow in fitted.values()), default=0)
-    return max(0, done - 2 * gap) // (span := math.lcm(*spans)) * span
+    span = math.lcm(*spans)
+    # the last frames, too few for a group, are predicted with those before them
+    return max(0, min(done - 2 * gap, length - span)) // span * span
 
 
 def _head(film: Film, frames: Iterator[Frame]) -> tuple[dict[int, Image], int, Iterator[Frame]]:
