@@ -31,6 +31,8 @@ and optionally:
                 the stage that returns them
     AT_ONCE     clips that a CPU with as many cores predicts at once (default: 1, to save memory)
     FIXED_CAMERA  True corrects its maps where the camera stands still (default: False)
+    ANY_LENGTH  True lets the last clip of a video be shorter or longer, instead of overlapping
+    REVISION    a number that rises when the same weights give other maps, so that none are mixed
     FLOW        the flow engine to predict with if training used no flow: its name and options
     PUBLISHED   (pattern, replacement) rules that turn our state dict keys into those of the
                 published weights; those of our networks are in networks/published.toml

@@ -8,42 +8,20 @@ The network is written out here, because importing it from timm takes three seco
 Legend: N frames, r c rows and columns of tokens, L tokens of a frame with the one of the class.
 """
 
-import logging
-from functools import cache, partial
-from pathlib import Path
+from functools import cache
 
 import torch
 import torch.nn.functional as F
 from torch import Tensor, nn
 
-from vsodpipe.errors import WeightsError
-from vsodpipe.models.networks import _hub
+from vsodpipe.models.networks import _downloads, _hub
+from vsodpipe.models.networks._layers import attention
 
-log = logging.getLogger(__name__)
-
-HUB_ID = "facebook/dinov2-small"
-MEGABYTES = 88
 PATCH, WIDTH, LAYERS = 14, 384, (6, 9, 12)
 """Pixels along a token, its numbers in a layer, and the layers whose tokens are used."""
 HEADS, SIDE = 6, 37
 """Heads of the attention, and tokens along a frame of the training."""
 MEAN, STD = (0.485, 0.456, 0.406), (0.229, 0.224, 0.225)
-
-
-def weights() -> Path:
-    """Return the file with the weights. The first use downloads them, says so, and shows progress.
-
-    Raises WeightsError where the hub cannot be reached.
-    """
-    # without a handler of the program, Python shows warnings on stderr
-    text = "Downloading %s (%s MB, Apache-2.0) from huggingface.co, once"
-    try:
-        return _hub.fetch(HUB_ID, partial(log.warning, text, HUB_ID, MEGABYTES))
-    except _hub.HubError as error:
-        raise WeightsError(
-            f"cannot download {HUB_ID} ({MEGABYTES} MB), the backbone of this network: {error}. "
-            "Connect to the network once, or use --checkpoint motion, which needs no download."
-        ) from error
 
 
 class Layer(nn.Module):
@@ -59,11 +37,7 @@ class Layer(nn.Module):
     def forward(self, x: Tensor) -> Tensor:
         """Map (N, L, WIDTH) to the same shape."""
         y = self.norm1(x)
-        heads = (
-            part(y).unflatten(2, (HEADS, -1)).transpose(1, 2)
-            for part in (self.query, self.key, self.value)
-        )
-        y = F.scaled_dot_product_attention(*heads).transpose(1, 2).flatten(2)
+        y = attention(self.query(y), self.key(y), self.value(y), HEADS)
         x = x + self.scale1 * self.dense(y)
         return x + self.scale2 * self.fc2(F.gelu(self.fc1(self.norm2(x))))
 
@@ -105,7 +79,7 @@ class Dino(nn.Module):
 def backbone(device: torch.device) -> nn.Module:
     """Return the trained backbone, one for all networks of a process."""
     state = {}
-    for key, tensor in _hub.read_state_dict(weights()).items():
+    for key, tensor in _hub.read_state_dict(_downloads.weights(_downloads.DINO)[0]).items():
         *groups, module, last = key.split(".")
         if last == "lambda1":
             module, last = f"scale{module[-1]}", ""
@@ -114,7 +88,7 @@ def backbone(device: torch.device) -> nn.Module:
     state = {key.removeprefix("embeddings."): tensor for key, tensor in state.items()}
     state.pop("mask_token")
     network = Dino()
-    _hub.load_strictly(network, state, f"{HUB_ID} as backbone")
+    _hub.load_strictly(network, state, f"{_downloads.DINO} as backbone")
     return network.to(device, precision(device)).eval().requires_grad_(False)
 
 

@@ -3,59 +3,66 @@
 Legend: T frames, h w rows and columns. The flow (T, 2, h, w) leads to the next frame, in pixels.
 """
 
+import math
 from collections.abc import Sequence
 
 import torch
 import torch.nn.functional as F
 from torch import Tensor
 
-from vsodpipe.models.networks._camera import warp
+from vsodpipe.models.networks._boxes import resized
+from vsodpipe.models.networks._camera import backward_flow, warp
 
-WAY = 0.016
-"""How far an object moves between two looks, as a share of the frame's width."""
-
-
-def speeds(saliency: Tensor, flow: Tensor) -> list[float]:
-    """Return how far the object moves in each frame, as a share of the frame's width."""
-    length = torch.hypot(flow[:, :1], flow[:, 1:])
-    weight = saliency.square() + 1e-4
-    mean = (length * weight).sum((1, 2, 3)) / weight.sum((1, 2, 3)) / flow.shape[-1]
-    result: list[float] = mean.tolist()
-    return result
+THUMBNAIL, CUT = (18, 32), 20.0
+"""Size at which frames are compared, and the least mean difference at a cut, in grey levels."""
 
 
-def key_frames(speeds: Sequence[float], least: int, most: int) -> list[int]:
-    """Return the frames to look at, `least` to `most` apart: nearer where the object is fast."""
-    frames, way = [0], 0.0
-    for t in range(1, len(speeds)):
-        way += speeds[t - 1]
-        if t - frames[-1] >= least and (way > WAY or t - frames[-1] >= most):
-            frames.append(t)
-            way = 0.0
-    return frames
+def cuts(changes: Sequence[float]) -> list[int]:
+    """Return the frames that begin a new shot, given how much each differs from the next."""
+    return [
+        t + 1
+        for t, change in enumerate(changes)
+        if change > max(CUT, 3 * max((0, *changes[max(0, t - 2) : t], *changes[t + 1 : t + 3])))
+    ]
 
 
-def carried(maps: Tensor, frames: Sequence[int], flow: Tensor, back: Tensor) -> Tensor:
-    """Return the maps (T, 1, h, w) of all frames, given those of some `frames`.
+def shots(img: Tensor) -> list[slice]:
+    """Return the parts of a clip (T, 3, H, W) in 0..1 between its cuts."""
+    thumbnails = 255 * F.adaptive_avg_pool2d(img[..., ::4, ::4], THUMBNAIL).mean(1)
+    starts = cuts(thumbnails.diff(dim=0).abs().mean((1, 2)).tolist())
+    return list(map(slice, (0, *starts), (*starts, len(img))))
 
-    `back` is the `backward_flow` of `flow`. A frame between two of `frames` gets both maps,
-    weighted by how near they are.
-    """
-    count = len(flow)
-    total = maps.new_zeros((count, *maps.shape[1:]))
-    weights = [0.0] * count
-    for place, frame in enumerate(frames):
-        total[frame], weights[frame] = maps[place], 1.0
-        ends = (frames[place - 1] if place else -1, (*frames, count)[place + 1])
-        for step, end in zip((-1, 1), ends, strict=True):
-            moved = maps[place : place + 1]
-            for t in range(frame + step, end, step):
-                # the flow from frame t to the frame that the map comes from
-                moved = warp(moved, flow[t : t + 1] if step < 0 else back[t - 1 : t])
-                weight = 1 - abs(t - frame) / abs(end - frame)
-                total[t] += weight * moved[0]
-                weights[t] += weight
-    return total / total.new_tensor(weights).view(-1, 1, 1, 1)
+
+def spread(count: int, apart: int) -> list[int]:
+    """Return the first and the last of `count` frames, and others at most so far `apart`."""
+    gaps = math.ceil((count - 1) / apart)
+    return [round(number * (count - 1) / max(gaps, 1)) for number in range(gaps + 1)]
+
+
+class Shot:
+    """Frames (T, 3, H, W) without a cut, and their flow at a smaller size."""
+
+    def __init__(self, img: Tensor, flow: Tensor) -> None:
+        self.img, self.size = img, img.shape[-2:]
+        self.flow, self.back = flow, backward_flow(flow)
+        self._ways: dict[tuple[int, int], Tensor] = {}
+
+    def way(self, start: int, end: int) -> Tensor:
+        """Return the flow (2, h, w) from one frame to any other."""
+        if start == end:
+            return torch.zeros_like(self.flow[0])
+        step = self.flow[start] if start < end else self.back[start - 1]
+        if abs(end - start) == 1:
+            return step
+        if (start, end) not in self._ways:
+            rest = self.way(start + (1 if start < end else -1), end)
+            self._ways[start, end] = step + warp(rest[None], step[None])[0]
+        return self._ways[start, end]
+
+    def carried(self, levels: Tensor, start: int, end: int) -> Tensor:
+        """Return a map (*, *) of frame `start` as it lies in frame `end`, (h, w)."""
+        small = resized(levels, self.flow.shape[-2:])
+        return warp(small[None, None], self.way(end, start)[None])[0, 0]
 
 
 def smoothed(maps: Tensor, flow: Tensor, back: Tensor, share: float) -> Tensor:

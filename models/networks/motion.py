@@ -11,7 +11,7 @@ belong to the object.
 Legend: B clips, T frames, N frames of all clips, H W the input, h w the maps: half of the input.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -22,10 +22,12 @@ from torch import Tensor, nn
 from vsodpipe.errors import UsageError
 from vsodpipe.models.networks import _moving_photos
 from vsodpipe.models.networks._blocks import conv_bn_relu
+from vsodpipe.models.networks._boxes import resized
 from vsodpipe.models.networks._camera import backward_flow, camera_flow, warp
 from vsodpipe.models.networks._colours import colour_bins, colour_evidence
 from vsodpipe.models.networks._losses import Tensors, soft_iou
 from vsodpipe.models.networks._moving_photos import TRAINS_ON as TRAINS_ON
+from vsodpipe.models.networks._over_time import Shot
 from vsodpipe.models.recipe import Stage, read_stages
 
 SAMPLING = "clip"
@@ -131,8 +133,7 @@ class Motion(nn.Module):
                 "motion: expected img (B, T, 3, H, W) and flow (B, T, 2, H, W), got "
                 f"{tuple(img.shape)} and {tuple(flow.shape)}."
             )
-        red, green, blue = img.split(1, 2)
-        count, grey = img.shape[1], 0.2989 * red + 0.587 * green + 0.114 * blue
+        count, grey = img.shape[1], greyed(img)
         flow = half(flow.contiguous()) / 2  # in pixels of half the size
         if self.training:
             if count != 3:
@@ -151,6 +152,19 @@ class Motion(nn.Module):
                 torch.cat((after[:, :1], before), 1),
             )
         return {"saliency": self._look_again(after, before, half(img))}
+
+    def at(self, shot: Shot, frames: Sequence[int]) -> Tensor:
+        """Return logits (*, 1, h, w) of only some `frames` of a shot, at the size of its flow."""
+        size, last = shot.flow.shape[-2:], len(shot.img) - 1
+        grey = resized(greyed(shot.img), [2 * side for side in size])[None]
+        sides = []
+        for step in (1, -1):
+            # at the ends the only neighbour stands for both; a single frame has none
+            others = [t + step if 0 <= t + step <= last else t - step * bool(last) for t in frames]
+            flow = torch.stack(list(map(shot.way, frames, others)))
+            sides.append(compared(grey[:, frames], grey[:, others], flow[None]))
+        img = torch.stack([resized(shot.img[t], size) for t in frames])
+        return self._look_again(sides[0], sides[1], img[None])[0]
 
     def _look(self, seen: Tensor, found: Tensor, colours: Tensor) -> Tensor:
         """Return float32 logits (B, T, 1, h, w) from `features`, the map so far and
@@ -200,6 +214,12 @@ class Motion(nn.Module):
                 colours = torch.cat((known, colours[count:]))
         self.unet.train()
         return self._look(seen, last, colours)
+
+
+def greyed(img: Tensor) -> Tensor:
+    """Map (..., 3, H, W) to (..., 1, H, W)."""
+    red, green, blue = img.chunk(3, -3)
+    return 0.2989 * red + 0.587 * green + 0.114 * blue
 
 
 def half(x: Tensor) -> Tensor:

@@ -4,11 +4,10 @@ The embedded network `motion` marks what moves: half a car, the neck of a swan. 
 at this map, at the frame and at the tokens of a fixed backbone (`_dino`), and marks the object that
 the moving parts belong to. It was trained on photographs with masks, never on a video.
 
-A look costs most of the time. So only some frames of a clip are looked at, more of them where the
-object moves fast, and small objects through a window around them. The flow carries the maps to the
-frames between.
+A look costs much time. So only some frames of a clip are looked at, small objects through a window
+around them. SAM 2 outlines what is marked there, and follows it through the clip (`_tracking`).
 
-Legend: T frames, N frames or windows, H W the input, h w half of it, r c the tokens.
+Legend: T frames, N frames or windows, H W the input, h w the map of `motion`, r c the tokens.
 """
 
 from __future__ import annotations
@@ -17,6 +16,7 @@ import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache, partial
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -25,29 +25,30 @@ import torch.nn.functional as F
 from torch import Tensor, nn
 
 from vsodpipe.io import torch_file
-from vsodpipe.models.networks import _dino, _moving_photos, _over_time, _still_motion, motion
+from vsodpipe.models.networks import _dino, _moving_photos, _over_time, _sam, _still_motion, motion
+from vsodpipe.models.networks._boxes import resized
 from vsodpipe.models.networks._bystanders import own_motion, without_bystanders
 from vsodpipe.models.networks._camera import backward_flow
-from vsodpipe.models.networks._guided import guided
 from vsodpipe.models.networks._losses import soft_iou
 from vsodpipe.models.networks._memory import remembered
 from vsodpipe.models.networks._moving_photos import TRAINS_ON as TRAINS_ON
-from vsodpipe.models.networks._over_time import carried, resized_flow
+from vsodpipe.models.networks._over_time import Shot, resized_flow
 from vsodpipe.models.networks._still_motion import FINE, Photo
+from vsodpipe.models.networks._tracking import Sighting, track
 from vsodpipe.models.recipe import Stage, positive, read_stages
 
 TOKENS, CLOSE_TOKENS = 720, 440
 """Tokens of a first look, 20 rows of 36 for a frame of 16:9, and of a closer look."""
 MOTION_PIXELS = 320 * 544
 """Size at which `motion` sees the frames: finer than in its training, which finds more."""
-APART_WHOLE, APART_CLOSE = (16, 16), (1, 6)
-"""Frames between two looks at whole frames, and between two looks at windows: least and most."""
-STEADY = 0.45
+APART_MOTION, APART_LOOKS = 2, 4
+"""`motion` sees every second frame, and the head every fourth of those."""
+STEADY = 0.35
 """Share of the frames around in the map of what moves."""
 NEARER = 0.7
 """A window is looked at if it is smaller than this share of the last one."""
-RADIUS, SOFTNESS = 0.028, 1e-4
-"""Of the guided filter: its radius as a share of the width of what is looked at."""
+SHARP = 2
+"""Factor of the final logits: cut-outs are opaque inside, and clear outside."""
 NOTHING, BACKGROUND = 0.01, math.log(0.01 / 0.99)
 """Saliency of the surest background, and its logit."""
 
@@ -113,7 +114,7 @@ class Objects(nn.Module):
         """Map `img` (B, T, 3, H, W) in 0..1 and `flow` (B, T, 2, H, W) in pixels to logits.
 
         The flow leads to the next frame; that of the last frame is not used. The result `saliency`
-        is (B, T, 1, h, w). In training, the arguments are those of the head: `tokens`, and instead
+        is (B, T, 1, H, W). In training, the arguments are those of the head: `tokens`, and instead
         of the flow a map of what moves.
         """
         if tokens is not None:
@@ -122,68 +123,64 @@ class Objects(nn.Module):
         return {"saliency": torch.stack(clips)}
 
     def fixed_networks(self) -> tuple[nn.Module, ...]:
-        """Return the networks whose results the head gets; they are no part of a checkpoint."""
+        """Return the networks that work with the head; they are no part of a checkpoint."""
         device = self.head.out.weight.device
-        return embedded(device), _dino.backbone(device)
+        return embedded(device), _dino.backbone(device), _sam.tracker(device)
 
     def _clip(self, img: Tensor, flow: Tensor) -> Tensor:
-        """Return the logits (T, 1, h, w) of one clip."""
-        half, flow = motion.half(img), motion.half(flow) / 2
-        own = own_motion(flow)
-        pairs = zip(moving_parts(img, flow), own, strict=True)
-        moving = torch.stack([without_bystanders(*pair, 0.5, 0, parts=True) for pair in pairs])
-        small = resized_flow(flow, moving.shape[-2:])
-        steady = _over_time.smoothed(logit(moving, NOTHING), small, backward_flow(small), STEADY)
-        moving = steady.sigmoid()
-        marked = F.interpolate(moving, half.shape[-2:], mode="bilinear")
-        speeds = _over_time.speeds(marked, flow)
-        # first the whole frames, then what is in them, from nearer by
-        frames = _over_time.key_frames(speeds, *APART_WHOLE)
-        back = backward_flow(flow)
-        maps = torch.cat([self._look(img[t], moving[t], half) for t in frames])
-        maps = carried(maps, frames, flow, back)
-        closer = _over_time.key_frames(speeds, *APART_CLOSE)
-        looks = []
-        for t in closer:
-            look = without_bystanders(maps[t], own[t], 0, BACKGROUND)
-            part: Window | None = window((look > 0) | (marked[t] > 0.5)) or WHOLE
+        """Return the logits (T, 1, H, W) of one clip."""
+        size, maps = [side // 2 for side in motion_size(img, MOTION_PIXELS)], []
+        for frames in _over_time.shots(img):
+            half = motion.half(flow[frames]) / 2
+            shot = Shot(img[frames], resized_flow(half, size))
+            maps.append(track(shot, self._sightings(shot, own_motion(half))))
+        return SHARP * torch.cat(maps)[:, None]
+
+    def _sightings(self, shot: Shot, own: Tensor) -> dict[int, Sighting]:
+        """Return what the head marks in some frames of a shot with this `own_motion`."""
+        moving, img = steady_motion(shot, own), shot.img
+        frames = [list(moving)[n] for n in _over_time.spread(len(moving), APART_LOOKS)]
+        # first some whole frames, then what is in them, from nearer by
+        overviews = {t: self._look(img[t], moving[t])[0] for t in frames[1::2] or frames}
+        sightings = {}
+        for t in frames:
+            nearest = min(overviews, key=lambda frame: abs(frame - t))
+            look = shot.carried(overviews[nearest][0], nearest, t)[None]
+            look = without_bystanders(look, own[t], 0, BACKGROUND)
+            part: Window | None = window((look > 0) | (moving[t] > 0.5)) or WHOLE
             side = math.inf  # of the last look at this frame: none yet
-            if part is WHOLE and t in frames:
+            if part is WHOLE and t in overviews:
                 part, side = window(look > 0), 1.0
             # what moves may lie far around the object: then look from nearer still
             while part and part.side < NEARER * side:
                 look, side = look.clone(), part.side
-                rows, columns = part.slices(*half.shape[-2:])
-                look[:, rows, columns] = self._look(img[t], moving[t], half, part)[0]
+                look[:, *part.slices(*look.shape[-2:])] = self._look(img[t], moving[t], part)[0]
                 look = without_bystanders(look, own[t], 0, BACKGROUND)
                 part = window(look > 0)
-            looks.append(look)
-        saliency = carried(torch.stack(looks), closer, flow, back).sigmoid()
-        return logit(torch.stack(list(map(with_edges, saliency, half))), NOTHING / 4)
+            sightings[t] = Sighting(look[0], logit(moving[t][0], NOTHING), own[t])
+        return sightings
 
-    def _look(
-        self, img: Tensor, moving: Tensor, canvas: Tensor, closer: Window | None = None
-    ) -> Tensor:
-        """Return the logits (1, 1, *, *) of a frame, or of a window, at its size in `canvas`."""
+    def _look(self, img: Tensor, moving: Tensor, closer: Window | None = None) -> Tensor:
+        """Return the logits (1, 1, *, *) of a frame, or of a window, at its size in `moving`."""
         view, tokens = (closer, CLOSE_TOKENS) if closer else (WHOLE, TOKENS)
         img = img[None, :, *view.slices(*img.shape[-2:])]
         height, width = img.shape[-2:]
         patches, small = patches_of(img, grid(height, width, tokens))
         levels = resized(moving[None, :, *view.slices(*moving.shape[-2:])], small.shape[-2:])
         logits = self.head(_dino.tokens(patches), small, as_input(levels))
-        rows, cols = view.slices(*canvas.shape[-2:])
+        rows, cols = view.slices(*moving.shape[-2:])
         size = (rows.stop - rows.start, cols.stop - cols.start)
         return F.interpolate(logits, size, mode="bilinear")
 
 
-def with_edges(saliency: Tensor, img: Tensor) -> Tensor:
-    """Return a map (1, h, w) whose edges follow those of the frame: finer ones in small objects."""
-    width = (window(saliency > 0.5) or WHOLE).side * img.shape[-1]
-    return guided(saliency[None], img[None], round(RADIUS * width), SOFTNESS)[0]
-
-
-def resized(x: Tensor, size: Sequence[int]) -> Tensor:
-    return F.interpolate(x, tuple(size), mode="bilinear", antialias=True)
+def steady_motion(shot: Shot, own: Tensor) -> dict[int, Tensor]:
+    """Return what moves in some frames, (1, h, w) in 0..1, averaged with the frames around."""
+    frames = _over_time.spread(len(shot.img), APART_MOTION)
+    pairs = zip(embedded(shot.img.device).at(shot, frames).sigmoid(), own[frames], strict=True)
+    moving = torch.stack([without_bystanders(*pair, 0.5, 0, parts=True) for pair in pairs])
+    flow = torch.stack([shot.way(*pair) for pair in pairwise((*frames, frames[-1]))])
+    steady = _over_time.smoothed(logit(moving, NOTHING), flow, backward_flow(flow), STEADY)
+    return dict(zip(frames, steady.sigmoid(), strict=True))
 
 
 def patches_of(img: Tensor, tokens: tuple[int, int]) -> tuple[Tensor, Tensor]:
@@ -266,11 +263,15 @@ def span(counts: Tensor) -> tuple[float, float] | None:
     return low / len(counts), (high + 1) / len(counts)
 
 
-def moving_parts(img: Tensor, flow: Tensor, pixels: int = MOTION_PIXELS) -> Tensor:
+def motion_size(img: Tensor, pixels: int) -> list[int]:
+    """Return a size for `motion` with the shape of `img` and about so many `pixels`."""
+    scale = (pixels / img.shape[-2:].numel()) ** 0.5
+    return [32 * max(1, round(side * scale / 32)) for side in img.shape[-2:]]
+
+
+def moving_parts(img: Tensor, flow: Tensor, pixels: int) -> Tensor:
     """Return the map of `motion`, (T, 1, *, *) in 0..1, which sees frames of so many `pixels`."""
-    height, width = img.shape[-2:]
-    scale = (pixels / (height * width)) ** 0.5
-    size = [32 * max(1, round(side * scale / 32)) for side in (height, width)]
+    size = motion_size(img, pixels)
     small, flow = resized(img, size), resized_flow(flow, size)
     logits: Tensor = embedded(img.device)(small[None], flow[None])["saliency"][0]
     return logits.sigmoid()
@@ -278,7 +279,7 @@ def moving_parts(img: Tensor, flow: Tensor, pixels: int = MOTION_PIXELS) -> Tens
 
 @cache
 @torch.random.fork_rng(devices=[])
-def embedded(device: torch.device) -> nn.Module:
+def embedded(device: torch.device) -> motion.Motion:
     """Return the network `motion` with the weights that it learned from photographs."""
     saved = torch_file.load(Path(__file__).with_name("motion_photos.pt"))
     network = motion.build(motion.Options(**saved["stage"]["network"]))
@@ -379,7 +380,8 @@ def loss(
 SAMPLING = "clip"
 AT_ONCE = 4
 """Clips that a CPU with as many cores predicts at once."""
-FIXED_CAMERA = True
+FIXED_CAMERA = ANY_LENGTH = True
+REVISION = 2
 
 FLOW = {"engine": "dis", "preset": "medium", "max_side": 640}
 CHAIN = ("train", "crowds")

@@ -1,8 +1,9 @@
 """Predict the saliency maps of one video.
 
-The video is split into groups of consecutive frames, and several groups form a batch. The last
-group is shifted back to be full. Networks with references also get frames spread over the video. A
-thread reads the next batch. Legend: B groups, T frames per group, N references, H x W pixels.
+The video is split into `groups` of consecutive frames, and several groups form a batch. Networks
+with references also get frames spread over the video. A thread reads the next batch.
+
+Legend: B groups, T frames per group, N references, H x W pixels.
 """
 
 import math
@@ -10,12 +11,12 @@ import statistics
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any, NamedTuple, Protocol, TypeVar, runtime_checkable
+from typing import Any, Protocol, TypeVar, runtime_checkable
 
 import numpy as np
 import torch
@@ -28,6 +29,7 @@ from vsodpipe.io.memory import Image
 from vsodpipe.models import outputs
 from vsodpipe.models.recipe import Data, Maps, Stage
 from vsodpipe.predict import crf as predict_crf
+from vsodpipe.predict.groups import Group, Reach, batches, full_groups, uneven_groups
 from vsodpipe.runtime.background import read_ahead
 from vsodpipe.runtime.devices import free_cache, send, torch_thread_pool
 from vsodpipe.stream import sampling, transforms
@@ -39,9 +41,6 @@ Sample = dict[str, Tensor]
 Saliency = NDArray[np.float32]
 Ask = Callable[[Sample], outputs.Output]
 """Maps a batch on the device to logits."""
-
-Reach = Callable[[int], int]
-"""Returns the number of frames of a video, or the argument if there are more."""
 
 FRAMES_ON_GPU = 8
 """Default number of frames per batch on a GPU; on the CPU it is one group."""
@@ -59,13 +58,6 @@ class Images(Protocol):
     """What has the images of videos, such as a `Reader`."""
 
     def read(self, video: int, frame: int, key: str) -> NDArray[Any]: ...
-
-
-class Group(NamedTuple):
-    """Frames that are predicted together; `first` is the first one of this and all later groups."""
-
-    frames: range
-    first: int
 
 
 Batch = list[tuple[Group, Sample]]
@@ -161,7 +153,9 @@ class FramePredictor:
         if reach is None:
             count = len(files.frames(video))
             reach = partial(min, count)
-        groups = _groups(reach, self.span(step) // step, step, start)
+        any_length = getattr(models.load(self.model), "ANY_LENGTH", False)
+        split = uneven_groups if any_length else full_groups
+        groups = split(reach, self.span(step) // step, step, start)
         refined = predict_crf.find(self.crf) if self.crf else None
         size = files.size(video)
         target = size if refined is None or refined.native else data.size
@@ -192,7 +186,7 @@ class FramePredictor:
         samples = ((group, _load(files, video, group.frames, data)) for group in groups)
         running: deque[tuple[Batch, Future[NDArray[np.float32]]]] = deque()
         with self._starter(predicted, at_once) as begin, read_ahead(samples, self.batch) as ahead:
-            for batch in _batches(ahead, lambda: self.batch):
+            for batch in batches(ahead, lambda: self.batch):
                 yield from ready((running[0][0] if running else batch)[0][0].first)
                 if self.stop.is_set():
                     raise Stopped("stopped.")
@@ -365,27 +359,3 @@ def _load(files: Reader, video: int, frames: Sequence[int], data: Data) -> Sampl
     clip = transforms.resize(clip, input_size(data, files.size(video)), data.resize)
     sample = transforms.to_float(clip, data)
     return sample | {key: torch.zeros_like(sample["img"]) for key in keys if key not in read}
-
-
-def _groups(reach: Reach, length: int, step: int, start: int) -> Iterator[Group]:
-    """Yield the `sampling.windows` of a video whose length is only known at its end."""
-    span = length * step
-    while reach(start + span + 1) > start + span:
-        for number in range(start, start + step):
-            yield Group(range(number, start + span, step), start + (number > start))
-        start += span
-    last = sampling.windows(reach(start + span), length, step)[start // length :]
-    for number, frames in enumerate(last):
-        yield Group(frames, min(group.start for group in last[number:]))
-
-
-def _batches(samples: Iterable[tuple[Group, Sample]], size: Callable[[], int]) -> Iterator[Batch]:
-    """Yield the samples in lists of `size()`, which may change over time."""
-    batch = []
-    for sample in samples:
-        batch.append(sample)
-        if len(batch) >= size():
-            yield batch
-            batch = []
-    if batch:
-        yield batch

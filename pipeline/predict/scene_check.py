@@ -5,12 +5,12 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.errors import few
+from vsodpipe.models.networks import _over_time
 from vsodpipe.predict.film import Film
 
-SIZE = (32, 18)
-"""Width and height of the compared thumbnails."""
-CUT, STILL = 20.0, 0.3
-"""Mean difference of two frames in grey levels: minimum for a cut, maximum without motion."""
+SIZE = _over_time.THUMBNAIL[::-1]
+STILL = 0.3
+"""Mean difference of two frames in grey levels below which nothing moves."""
 
 
 class SceneCheck:
@@ -29,20 +29,13 @@ class SceneCheck:
             self._changes.append(float(np.abs(thumbnail - self._last).mean()))
         self._last = thumbnail
 
-    def _is_cut(self, number: int) -> bool:
-        """Return whether a change is much larger than the two before and after it."""
-        around = self._changes[max(0, number - 2) : number + 3]
-        around.remove(change := self._changes[number])
-        return change > max(CUT, 3 * max(around, default=0.0))
-
     def warnings(self, film: Film) -> list[str]:
         """Return warnings for the user."""
         if not self._changes:
             return ["has one frame, so nothing moves in it: the map is a guess."]
         if max(self._changes) < STILL:
             return ["nothing moves in it, so the maps are guesses."]
-        numbers = [n for n in range(len(self._changes)) if self._is_cut(n)]
-        cuts = [film.name(self._start + n + 1) for n in numbers]
+        cuts = [film.name(self._start + t) for t in _over_time.cuts(self._changes)]
         if not cuts:
             return []
         return [f"seems to have cuts (at frame {few(cuts)}). Maps next to a cut may be wrong."]

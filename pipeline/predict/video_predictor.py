@@ -38,7 +38,7 @@ class Predictor(FramePredictor):
 
     Args:
         model: A run folder, a checkpoint, a file of published weights, or your own `nn.Module`; by
-            default `objects`, or `motion` where the backbone of `objects` cannot be downloaded.
+            default `objects`, or `motion` where what `objects` needs cannot be downloaded.
         network: If `model` is a run of your own network: its file, `my_network.py`, or its class.
             Runs do not contain code.
         device: auto, cpu, cuda, cuda:1, xpu or mps.
@@ -124,11 +124,12 @@ class Predictor(FramePredictor):
         """Everything except the video and its flow that affects the maps, as plain JSON."""
         data = recipe.to_dict(self.stage.data)
         keys = ("size", "resize", "inputs", "references", "flow", "normalise_flow", "mean", "std")
-        code = models.code(self.model)
+        code, revision = models.code(self.model), getattr(models.load(self.model), "REVISION", None)
         return {
             "model": self.model,
             "weights_sha256": trained.weights_sha256(self.saved.state_dict),
             **({"code_sha256": code["sha256"]} if code else {}),
+            **({"revision": revision} if revision else {}),
             "network": recipe.to_dict(self.stage.network),
             **{key: data[key] for key in keys},
             **({"keep_shape": True} if self.stage.data.keep_shape else {}),

@@ -1,9 +1,11 @@
-"""A stand-in for the backbone of `objects`: tokens of the same shape, without a download."""
+"""Stand-ins for the downloads of `objects`: results of the same shape, from colours alone."""
 
 import pytest
+import torch
 from torch import Tensor, nn
 
-from vsodpipe.models.networks import _dino
+from vsodpipe.errors import WeightsError
+from vsodpipe.models.networks import _dino, _downloads, _sam
 
 
 class Colours(nn.Module):
@@ -13,7 +15,37 @@ class Colours(nn.Module):
         return nn.functional.avg_pool2d(img, _dino.PATCH).repeat(1, _dino.WIDTH, 1, 1)
 
 
+class ColourTracker(nn.Module):
+    """Takes a thing to be all that has its colour."""
+
+    def encode(self, img):
+        return nn.functional.avg_pool2d(img, 4)
+
+    def outline(self, picture, box, hint=None):
+        (left, top), (right, bottom) = (box * picture.shape[-1]).round().int().tolist()
+        inside = torch.full_like(picture[0], -6)
+        inside[top:bottom, left:right] = 6
+        logits = inside.minimum(self.find(picture, [self.remember(picture, inside)]))
+        return _sam.Masks((logits if hint is None else hint)[None], picture.new_ones(1))
+
+    def remember(self, picture, logits):
+        return picture[:, logits >= logits.max().clamp_max(0)].median(1).values.view(3, 1, 1)
+
+    def find(self, picture, memories):
+        distances = (picture - torch.stack(memories)).abs().amax(1).amin(0)
+        return (6 - 20 * distances).clamp_min(-6)
+
+
 def use(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let `objects` work without its backbone."""
-    monkeypatch.setattr(_dino, "weights", lambda: None)
+    """Let `objects` work without its downloads."""
+    monkeypatch.setattr(_downloads, "weights", lambda *hub_ids: None)
     monkeypatch.setattr(_dino, "backbone", lambda device: Colours().to(device))
+    monkeypatch.setattr(_sam, "tracker", lambda device: ColourTracker())
+
+
+def download() -> None:
+    """Get the real networks, or skip the test."""
+    try:
+        _downloads.weights(*_downloads.ALL)
+    except WeightsError as error:
+        pytest.skip(f"needs the hub: {error}")

@@ -15,8 +15,6 @@ from vsodpipe.manifest.schema import Source
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.networks import _memory, _moving_photos, _over_time, _still_motion, objects
 from vsodpipe.models.networks._bystanders import own_motion, without_bystanders
-from vsodpipe.models.networks._camera import backward_flow
-from vsodpipe.models.networks._guided import guided
 from vsodpipe.models.networks._still_motion import COLS, ROWS, Photo
 from vsodpipe.models.recipe import Stage
 from vsodpipe.runtime.progress import Reporter
@@ -39,7 +37,7 @@ def test_a_clip_of_any_length_and_shape(count: int, size: tuple[int, int], devic
     img, flow = torch.rand(1, count, 3, *size), torch.randn(1, count, 2, *size)
     with torch.inference_mode():
         logits = network(img.to(device), flow.to(device))["saliency"]
-    assert logits.shape == (1, count, 1, size[0] // 2, size[1] // 2)
+    assert logits.shape == (1, count, 1, *size)
     assert logits.isfinite().all()
 
 
@@ -75,9 +73,9 @@ def test_a_square_window_gets_as_many_rows_of_tokens_as_columns(
         return torch.zeros(1, 1152, *sizes[-1])
 
     monkeypatch.setattr(objects._dino, "tokens", tokens)
-    img, moving, canvas = (torch.rand(n, 192, 320) for n in (3, 1, 3))
+    img, moving = (torch.rand(n, 192, 320) for n in (3, 1))
     square = objects.Window(0.5, 0.5, height=0.5, width=0.3)
-    logits = models.create("objects")._look(img, moving, canvas, square)
+    logits = models.create("objects")._look(img, moving, square)
     assert sizes == [(21, 21)] and logits.shape == (1, 1, 96, 96)
 
 
@@ -96,15 +94,16 @@ def test_a_small_object_is_looked_at_from_nearer_than_what_moves_around_it(
     moving[..., top:38, 12:56] = 0.9  # waves around a swimmer
     sides = []
 
-    def look(self, img, moving, canvas, closer=objects.WHOLE):  # type: ignore[no-untyped-def]
+    def look(self, img, moving, closer=objects.WHOLE):  # type: ignore[no-untyped-def]
         sides.append(closer.side)
         return truth[(..., *closer.slices(48, 80))]
 
-    monkeypatch.setattr(objects, "moving_parts", lambda img, flow: moving)
+    monkeypatch.setattr(objects, "steady_motion", lambda *_: {0: moving[0]})
     monkeypatch.setattr(objects.Objects, "_look", look)
-    logits = models.create("objects")(torch.rand(1, 1, 3, 96, 160), torch.zeros(1, 1, 2, 96, 160))
+    shot = _over_time.Shot(torch.rand(1, 3, 96, 160), torch.zeros(1, 2, 48, 80))
+    sighting = models.create("objects")._sightings(shot, own_motion(shot.flow))[0]
     assert sides == pytest.approx(expected, abs=0.08)
-    assert ((logits["saliency"] > 0) == (truth > 0)).float().mean() > 0.97
+    assert ((sighting.rough > 0) == (truth > 0)).float().mean() > 0.97
 
 
 @pytest.mark.parametrize(("speed", "is_marked"), [(0.4, False), (4, True)])
@@ -116,12 +115,13 @@ def test_others_are_left_out_if_they_hardly_move(
     flow[:, :, 0, 80:128, 40:96] = 12
     flow[:, :, 0, 72:136, 208:272] = speed
 
-    def look(self, img, moving, canvas, closer=objects.WHOLE):  # type: ignore[no-untyped-def]
+    def look(self, img, moving, closer=objects.WHOLE):  # type: ignore[no-untyped-def]
         return truth[(..., *closer.slices(96, 160))]
 
-    monkeypatch.setattr(objects, "moving_parts", lambda *_: truth.sigmoid().repeat(3, 1, 1, 1))
+    monkeypatch.setattr(objects, "steady_motion", lambda *_: {1: truth[0].sigmoid()})
     monkeypatch.setattr(objects.Objects, "_look", look)
-    maps = models.create("objects")(torch.rand(1, 3, 3, 192, 320), flow)["saliency"][0, 1, 0] > 0
+    shot = _over_time.Shot(torch.rand(3, 3, 192, 320), _over_time.resized_flow(flow[0], (96, 160)))
+    maps = models.create("objects")._sightings(shot, own_motion(shot.flow))[1].rough > 0
     assert maps[44:60, 28:40].all()
     assert maps[40:64, 110:130].float().mean() == is_marked
 
@@ -143,32 +143,6 @@ def test_near_things_at_rest_count_little() -> None:
     flow[:, 0, 80:160, 240:320] = 0  # and the camera follows an object
     near, thing = own_motion(flow)[:, 60, [50, 140]].mT
     assert (near < 0.5 * thing).all()
-
-
-def test_fast_motion_gets_more_looks() -> None:
-    slow, fast = ([speed] * 9 for speed in (0.0, 0.1))
-    assert _over_time.key_frames(slow, 1, 4) == [0, 4, 8]
-    assert _over_time.key_frames(fast, 2, 4) == [0, 2, 4, 6, 8]
-
-
-def test_the_flow_carries_maps_to_the_frames_between() -> None:
-    logits = torch.full((5, 1, 32, 64), -3.0)
-    for t in range(5):
-        logits[t, :, 10:20, 10 + 4 * t : 20 + 4 * t] = 3.0  # moves 4 px a frame
-    flow = torch.zeros(5, 2, 32, 64)
-    flow[:, 0] = 4.0
-    carried = _over_time.carried(logits[[0, 4]], [0, 4], flow, backward_flow(flow))
-    inside = (..., slice(None), slice(4, -16))
-    assert (carried - logits)[inside].abs().max() < 1e-3
-
-
-def test_the_guided_filter_moves_an_edge_to_that_of_the_picture() -> None:
-    img = torch.zeros(1, 3, 40, 60)
-    img[..., 30:] = 1.0
-    saliency = torch.zeros(1, 1, 40, 60)
-    saliency[..., 28:] = 1.0  # 2 px too far
-    edge = guided(saliency, img, 8, 1e-4)[0, 0, 20]
-    assert edge[29] < 0.4 and edge[30] > 0.9
 
 
 def photo(rows: int, cols: int) -> Photo:

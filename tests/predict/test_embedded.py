@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -11,12 +12,12 @@ from numpy.typing import NDArray
 import vsodpipe as vp
 from helpers import backbone
 from vsodpipe import flows
-from vsodpipe.errors import WeightsError
 from vsodpipe.flows.video import FlowOptions
 from vsodpipe.io import images as io_images
 from vsodpipe.io import video_writer
-from vsodpipe.models.networks import _dino, _hub
+from vsodpipe.models.networks import _dino, _hub, objects
 from vsodpipe.predict import film, live_flow, one_pass
+from vsodpipe.runtime.progress import Reporter
 
 Run = Callable[..., tuple[int, str, str]]
 Frames = list[NDArray[np.uint8]]
@@ -51,6 +52,7 @@ def offline(monkeypatch: pytest.MonkeyPatch) -> None:
         raise _hub.HubError("no connection")
 
     monkeypatch.setattr(_hub, "fetch", fetch)
+    monkeypatch.setattr(_hub, "cached", lambda hub_id: None)
     _dino.backbone.cache_clear()  # of tests before
 
 
@@ -62,7 +64,8 @@ def test_without_the_backbone_the_small_network_answers(
     write_mp4(tmp_path / "dog.mp4", frames[:10])
     code, _, err = vsodpipe("predict", "dog.mp4")
     assert code == 0 and err.count("Using motion, which marks what moves.") == 1
-    assert "facebook/dinov2-small (88 MB)" in err and "warning" not in err
+    assert "facebook/dinov2-small (88 MB) and facebook/sam2.1-hiera-tiny (156 MB)" in err
+    assert "warning" not in err
     found = [io_images.read_map(tmp_path / f"dog_maps/{n:05d}.png") > 127 for n in range(10)]
     assert np.mean([overlap(a, b) for a, b in zip(found, masks, strict=False)]) > 0.75
     assert (tmp_path / "dog.vsod.mp4").is_file()
@@ -71,13 +74,10 @@ def test_without_the_backbone_the_small_network_answers(
 
 
 def test_whole_objects_in_python(dog: tuple[Frames, list[NDArray[np.bool_]]]) -> None:
-    try:
-        _dino.weights()
-    except WeightsError as error:
-        pytest.skip(f"needs the backbone: {error}")
+    backbone.download()
     frames, masks = dog
     maps = list(vp.Predictor()(frames[:5]))
-    assert np.mean([overlap(a > 0.5, b) for a, b in zip(maps, masks, strict=False)]) > 0.9
+    assert np.mean([overlap(a > 0.5, b) for a, b in zip(maps, masks, strict=False)]) > 0.92
 
 
 def test_maps_of_another_network_are_not_mixed(
@@ -89,6 +89,22 @@ def test_maps_of_another_network_are_not_mixed(
     code, _, err = vsodpipe("predict", "clip.mp4", "--checkpoint", "objects", "--no-overlay")
     assert code == 2 and 'model "motion" instead of "objects"' in err and "--force" in err
     assert vsodpipe("predict", "clip.mp4", "--checkpoint", "objects", "--force")[0] == 0
+    monkeypatch.setattr(objects, "REVISION", objects.REVISION + 1)
+    code, _, err = vsodpipe("predict", "clip.mp4", "--checkpoint", "objects")
+    assert code == 2 and "revision" in err and "--force" in err
+
+
+@pytest.mark.parametrize("network", ["motion", "objects"])
+def test_a_video_that_was_interrupted_in_its_last_frames(network, monkeypatch) -> None:
+    backbone.use(monkeypatch)
+    source = film.of_pictures([np.roll(textured(0), 2 * n, 1) for n in range(19)])
+    predictor = vp.Predictor(network, size=(64, 96))
+    predictor.stage = replace(predictor.stage, data=replace(predictor.stage.data, predict_frames=8))
+    whole, rest = (
+        [frame.maps for frame in one_pass.predict(source, [predictor], Reporter(), None, finished)]
+        for finished in (0, 18)
+    )
+    assert np.array_equal(rest, whole[8:])
 
 
 def textured(seed: int, height: int = 96, width: int = 160) -> NDArray[np.uint8]:

@@ -1,0 +1,86 @@
+"""Maps of the frames between two key frames.
+
+Flow is wrong where it matters most: at the outline, and at fast limbs. So each pixel is looked up
+in both key frames in several ways, and those count most that find its colours there.
+
+Legend: H W rows and columns of a frame, S pixels along the crop that is compared.
+"""
+
+from collections.abc import Mapping
+
+import cv2
+import torch
+import torch.nn.functional as F
+from torch import Tensor
+
+from vsodpipe.models.networks._boxes import SURE, box, crop_around, pasted
+from vsodpipe.models.networks._camera import warp
+from vsodpipe.models.networks._over_time import Shot
+
+SIDE = 256
+NUDGES = ((0, 0), (3, 0), (-3, 0), (0, 3), (0, -3))
+"""Pixels by which the flow may be wrong."""
+NOISE = 3 / 255
+"""Colours that differ by less are alike."""
+
+
+def whereabouts(shot: Shot, t: int, maps: Mapping[int, Tensor]) -> Tensor:
+    """Return corners (*, 2) around the object in frame t, given its logits in two key frames."""
+    (first, before), (last, after) = maps.items()
+    masks = (shot.carried(logits, key, t) > 0 for key, logits in maps.items())
+    corners = [box(mask) for mask in masks if mask.any()]
+    # the flow loses what passes behind a tree, so it may also have gone straight on
+    ends = [box(logits > 0) for logits in (before, after) if logits.max() > 0] or [box(after > 0)]
+    return torch.cat((*corners, ends[0].lerp(ends[-1], (t - first) / (last - first))))
+
+
+def between(shot: Shot, t: int, maps: Mapping[int, Tensor]) -> Tensor:
+    """Return the logits (H, W) of frame t, given those of the key frames before and after it."""
+    mask = torch.stack([shot.carried(logits, key, t) for key, logits in maps.items()]).amax(0) > 0
+    if not mask.any():
+        return shot.img.new_full(shot.size, -SURE)
+    crop = crop_around(whereabouts(shot, t, maps), shot.size, 1.2)
+    steps = (torch.arange(SIDE, device=mask.device) + 0.5) / SIDE
+    y, x = (
+        2 * (part.start + steps * (part.stop - part.start)) / side - 1
+        for part, side in zip(crop, shot.size, strict=True)
+    )
+    places = torch.stack(torch.meshgrid(x, y, indexing="xy"), -1)
+    img = _sampled(shot.img[t], places)
+    votes, weights = torch.zeros_like(img[:2])
+    for key, logits in maps.items():
+        source = torch.cat((shot.img[key], logits[None]))
+        way = 2 * shot.way(t, key) / img.new_tensor(mask.shape[::-1]).view(2, 1, 1)
+        along_flow = _sampled(source, places + _sampled(way, places).movedim(0, 2))
+        as_a_whole = _sampled(source, places + way[:, mask].median(1).values)
+        for view in (along_flow, _aligned(as_a_whole, img)):
+            padded = F.pad(view, (3, 3, 3, 3), mode="replicate")
+            for down, right in NUDGES:
+                nudged = padded.narrow(1, 3 + down, SIDE).narrow(2, 3 + right, SIDE)
+                error = _blurred((nudged[:3] - img).abs_().mean(0)) + NOISE
+                weight = 1 / (abs(t - key) * error.square_().square_())
+                votes.addcmul_(weight, nudged[3])
+                weights += weight
+    return pasted(votes / weights, crop, shot.size)
+
+
+def _sampled(picture: Tensor, places: Tensor) -> Tensor:
+    """Return (C, S, S) of a picture at `places` (S, S, 2) in -1..1."""
+    return F.grid_sample(picture[None], places[None], "bilinear", "border", align_corners=False)[0]
+
+
+def _aligned(view: Tensor, img: Tensor) -> Tensor:
+    """Return colours and logits (4, S, S), moved by a flow of their own to fit `img`."""
+    here, there = ((255 * x[:3].mean(0)).byte().cpu().numpy() for x in (img, view))
+    dis = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_MEDIUM)
+    dis.setPatchStride(4)
+    dis.setVariationalRefinementIterations(2)
+    flow = torch.from_numpy(dis.calc(here, there, None))  # type: ignore[call-overload]
+    return warp(view[None], flow.movedim(2, 0)[None].to(view))[0]
+
+
+def _blurred(x: Tensor) -> Tensor:
+    """Return the mean of 3x3 pixels; several times faster than `avg_pool2d` on a CPU."""
+    x = F.pad(x[None], (1, 1, 1, 1), mode="replicate")[0]
+    x = x[:-2] + x[1:-1] + x[2:]
+    return (x[:, :-2] + x[:, 1:-1] + x[:, 2:]) / 9

@@ -1,0 +1,56 @@
+"""Layers that take their names and sizes from a file of weights, for networks that stay fixed.
+
+Legend: N pictures, L tokens, r c their rows and columns, C channels, which always come last.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any
+
+import torch.nn.functional as F
+from torch import Tensor, nn
+
+
+class Layers(nn.Module):
+    """A state dict as a tree: `layers.attn.qkv(x)` applies the weights `attn.qkv.*`."""
+
+    def __init__(self, state: Mapping[str, Tensor]) -> None:
+        super().__init__()
+        for name in sorted({key.partition(".")[0] for key in state}):
+            if name in state:
+                self.register_parameter(name, nn.Parameter(state[name], requires_grad=False))
+            else:
+                keys = [key for key in state if key.startswith(f"{name}.")]
+                self.add_module(name, Layers({key.partition(".")[2]: state[key] for key in keys}))
+
+    def __getattr__(self, name: str) -> Any:  # only the file knows the types
+        return super().__getattr__(name)
+
+    def __iter__(self) -> Iterator[Layers]:
+        """Yield the layers called 0, 1, 2, ..."""
+        return (getattr(self, str(number)) for number in range(len(self._modules)))
+
+    def forward(self, x: Tensor, stride: int = 1, eps: float = 1e-6) -> Tensor:
+        """Apply a layer norm, a linear layer or a convolution, as the shape of the weight says."""
+        weight, bias = self.weight, self.bias
+        if weight.ndim == 1:
+            return F.layer_norm(x, weight.shape, weight, bias, eps)
+        if weight.ndim == 2 or weight.shape[-1] == 1:
+            return F.linear(x, weight.flatten(1), bias)
+        padding, groups = (weight.shape[-1] - 1) // 2, x.shape[-1] // weight.shape[1]
+        return F.conv2d(x.movedim(3, 1), weight, bias, stride, padding, 1, groups).movedim(1, 3)
+
+
+def attention(query: Tensor, key: Tensor, value: Tensor, heads: int) -> Tensor:
+    """Map three tensors (N, L, C) to one of the shape of `query`."""
+    parts = (x.unflatten(2, (heads, -1)).transpose(1, 2) for x in (query, key, value))
+    return F.scaled_dot_product_attention(*parts).transpose(1, 2).flatten(2)
+
+
+def perceptron(mlp: Layers, x: Tensor, activation: Callable[[Tensor], Tensor] = F.relu) -> Tensor:
+    """Apply the linear layers `proj_in`, `layers` if there are any, and `proj_out`."""
+    for layer in (mlp.proj_in, *getattr(mlp, "layers", ())):
+        x = activation(layer(x))
+    x = mlp.proj_out(x)
+    return x
