@@ -17,29 +17,28 @@ from vsodpipe.models.networks._boxes import SURE, box, crop_around, pasted
 from vsodpipe.models.networks._camera import warp
 from vsodpipe.models.networks._over_time import Shot
 
-SIDE = 256
+SIDE = 224
 NUDGES = ((0, 0), (3, 0), (-3, 0), (0, 3), (0, -3))
 """Pixels by which the flow may be wrong."""
 NOISE = 3 / 255
 """Colours that differ by less are alike."""
 
 
-def whereabouts(shot: Shot, t: int, maps: Mapping[int, Tensor]) -> Tensor:
-    """Return corners (*, 2) around the object in frame t, given its logits in two key frames."""
+def whereabouts(shot: Shot, t: int, maps: Mapping[int, Tensor]) -> tuple[Tensor, Tensor]:
+    """Return where the object of two key frames may be in frame t: a mask, and corners (*, 2)."""
     (first, before), (last, after) = maps.items()
-    masks = (shot.carried(logits, key, t) > 0 for key, logits in maps.items())
-    corners = [box(mask) for mask in masks if mask.any()]
+    mask = shot.carried(before, first, t).maximum(shot.carried(after, last, t)) > 0
     # the flow loses what passes behind a tree, so it may also have gone straight on
     ends = [box(logits > 0) for logits in (before, after) if logits.max() > 0] or [box(after > 0)]
-    return torch.cat((*corners, ends[0].lerp(ends[-1], (t - first) / (last - first))))
+    return mask, torch.cat((box(mask), ends[0].lerp(ends[-1], (t - first) / (last - first))))
 
 
 def between(shot: Shot, t: int, maps: Mapping[int, Tensor]) -> Tensor:
     """Return the logits (H, W) of frame t, given those of the key frames before and after it."""
-    mask = torch.stack([shot.carried(logits, key, t) for key, logits in maps.items()]).amax(0) > 0
+    mask, corners = whereabouts(shot, t, maps)
     if not mask.any():
         return shot.img.new_full(shot.size, -SURE)
-    crop = crop_around(whereabouts(shot, t, maps), shot.size, 1.2)
+    crop = crop_around(corners, shot.size, 1.2)
     steps = (torch.arange(SIDE, device=mask.device) + 0.5) / SIDE
     y, x = (
         2 * (part.start + steps * (part.stop - part.start)) / side - 1

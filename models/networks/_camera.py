@@ -17,8 +17,8 @@ def warp(picture: Tensor, flow: Tensor) -> Tensor:
     """Sample `picture` (N, C, H, W) at every pixel displaced by `flow`; the border is repeated."""
     height, width = flow.shape[-2:]
     x, y = _grid(flow)
-    at = torch.stack(((x + flow[:, 0]) * (2 / width), (y + flow[:, 1]) * (2 / height)), -1)
-    return F.grid_sample(picture, at, padding_mode="border", align_corners=False)
+    at = torch.stack(((x + flow[:, 0]) * (2 / width), (y + flow[:, 1]) * (2 / height)), 1)
+    return F.grid_sample(picture, at.movedim(1, 3), padding_mode="border", align_corners=False)
 
 
 def backward_flow(forward: Tensor) -> Tensor:

@@ -10,7 +10,6 @@ import torch
 import torch.nn.functional as F
 from torch import Tensor
 
-from vsodpipe.models.networks._boxes import resized
 from vsodpipe.models.networks._camera import backward_flow, warp
 
 THUMBNAIL, CUT = (18, 32), 20.0
@@ -61,8 +60,8 @@ class Shot:
 
     def carried(self, levels: Tensor, start: int, end: int) -> Tensor:
         """Return a map (*, *) of frame `start` as it lies in frame `end`, (h, w)."""
-        small = resized(levels, self.flow.shape[-2:])
-        return warp(small[None, None], self.way(end, start)[None])[0, 0]
+        small = F.interpolate(levels[None, None], self.flow.shape[-2:], mode="bilinear")
+        return warp(small, self.way(end, start)[None])[0, 0]
 
 
 def smoothed(maps: Tensor, flow: Tensor, back: Tensor, share: float) -> Tensor:

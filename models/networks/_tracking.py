@@ -13,6 +13,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 import torch
+import torch.nn.functional as F
 from torch import Tensor
 
 from vsodpipe.models.networks import _sam
@@ -36,11 +37,14 @@ THINGS, SPECK = 8, 0.04
 QUALITY, MOTION, MOTION_IF_PASSING = 1.5, 0.9, 2.0
 """What speaks for an outline: the IoU that SAM expects, and that with what moves. The IoU with the
 rough map counts 1."""
-PASSING = 0.04
-"""What passes before something else moves against it by this share of its size in a frame."""
+PASSING, SMALL = 0.04, 0.15
+"""What passes before something else moves against it by this share of its size in a frame. It is
+small below this share of both."""
+VOTE = 0.6
+"""What other frames count against the outline of a frame itself."""
 LIVELY = 0.7
 """A thing that loses the vote stays if it moves at least this share as fast as the object."""
-MORE_KEYS, DOUBT = 0.2, 0.4
+MORE_KEYS, DOUBT = 0.16, 0.55
 """Share of the frames that may become further key frames, and the `doubt` that asks for one."""
 
 
@@ -84,11 +88,12 @@ def track(shot: Shot, sightings: Mapping[int, Sighting]) -> Tensor:
         if doubt(ends) < DOUBT:
             break
         t, around = sum(ends) // 2, {end: maps[end] for end in ends}
-        crop = crop_around(whereabouts(shot, t, around), shot.size, 1.35)
+        crop = crop_around(whereabouts(shot, t, around)[1], shot.size, 1.35)
         picture = _seen(sam, shot.img[t], crop)
         logits = sam.find(picture, [memory(end) for end in ends if maps[end].max() > 0])
         if logits is None:
             logits = _cropped(between(shot, t, around), crop, shot)
+        logits = _without_speckles(logits)
         keys[t], maps[t] = Key(crop, picture, logits), pasted(logits, crop, shot.size)
     for first, last in pairwise(sorted(keys)):
         around = {first: maps[first], last: maps[last]}
@@ -100,10 +105,14 @@ def _agreed(sam: _sam.Sam, shot: Shot, sightings: Mapping[int, Sighting]) -> dic
     """Return an outline for each sighting, corrected by the two best of the others."""
     keys, scores, near = {}, {}, {}
     for t, sighting in sightings.items():
+        passes = _passes(shot, t, sighting)
+        marked, part = sighting.rough > 0, sighting.rough.minimum(sighting.moving) > 0
+        if passes and part.sum() < SMALL * marked.sum():  # it would get lost in a crop of all
+            sighting = sighting._replace(rough=sighting.rough.minimum(sighting.moving))
         crop = crop_around(box(sighting.rough > 0), shot.size)
         picture = _seen(sam, shot.img[t], crop)
         near[t] = Sighting(*(_cropped(levels, crop, shot) for levels in sighting))
-        logits, scores[t] = _best_outline(sam, picture, near[t], _passes(shot, t, sighting))
+        logits, scores[t] = _best_outline(sam, picture, near[t], passes)
         keys[t] = Key(crop, picture, logits)
     best = sorted((t for t in keys if keys[t].logits.max() > 0), key=lambda t: -scores[t])[:3]
     memories = {t: sam.remember(keys[t].picture, keys[t].logits) for t in best}
@@ -122,7 +131,6 @@ def _best_outline(
     rough, moving = sighting.rough.clamp(-5, 5), sighting.moving
     outlines = (
         _outline(sam, picture, rough, with_hint=True),
-        _outline(sam, picture, rough),
         _outline(sam, picture, rough.minimum(moving)),
     )
     logits, quality = map(torch.stack, zip(*outlines, strict=True))
@@ -154,7 +162,7 @@ def _passes(shot: Shot, t: int, sighting: Sighting) -> bool:
     """
     marked, moving = (resized(levels, shot.flow.shape[-2:]) > 0 for levels in sighting[:2])
     part, rest = marked & moving, marked & ~moving
-    other = max(max(t - 8, 0), min(t + 8, len(shot.img) - 1), key=lambda frame: abs(frame - t))
+    other = max(max(t - 16, 0), min(t + 16, len(shot.img) - 1), key=lambda frame: abs(frame - t))
     if not (part.any() and rest.any()):
         return False
     way = shot.way(t, other)
@@ -164,12 +172,12 @@ def _passes(shot: Shot, t: int, sighting: Sighting) -> bool:
 
 def _voted(outline: Tensor, vote: Tensor, sighting: Sighting) -> Tensor:
     """Return the mean of an outline and the vote of other frames, which cannot know newcomers."""
-    logits = outline.lerp(vote, 0.6)
+    logits = _without_speckles(outline.lerp(vote, VOTE))
     marked = logits > 0
     pace = sighting.speed[marked].sum() / marked.sum().clamp_min(1)
     for thing in things(outline > 0, SPECK):
         moves = sighting.moving[thing].median() > 0 and sighting.speed[thing].mean() > LIVELY * pace
-        if moves and marked[thing].float().mean() < 0.3:
+        if moves and marked[thing].float().mean() < 0.5:
             logits = logits.maximum(torch.where(thing, outline, -outline.abs()))
     return logits
 
@@ -185,6 +193,12 @@ def _reframed(sam: _sam.Sam, shot: Shot, t: int, key: Key, voter: Tensor) -> Key
     picture = _seen(sam, shot.img[t], crop)
     logits = sam.find(picture, [voter, sam.remember(key.picture, key.logits)])
     return key if logits is None else Key(crop, picture, logits)
+
+
+def _without_speckles(logits: Tensor) -> Tensor:
+    """Return logits that are smooth where SAM is unsure: it draws a chequered pattern there."""
+    sureness, mean = F.avg_pool2d(torch.stack((logits.abs(), logits)), 7, 1, 3)
+    return torch.where(sureness < 0.9, mean, logits)
 
 
 def _seen(sam: _sam.Sam, img: Tensor, crop: Crop) -> _sam.Features:

@@ -25,7 +25,15 @@ import torch.nn.functional as F
 from torch import Tensor, nn
 
 from vsodpipe.io import torch_file
-from vsodpipe.models.networks import _dino, _moving_photos, _over_time, _sam, _still_motion, motion
+from vsodpipe.models.networks import (
+    _dino,
+    _downloads,
+    _moving_photos,
+    _over_time,
+    _sam,
+    _still_motion,
+    motion,
+)
 from vsodpipe.models.networks._boxes import resized
 from vsodpipe.models.networks._bystanders import own_motion, without_bystanders
 from vsodpipe.models.networks._camera import backward_flow
@@ -124,6 +132,7 @@ class Objects(nn.Module):
 
     def fixed_networks(self) -> tuple[nn.Module, ...]:
         """Return the networks that work with the head; they are no part of a checkpoint."""
+        _downloads.weights(*_downloads.ALL)  # one line names both
         device = self.head.out.weight.device
         return embedded(device), _dino.backbone(device), _sam.tracker(device)
 
