@@ -2,9 +2,9 @@
 
 The weights are downloaded on first use, are never trained, and are no part of a checkpoint.
 
-The network is written out here to run on small pictures, which a CPU can afford: the published
-windows of 14 tokens would be filled with padding. At 448 pixels, both are the same. Memories have
-no order in time, and no object pointers.
+The network is written out here, because importing it from transformers takes five seconds of every
+start. It sees pictures of 448 pixels instead of 1024, which a CPU can afford. Memories have no
+order in time, and no object pointers.
 
 Legend: S pixels along a square picture, s = S / 4 along a map, r = S / 16 tokens, L = r r.
 """
@@ -45,14 +45,14 @@ class Sam(Layers):
     """The network, with the names of Hugging Face's file."""
 
     def encode(self, img: Tensor) -> Features:
-        """Return the features of a picture (3, S, S) in 0..1; S is a multiple of 64."""
+        """Return the features of a picture (3, S, S) in 0..1; S is a multiple of 224."""
         trunk, decoder = self.vision_encoder.backbone, self.mask_decoder
         x = (img[None].movedim(1, 3) - img.new_tensor(MEAN)) / img.new_tensor(STD)
         x = trunk.patch_embed.projection(x.contiguous(), 4)
         side = x.shape[1]
         places = F.interpolate(trunk.pos_embed, side, mode="bicubic")
         x = x + (places + trunk.pos_embed_window.tile(side // 8, side // 8)).movedim(1, 3)
-        windows = (8, 8, 4, 4, *(side // 8, side // 4) * 3, side // 8, side // 16)
+        windows = (8, 8, 4, 4, *(14, side // 4) * 3, 14, 7)
         levels = []
         for block, window in zip(trunk.blocks, windows, strict=True):
             if hasattr(block, "proj"):

@@ -30,7 +30,7 @@ from vsodpipe.models.networks._boxes import (
 )
 from vsodpipe.models.networks._over_time import Shot
 
-SIDE = 384
+SIDE = 448
 """Pixels along the crop that SAM sees."""
 THINGS, SPECK = 8, 0.04
 """Things that are outlined in a frame, and the share of the largest that they have at least."""
@@ -40,6 +40,8 @@ rough map counts 1."""
 PASSING, SMALL = 0.04, 0.15
 """What passes before something else moves against it by this share of its size in a frame. It is
 small below this share of both."""
+MOST = 0.55
+"""What moves without passing must be this share of the rough map to stand for the object."""
 VOTE = 0.6
 """What other frames count against the outline of a frame itself."""
 LIVELY = 0.7
@@ -135,7 +137,9 @@ def _best_outline(
     )
     logits, quality = map(torch.stack, zip(*outlines, strict=True))
     scores, motion = QUALITY * quality + iou(logits > 0, rough > 0), iou(logits > 0, moving > 0)
-    best = (scores + (MOTION_IF_PASSING if passes else MOTION) * motion).argmax()
+    best = int((scores + (MOTION_IF_PASSING if passes else MOTION) * motion).argmax())
+    if not passes and iou(logits[1] > 0, rough > 0) < MOST:  # only the neck of a swan
+        best = 0
     return logits[best], float(scores[best] + motion[best])
 
 

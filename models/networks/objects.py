@@ -55,6 +55,8 @@ STEADY = 0.35
 """Share of the frames around in the map of what moves."""
 NEARER = 0.7
 """A window is looked at if it is smaller than this share of the last one."""
+THIN = 0.25
+"""Added to the logits, as every mean of two maps wears thin parts away."""
 SHARP = 2
 """Factor of the final logits: cut-outs are opaque inside, and clear outside."""
 NOTHING, BACKGROUND = 0.01, math.log(0.01 / 0.99)
@@ -143,7 +145,7 @@ class Objects(nn.Module):
             half = motion.half(flow[frames]) / 2
             shot = Shot(img[frames], resized_flow(half, size))
             maps.append(track(shot, self._sightings(shot, own_motion(half))))
-        return SHARP * torch.cat(maps)[:, None]
+        return torch.cat(maps)[:, None].add_(THIN).mul_(SHARP)
 
     def _sightings(self, shot: Shot, own: Tensor) -> dict[int, Sighting]:
         """Return what the head marks in some frames of a shot with this `own_motion`."""

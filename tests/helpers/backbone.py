@@ -26,7 +26,8 @@ class ColourTracker(nn.Module):
         inside = torch.full_like(picture[0], -6)
         inside[top:bottom, left:right] = 6
         logits = inside.minimum(self.find(picture, [self.remember(picture, inside)]))
-        return _sam.Masks((logits if hint is None else hint)[None], picture.new_ones(1))
+        logits, quality = (logits, 0.9) if hint is None else (hint, 0.8)
+        return _sam.Masks(logits[None], picture.new_tensor([quality]))
 
     def remember(self, picture, logits):
         return picture[:, logits >= logits.max().clamp_max(0)].median(1).values.view(3, 1, 1)

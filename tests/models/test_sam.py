@@ -1,0 +1,26 @@
+"""SAM 2 with its real weights, against `Sam2VideoModel` of transformers 5.27 at 448 pixels."""
+
+import pytest
+import torch
+
+from helpers import backbone
+from vsodpipe.models.networks import _sam
+
+OUTLINED = [-12.6274, -11.9455, 8.2349, 7.6512, 5.2132, -15.4828, -15.9030]
+# without object pointers; the reference rounds its memory to bfloat16
+FOLLOWED = [-15.7437, -20.0788, -20.3091, 14.8888, 17.1797, 16.9409, -24.8980]
+
+
+def disc(left):
+    y, x = torch.meshgrid(*[torch.linspace(0, 1, 448)] * 2, indexing="ij")
+    return torch.stack(((torch.hypot(x - left, y - 0.5) < 0.2).float(), x, y))
+
+
+def test_it_outlines_and_follows_a_disc_as_the_reference_does(device):
+    backbone.download()
+    sam = _sam.tracker(torch.device(device))
+    first, second = (sam.encode(disc(left).to(device)) for left in (0.4, 0.6))
+    logits = sam.outline(first, torch.tensor([[0.2, 0.3], [0.6, 0.7]], device=device)).logits[0]
+    assert logits[56, ::16].tolist() == pytest.approx(OUTLINED, abs=0.02)
+    logits = sam.find(second, [sam.remember(first, logits)])
+    assert logits[56, ::16].tolist() == pytest.approx(FOLLOWED, abs=0.1)
