@@ -25,7 +25,7 @@ Picture = NDArray[np.uint8]
 RESULTS = {"car-shadow": 20, "dog": 20}
 FAILURES = {"motocross-jump": 18, "kite-surf": 20, "bmx-trees": 40}
 """Video -> frame."""
-NEAR = 3
+NEAR = 14
 """Frames before and after it that the network sees too."""
 WIDTH, HEIGHT, GAP = 400, 225, 6
 """Of one picture, and the distance between two, in pixels."""
