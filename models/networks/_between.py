@@ -26,10 +26,10 @@ NOISE = 3 / 255
 
 def whereabouts(shot: Shot, t: int, maps: Mapping[int, Tensor]) -> tuple[Tensor, Tensor]:
     """Return where the object of two key frames may be in frame t: a mask, and corners (*, 2)."""
-    (first, before), (last, after) = maps.items()
-    mask = shot.carried(before, first, t).maximum(shot.carried(after, last, t)) > 0
+    (first, earlier), (last, later) = maps.items()
+    mask = shot.carried(earlier, first, t).maximum(shot.carried(later, last, t)) > 0
     # the flow loses what passes behind a tree, so it may also have gone straight on
-    ends = [box(logits > 0) for logits in (before, after) if logits.max() > 0] or [box(after > 0)]
+    ends = [box(logits > 0) for logits in (earlier, later) if logits.max() > 0] or [box(later > 0)]
     return mask, torch.cat((box(mask), ends[0].lerp(ends[-1], (t - first) / (last - first))))
 
 
@@ -70,11 +70,11 @@ def _sampled(picture: Tensor, places: Tensor) -> Tensor:
 
 def _aligned(view: Tensor, img: Tensor) -> Tensor:
     """Return colours and logits (4, S, S), moved by a flow of their own to fit `img`."""
-    here, there = ((255 * x[:3].mean(0)).byte().cpu().numpy() for x in (img, view))
+    target, source = ((255 * x[:3].mean(0)).byte().cpu().numpy() for x in (img, view))
     dis = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_MEDIUM)
     dis.setPatchStride(4)
     dis.setVariationalRefinementIterations(2)
-    flow = torch.from_numpy(dis.calc(here, there, None))  # type: ignore[call-overload]
+    flow = torch.from_numpy(dis.calc(target, source, None))  # type: ignore[call-overload]
     return warp(view[None], flow.movedim(2, 0)[None].to(view))[0]
 
 

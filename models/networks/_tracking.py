@@ -82,8 +82,8 @@ def track(shot: Shot, sightings: Mapping[int, Sighting]) -> Tensor:
     @cache
     def doubt(ends: tuple[int, int]) -> float:
         """Return the frames between two key frames times how much their maps differ there."""
-        before, after = (shot.carried(maps[t], t, sum(ends) // 2) > 0 for t in ends)
-        return (ends[1] - ends[0] - 1) * float((before | after).any() * (1 - iou(before, after)))
+        earlier, later = (shot.carried(maps[t], t, sum(ends) // 2) > 0 for t in ends)
+        return (ends[1] - ends[0] - 1) * float((earlier | later).any() * (1 - iou(earlier, later)))
 
     for _ in range(int(MORE_KEYS * len(shot.img))):
         ends = max(pairwise(sorted(keys)), key=doubt)
@@ -166,12 +166,12 @@ def _passes(shot: Shot, t: int, sighting: Sighting) -> bool:
     """
     marked, moving = (resized(levels, shot.flow.shape[-2:]) > 0 for levels in sighting[:2])
     part, rest = marked & moving, marked & ~moving
-    other = max(max(t - 16, 0), min(t + 16, len(shot.img) - 1), key=lambda frame: abs(frame - t))
+    far = max(max(t - 16, 0), min(t + 16, len(shot.img) - 1), key=lambda frame: abs(frame - t))
     if not (part.any() and rest.any()):
         return False
-    way = shot.way(t, other)
+    way = shot.way(t, far)
     apart = (way[:, part] - way[:, rest].median(1, keepdim=True).values).norm(dim=0).median()
-    return bool(apart > PASSING * abs(other - t) * part.sum().sqrt())
+    return bool(apart > PASSING * abs(far - t) * part.sum().sqrt())
 
 
 def _voted(outline: Tensor, vote: Tensor, sighting: Sighting) -> Tensor:
