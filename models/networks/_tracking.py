@@ -51,7 +51,7 @@ MORE_KEYS, DOUBT = 0.16, 0.55
 
 
 class Sighting(NamedTuple):
-    """What is known of a frame before SAM sees it; maps (*, *) of any size."""
+    """What is known of a frame before SAM sees it; the first two maps have one size."""
 
     rough: Tensor
     """Logits of the whole object."""
@@ -201,8 +201,8 @@ def _reframed(sam: _sam.Sam, shot: Shot, t: int, key: Key, voter: Tensor) -> Key
 
 def _without_speckles(logits: Tensor) -> Tensor:
     """Return logits that are smooth where SAM is unsure: it draws a chequered pattern there."""
-    sureness, mean = F.avg_pool2d(torch.stack((logits.abs(), logits)), 7, 1, 3)
-    return torch.where(sureness < 0.9, mean, logits)
+    confidence, mean = F.avg_pool2d(torch.stack((logits.abs(), logits)), 7, 1, 3)
+    return torch.where(confidence < 0.9, mean, logits)
 
 
 def _seen(sam: _sam.Sam, img: Tensor, crop: Crop) -> _sam.Features:

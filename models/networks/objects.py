@@ -338,7 +338,8 @@ def loss(
 SAMPLING = "clip"
 AT_ONCE = 4
 """Clips that a CPU with as many cores predicts at once."""
-FIXED_CAMERA = ANY_LENGTH = True
+FIXED_CAMERA = True
+ANY_LENGTH = True
 REVISION = 2
 
 FLOW = {"engine": "dis", "preset": "medium", "max_side": 640}
