@@ -156,7 +156,8 @@ class Motion(nn.Module):
     def at(self, shot: Shot, frames: Sequence[int]) -> Tensor:
         """Return logits (*, 1, h, w) of only some `frames` of a shot, at the size of its flow."""
         size, last = shot.flow.shape[-2:], len(shot.img) - 1
-        grey = resized(greyed(shot.img), [2 * side for side in size])[None]
+        full = [2 * side for side in size]
+        grey = torch.stack([resized(greyed(img), full) for img in shot.img])[None]
         sides = []
         for step in (1, -1):
             # at the ends the only neighbour stands for both; a single frame has none

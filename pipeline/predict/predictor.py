@@ -347,6 +347,8 @@ def input_size(data: Data, native: tuple[int, int]) -> tuple[int, int]:
     if not data.keep_shape:
         return data.size
     scale = math.sqrt(math.prod(data.size) / math.prod(native))
+    if abs(scale - 1) < 0.05:  # resizing would only blur, and takes time
+        scale = 1
     height, width = (max(2, round(side * scale / 2)) * 2 for side in native)
     return height, width
 

@@ -134,7 +134,7 @@ def _to_float(key: str, value: Tensor, data: Data) -> Tensor:
         return value.float()
     if not _normalised(key, data):
         # a tensor, as CUDA would replace division by a number with a multiplication
-        return value.float() / torch.full((), 255.0, device=value.device)
+        return value.float().div_(torch.full((), 255.0, device=value.device))
     scale, shift = (row[:, None, None] for row in _affine(data.mean, data.std, 1, value.device))
     return value.float() * scale + shift
 
