@@ -63,5 +63,7 @@ def crop_around(corners: Tensor, size: Sequence[int], margin: float = 1.5) -> Cr
 def pasted(logits: Tensor, crop: Crop, size: Sequence[int]) -> Tensor:
     """Return the logits of a whole frame, given those of a crop at any size."""
     frame = logits.new_full(tuple(size), -SURE)
-    frame[crop] = resized(logits, frame[crop].shape).clamp(-SURE, SURE)
+    # bicubic keeps thin parts, whose peaks a bilinear enlargement would flatten
+    levels = F.interpolate(logits[None, None], frame[crop].shape, mode="bicubic")
+    frame[crop] = levels[0, 0].clamp_(-SURE, SURE)
     return frame

@@ -45,14 +45,13 @@ class Sam(Layers):
     """The network, with the names of Hugging Face's file."""
 
     def encode(self, img: Tensor) -> Features:
-        """Return the features of a picture (3, S, S) in 0..1; S is a multiple of 224."""
+        """Return the features of a picture (3, S, S) in 0..1; S is a multiple of 64."""
         trunk, decoder = self.vision_encoder.backbone, self.mask_decoder
         x = (img[None].movedim(1, 3) - img.new_tensor(MEAN)) / img.new_tensor(STD)
         x = trunk.patch_embed.projection(x.contiguous(), 4)
         side = x.shape[1]
-        places = F.interpolate(trunk.pos_embed, side, mode="bicubic")
-        x = x + (places + trunk.pos_embed_window.tile(side // 8, side // 8)).movedim(1, 3)
-        windows = (8, 8, 4, 4, *(14, side // 4) * 3, 14, 7)
+        x = x + _positions(trunk, side)
+        windows = (8, 8, 4, 4, *(side // 8, side // 4) * 3, side // 8, side // 16)
         levels = []
         for block, window in zip(trunk.blocks, windows, strict=True):
             if hasattr(block, "proj"):
@@ -105,7 +104,7 @@ class Sam(Layers):
             query = _turned(cross.q_proj(layer.layer_norm2(x, eps=EPS)), turns)
             shares = (query / 16 @ _turned(cross.k_proj(keys), turns).flatten(0, 1).T).softmax(-1)
             x = x + cross.o_proj(cross.v_proj(shares @ values.flatten(0, 1)))  # mixed while narrow
-            x = x + layer.linear2(F.relu(layer.linear1(layer.layer_norm3(x, eps=EPS))))
+            x = x + layer.linear2(layer.linear1(layer.layer_norm3(x, eps=EPS)).relu_())
         prompts = self.prompt_encoder
         x = self.memory_attention.layer_norm(x, eps=EPS) + prompts.no_mask_embed.weight
         masks, presence = self._decode(picture, x, prompts.not_a_point_embed.weight)
@@ -143,16 +142,30 @@ class Sam(Layers):
         return Masks(logits, quality), perceptron(decoder.pred_obj_score_head, y[0])
 
 
+@cache
+def _positions(trunk: Layers, side: int) -> Tensor:
+    """Return what tells the encoder where each of its first tokens lies, (1, s, s, 96)."""
+    places: Tensor = F.interpolate(trunk.pos_embed, side, mode="bicubic")
+    places += trunk.pos_embed_window.tile(side // 8, side // 8)
+    return places.movedim(1, 3).contiguous()
+
+
 def _block(block: Layers, x: Tensor, window: int) -> Tensor:
     """Apply a block of the encoder: attention within windows. One with `proj` halves the size."""
     y, count = block.layer_norm1(x), x.shape[1] // window
     windows = y.reshape(count, window, count, window, -1).transpose(1, 2).flatten(0, 1)
     query, key, value = block.attn.qkv(windows).chunk(3, -1)
     if hasattr(block, "proj"):
-        x, query = (F.max_pool2d(z.movedim(3, 1), 2).movedim(1, 3) for z in (block.proj(y), query))
+        x, query = _pooled(block.proj(y)), _pooled(query)
     y = attention(query.flatten(1, 2), key.flatten(1, 2), value.flatten(1, 2), x.shape[-1] // 96)
     x = x + block.attn.proj(y.reshape(count, count, *query.shape[1:]).transpose(1, 2).reshape_as(x))
     return x + perceptron(block.mlp, block.layer_norm2(x), F.gelu)
+
+
+def _pooled(x: Tensor) -> Tensor:
+    """Return the largest of 2x2 tokens; several times faster than `max_pool2d` on a CPU."""
+    x = x[:, ::2].maximum(x[:, 1::2])
+    return x[:, :, ::2].maximum(x[:, :, 1::2])
 
 
 def _attend(layer: Layers, query: Tensor, key: Tensor, value: Tensor) -> Tensor:

@@ -1,83 +1,100 @@
-"""From rough maps of a few frames to exact ones of a whole shot, with SAM 2.
+"""From outlines of a few frames to maps of a whole shot, with SAM 2.
 
-SAM outlines what each rough map marks. The best outlines then vote in the other frames, which
-removes what was marked by mistake in some of them. Where the flow cannot carry the maps from one
-frame to the next, SAM follows the object into more key frames.
+The best outlines vote in the other frames, which removes what was marked by mistake in some of
+them. Where the flow cannot carry the maps from one frame to the next, SAM follows the object into
+more key frames. A shot that goes on in the next clip hands over its last key frame and its voters.
 
 Legend: T frames, H W their rows and columns, s pixels along a map of SAM.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from functools import cache
-from itertools import pairwise
-from typing import NamedTuple
+from itertools import pairwise, product
+from typing import Any, NamedTuple, Self
 
 import torch
 import torch.nn.functional as F
 from torch import Tensor
 
-from vsodpipe.models.networks import _sam
 from vsodpipe.models.networks._between import between, whereabouts
-from vsodpipe.models.networks._boxes import (
-    SURE,
-    Crop,
-    box,
-    crop_around,
-    iou,
-    pasted,
-    resized,
-    things,
-)
+from vsodpipe.models.networks._boxes import Crop, box, crop_around, iou, pasted, things
+from vsodpipe.models.networks._outlines import SPECK, Outline, Sighting, cropped, pace, seen
 from vsodpipe.models.networks._over_time import Shot
+from vsodpipe.models.networks._sam import Features, Sam
 
-SIDE = 448
-"""Pixels along the crop that SAM sees."""
-THINGS, SPECK = 8, 0.04
-"""Things that are outlined in a frame, and the share of the largest that they have at least."""
-QUALITY, MOTION, MOTION_IF_PASSING = 1.5, 0.9, 2.0
-"""What speaks for an outline: the IoU that SAM expects, and that with what moves. The IoU with the
-rough map counts 1."""
-PASSING, SMALL = 0.04, 0.15
-"""What passes before something else moves against it by this share of its size in a frame. It is
-small below this share of both."""
-MOST = 0.55
-"""What moves without passing must be this share of the rough map to stand for the object."""
-VOTE = 0.6
-"""What other frames count against the outline of a frame itself."""
+VOTERS, VOTE = 2, 0.6
+"""Outlines that vote in a frame, and what they count against that of the frame itself."""
 LIVELY = 0.7
 """A thing that loses the vote stays if it moves at least this share as fast as the object."""
+WEAK, AGEING = 0.55, 0.97
+"""An outline with less than this share of the best score is a guess, as when the object rests.
+Scores shrink by this factor from clip to clip, so that newer outlines take over."""
 MORE_KEYS, DOUBT = 0.16, 0.55
 """Share of the frames that may become further key frames, and the `doubt` that asks for one."""
 
 
-class Sighting(NamedTuple):
-    """What is known of a frame before SAM sees it; the first two maps have one size."""
-
-    rough: Tensor
-    """Logits of the whole object."""
-    moving: Tensor
-    """Logits of what moves."""
-    speed: Tensor
-    """How far things move by themselves."""
-
-
 class Key(NamedTuple):
-    """A crop of a key frame as SAM sees it, with the logits (s, s) of the object."""
+    """The object in a key frame: logits (s, s) of a crop, SAM's memory of it, and its score."""
 
     crop: Crop
-    picture: _sam.Features
     logits: Tensor
+    memory: Tensor
+    score: float
+
+    @property
+    def is_empty(self) -> bool:
+        return bool(self.logits.max() <= 0)
+
+    def plain(self) -> list[Any]:
+        """Return tensors and plain values, for a file."""
+        return [[(part.start, part.stop) for part in self.crop], *self[1:]]
+
+    @classmethod
+    def from_plain(cls, values: Sequence[Any], device: torch.device) -> Self:
+        (rows, cols), logits, memory, score = values
+        return cls((slice(*rows), slice(*cols)), logits.to(device), memory.to(device), score)
 
 
-def track(shot: Shot, sightings: Mapping[int, Sighting]) -> Tensor:
-    """Return logits (T, H, W), given `sightings` in the first frame, the last, and some between."""
-    sam = _sam.tracker(shot.img.device)
-    keys = _agreed(sam, shot, sightings)
+def agreed(
+    sam: Sam, shot: Shot, outlines: Mapping[int, Outline], past: Sequence[Key] = ()
+) -> tuple[dict[int, Key], list[Key]]:
+    """Return the key frames of some outlines, and the `past` of the next clip.
+
+    That is the last key frame, which stands for frame 0 there, and then the best ones so far.
+    """
+    ranked = sorted(outlines, key=lambda t: -outlines[t].score)
+    least = WEAK * max(item.score for item in (*outlines.values(), *past))
+    keys = {0: past[0]} if past else {}
+    # an outline votes as it is until it has been corrected itself
+    candidates = {t: _unchanged(sam, outlines[t]) for t in ranked[: VOTERS + 1]}
+
+    def voters(t: int | None = None) -> list[Key]:
+        return _best([*(key for frame, key in candidates.items() if frame != t), *past[1:]])
+
+    for t in ranked:
+        if outlines[t].score >= least:
+            keys[t] = candidates[t] = _corrected(sam, shot, t, outlines[t], voters(t))
+    guesses = [t for t in ranked if t not in keys]
+    if past and past[0].score < least and len(keys) > 1:
+        guesses.append(0)
+        del keys[0]
+    while guesses:  # follow the object into them, nearest first
+        t, near = min(product(guesses, keys), key=lambda pair: abs(pair[0] - pair[1]))
+        guesses.remove(t)
+        mask = shot.carried(pasted(keys[near].logits, keys[near].crop, shot.size), near, t) > 0
+        crop, guides = crop_around(box(mask), shot.size), [keys[near], *voters(t)]
+        key = _followed(sam, shot, t, crop, guides) if mask.any() else None
+        if key is None and t in outlines:
+            key = _corrected(sam, shot, t, outlines[t], voters(t))
+        keys[t] = key or past[0]
+    future = (keys[max(keys)], *voters())
+    return keys, [key._replace(score=AGEING * key.score) for key in future]
+
+
+def filled(sam: Sam, shot: Shot, keys: Mapping[int, Key]) -> Tensor:
+    """Return logits (T, H, W), given `keys` in the first frame, the last, and some between."""
+    keys, best = dict(keys), _best(keys.values())
     maps = {t: pasted(key.logits, key.crop, shot.size) for t, key in keys.items()}
-
-    @cache
-    def memory(t: int) -> Tensor:
-        return sam.remember(keys[t].picture, keys[t].logits)
 
     @cache
     def doubt(ends: tuple[int, int]) -> float:
@@ -90,125 +107,72 @@ def track(shot: Shot, sightings: Mapping[int, Sighting]) -> Tensor:
         if doubt(ends) < DOUBT:
             break
         t, around = sum(ends) // 2, {end: maps[end] for end in ends}
-        crop = crop_around(whereabouts(shot, t, around)[1], shot.size, 1.35)
-        picture = _seen(sam, shot.img[t], crop)
-        logits = sam.find(picture, [memory(end) for end in ends if maps[end].max() > 0])
+        crop = crop_around(whereabouts(shot, t, around)[1], shot.size, 1.2)
+        picture = seen(sam, shot.img[t], crop)
+        logits = _search(sam, picture, [*(keys[end] for end in ends), *best])
         if logits is None:
-            logits = _cropped(between(shot, t, around), crop, shot)
-        logits = _without_speckles(logits)
-        keys[t], maps[t] = Key(crop, picture, logits), pasted(logits, crop, shot.size)
+            logits = cropped(between(shot, t, around), crop, shot)
+        keys[t] = _key(sam, crop, picture, _without_speckles(logits), 0)
+        maps[t] = pasted(keys[t].logits, crop, shot.size)
     for first, last in pairwise(sorted(keys)):
         around = {first: maps[first], last: maps[last]}
         maps |= {t: between(shot, t, around) for t in range(first + 1, last)}
     return torch.stack([maps[t] for t in sorted(maps)])
 
 
-def _agreed(sam: _sam.Sam, shot: Shot, sightings: Mapping[int, Sighting]) -> dict[int, Key]:
-    """Return an outline for each sighting, corrected by the two best of the others."""
-    keys, scores, near = {}, {}, {}
-    for t, sighting in sightings.items():
-        passes = _passes(shot, t, sighting)
-        marked, part = sighting.rough > 0, sighting.rough.minimum(sighting.moving) > 0
-        if passes and part.sum() < SMALL * marked.sum():  # it would get lost in a crop of all
-            sighting = sighting._replace(rough=sighting.rough.minimum(sighting.moving))
-        crop = crop_around(box(sighting.rough > 0), shot.size)
-        picture = _seen(sam, shot.img[t], crop)
-        near[t] = Sighting(*(_cropped(levels, crop, shot) for levels in sighting))
-        logits, scores[t] = _best_outline(sam, picture, near[t], passes)
-        keys[t] = Key(crop, picture, logits)
-    best = sorted((t for t in keys if keys[t].logits.max() > 0), key=lambda t: -scores[t])[:3]
-    memories = {t: sam.remember(keys[t].picture, keys[t].logits) for t in best}
-    for t, key in keys.items():
-        voters = [memories[voter] for voter in best if voter != t][:2]
-        if voters and (vote := sam.find(key.picture, voters)) is not None:
-            key = key._replace(logits=_voted(key.logits, vote, near[t]))
-            keys[t] = _reframed(sam, shot, t, key, voters[0])
-    return keys
+def _best(keys: Iterable[Key]) -> list[Key]:
+    return sorted((key for key in keys if not key.is_empty), key=lambda key: -key.score)[:VOTERS]
 
 
-def _best_outline(
-    sam: _sam.Sam, picture: _sam.Features, sighting: Sighting, passes: bool
-) -> tuple[Tensor, float]:
-    """Return the outline of all that is marked, or of its part that moves, with a score."""
-    rough, moving = sighting.rough.clamp(-5, 5), sighting.moving
-    outlines = (
-        _outline(sam, picture, rough, with_hint=True),
-        _outline(sam, picture, rough.minimum(moving)),
-    )
-    logits, quality = map(torch.stack, zip(*outlines, strict=True))
-    scores, motion = QUALITY * quality + iou(logits > 0, rough > 0), iou(logits > 0, moving > 0)
-    best = int((scores + (MOTION_IF_PASSING if passes else MOTION) * motion).argmax())
-    if not passes and iou(logits[1] > 0, rough > 0) < MOST:  # only the neck of a swan
-        best = 0
-    return logits[best], float(scores[best] + motion[best])
+def _search(sam: Sam, picture: Features, guides: Iterable[Key]) -> Tensor | None:
+    """Return logits of the object of up to three `guides`, the first; None if it is absent."""
+    memories = list(dict.fromkeys(key.memory for key in guides if not key.is_empty))
+    return sam.find(picture, memories[:3]) if memories else None
 
 
-def _outline(
-    sam: _sam.Sam, picture: _sam.Features, rough: Tensor, *, with_hint: bool = False
-) -> tuple[Tensor, Tensor]:
-    """Return logits (s, s) of the things in a rough map, and the IoU that SAM expects."""
-    logits, quality = torch.full_like(rough, -SURE), rough.new_zeros(())
-    for number, thing in enumerate(things(rough > 0, SPECK)):
-        alone = 2 * torch.where(thing, rough, -rough.abs())
-        if number < THINGS:  # the rest of a flock stays rough
-            masks = sam.outline(picture, box(thing), alone if with_hint else None)
-            best = (iou(masks.logits > 0, thing) + 0.3 * masks.quality).argmax()
-            alone = masks.logits[best]
-            quality += masks.quality[best] * thing.sum() / (rough > 0).sum()
-        logits = logits.maximum(alone)
-    return logits.clamp_max(SURE), quality
+def _key(sam: Sam, crop: Crop, picture: Features, logits: Tensor, score: float) -> Key:
+    return Key(crop, logits, sam.remember(picture, logits), score)
 
 
-def _passes(shot: Shot, t: int, sighting: Sighting) -> bool:
-    """Return whether what moves passes before the rest of what is marked, as a walker before a bus.
+def _unchanged(sam: Sam, own: Outline) -> Key:
+    return _key(sam, own.crop, own.picture, own.logits, own.score)
 
-    A head that turns stays with its body.
-    """
-    marked, moving = (resized(levels, shot.flow.shape[-2:]) > 0 for levels in sighting[:2])
-    part, rest = marked & moving, marked & ~moving
-    far = max(max(t - 16, 0), min(t + 16, len(shot.img) - 1), key=lambda frame: abs(frame - t))
-    if not (part.any() and rest.any()):
-        return False
-    way = shot.way(t, far)
-    apart = (way[:, part] - way[:, rest].median(1, keepdim=True).values).norm(dim=0).median()
-    return bool(apart > PASSING * abs(far - t) * part.sum().sqrt())
+
+def _followed(sam: Sam, shot: Shot, t: int, crop: Crop, guides: Sequence[Key]) -> Key | None:
+    """Return the object of some key frames in a crop of frame t; None if it is not there."""
+    picture = seen(sam, shot.img[t], crop)
+    if (logits := _search(sam, picture, guides)) is None:
+        return None
+    return _key(sam, crop, picture, _without_speckles(logits), max(key.score for key in guides))
+
+
+def _corrected(sam: Sam, shot: Shot, t: int, own: Outline, voters: Sequence[Key]) -> Key:
+    """Return an outline after the vote, seen anew if its crop cuts it off or is far too large."""
+    if (vote := _search(sam, own.picture, voters)) is None:
+        return _unchanged(sam, own)
+    key = _unchanged(sam, own._replace(logits=_voted(own.logits, vote, own.sighting)))
+    mask = pasted(key.logits, key.crop, shot.size) > 0
+    corners, inside = box(mask), box(key.logits > 0)
+    is_cut = (((inside - 0.5).abs() == 0.5) & ((corners - 0.5).abs() < 0.49)).any()
+    crop = crop_around(corners, shot.size, 2 if is_cut else 1.5)
+    if is_cut or 4 * mask[crop].numel() <= mask[key.crop].numel():
+        key = _followed(sam, shot, t, crop, [voters[0], key]) or key
+    return key._replace(score=own.score)
 
 
 def _voted(outline: Tensor, vote: Tensor, sighting: Sighting) -> Tensor:
     """Return the mean of an outline and the vote of other frames, which cannot know newcomers."""
     logits = _without_speckles(outline.lerp(vote, VOTE))
     marked = logits > 0
-    pace = sighting.speed[marked].sum() / marked.sum().clamp_min(1)
+    least = LIVELY * pace(sighting, marked)
     for thing in things(outline > 0, SPECK):
-        moves = sighting.moving[thing].median() > 0 and sighting.speed[thing].mean() > LIVELY * pace
+        moves = sighting.moving[thing].median() > 0 and pace(sighting, thing) > least
         if moves and marked[thing].float().mean() < 0.5:
             logits = logits.maximum(torch.where(thing, outline, -outline.abs()))
     return logits
-
-
-def _reframed(sam: _sam.Sam, shot: Shot, t: int, key: Key, voter: Tensor) -> Key:
-    """Return a key frame seen anew if its crop cuts the object off, or is far too large."""
-    mask = pasted(key.logits, key.crop, shot.size) > 0
-    corners, inside = box(mask), box(key.logits > 0)
-    is_cut = (((inside - 0.5).abs() == 0.5) & ((corners - 0.5).abs() < 0.49)).any()
-    crop = crop_around(corners, shot.size, 2 if is_cut else 1.5)
-    if not is_cut and 4 * mask[crop].numel() > mask[key.crop].numel():
-        return key
-    picture = _seen(sam, shot.img[t], crop)
-    logits = sam.find(picture, [voter, sam.remember(key.picture, key.logits)])
-    return key if logits is None else Key(crop, picture, logits)
 
 
 def _without_speckles(logits: Tensor) -> Tensor:
     """Return logits that are smooth where SAM is unsure: it draws a chequered pattern there."""
     confidence, mean = F.avg_pool2d(torch.stack((logits.abs(), logits)), 7, 1, 3)
     return torch.where(confidence < 0.9, mean, logits)
-
-
-def _seen(sam: _sam.Sam, img: Tensor, crop: Crop) -> _sam.Features:
-    return sam.encode(resized(img[:, *crop], (SIDE, SIDE)))
-
-
-def _cropped(levels: Tensor, crop: Crop, shot: Shot) -> Tensor:
-    """Return a crop (s, s) of a map of any size."""
-    return resized(resized(levels, shot.size)[crop], (SIDE // 4, SIDE // 4))

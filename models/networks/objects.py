@@ -5,7 +5,8 @@ at this map, at the frame and at the tokens of a fixed backbone (`_dino`), and m
 the moving parts belong to. It was trained on photographs with masks, never on a video.
 
 A look costs much time. So only some frames of a clip are looked at, small objects through a window
-around them. SAM 2 outlines what is marked there, and follows it through the clip (`_tracking`).
+around them. SAM 2 outlines what is marked there (`_outlines`), and follows it through the clip and
+into the next one (`_tracking`).
 
 Legend: T frames, N frames or windows, H W the input, h w the map of `motion`, r c the tokens.
 """
@@ -14,6 +15,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import Future
 from dataclasses import dataclass
 from functools import cache, partial
 from itertools import pairwise
@@ -40,9 +42,10 @@ from vsodpipe.models.networks._camera import backward_flow
 from vsodpipe.models.networks._losses import soft_iou
 from vsodpipe.models.networks._memory import remembered
 from vsodpipe.models.networks._moving_photos import TRAINS_ON as TRAINS_ON
+from vsodpipe.models.networks._outlines import Sighting, outline
 from vsodpipe.models.networks._over_time import Shot, resized_flow
 from vsodpipe.models.networks._still_motion import FINE, Photo
-from vsodpipe.models.networks._tracking import Sighting, track
+from vsodpipe.models.networks._tracking import Key, agreed, filled
 from vsodpipe.models.networks._windows import WHOLE, Window, window
 from vsodpipe.models.recipe import Stage, positive, read_stages
 
@@ -121,16 +124,27 @@ class Objects(nn.Module):
         super().__init__()
         self.head = Head(options.width)
 
-    def forward(self, img: Tensor, flow: Tensor, tokens: Tensor | None = None) -> dict[str, Tensor]:
+    def forward(
+        self,
+        img: Tensor,
+        flow: Tensor,
+        tokens: Tensor | None = None,
+        *,
+        before: Future[Any] | None = None,
+        after: Future[Any] | None = None,
+    ) -> dict[str, Tensor]:
         """Map `img` (B, T, 3, H, W) in 0..1 and `flow` (B, T, 2, H, W) in pixels to logits.
 
         The flow leads to the next frame; that of the last frame is not used. The result `saliency`
         is (B, T, 1, H, W). In training, the arguments are those of the head: `tokens`, and instead
         of the flow a map of what moves.
+
+        A single clip can go on from one that ended with its first frame: `before` is the `after` of
+        that one, which may still be at work in another thread.
         """
         if tokens is not None:
             return {"saliency": self.head(tokens, img, as_input(flow))}
-        clips = [self._clip(*clip) for clip in zip(img, flow, strict=True)]
+        clips = [self._clip(*clip, before, after) for clip in zip(img, flow, strict=True)]
         return {"saliency": torch.stack(clips)}
 
     def fixed_networks(self) -> tuple[nn.Module, ...]:
@@ -139,26 +153,39 @@ class Objects(nn.Module):
         device = self.head.out.weight.device
         return embedded(device), _dino.backbone(device), _sam.tracker(device)
 
-    def _clip(self, img: Tensor, flow: Tensor) -> Tensor:
+    def _clip(
+        self, img: Tensor, flow: Tensor, before: Future[Any] | None, after: Future[Any] | None
+    ) -> Tensor:
         """Return the logits (T, 1, H, W) of one clip."""
         if self.training:  # tracking has no gradient: the maps of the head alone
             looks = map(self._look, img, moving_parts(img, flow, MOTION_PIXELS))
             return resized(torch.cat(list(looks)), img.shape[-2:])
         size, maps = [side // 2 for side in motion_size(img, MOTION_PIXELS)], []
+        sam = _sam.tracker(img.device)
         for frames in _over_time.shots(img):
             half = motion.half(flow[frames]) / 2
             shot = Shot(img[frames], resized_flow(half, size))
-            maps.append(track(shot, self._sightings(shot, own_motion(half))))
+            sightings = self._sightings(shot, own_motion(half), goes_on=before is not None)
+            outlines = {t: outline(sam, shot, t, sighting) for t, sighting in sightings.items()}
+            past = [Key.from_plain(key, img.device) for key in before.result()] if before else []
+            keys, past = agreed(sam, shot, outlines, past)
+            if after and frames.stop == len(img):
+                after.set_result([key.plain() for key in past])
+            maps.append(filled(sam, shot, keys))
+            before = None  # a cut follows
         return torch.cat(maps)[:, None].add_(THIN).mul_(SHARP)
 
-    def _sightings(self, shot: Shot, own: Tensor) -> dict[int, Sighting]:
-        """Return what the head marks in some frames of a shot with this `own_motion`."""
+    def _sightings(self, shot: Shot, own: Tensor, goes_on: bool = False) -> dict[int, Sighting]:
+        """Return what the head marks in some frames of a shot with this `own_motion`.
+
+        If it `goes_on` from another clip, its first frame is known.
+        """
         moving, img = steady_motion(shot, own), shot.img
         frames = [list(moving)[n] for n in _over_time.spread(len(moving), APART_LOOKS)]
         # first some whole frames, then what is in them, from nearer by
         overviews = {t: self._look(img[t], moving[t])[0] for t in frames[1::2] or frames}
         sightings = {}
-        for t in frames:
+        for t in frames[goes_on:]:
             nearest = min(overviews, key=lambda frame: abs(frame - t))
             look = shot.carried(overviews[nearest][0], nearest, t)[None]
             look = without_bystanders(look, own[t], 0, BACKGROUND)
@@ -340,7 +367,8 @@ AT_ONCE = 4
 """Clips that a CPU with as many cores predicts at once."""
 FIXED_CAMERA = True
 ANY_LENGTH = True
-REVISION = 2
+FOLLOWS = True
+REVISION = 3
 
 FLOW = {"engine": "dis", "preset": "medium", "max_side": 640}
 CHAIN = ("train", "crowds")

@@ -39,6 +39,11 @@ def uneven_groups(reach: Reach, length: int, step: int, start: int) -> Iterator[
         start = stop
 
 
+def with_next(frames: range, reach: Reach) -> range:
+    """Return the frames of a group, and the one that comes next unless the video ends."""
+    return range(frames.start, reach(frames[-1] + frames.step + 1), frames.step)
+
+
 def batches(
     samples: Iterable[tuple[Group, T]], size: Callable[[], int]
 ) -> Iterator[list[tuple[Group, T]]]:

@@ -23,6 +23,7 @@ from vsodpipe.predict import fixed_camera
 from vsodpipe.predict.film import Film, Frame
 from vsodpipe.predict.live_flow import DECODED, FilmFlow, LiveFlow, pairs_to_compare
 from vsodpipe.predict.predictor import Saliency
+from vsodpipe.predict.relay import Relay
 from vsodpipe.predict.scene_check import SceneCheck
 from vsodpipe.runtime.background import read_ahead
 from vsodpipe.runtime.progress import Reporter
@@ -68,12 +69,13 @@ def predict(
     reporter: Reporter,
     panel: LiveFlow | None = None,
     finished: int = 0,
+    relays: Sequence[Relay] = (),
 ) -> Generator[PredictedFrame]:
     """Yield the frames of `film` in order with the maps of all `networks`.
 
-    Of the first `finished` frames, those are skipped that no other map depends on. Warns of a video
-    that misleads networks with flow. Raises DataError for frames that cannot be decoded, and for a
-    film too short for flow.
+    Of the first `finished` frames, those are skipped that no other map depends on; `relays`, one
+    per network, have what these frames handed over. Warns of a video that misleads networks with
+    flow. Raises DataError for frames that cannot be decoded, and for a film too short for flow.
     """
     flows = dict.fromkeys(network.flow for network in networks if network.flow is not None)
     flows |= {panel: None} if panel is not None else {}
@@ -89,14 +91,15 @@ def predict(
             fitted = {flow: flow.fitted(head, length) for flow in flows}
         sources = {flow: FilmFlow(film, flow, reporter) for flow in dict.fromkeys(fitted.values())}
         references = _references(film, networks, fitted, sources)
-        start = _start(finished, film.length, networks, fitted)
+        relays = relays or [Relay() for _ in networks]
+        start = _start(finished, film.length, networks, fitted, relays)
         frames = islice(frames, start, None)
         stream = stack.enter_context(closing(_with_flow(frames, sources, start)))
         window = FlowWindow(film, stream, references, start)
         maps = []
-        for network in networks:
+        for network, relay in zip(networks, relays, strict=True):
             view = View(window, fitted[network.flow] if network.flow else None)
-            video = network.video(view, 0, view.step, window.reach, start)
+            video = network.video(view, 0, view.step, window.reach, start, relay)
             maps.append(stack.enter_context(closing(video)))
         corrects = [network.fixed_camera for network in networks]
         backgrounds = stack.enter_context(closing(fixed_camera.backgrounds(film, start)))
@@ -122,7 +125,11 @@ def predict(
 
 
 def _start(
-    done: int, length: int, networks: Sequence[Predictor], fitted: Mapping[LiveFlow, LiveFlow]
+    done: int,
+    length: int,
+    networks: Sequence[Predictor],
+    fitted: Mapping[LiveFlow, LiveFlow],
+    relays: Sequence[Relay],
 ) -> int:
     """Return the first frame whose flow and map have to be computed."""
     steps = [fitted[network.flow].step if network.flow else 1 for network in networks]
@@ -131,7 +138,14 @@ def _start(
     gap = max((flow.options.gap for flow in fitted.values()), default=0)
     span = math.lcm(*spans)
     # the last frames, too few for a group, are predicted with those before them
-    return max(0, min(done - 2 * gap, length - span)) // span * span
+    for start in range(min(done - 2 * gap, length - span) // span * span, 0, -span):
+        if all(
+            relay.restore(range(start, start + step))
+            for network, relay, step in zip(networks, relays, steps, strict=True)
+            if network.follows
+        ):
+            return start
+    return 0
 
 
 def _head(film: Film, frames: Iterator[Frame]) -> tuple[dict[int, Image], int, Iterator[Frame]]:

@@ -29,7 +29,8 @@ from vsodpipe.io.memory import Image
 from vsodpipe.models import outputs
 from vsodpipe.models.recipe import Data, Maps, Stage
 from vsodpipe.predict import crf as predict_crf
-from vsodpipe.predict.groups import Group, Reach, batches, full_groups, uneven_groups
+from vsodpipe.predict.groups import Group, Reach, batches, full_groups, uneven_groups, with_next
+from vsodpipe.predict.relay import Relay
 from vsodpipe.runtime.background import read_ahead
 from vsodpipe.runtime.devices import free_cache, send, torch_thread_pool
 from vsodpipe.stream import sampling, transforms
@@ -92,7 +93,9 @@ class FramePredictor:
     """Frames per second of the network in each batch but the first, which prepares the device."""
 
     def __post_init__(self) -> None:
-        if self.batch == 0:
+        if self.follows:
+            self.batch = 1
+        elif self.batch == 0:
             most = FRAMES_ON_GPU if self.device != "cpu" else 1
             self.batch = max(1, most // group_length(self.stage.data))
 
@@ -107,6 +110,11 @@ class FramePredictor:
     def fixed_camera(self) -> bool:
         """Whether maps are corrected where the camera stands still."""
         return getattr(models.load(self.model), "FIXED_CAMERA", False)
+
+    @property
+    def follows(self) -> bool:
+        """Whether each clip goes on from the one before it."""
+        return getattr(models.load(self.model), "FOLLOWS", False)
 
     def cost(self) -> dict[str, Any]:
         """Return parameters, device and, if measured, frames per second since the last call."""
@@ -141,13 +149,20 @@ class FramePredictor:
         return max(1, group_length(self.stage.data) // step) * step
 
     def video(
-        self, files: Reader, video: int, step: int = 1, reach: Reach | None = None, start: int = 0
+        self,
+        files: Reader,
+        video: int,
+        step: int = 1,
+        reach: Reach | None = None,
+        start: int = 0,
+        relay: Relay | None = None,
     ) -> Generator[tuple[int, Saliency]]:
         """Yield (frame, map) for each frame of a video in order; pass the maps to `finished`.
 
         The frames of a group are `step` apart, like the gap of their flow. `reach` is needed for a
-        video of unknown length. `start`, a multiple of `span`, skips the frames before. A few
-        batches are in memory. Raises DataError for a frame that cannot be decoded, and Stopped.
+        video of unknown length. `start`, a multiple of `span`, skips the frames before; a network
+        that `follows` then needs a restored `relay`. A few batches are in memory. Raises DataError
+        for a frame that cannot be decoded, and Stopped.
         """
         data = self.stage.data
         if reach is None:
@@ -159,7 +174,7 @@ class FramePredictor:
         refined = predict_crf.find(self.crf) if self.crf else None
         size = files.size(video)
         target = size if refined is None or refined.native else data.size
-        ask = self._asker(files, video)
+        ask, relay = self._asker(files, video), relay or Relay()
         waiting: dict[int, list[NDArray[np.float32]]] = {}
 
         def ready(first: float) -> Iterator[tuple[int, Saliency]]:
@@ -172,7 +187,10 @@ class FramePredictor:
 
         def predicted(batch: Batch) -> NDArray[np.float32]:
             is_first, begun = self._probabilities is None, time.perf_counter()
-            maps = self._maps([sample for _, sample in batch], ask, target)
+            if self.follows:
+                maps = self._followed(*batch[0], relay, target)
+            else:
+                maps = self._maps([sample for _, sample in batch], ask, target)
             if not is_first:
                 self.rates.append(at_once * len(maps) / (time.perf_counter() - begun))
             return maps
@@ -183,7 +201,11 @@ class FramePredictor:
             for frame, saliency in zip(frames, maps.result(), strict=True):
                 waiting.setdefault(frame, []).append(saliency)
 
-        samples = ((group, _load(files, video, group.frames, data)) for group in groups)
+        def sample(group: Group) -> tuple[Group, Sample]:
+            frames = with_next(group.frames, reach) if self.follows else group.frames
+            return group, _load(files, video, frames, data)
+
+        samples = map(sample, groups)
         running: deque[tuple[Batch, Future[NDArray[np.float32]]]] = deque()
         with self._starter(predicted, at_once) as begin, read_ahead(samples, self.batch) as ahead:
             for batch in batches(ahead, lambda: self.batch):
@@ -262,6 +284,15 @@ class FramePredictor:
         return np.concatenate(
             [self._maps(part, ask, target) for part in (samples[:half], samples[half:])]
         )
+
+    def _followed(
+        self, group: Group, sample: Sample, relay: Relay, target: tuple[int, int]
+    ) -> NDArray[np.float32]:
+        """Return the maps (frames, H, W) of a group that goes on from the one before it."""
+        with relay.leg(group.frames) as (before, after):
+            network = partial(self.network, before=before, after=after)
+            maps = self._maps([sample], lambda batch: network(**batch), target)
+        return maps[: len(group.frames)]
 
     def _too_small(self) -> VsodpipeError:
         height, width = self.stage.data.size

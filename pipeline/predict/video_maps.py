@@ -28,6 +28,7 @@ from vsodpipe.io.files import near, remove
 from vsodpipe.predict import film, one_pass, overlay
 from vsodpipe.predict.exports import ENDINGS, MARK, Draw, Export
 from vsodpipe.predict.options import PredictOptions
+from vsodpipe.predict.relay import Relay
 from vsodpipe.predict.video_predictor import Predictor
 from vsodpipe.runtime.background import run_behind
 from vsodpipe.runtime.progress import Reporter
@@ -36,6 +37,8 @@ IN_FLIGHT, IN_FLIGHT_BYTES = 4, 2**28
 """What may wait to be written while the network goes on: so many frames, more if they are small."""
 FLOW = ".flow"
 """Folder in unfinished maps: flow pictures for the overlay, should the run be interrupted."""
+HANDOVERS = ".handovers"
+"""Likewise: what the latest clips handed over."""
 
 
 def jobs(
@@ -207,8 +210,9 @@ class VideoJob:
         count = 0
         networks = [network for label, network in self.networks.items() if label in missing]
         panel = flows[0] if has_panel else None
+        relays = [Relay(draft / HANDOVERS) for draft in missing.values()]
         # the last file of a killed run may be incomplete
-        frames = one_pass.predict(source, networks, reporter, panel, max(0, finished - 1))
+        frames = one_pass.predict(source, networks, reporter, panel, max(0, finished - 1), relays)
         title = f"predict {source.video.name}"
         with ExitStack() as stack:
             stack.enter_context(closing(frames))
@@ -225,6 +229,7 @@ class VideoJob:
                 count = frame.number + 1
         for draft in missing.values():
             remove(draft / FLOW)
+            remove(draft / HANDOVERS)
         return count
 
 

@@ -17,6 +17,7 @@ from vsodpipe.io import images as io_images
 from vsodpipe.io import video_writer
 from vsodpipe.models.networks import _dino, _hub, objects
 from vsodpipe.predict import film, live_flow, one_pass
+from vsodpipe.predict.relay import Relay
 from vsodpipe.runtime.progress import Reporter
 
 Run = Callable[..., tuple[int, str, str]]
@@ -95,13 +96,18 @@ def test_maps_of_another_network_are_not_mixed(
 
 
 @pytest.mark.parametrize("network", ["motion", "objects"])
-def test_a_video_that_was_interrupted_in_its_last_frames(network, monkeypatch) -> None:
+def test_a_video_that_was_interrupted_in_its_last_frames(network, monkeypatch, tmp_path) -> None:
     backbone.use(monkeypatch)
     source = film.of_pictures([np.roll(textured(0), 2 * n, 1) for n in range(19)])
     predictor = vp.Predictor(network, size=(64, 96))
     predictor.stage = replace(predictor.stage, data=replace(predictor.stage.data, predict_frames=8))
     whole, rest = (
-        [frame.maps for frame in one_pass.predict(source, [predictor], Reporter(), None, finished)]
+        [
+            frame.maps
+            for frame in one_pass.predict(
+                source, [predictor], Reporter(), None, finished, [Relay(tmp_path)]
+            )
+        ]
         for finished in (0, 18)
     )
     assert np.array_equal(rest, whole[8:])

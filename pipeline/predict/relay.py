@@ -1,0 +1,69 @@
+"""What each clip of a video hands over to the next one, for networks that follow an object.
+
+A handover is named by the frame that both clips share. With a folder, the latest ones are also
+written there, so that an interrupted run continues with the same maps.
+"""
+
+from collections.abc import Iterator
+from concurrent.futures import Future
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import torch
+
+from vsodpipe.io import torch_file
+from vsodpipe.io.files import remove, replacing
+
+Handover = Future[Any]
+"""Its result holds only tensors and plain values."""
+
+RECENT = 512
+"""Frames for which the files stay: maps are written later than they are computed."""
+
+
+class Relay:
+    """The handovers of one network in one video; may be used by several threads."""
+
+    def __init__(self, folder: Path | None = None) -> None:
+        self._folder = folder
+        self._handovers: dict[int, Handover] = {}
+
+    def restore(self, frames: range) -> bool:
+        """Read what an interrupted run handed over at some frames; return whether all is there."""
+        if self._folder is None:
+            return False
+        try:
+            contents = {frame: torch_file.load(self._folder / f"{frame}.pt") for frame in frames}
+        except Exception:  # missing or damaged, which raises anything: an earlier clip makes it
+            return False
+        self._handovers = {frame: Future() for frame in frames}
+        for frame, content in contents.items():
+            self._handovers[frame].set_result(content)
+        return True
+
+    @contextmanager
+    def leg(self, frames: range) -> Iterator[tuple[Handover | None, Handover]]:
+        """Yield what a clip gets, None at the start of the video, and what it has to hand over.
+
+        `frames` are its own, without the first one of the next clip.
+        """
+        shared = frames[-1] + frames.step
+        before = self._at(frames[0]) if frames[0] >= frames.step else None
+        after = self._at(shared)
+        try:
+            yield before, after
+        except BaseException as error:
+            if not after.done():  # else the next clip would wait forever
+                after.set_exception(error)
+            raise
+        self._handovers.pop(frames[0], None)
+        if self._folder is not None:
+            self._folder.mkdir(exist_ok=True)
+            with replacing(self._folder / f"{shared}.pt") as partial:
+                torch.save(after.result(), partial)
+            for frame in frames:
+                remove(self._folder / f"{frame - RECENT}.pt")
+
+    def _at(self, frame: int) -> Handover:
+        return self._handovers.setdefault(frame, Future())

@@ -1,0 +1,112 @@
+"""Clips that go on from the one before: in threads, in slow motion, and after an interruption."""
+
+import threading
+from dataclasses import replace
+
+import numpy as np
+import pytest
+import torch
+
+import vsodpipe as vp
+from helpers import backbone
+from vsodpipe.io import images
+from vsodpipe.models.networks import objects
+from vsodpipe.predict import film, live_flow, one_pass, predictor, relay
+from vsodpipe.predict.relay import Relay
+from vsodpipe.runtime.progress import Reporter
+
+
+@pytest.fixture(autouse=True)
+def counting(monkeypatch):
+    """Let `objects` count the frames before each one; its maps are that number over 255."""
+
+    def clip(self, img, flow, before, after):
+        count, shared = before.result(10) if before else (0, img[0])
+        assert shared.equal(img[0])
+        after.set_result((count + len(img) - 1, img[-1].clone()))
+        levels = (count + torch.arange(len(img))) / 255
+        return levels.logit(1e-6).view(-1, 1, 1, 1)
+
+    backbone.use(monkeypatch)
+    monkeypatch.setattr(objects.Objects, "_clip", clip)
+    monkeypatch.setattr(objects, "FIXED_CAMERA", False)
+
+
+def frames(count):
+    ground = np.random.default_rng(0).integers(0, 255, (8, 50, 3), np.uint8)
+    return [np.roll(ground.repeat(8, 0).repeat(8, 1), 2 * n, 1)[:, :96] for n in range(count)]
+
+
+def counts(count, folder=None, finished=0):
+    network = vp.Predictor("objects", size=(64, 96))
+    network.stage = replace(network.stage, data=replace(network.stage.data, predict_frames=6))
+    source, relays = film.of_pictures(frames(count)), [Relay(folder)]
+    maps = one_pass.predict(source, [network], Reporter(), None, finished, relays)
+    return {frame.number: round(255 * float(frame.maps[0].mean())) for frame in maps}
+
+
+@pytest.mark.parametrize("threads", [1, 3])
+@pytest.mark.parametrize("gap", [1, 2, 6])
+@pytest.mark.parametrize("count", [13, 28])
+def test_each_clip_goes_on_from_the_last(count, gap, threads, monkeypatch, tmp_path):
+    def fitted(flow, *_):
+        return replace(flow, options=replace(flow.options, gap=gap))
+
+    monkeypatch.setattr(live_flow.LiveFlow, "fitted", fitted)
+    monkeypatch.setattr(predictor.FramePredictor, "_at_once", lambda self: threads)
+    monkeypatch.setattr(torch, "get_num_threads", lambda: threads)
+    assert counts(count, tmp_path) == {n: n // gap for n in range(count)}
+    rest = counts(count, tmp_path, finished=count - 1)
+    assert rest == {n: n // gap for n in range(min(rest), count)}
+    assert count < 28 or min(rest) >= 12
+
+
+def test_it_continues_before_a_handover_that_is_missing_or_damaged(tmp_path):
+    counts(30, tmp_path)
+    assert min(counts(30, tmp_path, finished=22)) == 18
+    (tmp_path / "18.pt").write_bytes(b"")
+    (tmp_path / "12.pt").unlink()
+    assert counts(30, tmp_path, finished=22) == {n: n for n in range(6, 30)}
+    assert counts(30, None, finished=22) == {n: n for n in range(30)}
+
+
+def test_only_the_latest_handovers_stay(tmp_path, monkeypatch):
+    monkeypatch.setattr(relay, "RECENT", 6)
+    monkeypatch.setattr(objects, "AT_ONCE", 1)
+    counts(30, tmp_path)
+    assert {file.name for file in tmp_path.iterdir()} == {"24.pt", "30.pt"}
+
+
+def test_a_clip_that_fails_does_not_keep_the_next_one_waiting():
+    handovers, errors = Relay(), []
+
+    def second():
+        with handovers.leg(range(6, 12)) as (before, after):
+            errors.append(before.exception(10))
+
+    thread = threading.Thread(target=second)
+    thread.start()
+    with pytest.raises(ZeroDivisionError), handovers.leg(range(6)):
+        raise ZeroDivisionError
+    thread.join()
+    assert isinstance(errors[0], ZeroDivisionError)
+
+
+def test_predict_continues_and_leaves_only_maps(vsodpipe, tmp_path, monkeypatch):
+    (tmp_path / "film").mkdir()
+    for number, frame in enumerate(frames(70)):
+        (tmp_path / f"film/{number:05d}.png").write_bytes(images.encode_png(frame))
+    monkeypatch.setattr(predictor, "input_size", lambda data, native: native)
+    call, real = ("predict", "film", "--checkpoint", "objects"), predictor.FramePredictor.finished
+    with monkeypatch.context() as patch:
+        patch.setattr(
+            predictor.FramePredictor,
+            "finished",
+            lambda *args: real(*args) if args[3] < 50 else 1 / 0,
+        )
+        assert vsodpipe(*call)[0] == 1
+    code, _, err = vsodpipe(*call)
+    assert code == 0 and "continuing at frame 32" in err
+    maps = sorted((tmp_path / "film_maps").glob("*.png"))
+    assert [images.read_map(file).max() for file in maps] == list(range(70))
+    assert not any(path.is_dir() for path in (tmp_path / "film_maps").iterdir())
