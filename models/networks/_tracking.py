@@ -29,7 +29,7 @@ LIVELY = 0.7
 WEAK, AGEING = 0.55, 0.97
 """An outline with less than this share of the best score is a guess, as when the object rests.
 Scores shrink by this factor from clip to clip, so that newer outlines take over."""
-MORE_KEYS, DOUBT = 0.16, 0.55
+MORE_KEYS, DOUBT = 0.16, 0.8
 """Share of the frames that may become further key frames, and the `doubt` that asks for one."""
 
 

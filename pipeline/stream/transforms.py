@@ -96,6 +96,8 @@ def _resize(key: str, value: Tensor, size: tuple[int, int], rule: str, soft: boo
         return F.interpolate(value, size, mode="nearest-exact")
     if rule == "bicubic" and key != "gt" and not is_vectors(value):
         return torch.stack([_bicubic(picture, size) for picture in value])
+    if is_vectors(value):  # three times as fast as with x and y side by side in memory
+        value = value.contiguous()
     resized = F.interpolate(value, size, mode="bilinear", antialias=True)
     if is_vectors(value):  # in pixels of the new size
         resized *= torch.tensor((size[1] / width, size[0] / height)).view(2, 1, 1)
