@@ -62,8 +62,8 @@ class Dino(nn.Module):
         x = self.projection(img)
         size = x.shape[2:]
         of_class, places = self.position_embeddings.split((1, SIDE**2), 1)
-        grid = places.float().mT.unflatten(2, (SIDE, SIDE))
-        places = F.interpolate(grid, size, mode="bicubic", antialias=True).to(x.dtype)
+        grid = places.mT.unflatten(2, (SIDE, SIDE))
+        places = F.interpolate(grid, size, mode="bicubic", antialias=True)
         x = (x + places).flatten(2).mT
         x = torch.cat(((self.cls_token + of_class).expand(len(x), -1, -1), x), 1)
         tokens = []
@@ -89,18 +89,16 @@ def backbone(device: torch.device) -> nn.Module:
     state.pop("mask_token")
     network = Dino()
     _hub.load_strictly(network, state, f"{_downloads.DINO} as backbone")
-    return network.to(device, precision(device)).eval().requires_grad_(False)
+    return network.to(device).eval().requires_grad_(False)
 
 
-def precision(device: torch.device) -> torch.dtype:
-    # half on a GPU: maps change by one grey level at most. A CPU is slower with it
-    return torch.float16 if device.type == "cuda" else torch.float32
+def tokens(img: Tensor, half: bool = False) -> Tensor:
+    """Map frames (N, 3, 14 r, 14 c) in 0..1 to normalised tokens (N, 3 WIDTH, r, c) in float32.
 
-
-def tokens(img: Tensor) -> Tensor:
-    """Map frames (N, 3, 14 r, 14 c) in 0..1 to normalised tokens (N, 3 WIDTH, r, c) in float32."""
+    `half` lets a GPU use half precision. The head does not mind, but SAM does: a box that moves by
+    a pixel changes its outline.
+    """
     mean, std = (img.new_tensor(levels).view(3, 1, 1) for levels in (MEAN, STD))
-    with torch.no_grad(), torch.autocast(img.device.type, enabled=False):
-        frames = ((img.float() - mean) / std).to(precision(img.device))
-        all_tokens: Tensor = backbone(img.device)(frames)
+    with torch.no_grad(), torch.autocast(img.device.type, enabled=half and img.is_cuda):
+        all_tokens: Tensor = backbone(img.device)((img.float() - mean) / std)
     return all_tokens.float()

@@ -25,7 +25,7 @@ PASSING, SMALL = 0.04, 0.15
 small below this share of both."""
 MOST = 0.55
 """What moves without passing must be this share of the rough map to stand for the object."""
-SPEEDS, TRUST = (0.1, 0.35), (0.4, 1)
+SPEEDS, TRUST = (0.1, 0.22), (0.4, 1)
 """The speed of what rests and of what surely moves, and the factors of their scores."""
 
 
@@ -47,8 +47,16 @@ class Outline(NamedTuple):
     picture: _sam.Features
     sighting: Sighting
     logits: Tensor
-    score: float
-    """How much speaks for it, from 0 to about 3.5."""
+    quality: float
+    """The IoU that SAM expects."""
+
+    @property
+    def score(self) -> float:
+        """How much speaks for it, from 0 to about 3.5: less if it hardly moves."""
+        mask, (rough, moving, _) = self.logits > 0, self.sighting
+        fit = float(iou(mask, rough > 0) + MOTION * iou(mask, moving > 0))
+        trust = np.interp(pace(self.sighting, mask), SPEEDS, TRUST)
+        return float(trust * (QUALITY * self.quality + fit))
 
 
 def outline(sam: _sam.Sam, shot: Shot, t: int, sighting: Sighting) -> Outline:
@@ -60,9 +68,7 @@ def outline(sam: _sam.Sam, shot: Shot, t: int, sighting: Sighting) -> Outline:
     crop = crop_around(box(sighting.rough > 0), shot.size, MARGIN)
     picture = seen(sam, shot.img[t], crop)
     sighting = Sighting(*(cropped(levels, crop, shot) for levels in sighting))
-    logits, score = _best_outline(sam, picture, sighting, passes)
-    trust = float(np.interp(pace(sighting, logits > 0), SPEEDS, TRUST))
-    return Outline(crop, picture, sighting, logits, trust * score)
+    return Outline(crop, picture, sighting, *_best_outline(sam, picture, sighting, passes))
 
 
 def pace(sighting: Sighting, mask: Tensor) -> float:
@@ -73,7 +79,7 @@ def pace(sighting: Sighting, mask: Tensor) -> float:
 def _best_outline(
     sam: _sam.Sam, picture: _sam.Features, sighting: Sighting, passes: bool
 ) -> tuple[Tensor, float]:
-    """Return the outline of all that is marked, or of its part that moves, with a score."""
+    """Return the outline of all that is marked, or of its part that moves, with its quality."""
     rough, moving = sighting.rough.clamp(-5, 5), sighting.moving
     outlines = (
         _outline(sam, picture, rough, with_hint=True),
@@ -84,7 +90,7 @@ def _best_outline(
     best = int((scores + (MOTION_IF_PASSING if passes else MOTION) * motion).argmax())
     if not passes and iou(logits[1] > 0, rough > 0) < MOST:  # only the neck of a swan
         best = 0
-    return logits[best], float(scores[best] + motion[best])
+    return logits[best], float(quality[best])
 
 
 def _outline(

@@ -156,8 +156,8 @@ def _corrected(sam: Sam, shot: Shot, t: int, own: Outline, voters: Sequence[Key]
     is_cut = (((inside - 0.5).abs() == 0.5) & ((corners - 0.5).abs() < 0.49)).any()
     crop = crop_around(corners, shot.size, 2 if is_cut else 1.5)
     if is_cut or 4 * mask[crop].numel() <= mask[key.crop].numel():
-        key = _followed(sam, shot, t, crop, [voters[0], key]) or key
-    return key._replace(score=own.score)
+        return (_followed(sam, shot, t, crop, [voters[0], key]) or key)._replace(score=key.score)
+    return key
 
 
 def _voted(outline: Tensor, vote: Tensor, sighting: Sighting) -> Tensor:

@@ -347,7 +347,7 @@ def seen(img: Tensor, mask: Tensor, size: tuple[int, int]) -> Photo:
     """Return a picture (3, H, W) of the native `size` with its mask (1, H, W) for the training."""
     patches, small = patches_of(img[None], grid(*size, least=_still_motion.ROWS))
     levels = F.interpolate(mask[None].float(), small.shape[-2:], mode="area")
-    return Photo(_dino.tokens(patches)[0].half(), small[0], levels[0])
+    return Photo(_dino.tokens(patches, half=True)[0].half(), small[0], levels[0])
 
 
 def loss(
