@@ -43,7 +43,7 @@ def main() -> None:
         predictor.cost()  # loads the fixed networks
     print(f"{platform.machine()}, one thread, torch {torch.__version__}\n")
     titles = [f"{name} {column}" for name in NETWORKS for column in COLUMNS]
-    print("| video |", " | ".join(titles), "|\n|", " --- |" * (1 + len(titles)))
+    print("| video |", " | ".join(titles), "|\n|" + " --- |" * (1 + len(titles)))
     rows = []
     for video in videos:
         files = sorted((options.davis / "Annotations/480p" / video).glob("*.png"))

@@ -63,7 +63,7 @@ def agreed(
     That is the last key frame, which stands for frame 0 there, and then the best ones so far.
     """
     ranked = sorted(outlines, key=lambda t: -outlines[t].score)
-    least = WEAK * max(item.score for item in (*outlines.values(), *past))
+    least = WEAK * max([own.score for own in outlines.values()] + [key.score for key in past])
     keys = {0: past[0]} if past else {}
     # an outline votes as it is until it has been corrected itself
     candidates = {t: _unchanged(sam, outlines[t]) for t in ranked[: VOTERS + 1]}

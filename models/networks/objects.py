@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from functools import cache, partial
 from itertools import pairwise
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 import torch
 import torch.nn.functional as F
@@ -272,7 +272,8 @@ def embedded(device: torch.device) -> motion.Motion:
     network.load_state_dict(saved["state_dict"])
     for layers in network.float().eval().modules():  # a fifth faster without its batch norms
         if isinstance(layers, nn.Sequential) and isinstance(layers[1], nn.BatchNorm2d):
-            layers[0], layers[1] = fuse_conv_bn_eval(layers[0], layers[1]), nn.Identity()
+            convolution = cast(nn.Conv2d, layers[0])
+            layers[0], layers[1] = fuse_conv_bn_eval(convolution, layers[1]), nn.Identity()
     return network.to(device).requires_grad_(False)
 
 
