@@ -94,6 +94,8 @@ class FramePredictor:
 
     def __post_init__(self) -> None:
         if self.follows:
+            if self.batch > 1:
+                self.say(f"{self.model} takes one clip after the other, not {self.batch} at once.")
             self.batch = 1
         elif self.batch == 0:
             most = FRAMES_ON_GPU if self.device != "cpu" else 1
@@ -164,6 +166,7 @@ class FramePredictor:
         that `follows` then needs a restored `relay`. A few batches are in memory. Raises DataError
         for a frame that cannot be decoded, and Stopped.
         """
+        assert relay or not (start and self.follows), "it would wait for the clip before forever"
         data = self.stage.data
         if reach is None:
             count = len(files.frames(video))

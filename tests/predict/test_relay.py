@@ -70,6 +70,11 @@ def test_it_continues_before_a_handover_that_is_missing_or_damaged(tmp_path):
     assert counts(30, None, finished=22) == {n: n for n in range(30)}
 
 
+def test_a_batch_of_clips_gets_a_warning(capsys):
+    assert vp.Predictor("objects", batch_size=3).batch == 1
+    assert "one clip after the other, not 3 at once" in capsys.readouterr().err
+
+
 def test_only_the_latest_handovers_stay(tmp_path, monkeypatch):
     monkeypatch.setattr(relay, "RECENT", 6)
     monkeypatch.setattr(objects, "AT_ONCE", 1)
