@@ -45,13 +45,13 @@ class Sam(Layers):
     """The network, with the names of Hugging Face's file."""
 
     def encode(self, img: Tensor) -> Features:
-        """Return the features of a picture (3, S, S) in 0..1; S is a multiple of 64."""
+        """Return the features of a picture (3, S, S) in 0..1; S is a multiple of 224."""
         trunk, decoder = self.vision_encoder.backbone, self.mask_decoder
         x = (img[None].movedim(1, 3) - img.new_tensor(MEAN)) / img.new_tensor(STD)
         x = trunk.patch_embed.projection(x.contiguous(), 4)
         side = x.shape[1]
         x = x + _positions(trunk, side)
-        windows = (8, 8, 4, 4, *(side // 8, side // 4) * 3, side // 8, side // 16)
+        windows = (8, 8, 4, 4, *(14, side // 4) * 3, 14, 7)
         levels = []
         for block, window in zip(trunk.blocks, windows, strict=True):
             if hasattr(block, "proj"):

@@ -87,8 +87,8 @@ def agreed(
         if key is None and t in outlines:
             key = _corrected(sam, shot, t, outlines[t], voters(t))
         keys[t] = key or past[0]
-    future = (keys[max(keys)], *voters())
-    return keys, [key._replace(score=AGEING * key.score) for key in future]
+    handover = (keys[max(keys)], *voters())
+    return keys, [key._replace(score=AGEING * key.score) for key in handover]
 
 
 def filled(sam: Sam, shot: Shot, keys: Mapping[int, Key]) -> Tensor:
@@ -125,7 +125,7 @@ def _best(keys: Iterable[Key]) -> list[Key]:
 
 
 def _search(sam: Sam, picture: Features, guides: Iterable[Key]) -> Tensor | None:
-    """Return logits of the object of up to three `guides`, the first; None if it is absent."""
+    """Return logits of what the first three `guides` with an object show; None if it is absent."""
     memories = list(dict.fromkeys(key.memory for key in guides if not key.is_empty))
     return sam.find(picture, memories[:3]) if memories else None
 

@@ -227,6 +227,7 @@ class FramePredictor:
     @contextmanager
     def _starter(self, work: Callable[[T], R], at_once: int) -> Iterator[Callable[[T], Future[R]]]:
         """Yield a function that starts `work`, in one of `at_once` threads if there are several."""
+        self._parts()  # loads the fixed ones together, and before several threads do
         if at_once == 1:
 
             def start(item: T) -> Future[R]:
@@ -236,7 +237,6 @@ class FramePredictor:
 
             yield start
             return
-        self._parts()  # loads the fixed ones, before several threads do
         threads = torch.get_num_threads() // at_once
         with torch_thread_pool(at_once, "clips", threads) as pool:
             yield lambda item: pool.submit(work, item)
@@ -292,7 +292,7 @@ class FramePredictor:
         self, group: Group, sample: Sample, relay: Relay, target: tuple[int, int]
     ) -> NDArray[np.float32]:
         """Return the maps (frames, H, W) of a group that goes on from the one before it."""
-        with relay.leg(group.frames) as (before, after):
+        with relay.clip(group.frames) as (before, after):
             network = partial(self.network, before=before, after=after)
             maps = self._maps([sample], lambda batch: network(**batch), target)
         return maps[: len(group.frames)]

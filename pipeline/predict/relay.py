@@ -35,7 +35,7 @@ class Relay:
             return False
         try:
             contents = {frame: torch_file.load(self._folder / f"{frame}.pt") for frame in frames}
-        except Exception:  # missing or damaged, which raises anything: an earlier clip makes it
+        except Exception:  # a damaged file raises anything; the run then starts a clip earlier
             return False
         self._handovers = {frame: Future() for frame in frames}
         for frame, content in contents.items():
@@ -43,7 +43,7 @@ class Relay:
         return True
 
     @contextmanager
-    def leg(self, frames: range) -> Iterator[tuple[Handover | None, Handover]]:
+    def clip(self, frames: range) -> Iterator[tuple[Handover | None, Handover]]:
         """Yield what a clip gets, None at the start of the video, and what it has to hand over.
 
         `frames` are its own, without the first one of the next clip.

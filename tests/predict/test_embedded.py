@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 import vsodpipe as vp
 from helpers import backbone
 from vsodpipe import flows
+from vsodpipe.errors import WeightsError
 from vsodpipe.flows.video import FlowOptions
 from vsodpipe.io import images as io_images
 from vsodpipe.io import video_writer
@@ -74,6 +75,14 @@ def test_without_the_backbone_the_small_network_answers(
     assert code == 2 and "cannot download facebook/dinov2-small" in err
 
 
+@pytest.mark.usefixtures("offline")
+@pytest.mark.parametrize("at_once", [1, 2])
+def test_one_line_names_both_downloads(at_once, monkeypatch) -> None:
+    monkeypatch.setattr(objects, "AT_ONCE", at_once)
+    with pytest.raises(WeightsError, match="dinov2-small .* and .*sam2.1-hiera-tiny"):
+        list(vp.Predictor("objects")([textured(0)] * 2))
+
+
 def test_whole_objects_in_python(dog: tuple[Frames, list[NDArray[np.bool_]]]) -> None:
     backbone.download()
     frames, masks = dog
@@ -111,6 +120,31 @@ def test_a_video_that_was_interrupted_in_its_last_frames(network, monkeypatch, t
         for finished in (0, 18)
     )
     assert np.array_equal(rest, whole[8:])
+
+
+@pytest.mark.parametrize("cut", [7, 8, 9, 16])
+def test_nothing_is_handed_over_across_a_cut(cut, monkeypatch) -> None:
+    """Clips share the frames 8 and 16. A shot begins without a past, and has one from then on."""
+    backbone.use(monkeypatch)
+    starts, agreed = [], objects.agreed
+
+    def watched(sam, shot, outlines, past):
+        starts.append((len(shot.img), bool(past)))
+        return agreed(sam, shot, outlines, past)
+
+    monkeypatch.setattr(objects, "agreed", watched)
+    monkeypatch.setattr(objects, "AT_ONCE", 1)
+    frames = [np.roll(textured(0) // 4, 2 * n, 1) + np.uint8(190 * (n >= cut)) for n in range(22)]
+    predictor = vp.Predictor("objects", size=(64, 96))
+    predictor.stage = replace(predictor.stage, data=replace(predictor.stage.data, predict_frames=8))
+    assert len(list(predictor(frames))) == 22
+    expected = []
+    for first, stop in ((0, 9), (8, 17), (16, 22)):
+        if first < cut < stop:
+            expected += [(cut - first, first > 0), (stop - cut, False)]
+        else:
+            expected.append((stop - first, first > 0))
+    assert starts == expected
 
 
 def textured(seed: int, height: int = 96, width: int = 160) -> NDArray[np.uint8]:

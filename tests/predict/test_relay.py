@@ -86,12 +86,12 @@ def test_a_clip_that_fails_does_not_keep_the_next_one_waiting():
     handovers, errors = Relay(), []
 
     def second():
-        with handovers.leg(range(6, 12)) as (before, after):
+        with handovers.clip(range(6, 12)) as (before, after):
             errors.append(before.exception(10))
 
     thread = threading.Thread(target=second)
     thread.start()
-    with pytest.raises(ZeroDivisionError), handovers.leg(range(6)):
+    with pytest.raises(ZeroDivisionError), handovers.clip(range(6)):
         raise ZeroDivisionError
     thread.join()
     assert isinstance(errors[0], ZeroDivisionError)
