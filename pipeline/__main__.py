@@ -4,15 +4,15 @@ import sys
 
 try:
     from vsodpipe.cli.app import app
-    from vsodpipe.cli.main import main
+    from vsodpipe.cli.main import main, program
     from vsodpipe.service import command
 except KeyboardInterrupt:  # Ctrl-C right after the start
     print("error: interrupted. Run the same command again.", file=sys.stderr)
     sys.exit(130)
 
-__all__ = ["app", "main"]
+__all__ = ["app", "main", "program"]
 
 command.add_server_option()
 
 if __name__ == "__main__":
-    main()
+    program()

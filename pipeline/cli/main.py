@@ -2,6 +2,7 @@
 
 import ctypes
 import os
+import signal
 import sys
 import traceback
 from contextlib import suppress
@@ -14,6 +15,7 @@ from vsodpipe.cli.app import app
 from vsodpipe.errors import VsodpipeError, unwritable
 from vsodpipe.runtime import own_code
 from vsodpipe.runtime.progress import printable
+from vsodpipe.runtime.signals import CtrlC
 
 WrongUsage: type[Exception] = typer.BadParameter.__base__ or Exception
 """Base class of the parser's errors, such as unknown options and invalid values."""
@@ -25,32 +27,49 @@ MISMATCH = (
     "both with one command; https://pytorch.org/get-started/locally shows it."
 )
 """Said when torchvision cannot register its operators with the installed torch."""
+INTERRUPTED = (130, "interrupted. Run the same command again to continue.")
+
+
+def program() -> NoReturn:
+    """Run `main` as a process of its own, which ends in one line however often Ctrl-C comes."""
+    ctrl_c = CtrlC()
+    if signal.getsignal(signal.SIGINT) is signal.default_int_handler:  # not a background job
+        signal.signal(signal.SIGINT, ctrl_c)
+    try:
+        code, message = _run()
+        ctrl_c.ending(code)
+    except KeyboardInterrupt:  # while an error, or an earlier Ctrl-C, was on its way here
+        code, message = INTERRUPTED
+        ctrl_c.ending(code)
+    _exit(code, message)
 
 
 def main() -> None:
     """Run the command line and exit with its code."""
+    _exit(*_run())
+
+
+def _run() -> tuple[int, str]:
+    """Run the command line; return its exit code, and its error if it has one."""
     _reuse_memory()
     try:
         code = app(prog_name="vsodpipe", standalone_mode=False) or 0
     except VsodpipeError as error:
-        _fail(str(error), error.exit_code)
+        return error.exit_code, str(error)
     except WrongUsage as error:
-        _refuse(error)
+        return _refusal(error)
     except OSError as error:
         code = unwritable("", error).exit_code
-        _fail(f"{error.filename or 'a file'}: {error.strerror or error}.", code)
+        return code, f"{error.filename or 'a file'}: {error.strerror or error}."
     except Exception as error:
         if os.environ.get("VSODPIPE_DEBUG"):
             traceback.print_exc()
         if "operator torchvision::" in str(error):
-            _fail(MISMATCH, 1)
-        reason = f"{type(error).__name__}: {error}"
-        if place := own_code.line_of(error):
-            _fail(f"{place}: {reason} (VSODPIPE_DEBUG=1 shows the traceback).", 1)
-        _fail(f"unexpected {reason} (VSODPIPE_DEBUG=1 shows the traceback). Please report it.", 1)
-    if code == 130:  # Ctrl-C
-        _fail("interrupted. Run the same command again to continue.", 130)
-    sys.exit(code)
+            return 1, MISMATCH
+        reason = f"{type(error).__name__}: {error} (VSODPIPE_DEBUG=1 shows the traceback)."
+        place = own_code.line_of(error)
+        return 1, f"{place}: {reason}" if place else f"unexpected {reason} Please report it."
+    return INTERRUPTED if code == 130 else (code, "")
 
 
 def _reuse_memory() -> None:
@@ -66,20 +85,21 @@ def _reuse_memory() -> None:
         mallopt(mmap_max, 0)
 
 
-def _refuse(error: Any) -> NoReturn:
-    """Print a usage error in one line, or the help if there were no arguments."""
+def _refusal(error: Any) -> tuple[int, str]:
+    """Return a usage error in one line, or print the help if there were no arguments."""
     if not (message := error.format_message()):
         error.show()
-        sys.exit(error.exit_code)
+        return error.exit_code, ""
     reason = message.replace("Value error, ", "").rstrip(".").replace("?.", "?")
     reason += "" if reason.endswith("?") else "."
     command = error.ctx.command_path if error.ctx else "vsodpipe"
-    _fail(f"{reason} See: {command} --help", error.exit_code)
+    return error.exit_code, f"{reason} See: {command} --help"
 
 
-def _fail(message: str, code: int) -> NoReturn:
+def _exit(code: int, message: str) -> NoReturn:
     line = printable(" ".join(message.split()))
     if len(line) > LONGEST:  # it may quote a corrupt file
         line = f"{line[: LONGEST // 2]} ... {line[-LONGEST // 2 :]}"
-    print(f"error: {line}", file=sys.stderr)
+    if line:
+        print(f"error: {line}", file=sys.stderr)
     sys.exit(code)

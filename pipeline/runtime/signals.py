@@ -1,15 +1,41 @@
 """Stopping cleanly on Ctrl-C and SIGTERM."""
 
+import math
 import multiprocessing
 import os
 import signal
 import threading
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from types import FrameType
 
 SIGNALS = (signal.SIGINT, signal.SIGTERM)
+ECHO = 0.5
+"""Seconds within which a second Ctrl-C belongs to the first: a double tap, or a launcher that
+passes on what the terminal has sent already."""
+
+
+class CtrlC:
+    """A handler of SIGINT for a whole process, which does not interrupt its own cleaning up."""
+
+    def __init__(self) -> None:
+        self.last = -math.inf
+        self.exit_code: int | None = None
+
+    def __call__(self, number: int, frame: FrameType | None) -> None:
+        """Raise KeyboardInterrupt; once the command has an exit code, stop waiting for threads."""
+        if time.monotonic() < self.last + ECHO:
+            return
+        self.last = time.monotonic()
+        if self.exit_code is None:
+            raise KeyboardInterrupt
+        os._exit(self.exit_code)
+
+    def ending(self, exit_code: int) -> None:
+        """Note that the command is over, and give it a moment for its last words."""
+        self.last, self.exit_code = time.monotonic(), exit_code
 
 
 @dataclass

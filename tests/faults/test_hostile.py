@@ -626,7 +626,7 @@ def test_every_command_escapes_names(
 
 def test_an_error_stays_short(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit):
-        cli_main._fail("x" * 10**6 + "\n\x1b[2J. Fix it.", 2)
+        cli_main._exit(2, "x" * 10**6 + "\n\x1b[2J. Fix it.")
     printed = capsys.readouterr().err
     assert printed.count("\n") == 1 and len(printed) < cli_main.LONGEST + 100
     assert printed.endswith("\\x1b[2J. Fix it.\n")

@@ -153,7 +153,7 @@ def _run(
         arm(Fault(**fault), f"{log}.count")
     try:
         if code is None:
-            __main__.main()
+            __main__.program()
         else:
             sys.path.insert(0, "")
             exec(compile(code, "<program of a test>", "exec"), {"__name__": "__main__"})
@@ -349,7 +349,7 @@ class Zygote:
             self.ended(pid, 60)
             code = 1000
         counted = Path(f"{self._logs[pid]}.count")
-        events = int(counted.read_text()) if counted.is_file() else 0
+        events = int(counted.read_text() or 0) if counted.is_file() else 0
         counted.unlink(missing_ok=True)
         return Ended(code, self.said(pid, "out"), self.said(pid), events)
 
