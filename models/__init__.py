@@ -32,6 +32,7 @@ and optionally:
     AT_ONCE     clips that a CPU with as many cores predicts at once (default: 1, to save memory)
     FIXED_CAMERA  True corrects its maps where the camera stands still (default: False)
     ANY_LENGTH  True lets the last clip of a video be shorter or longer, instead of overlapping
+    ANY_FLOW_SIZE  True leaves flow vectors as small as they are computed, in their own pixels
     FOLLOWS     True lets each clip go on from the one before: they share a frame, and forward gets
                 the futures `before` (None at the start) to wait for, and `after` to set
     REVISION    a number that rises when the same weights give other maps, so that none are mixed

@@ -48,18 +48,20 @@ def between(shot: Shot, t: int, maps: Mapping[int, Tensor]) -> Tensor:
     img = _sampled(shot.img[t], places)
     votes, weights = torch.zeros_like(img[:2])
     for key, logits in maps.items():
-        source = torch.cat((shot.img[key], logits[None]))
         way = 2 * shot.way(t, key) / img.new_tensor(mask.shape[::-1]).view(2, 1, 1)
-        along_flow = _sampled(source, places + _sampled(way, places).movedim(0, 2))
-        as_a_whole = _sampled(source, places + way[:, mask].median(1).values)
+        along_flow, as_a_whole = (
+            torch.cat([_sampled(part, places + step) for part in (shot.img[key], logits[None])])
+            for step in (_sampled(way, places).movedim(0, 2), way[:, mask].median(1).values)
+        )
         for view in (along_flow, _aligned(as_a_whole, img)):
             padded = F.pad(view, (3, 3, 3, 3), mode="replicate")
             for down, right in NUDGES:
                 nudged = padded.narrow(1, 3 + down, SIDE).narrow(2, 3 + right, SIDE)
-                error = _blurred((nudged[:3] - img).abs_().mean(0)) + NOISE
-                weight = 1 / (abs(t - key) * error.square_().square_())
-                votes.addcmul_(weight, nudged[3])
-                weights += weight
+                red, green, blue = (nudged[:3] - img).abs_()
+                error = _summed(red.add_(green).add_(blue)).add_(27 * NOISE)
+                weight = error.square_().square_().reciprocal_()
+                votes.addcmul_(weight, nudged[3], value=1 / abs(t - key))
+                weights.add_(weight, alpha=1 / abs(t - key))
     return pasted(votes / weights, crop, shot.size)
 
 
@@ -72,14 +74,14 @@ def _aligned(view: Tensor, img: Tensor) -> Tensor:
     """Return colours and logits (4, S, S), moved by a flow of their own to fit `img`."""
     target, source = ((255 * x[:3].mean(0)).byte().cpu().numpy() for x in (img, view))
     dis = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_MEDIUM)
-    dis.setPatchStride(4)
+    dis.setPatchStride(6)
     dis.setVariationalRefinementIterations(2)
     flow = torch.from_numpy(dis.calc(target, source, None))  # type: ignore[call-overload]
     return warp(view[None], flow.movedim(2, 0)[None].to(view))[0]
 
 
-def _blurred(x: Tensor) -> Tensor:
-    """Return the mean of 3x3 pixels; several times faster than `avg_pool2d` on a CPU."""
+def _summed(x: Tensor) -> Tensor:
+    """Return the sum of 3x3 pixels; several times faster than `avg_pool2d` on a CPU."""
     x = F.pad(x[None], (1, 1, 1, 1), mode="replicate")[0]
-    x = x[:-2] + x[1:-1] + x[2:]
-    return (x[:, :-2] + x[:, 1:-1] + x[:, 2:]) / 9
+    x = (x[:-2] + x[1:-1]).add_(x[2:])
+    return (x[:, :-2] + x[:, 1:-1]).add_(x[:, 2:])

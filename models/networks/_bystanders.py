@@ -9,7 +9,7 @@ import torch
 from torch import Tensor
 
 from vsodpipe.models.networks._camera import backward_flow, camera_flow, warp
-from vsodpipe.models.networks._over_time import resized_flow, smoothed
+from vsodpipe.models.networks._over_time import Shot, resized_flow, smoothed
 
 FADE, FAST = 0.8, 0.003
 """What the frames around count for `own_motion`, and what is never weak, as a share of a side."""
@@ -22,12 +22,12 @@ it is larger than this share of what is strong."""
 AROUND = np.ones((5, 5), np.uint8)
 
 
-def own_motion(flow: Tensor) -> Tensor:
-    """Return how far things move by themselves, (T, h, w), in the frames around each.
+def own_motion(shot: Shot) -> Tensor:
+    """Return how far things move by themselves in the frames around each, at a quarter of the size.
 
-    `flow` (T, 2, H, W) leads to the next frame; that of the last frame is not used.
+    The result is (T, h, w), in its own pixels.
     """
-    flow = resized_flow(flow, [max(1, side // 2) for side in flow.shape[-2:]])
+    flow = resized_flow(shot.flow, [max(1, side // 4) for side in shot.size])
     camera, back, last = camera_flow(flow), backward_flow(flow), len(flow) - 1
     rest = flow - camera
     pace = torch.hypot(*camera.unbind(1))

@@ -3,6 +3,8 @@
 Legend: N frames, H W rows and columns. Flow is (N, 2, H, W), x then y, in pixels.
 """
 
+from functools import lru_cache
+
 import torch
 import torch.nn.functional as F
 from torch import Tensor
@@ -15,10 +17,17 @@ POINTS = 45
 
 def warp(picture: Tensor, flow: Tensor) -> Tensor:
     """Sample `picture` (N, C, H, W) at every pixel displaced by `flow`; the border is repeated."""
-    height, width = flow.shape[-2:]
-    x, y = _grid(flow)
-    at = torch.stack(((x + flow[:, 0]) * (2 / width), (y + flow[:, 1]) * (2 / height)), 1)
+    at = torch.addcmul(*_places(*flow.shape[-2:], flow.dtype, flow.device), flow)
     return F.grid_sample(picture, at.movedim(1, 3), padding_mode="border", align_corners=False)
+
+
+@lru_cache(8)
+@torch.inference_mode(False)  # a training may use them later
+def _places(height: int, width: int, dtype: torch.dtype, device: torch.device) -> list[Tensor]:
+    """Return x and y of all pixels, (2, H, W) in -1..1, and how far a pixel is from the next."""
+    x, y = _grid(torch.empty(0, height, width, dtype=dtype, device=device))
+    steps = x.new_tensor((2 / width, 2 / height)).view(2, 1, 1)
+    return [torch.stack(torch.broadcast_tensors(x, y)) * steps, steps]
 
 
 def backward_flow(forward: Tensor) -> Tensor:
@@ -27,10 +36,9 @@ def backward_flow(forward: Tensor) -> Tensor:
     Solves b(p) = -f(p + b(p)) by fixed-point iteration. Where the next frame uncovers something,
     the flow of its surroundings continues.
     """
-    flow = forward.flatten(0, -4)
-    backward = -flow
+    backward = opposite = -forward.flatten(0, -4)
     for _ in range(3):
-        backward = -warp(flow, backward)
+        backward = warp(opposite, backward)
     return backward.view_as(forward)
 
 
@@ -65,19 +73,18 @@ def _fitted(flow: Tensor) -> Tensor:
     free = zero[:1]
     stiffness = torch.cat((free, linear, linear, free, linear, linear, bent, bent)).diag()
 
+    products = (basis[:, :, None] * basis[:, None]).view(2, count, 64).sum(0)  # of each point
     weight = prior.square().expand(len(flow), -1)
     for number in range(ROUNDS):
-        weighted = basis * weight.repeat(1, 2)[..., None]  # (N, 2 n, 8)
+        normal = (weight @ products).view(-1, 8, 8) + stiffness
         # `solve` would make a GPU wait, to check for singular matrices; `stiffness` rules them out
-        numbers = torch.linalg.solve_ex(
-            basis.T @ weighted + stiffness, weighted.mT @ moved[..., None]
-        ).result
-        residual = torch.hypot(*(moved - (basis @ numbers)[..., 0]).split(count, 1))
+        numbers = torch.linalg.solve_ex(normal, (weight.repeat(1, 2) * moved) @ basis).result
+        residual = torch.hypot(*(moved - numbers @ basis.T).split(count, 1))
         share, factor = (0.6, 1.5) if number < 5 else (0.45, 1.2)
-        typical = residual.sort(1).values[:, int(count * share), None] * factor + width / 3000
+        typical = residual.kthvalue(int(count * share) + 1, 1, True).values * factor + width / 3000
         weight = prior / (1 + (residual / typical) ** 2) ** 2
 
-    a = numbers[..., None].unbind(1)  # 8 of (N, 1, 1)
+    a = numbers[..., None, None].unbind(1)  # 8 of (N, 1, 1)
     curve = a[6] * x + a[7] * y
     return torch.stack(
         (a[0] + a[1] * x + a[2] * y + curve * x, a[3] + a[4] * x + a[5] * y + curve * y), 1

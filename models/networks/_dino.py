@@ -38,8 +38,8 @@ class Layer(nn.Module):
         """Map (N, L, WIDTH) to the same shape."""
         y = self.norm1(x)
         y = attention(self.query(y), self.key(y), self.value(y), HEADS)
-        x = x + self.scale1 * self.dense(y)
-        return x + self.scale2 * self.fc2(F.gelu(self.fc1(self.norm2(x))))
+        x = x.addcmul(self.scale1, self.dense(y))
+        return x.addcmul(self.scale2, self.fc2(F.gelu(self.fc1(self.norm2(x)))))
 
 
 def norm() -> nn.LayerNorm:

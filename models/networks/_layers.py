@@ -48,6 +48,12 @@ def attention(query: Tensor, key: Tensor, value: Tensor, heads: int) -> Tensor:
     return F.scaled_dot_product_attention(*parts).transpose(1, 2).flatten(2)
 
 
+def chained(first: Layers, second: Layers, x: Tensor) -> Tensor:
+    """Apply two linear layers as one, which skips the wide result between them."""
+    weight = second.weight.flatten(1) @ first.weight.flatten(1)
+    return F.linear(x, weight, second(first.bias))
+
+
 def perceptron(mlp: Layers, x: Tensor, activation: Callable[[Tensor], Tensor] = F.relu) -> Tensor:
     """Apply the linear layers `proj_in`, `layers` if there are any, and `proj_out`."""
     for layer in (mlp.proj_in, *getattr(mlp, "layers", ())):

@@ -33,8 +33,8 @@ def shots(img: Tensor) -> list[slice]:
 
 
 def spread(count: int, apart: int) -> list[int]:
-    """Return the first and the last of `count` frames, and others at most so far `apart`."""
-    gaps = math.ceil((count - 1) / apart)
+    """Return the first and the last of `count` frames, and others about so far `apart`."""
+    gaps = max(math.ceil((count - 1) / apart - 0.5), min(count - 1, 1))
     return [round(number * (count - 1) / max(gaps, 1)) for number in range(gaps + 1)]
 
 

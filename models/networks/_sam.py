@@ -20,7 +20,7 @@ from torch import Tensor
 
 from vsodpipe.models.networks import _downloads, _hub
 from vsodpipe.models.networks._dino import MEAN, STD
-from vsodpipe.models.networks._layers import Layers, attention, perceptron
+from vsodpipe.models.networks._layers import Layers, attention, chained, perceptron
 
 EPS = 1e-5
 """Of the layer norms in the decoder and in the attention to memories."""
@@ -57,10 +57,12 @@ class Sam(Layers):
             if hasattr(block, "proj"):
                 levels.append(x)
             x = _block(block, x, window)
-        necks = zip(self.vision_encoder.neck.convs, (x, *reversed(levels)), strict=True)
-        coarse, tokens, middle, fine = (neck(level) for neck, level in necks)
-        tokens = tokens + coarse.repeat_interleave(2, 1).repeat_interleave(2, 2)
-        return Features(tokens, decoder.conv_s1(middle), decoder.conv_s0(fine))
+        coarse, tokens, middle, fine = self.vision_encoder.neck.convs
+        return Features(
+            tokens(levels[2]) + coarse(x).repeat_interleave(2, 1).repeat_interleave(2, 2),
+            chained(middle, decoder.conv_s1, levels[1]),
+            chained(fine, decoder.conv_s0, levels[0]),
+        )
 
     def outline(self, picture: Features, box: Tensor, hint: Tensor | None = None) -> Masks:
         """Return masks of the thing in `box`, two corners (x, y) in 0..1.
@@ -158,8 +160,9 @@ def _block(block: Layers, x: Tensor, window: int) -> Tensor:
     if hasattr(block, "proj"):
         x, query = _pooled(block.proj(y)), _pooled(query)
     y = attention(query.flatten(1, 2), key.flatten(1, 2), value.flatten(1, 2), x.shape[-1] // 96)
-    x = x + block.attn.proj(y.reshape(count, count, *query.shape[1:]).transpose(1, 2).reshape_as(x))
-    return x + perceptron(block.mlp, block.layer_norm2(x), F.gelu)
+    y = y.reshape(count, count, *query.shape[1:]).transpose(1, 2).reshape_as(x)
+    x = block.attn.proj(y).add_(x)
+    return perceptron(block.mlp, block.layer_norm2(x), F.gelu).add_(x)
 
 
 def _pooled(x: Tensor) -> Tensor:

@@ -29,7 +29,7 @@ LIVELY = 0.7
 WEAK, AGEING = 0.55, 0.97
 """An outline with less than this share of the best score is a guess, as when the object rests.
 Scores shrink by this factor from clip to clip, so that newer outlines take over."""
-MORE_KEYS, DOUBT = 0.16, 0.8
+MORE_KEYS, DOUBT = 0.13, 1.3
 """Share of the frames that may become further key frames, and the `doubt` that asks for one."""
 
 
@@ -93,7 +93,7 @@ def agreed(
 
 def filled(sam: Sam, shot: Shot, keys: Mapping[int, Key]) -> Tensor:
     """Return logits (T, H, W), given `keys` in the first frame, the last, and some between."""
-    keys, best = dict(keys), _best(keys.values())
+    best = _best(keys.values())
     maps = {t: pasted(key.logits, key.crop, shot.size) for t, key in keys.items()}
 
     @cache
@@ -103,18 +103,17 @@ def filled(sam: Sam, shot: Shot, keys: Mapping[int, Key]) -> Tensor:
         return (ends[1] - ends[0] - 1) * float((earlier | later).any() * (1 - iou(earlier, later)))
 
     for _ in range(int(MORE_KEYS * len(shot.img))):
-        ends = max(pairwise(sorted(keys)), key=doubt)
+        ends = max(pairwise(sorted(maps)), key=doubt)
         if doubt(ends) < DOUBT:
             break
         t, around = sum(ends) // 2, {end: maps[end] for end in ends}
         crop = crop_around(whereabouts(shot, t, around)[1], shot.size, 1.2)
-        picture = seen(sam, shot.img[t], crop)
-        logits = _search(sam, picture, [*(keys[end] for end in ends), *best])
+        earlier, later = max(n for n in keys if n < t), min(n for n in keys if n > t)
+        logits = _search(sam, seen(sam, shot.img[t], crop), [keys[earlier], keys[later], *best])
         if logits is None:
             logits = cropped(between(shot, t, around), crop, shot)
-        keys[t] = _key(sam, crop, picture, _without_speckles(logits), 0)
-        maps[t] = pasted(keys[t].logits, crop, shot.size)
-    for first, last in pairwise(sorted(keys)):
+        maps[t] = pasted(_without_speckles(logits), crop, shot.size)
+    for first, last in pairwise(sorted(maps)):
         around = {first: maps[first], last: maps[last]}
         maps |= {t: between(shot, t, around) for t in range(first + 1, last)}
     return torch.stack([maps[t] for t in sorted(maps)])

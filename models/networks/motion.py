@@ -171,7 +171,7 @@ class Motion(nn.Module):
         """Return float32 logits (B, T, 1, h, w) from `features`, the map so far and
         `colour_evidence`.
         """
-        seen = seen.clone()
+        seen = seen.clone() if torch.is_grad_enabled() else seen
         seen[:, :, FOUND] = torch.stack((2 * found - 1, colours / 2), 2)
         logits: Tensor = self.unet(seen.flatten(0, 1)).float()
         return logits.unflatten(0, seen.shape[:2])
@@ -220,13 +220,13 @@ class Motion(nn.Module):
 def greyed(img: Tensor) -> Tensor:
     """Map (..., 3, H, W) to (..., 1, H, W)."""
     red, green, blue = img.chunk(3, -3)
-    return 0.2989 * red + 0.587 * green + 0.114 * blue
+    return (0.2989 * red).add_(green, alpha=0.587).add_(blue, alpha=0.114)
 
 
 def half(x: Tensor) -> Tensor:
     """Return (..., H, W) at half the size, the mean of 2x2 pixels."""
     rows = x[..., ::2, :] + x[..., 1::2, :]  # several times faster than `avg_pool2d` on a CPU
-    return (rows[..., ::2] + rows[..., 1::2]) / 4
+    return (rows[..., ::2] + rows[..., 1::2]).div_(4)
 
 
 def compared(now: Tensor, other: Tensor, flow: Tensor) -> Tensor:
@@ -241,8 +241,8 @@ def compared(now: Tensor, other: Tensor, flow: Tensor) -> Tensor:
     source, target = now.flatten(0, 1), other.flatten(0, 1)
     errors = []
     for motion in (flow, camera):
-        full = 2 * F.interpolate(motion, scale_factor=2, mode="bilinear")
-        errors.append(half((source - warp(target, full)).abs()))
+        full = F.interpolate(2 * motion, scale_factor=2, mode="bilinear")
+        errors.append(half(warp(target, full).sub_(source).abs_()))
     motions = torch.cat((flow, flow - camera), 1) * (WIDTH / flow.shape[-1])
     return torch.cat((motions, *errors), 1).unflatten(0, clips)
 

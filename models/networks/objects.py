@@ -134,11 +134,11 @@ class Objects(nn.Module):
         before: Future[Any] | None = None,
         after: Future[Any] | None = None,
     ) -> dict[str, Tensor]:
-        """Map `img` (B, T, 3, H, W) in 0..1 and `flow` (B, T, 2, H, W) in pixels to logits.
+        """Map `img` (B, T, 3, H, W) in 0..1 and `flow` (B, T, 2, *, *) to logits.
 
-        The flow leads to the next frame; that of the last frame is not used. The result `saliency`
-        is (B, T, 1, H, W). In training, the arguments are those of the head: `tokens`, and instead
-        of the flow a map of what moves.
+        The flow leads to the next frame, in pixels of its own size; that of the last frame is not
+        used. The result `saliency` is (B, T, 1, H, W). In training, the arguments are those of the
+        head: `tokens`, and instead of the flow a map of what moves.
 
         A single clip can go on from one that ended with its first frame: `before` is the `after` of
         that one, which may still be at work in another thread.
@@ -164,9 +164,8 @@ class Objects(nn.Module):
         size, maps = [side // 2 for side in motion_size(img, MOTION_PIXELS)], []
         sam = _sam.tracker(img.device)
         for frames in _over_time.shots(img):
-            half = motion.half(flow[frames]) / 2
-            shot = Shot(img[frames], resized_flow(half, size))
-            sightings = self._sightings(shot, own_motion(half), goes_on=before is not None)
+            shot = Shot(img[frames], resized_flow(flow[frames], size).contiguous())
+            sightings = self._sightings(shot, own_motion(shot), goes_on=before is not None)
             outlines = {t: outline(sam, shot, t, sighting) for t, sighting in sightings.items()}
             past = [Key.from_plain(key, img.device) for key in before.result()] if before else []
             keys, past = agreed(sam, shot, outlines, past)
@@ -372,8 +371,9 @@ AT_ONCE = 4
 """Clips that a CPU with as many cores predicts at once."""
 FIXED_CAMERA = True
 ANY_LENGTH = True
+ANY_FLOW_SIZE = True
 FOLLOWS = True
-REVISION = 3
+REVISION = 4
 
 FLOW = {"engine": "dis", "preset": "medium", "max_side": 640}
 CHAIN = ("train", "crowds")

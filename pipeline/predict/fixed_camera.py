@@ -90,11 +90,9 @@ def _parts(film: Film, step: int) -> Iterator[Background | None]:
     """Yield the background of each `VIEWS` frames, which are `step` apart."""
     images = film.some(range(0, film.length, step))
     while len(views := [_small(image) for image in islice(images, VIEWS)]) == VIEWS:
-        are_alike = (
-            len({view.shape for view in views}) == 1
-        )  # else reading the film says what is wrong
-        background = Background(np.stack(views)) if are_alike else None
-        yield background if background and background.is_fixed else None
+        are_alike = len({view.shape for view in views}) == 1  # else reading the film says why
+        is_fixed = are_alike and Background(np.stack(views)[:, ::3, ::3]).is_fixed
+        yield Background(np.stack(views)) if is_fixed else None
 
 
 def _small(image: Image) -> Image:

@@ -68,8 +68,8 @@ class LiveFlow:
                 (flow,) = self.engine.clip([head[number], head[number + 1]])
                 motion = np.hypot(flow[..., 0], flow[..., 1]) / flow.shape[1]
                 fastest = max(fastest, float(np.percentile(motion, 98)))
-        if fastest >= LEAST_MOTION:
-            return self
+                if fastest >= LEAST_MOTION:
+                    return self
         gap = min(8, length // 4, round(2 * LEAST_MOTION / max(fastest, 1e-6)))
         return replace(self, options=replace(self.options, gap=max(self.options.gap, gap)))
 

@@ -20,6 +20,7 @@ from typing import Any, Protocol, TypeVar, runtime_checkable
 
 import numpy as np
 import torch
+import torch.nn.functional as F
 from numpy.typing import NDArray
 from torch import Tensor, nn
 
@@ -111,12 +112,15 @@ class FramePredictor:
     @property
     def fixed_camera(self) -> bool:
         """Whether maps are corrected where the camera stands still."""
-        return getattr(models.load(self.model), "FIXED_CAMERA", False)
+        return self._has("FIXED_CAMERA")
 
     @property
     def follows(self) -> bool:
         """Whether each clip goes on from the one before it."""
-        return getattr(models.load(self.model), "FOLLOWS", False)
+        return self._has("FOLLOWS")
+
+    def _has(self, trait: str) -> bool:
+        return getattr(models.load(self.model), trait, False)
 
     def cost(self) -> dict[str, Any]:
         """Return parameters, device and, if measured, frames per second since the last call."""
@@ -171,8 +175,7 @@ class FramePredictor:
         if reach is None:
             count = len(files.frames(video))
             reach = partial(min, count)
-        any_length = getattr(models.load(self.model), "ANY_LENGTH", False)
-        split = uneven_groups if any_length else full_groups
+        split = uneven_groups if self._has("ANY_LENGTH") else full_groups
         groups = split(reach, self.span(step) // step, step, start)
         refined = predict_crf.find(self.crf) if self.crf else None
         size = files.size(video)
@@ -206,7 +209,7 @@ class FramePredictor:
 
         def sample(group: Group) -> tuple[Group, Sample]:
             frames = with_next(group.frames, reach) if self.follows else group.frames
-            return group, _load(files, video, frames, data)
+            return group, _load(files, video, frames, data, self._has("ANY_FLOW_SIZE"))
 
         samples = map(sample, groups)
         running: deque[tuple[Batch, Future[NDArray[np.float32]]]] = deque()
@@ -367,9 +370,8 @@ def to_maps(logits: Tensor, options: Maps, size: tuple[int, int]) -> Tensor:
         if step == "sigmoid":
             maps = maps.sigmoid()
         elif step == "resize":
-            maps = nn.functional.interpolate(
-                maps, size, mode="bilinear", align_corners=options.aligned
-            )
+            if maps.shape[-2:] != size:
+                maps = F.interpolate(maps, size, mode="bilinear", align_corners=options.aligned)
         else:
             low, high = maps.amin((-1, -2), keepdim=True), maps.amax((-1, -2), keepdim=True)
             maps = (maps - low) / (high - low + 1e-8)
@@ -387,11 +389,15 @@ def input_size(data: Data, native: tuple[int, int]) -> tuple[int, int]:
     return height, width
 
 
-def _load(files: Reader, video: int, frames: Sequence[int], data: Data) -> Sample:
+def _load(
+    files: Reader, video: int, frames: Sequence[int], data: Data, any_flow_size: bool = False
+) -> Sample:
     """Return float32 tensors (T, 3, h, w) of some frames, at the input size of the network."""
     keys = dict.fromkeys(("img", *(key.removeprefix("ref_") for key in data.inputs)))
     read = tuple(key for key in keys if not is_zero(key, files, data))
     clip = load_clip(files, video, frames, read, data.flow)
-    clip = transforms.resize(clip, input_size(data, files.size(video)), data.resize)
-    sample = transforms.to_float(clip, data)
+    size = input_size(data, files.size(video))
+    is_small = any_flow_size and "flow" in clip and clip["flow"].shape[-1] < size[1]
+    small = {"flow": clip.pop("flow")} if is_small else {}
+    sample = transforms.to_float(transforms.resize(clip, size, data.resize) | small, data)
     return sample | {key: torch.zeros_like(sample["img"]) for key in keys if key not in read}

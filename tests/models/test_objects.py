@@ -41,6 +41,31 @@ def test_a_clip_of_any_length_and_shape(count: int, size: tuple[int, int], devic
     assert logits.isfinite().all()
 
 
+def test_flow_counts_in_pixels_of_its_own_size() -> None:
+    img, flow = torch.zeros(1, 5, 3, 96, 160), torch.zeros(1, 5, 2, 96, 160)
+    flow[:, :, 0] = 8
+    steps = []
+
+    def sightings(shot, own, goes_on):
+        steps.append(float(shot.flow[:, 0].mean() / shot.flow.shape[-1]))
+        raise StopIteration
+
+    network = models.create("objects").eval()
+    network._sightings = sightings
+    for vectors in (flow, flow[..., ::2, ::2] / 2):
+        with pytest.raises(StopIteration):
+            network(img, vectors)
+    assert steps == pytest.approx([8 / 160] * 2)
+
+
+@pytest.mark.parametrize(
+    ("count", "frames"),
+    [(1, [0]), (2, [0, 1]), (9, [0, 4, 8]), (11, [0, 5, 10]), (12, [0, 4, 7, 11])],
+)
+def test_frames_are_spread_from_the_first_to_the_last(count: int, frames: list[int]) -> None:
+    assert _over_time.spread(count, 4) == frames
+
+
 def test_weights_are_those_of_the_head_alone() -> None:
     assert {key.split(".")[0] for key in models.create("objects").state_dict()} == {"head"}
 
@@ -101,7 +126,7 @@ def test_a_small_object_is_looked_at_from_nearer_than_what_moves_around_it(
     monkeypatch.setattr(objects, "steady_motion", lambda *_: {0: moving[0]})
     monkeypatch.setattr(objects.Objects, "_look", look)
     shot = _over_time.Shot(torch.rand(1, 3, 96, 160), torch.zeros(1, 2, 48, 80))
-    sighting = models.create("objects")._sightings(shot, own_motion(shot.flow))[0]
+    sighting = models.create("objects")._sightings(shot, own_motion(shot))[0]
     assert sides == pytest.approx(expected, abs=0.08)
     assert ((sighting.rough > 0) == (truth > 0)).float().mean() > 0.97
 
@@ -121,7 +146,7 @@ def test_others_are_left_out_if_they_hardly_move(
     monkeypatch.setattr(objects, "steady_motion", lambda *_: {1: truth[0].sigmoid()})
     monkeypatch.setattr(objects.Objects, "_look", look)
     shot = _over_time.Shot(torch.rand(3, 3, 192, 320), _over_time.resized_flow(flow[0], (96, 160)))
-    maps = models.create("objects")._sightings(shot, own_motion(shot.flow))[1].rough > 0
+    maps = models.create("objects")._sightings(shot, own_motion(shot))[1].rough > 0
     assert maps[44:60, 28:40].all()
     assert maps[40:64, 110:130].float().mean() == is_marked
 
@@ -141,7 +166,9 @@ def test_near_things_at_rest_count_little() -> None:
     flow[:, 0] = -12  # the camera goes to the right,
     flow[:, 0, 80:160, 60:140] = -24  # a near thing passes faster,
     flow[:, 0, 80:160, 240:320] = 0  # and the camera follows an object
-    near, thing = own_motion(flow)[:, 60, [50, 140]].mT
+    near, thing = own_motion(_over_time.Shot(torch.empty(4, 0, 512, 864), flow))[
+        :, 60, [50, 140]
+    ].mT
     assert (near < 0.5 * thing).all()
 
 

@@ -70,6 +70,21 @@ def test_it_continues_before_a_handover_that_is_missing_or_damaged(tmp_path):
     assert counts(30, None, finished=22) == {n: n for n in range(30)}
 
 
+@pytest.mark.parametrize(("any_size", "expected"), [(True, (32, 48)), (False, (64, 96))])
+def test_small_flow_is_only_enlarged_for_networks_that_need_it(any_size, expected, monkeypatch):
+    shapes = []
+
+    def clip(self, img, flow, before, after):
+        shapes.append((img.shape[-2:], flow.shape[-2:]))
+        after.set_result([])
+        return img[:, :1]
+
+    monkeypatch.setattr(objects.Objects, "_clip", clip)
+    monkeypatch.setattr(objects, "ANY_FLOW_SIZE", any_size)
+    list(vp.Predictor("objects", size=(64, 96), max_side=48)(frames(3)))
+    assert shapes == [((64, 96), expected)]
+
+
 def test_a_batch_of_clips_gets_a_warning(capsys):
     assert vp.Predictor("objects", batch_size=3).batch == 1
     assert "one clip after the other, not 3 at once" in capsys.readouterr().err
