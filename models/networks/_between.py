@@ -17,7 +17,7 @@ from vsodpipe.models.networks._boxes import SURE, box, crop_around, pasted
 from vsodpipe.models.networks._camera import warp
 from vsodpipe.models.networks._over_time import Shot
 
-SIDE = 224
+SIDE = 192
 NUDGES = ((0, 0), (3, 0), (-3, 0), (0, 3), (0, -3))
 """Pixels by which the flow may be wrong."""
 NOISE = 3 / 255
@@ -53,9 +53,9 @@ def between(shot: Shot, t: int, maps: Mapping[int, Tensor]) -> Tensor:
             torch.cat([_sampled(part, places + step) for part in (shot.img[key], logits[None])])
             for step in (_sampled(way, places).movedim(0, 2), way[:, mask].median(1).values)
         )
-        for view in (along_flow, _aligned(as_a_whole, img)):
+        for view, nudges in ((along_flow, NUDGES), (_aligned(as_a_whole, img), NUDGES[:1])):
             padded = F.pad(view, (3, 3, 3, 3), mode="replicate")
-            for down, right in NUDGES:
+            for down, right in nudges:
                 nudged = padded.narrow(1, 3 + down, SIDE).narrow(2, 3 + right, SIDE)
                 red, green, blue = (nudged[:3] - img).abs_()
                 error = _summed(red.add_(green).add_(blue)).add_(27 * NOISE)

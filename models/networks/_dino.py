@@ -15,7 +15,7 @@ import torch.nn.functional as F
 from torch import Tensor, nn
 
 from vsodpipe.models.networks import _downloads, _hub
-from vsodpipe.models.networks._layers import attention
+from vsodpipe.models.networks._layers import attention, gelu_
 
 PATCH, WIDTH, LAYERS = 14, 384, (6, 9, 12)
 """Pixels along a token, its numbers in a layer, and the layers whose tokens are used."""
@@ -39,7 +39,7 @@ class Layer(nn.Module):
         y = self.norm1(x)
         y = attention(self.query(y), self.key(y), self.value(y), HEADS)
         x = x.addcmul(self.scale1, self.dense(y))
-        return x.addcmul(self.scale2, self.fc2(F.gelu(self.fc1(self.norm2(x)))))
+        return x.addcmul(self.scale2, self.fc2(gelu_(self.fc1(self.norm2(x)))))
 
 
 def norm() -> nn.LayerNorm:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
+import torch
 import torch.nn.functional as F
 from torch import Tensor, nn
 
@@ -46,6 +47,12 @@ def attention(query: Tensor, key: Tensor, value: Tensor, heads: int) -> Tensor:
     """Map three tensors (N, L, C) to one of the shape of `query`."""
     parts = (x.unflatten(2, (heads, -1)).transpose(1, 2) for x in (query, key, value))
     return F.scaled_dot_product_attention(*parts).transpose(1, 2).flatten(2)
+
+
+def gelu_(x: Tensor) -> Tensor:
+    """Apply GELU in place, which spares wide layers a second tensor."""
+    torch.ops.aten.gelu_(x)
+    return x
 
 
 def chained(first: Layers, second: Layers, x: Tensor) -> Tensor:

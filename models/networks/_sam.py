@@ -20,7 +20,7 @@ from torch import Tensor
 
 from vsodpipe.models.networks import _downloads, _hub
 from vsodpipe.models.networks._dino import MEAN, STD
-from vsodpipe.models.networks._layers import Layers, attention, chained, perceptron
+from vsodpipe.models.networks._layers import Layers, attention, chained, gelu_, perceptron
 
 EPS = 1e-5
 """Of the layer norms in the decoder and in the attention to memories."""
@@ -102,10 +102,10 @@ class Sam(Layers):
         for layer in self.memory_attention.layers:
             y, own, cross = layer.layer_norm1(x, eps=EPS), layer.self_attn, layer.cross_attn_image
             query, key = _turned(own.q_proj(y), turns), _turned(own.k_proj(y), turns)
-            x = x + own.o_proj(attention(query, key, own.v_proj(y), 1))
+            x = x + chained(own.v_proj, own.o_proj, attention(query, key, y, 1))  # one head
             query = _turned(cross.q_proj(layer.layer_norm2(x, eps=EPS)), turns)
             shares = (query / 16 @ _turned(cross.k_proj(keys), turns).flatten(0, 1).T).softmax(-1)
-            x = x + cross.o_proj(cross.v_proj(shares @ values.flatten(0, 1)))  # mixed while narrow
+            x = x + chained(cross.v_proj, cross.o_proj, shares @ values.flatten(0, 1))
             x = x + layer.linear2(layer.linear1(layer.layer_norm3(x, eps=EPS)).relu_())
         prompts = self.prompt_encoder
         x = self.memory_attention.layer_norm(x, eps=EPS) + prompts.no_mask_embed.weight
@@ -162,7 +162,7 @@ def _block(block: Layers, x: Tensor, window: int) -> Tensor:
     y = attention(query.flatten(1, 2), key.flatten(1, 2), value.flatten(1, 2), x.shape[-1] // 96)
     y = y.reshape(count, count, *query.shape[1:]).transpose(1, 2).reshape_as(x)
     x = block.attn.proj(y).add_(x)
-    return perceptron(block.mlp, block.layer_norm2(x), F.gelu).add_(x)
+    return perceptron(block.mlp, block.layer_norm2(x), gelu_).add_(x)
 
 
 def _pooled(x: Tensor) -> Tensor:
