@@ -81,7 +81,7 @@ def _fitted(flow: Tensor) -> Tensor:
         numbers = torch.linalg.solve_ex(normal, (weight.repeat(1, 2) * moved) @ basis).result
         residual = torch.hypot(*(moved - numbers @ basis.T).split(count, 1))
         share, factor = (0.6, 1.5) if number < 5 else (0.45, 1.2)
-        typical = residual.kthvalue(int(count * share) + 1, 1, True).values * factor + width / 3000
+        typical = residual.sort(1).values[:, int(count * share), None] * factor + width / 3000
         weight = prior / (1 + (residual / typical) ** 2) ** 2
 
     a = numbers[..., None, None].unbind(1)  # 8 of (N, 1, 1)
