@@ -3,8 +3,6 @@
 Legend: N frames, H W rows and columns. Flow is (N, 2, H, W), x then y, in pixels.
 """
 
-from functools import lru_cache
-
 import torch
 import torch.nn.functional as F
 from torch import Tensor
@@ -17,17 +15,12 @@ POINTS = 45
 
 def warp(picture: Tensor, flow: Tensor) -> Tensor:
     """Sample `picture` (N, C, H, W) at every pixel displaced by `flow`; the border is repeated."""
-    at = torch.addcmul(*_places(*flow.shape[-2:], flow.dtype, flow.device), flow)
+    height, width = flow.shape[-2:]
+    x, y = _grid(flow)
+    at = flow * torch.stack([x.new_full((1, 1), 2 / side) for side in (width, height)])
+    at[:, 0].add_(x, alpha=2 / width)
+    at[:, 1].add_(y, alpha=2 / height)
     return F.grid_sample(picture, at.movedim(1, 3), padding_mode="border", align_corners=False)
-
-
-@lru_cache(8)
-@torch.inference_mode(False)  # a training may use them later
-def _places(height: int, width: int, dtype: torch.dtype, device: torch.device) -> list[Tensor]:
-    """Return x and y of all pixels, (2, H, W) in -1..1, and how far a pixel is from the next."""
-    x, y = _grid(torch.empty(0, height, width, dtype=dtype, device=device))
-    steps = x.new_tensor((2 / width, 2 / height)).view(2, 1, 1)
-    return [torch.stack(torch.broadcast_tensors(x, y)) * steps, steps]
 
 
 def backward_flow(forward: Tensor) -> Tensor:

@@ -38,14 +38,6 @@ def test_backward_flow_undoes_the_forward_flow(device: str) -> None:
     assert (there + back)[inside].abs().max() < 0.02
 
 
-def test_a_warp_in_a_prediction_leaves_later_ones_their_gradient() -> None:
-    picture, flow = torch.arange(35.0).view(1, 1, 5, 7), torch.zeros(1, 2, 5, 7)
-    with torch.inference_mode():
-        assert torch.allclose(warp(picture, flow), picture, atol=1e-4)
-    warp(picture, flow.requires_grad_()).sum().backward()
-    assert flow.grad[0, :, 2, 3].tolist() == pytest.approx([1, 7])
-
-
 def test_colours_tell_an_object_from_its_surroundings(device: str) -> None:
     img = torch.full((1, 2, 3, HEIGHT, WIDTH), 0.3, device=device)
     img[..., 0, 40:80, 60:120] = 0.9  # red
