@@ -18,24 +18,24 @@ passes on what the terminal has sent already."""
 
 
 class CtrlC:
-    """A handler of SIGINT for a whole process, which does not interrupt its own cleaning up."""
+    """Handles Ctrl-C for a whole process, so that a double tap does not cut its clean-up short."""
 
     def __init__(self) -> None:
-        self.last = -math.inf
+        self.pressed = -math.inf
         self.exit_code: int | None = None
 
     def __call__(self, number: int, frame: FrameType | None) -> None:
-        """Raise KeyboardInterrupt; once the command has an exit code, stop waiting for threads."""
-        if time.monotonic() < self.last + ECHO:
+        """Raise KeyboardInterrupt, or exit at once if the command is already over."""
+        if time.monotonic() < self.pressed + ECHO:
             return
-        self.last = time.monotonic()
+        self.pressed = time.monotonic()
         if self.exit_code is None:
             raise KeyboardInterrupt
         os._exit(self.exit_code)
 
     def ending(self, exit_code: int) -> None:
-        """Note that the command is over, and give it a moment for its last words."""
-        self.last, self.exit_code = time.monotonic(), exit_code
+        """Note that the command is over, and ignore Ctrl-C while it prints its error."""
+        self.pressed, self.exit_code = time.monotonic(), exit_code
 
 
 @dataclass
@@ -61,6 +61,8 @@ def stopping(say: Callable[[str], None]) -> Iterator[Stop]:
     def request(number: int, frame: FrameType | None) -> None:
         stop.requested = True
         restore()
+        if isinstance(ctrl_c := handlers[signal.SIGINT], CtrlC):
+            ctrl_c.pressed = time.monotonic()  # so that a double tap does not prevent the saving
         say("stopping after this step; everything is saved (press Ctrl-C again to stop at once)")
 
     for number in SIGNALS:

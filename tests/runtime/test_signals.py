@@ -39,3 +39,26 @@ def test_a_second_ctrl_c_ends_in_one_line(forks: Zygote, again: str, echo: int, 
     ended = forks.run(code=PROGRAM.format(again=again, echo=echo))
     assert (ended.code, ended.out) == (130, out)
     assert ended.err == "error: interrupted. Run the same command again to continue.\n"
+
+
+TRAINING = """
+import signal
+from vsodpipe.cli import main
+from vsodpipe.runtime import signals
+
+def command(**_):
+    with signals.stopping(lambda message: None) as stop:
+        signal.raise_signal(signal.SIGINT)
+        signal.raise_signal(signal.SIGINT)
+        print("saved", stop.requested, flush=True)
+    return 130
+
+signals.ECHO, main.app = {echo}, command
+main.program()
+"""
+
+
+@pytest.mark.parametrize(("echo", "out"), [(600, "saved True\n"), (0, "")])
+def test_a_double_tap_lets_a_training_save(forks: Zygote, echo: int, out: str) -> None:
+    ended = forks.run(code=TRAINING.format(echo=echo))
+    assert (ended.code, ended.out) == (130, out)
