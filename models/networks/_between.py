@@ -58,7 +58,7 @@ def between(shot: Shot, t: int, maps: Mapping[int, Tensor]) -> Tensor:
             for down, right in nudges:
                 nudged = padded.narrow(1, 3 + down, SIDE).narrow(2, 3 + right, SIDE)
                 red, green, blue = (nudged[:3] - img).abs_()
-                error = _summed(red.add_(green).add_(blue)).add_(27 * NOISE)
+                error = _summed(red.add_(green).add_(blue)).add_(3 * 9 * NOISE)  # colours, pixels
                 weight = error.square_().square_().reciprocal_()
                 votes.addcmul_(weight, nudged[3], value=1 / abs(t - key))
                 weights.add_(weight, alpha=1 / abs(t - key))

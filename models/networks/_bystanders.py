@@ -23,9 +23,9 @@ AROUND = np.ones((5, 5), np.uint8)
 
 
 def own_motion(shot: Shot) -> Tensor:
-    """Return how far things move by themselves in the frames around each, at a quarter of the size.
+    """Return how far things move by themselves in the frames around each, (T, h, w).
 
-    The result is (T, h, w), in its own pixels.
+    The result is a quarter as wide as the frames, and counts in its own pixels.
     """
     flow = resized_flow(shot.flow, [max(1, side // 4) for side in shot.size])
     camera, back, last = camera_flow(flow), backward_flow(flow), len(flow) - 1

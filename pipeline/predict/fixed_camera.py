@@ -91,6 +91,7 @@ def _parts(film: Film, step: int) -> Iterator[Background | None]:
     images = film.some(range(0, film.length, step))
     while len(views := [_small(image) for image in islice(images, VIEWS)]) == VIEWS:
         are_alike = len({view.shape for view in views}) == 1  # else reading the film says why
+        # every ninth pixel is enough to tell whether the camera stands still
         is_fixed = are_alike and Background(np.stack(views)[:, ::3, ::3]).is_fixed
         yield Background(np.stack(views)) if is_fixed else None
 

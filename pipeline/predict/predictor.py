@@ -31,15 +31,15 @@ from vsodpipe.models import outputs
 from vsodpipe.models.recipe import Data, Maps, Stage
 from vsodpipe.predict import crf as predict_crf
 from vsodpipe.predict.groups import Group, Reach, batches, full_groups, uneven_groups, with_next
+from vsodpipe.predict.inputs import Sample, load_sample
 from vsodpipe.predict.relay import Relay
 from vsodpipe.runtime.background import read_ahead
 from vsodpipe.runtime.devices import free_cache, send, torch_thread_pool
 from vsodpipe.stream import sampling, transforms
-from vsodpipe.stream.readers import Reader, is_zero, load_clip
+from vsodpipe.stream.readers import Reader
 
 T = TypeVar("T")
 R = TypeVar("R")
-Sample = dict[str, Tensor]
 Saliency = NDArray[np.float32]
 Ask = Callable[[Sample], outputs.Output]
 """Maps a batch on the device to logits."""
@@ -209,7 +209,7 @@ class FramePredictor:
 
         def sample(group: Group) -> tuple[Group, Sample]:
             frames = with_next(group.frames, reach) if self.follows else group.frames
-            return group, _load(files, video, frames, data, self._has("ANY_FLOW_SIZE"))
+            return group, load_sample(files, video, frames, data, self._has("ANY_FLOW_SIZE"))
 
         samples = map(sample, groups)
         running: deque[tuple[Batch, Future[NDArray[np.float32]]]] = deque()
@@ -256,7 +256,7 @@ class FramePredictor:
         if not beside:
             return lambda batch: network(*(batch[key] for key in own))
         frames = sampling.even_references(len(files.frames(video)), data.references)
-        sample = _load(files, video, frames, data)
+        sample = load_sample(files, video, frames, data)
         references = {k: sample[k.removeprefix("ref_")].to(self.device)[None] for k in beside}
         if isinstance(network, Remembering):
             try:
@@ -376,28 +376,3 @@ def to_maps(logits: Tensor, options: Maps, size: tuple[int, int]) -> Tensor:
             low, high = maps.amin((-1, -2), keepdim=True), maps.amax((-1, -2), keepdim=True)
             maps = (maps - low) / (high - low + 1e-8)
     return maps
-
-
-def input_size(data: Data, native: tuple[int, int]) -> tuple[int, int]:
-    """Return the height and width at which the network sees a video of a `native` size."""
-    if not data.keep_shape:
-        return data.size
-    scale = math.sqrt(math.prod(data.size) / math.prod(native))
-    if abs(scale - 1) < 0.05:  # resizing would only blur, and takes time
-        scale = 1
-    height, width = (max(2, round(side * scale / 2)) * 2 for side in native)
-    return height, width
-
-
-def _load(
-    files: Reader, video: int, frames: Sequence[int], data: Data, any_flow_size: bool = False
-) -> Sample:
-    """Return float32 tensors (T, 3, h, w) of some frames, at the input size of the network."""
-    keys = dict.fromkeys(("img", *(key.removeprefix("ref_") for key in data.inputs)))
-    read = tuple(key for key in keys if not is_zero(key, files, data))
-    clip = load_clip(files, video, frames, read, data.flow)
-    size = input_size(data, files.size(video))
-    is_small = any_flow_size and "flow" in clip and clip["flow"].shape[-1] < size[1]
-    small = {"flow": clip.pop("flow")} if is_small else {}
-    sample = transforms.to_float(transforms.resize(clip, size, data.resize) | small, data)
-    return sample | {key: torch.zeros_like(sample["img"]) for key in keys if key not in read}

@@ -166,9 +166,8 @@ def test_near_things_at_rest_count_little() -> None:
     flow[:, 0] = -12  # the camera goes to the right,
     flow[:, 0, 80:160, 60:140] = -24  # a near thing passes faster,
     flow[:, 0, 80:160, 240:320] = 0  # and the camera follows an object
-    near, thing = own_motion(_over_time.Shot(torch.empty(4, 0, 512, 864), flow))[
-        :, 60, [50, 140]
-    ].mT
+    shot = _over_time.Shot(torch.zeros(4, 3, 512, 864), flow)
+    near, thing = own_motion(shot)[:, 60, [50, 140]].mT
     assert (near < 0.5 * thing).all()
 
 

@@ -11,7 +11,7 @@ import vsodpipe as vp
 from helpers import backbone
 from vsodpipe.io import images
 from vsodpipe.models.networks import objects
-from vsodpipe.predict import film, live_flow, one_pass, predictor, relay
+from vsodpipe.predict import film, inputs, live_flow, one_pass, predictor, relay
 from vsodpipe.predict.relay import Relay
 from vsodpipe.runtime.progress import Reporter
 
@@ -116,7 +116,7 @@ def test_predict_continues_and_leaves_only_maps(vsodpipe, tmp_path, monkeypatch)
     (tmp_path / "film").mkdir()
     for number, frame in enumerate(frames(70)):
         (tmp_path / f"film/{number:05d}.png").write_bytes(images.encode_png(frame))
-    monkeypatch.setattr(predictor, "input_size", lambda data, native: native)
+    monkeypatch.setattr(inputs, "input_size", lambda data, native: native)
     call, real = ("predict", "film", "--checkpoint", "objects"), predictor.FramePredictor.finished
     with monkeypatch.context() as patch:
         patch.setattr(

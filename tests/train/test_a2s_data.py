@@ -18,7 +18,8 @@ from vsodpipe.manifest.build import build_manifests, write_manifest
 from vsodpipe.manifest.schema import Source, read_manifest
 from vsodpipe.models.networks._a2s_tasks import TASKS, datasets, stage2_name, tasks
 from vsodpipe.models.recipe import Augment, Stage
-from vsodpipe.predict import crf, predictor
+from vsodpipe.predict import crf
+from vsodpipe.predict.inputs import load_sample
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.pack import job as pack_job
 from vsodpipe.store.pack.plan import PackOptions
@@ -103,7 +104,7 @@ def test_a_test_sample_as_published(network: str, files: Source, expected: Expec
         if network == "midnet" and task == "c":
             continue
         read = Files(files, files.split(dataset))
-        sample = predictor._load(read, 0, [0], data)
+        sample = load_sample(read, 0, [0], data)
         same(sample["img"], expected, f"test/{task}/image")
         if "depth" in keys:
             same(sample["depth"], expected, f"test/{task}/dep")
