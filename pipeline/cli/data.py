@@ -119,6 +119,13 @@ def synthetic(
     name: Annotated[str, Argument(help="Name of the new data set, such as MADE_train.")],
     videos: Annotated[int, Option(min=1, help="Number of videos; each has three frames.")],
     seed: Annotated[int, Option(min=0, help="Random seed; each gives other videos.")] = 0,
+    images: Annotated[
+        str | None,
+        Option(
+            help="Dataset of still images with masks, whose objects move through the videos.",
+            autocompletion=completion.present,
+        ),
+    ] = None,
     processes: Annotated[
         int | None, Option(min=1, help="Number of processes (default: one per core).")
     ] = None,
@@ -132,7 +139,9 @@ def synthetic(
     from vsodpipe.runtime.cores import core_count
 
     root, count = catalogue.data_root(data), processes or core_count()
-    result = drawn.draw(name, videos, root, reporter, seed=seed, processes=count, force=force)
+    result = drawn.draw(
+        name, videos, root, reporter, seed=seed, images=images, processes=count, force=force
+    )
     return Outcome(
         vars(result),
         (f"{result.folder}: {counted(result.videos, 'video')}, {result.drawn} of them new",),

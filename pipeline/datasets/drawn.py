@@ -1,13 +1,15 @@
 """A data set of synthetic training clips in the data root: `vsodpipe synthetic`."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import cache, partial
 from pathlib import Path
 
 import numpy as np
+from numpy.typing import NDArray
 
+from vsodpipe.datasets.drawn_from_images import SourceImages, find_images, render_clip
 from vsodpipe.datasets.folders import entries
 from vsodpipe.datasets.importing.data_folder import unfinished
 from vsodpipe.datasets.importing.own import check_name
@@ -21,6 +23,9 @@ from vsodpipe.synthetic.training import training_clip
 
 RECORD = ".synthetic.json"
 """File in the data set folder with the settings of its clips."""
+
+Clip = tuple[NDArray[np.uint8], NDArray[np.bool_]]
+"""Three frames, and the mask of the middle one."""
 
 
 @dataclass(frozen=True)
@@ -41,20 +46,24 @@ def draw(
     reporter: Reporter,
     *,
     seed: int = 0,
+    images: str | None = None,
     processes: int = 1,
     force: bool = False,
 ) -> DrawnDataset:
     """Draw `videos` training clips as data set `name` in the data root.
 
-    Each clip has three frames, and a mask for the middle one. Existing clips are kept, so the same
-    call continues an interrupted one or adds more. Raises UsageError if the name is taken, and
-    DataError if the folder has other files or, unless `force`, clips of another seed.
+    Each clip has three frames, and a mask for the middle one. With `images`, the name of a dataset,
+    its objects move through the clips. Existing clips are kept, so the same call continues an
+    interrupted one or adds more. Raises UsageError if the name is taken, and DataError if the
+    folder has other files or, unless `force`, clips of another seed or of other images.
     """
     check_name(name, root)
+    source = None if images is None else find_images(images, root)
+    settings = {"seed": seed, **({"images": source.fingerprint()} if source else {})}
     folder = root / name
     folder.mkdir(parents=True, exist_ok=True)
     with locks.exclusive(folder, reporter.say):
-        record = derived.Record("vsodpipe synthetic", {"seed": seed}, {})
+        record = derived.Record("vsodpipe synthetic", settings, {})
         if not derived.keeps(folder / RECORD, record, force=force) or force:
             for path in entries(folder):
                 remove_whole(path)
@@ -65,13 +74,25 @@ def draw(
             if missing:
                 where = f"local:{processes}" if processes > 1 else None
                 with (
-                    _textures(folder, reporter) as textures,
+                    _prepare_renderer(source, seed, folder, reporter) as render,
                     reporter.task(f"draw {folder.name}", len(missing), "video") as counter,
                 ):
-                    task = partial(_write, folder, textures, seed)
+                    task = partial(_write, folder, render)
                     for _ in cluster.map_unordered(task, missing, where, say=reporter.say):
                         counter.advance()
         return DrawnDataset(folder, len(entries(folder)), len(missing))
+
+
+@contextmanager
+def _prepare_renderer(
+    source: SourceImages | None, seed: int, folder: Path, reporter: Reporter
+) -> Iterator[Callable[[int], Clip]]:
+    """Yield a function that renders the clip of a number, in any process."""
+    if source is not None:
+        yield partial(render_clip, source, seed)
+        return
+    with _textures(folder, reporter) as textures:
+        yield partial(_render_shapes, textures, seed)
 
 
 @contextmanager
@@ -94,9 +115,13 @@ def _read(textures: Path) -> Bank:
     return bank
 
 
-def _write(folder: Path, textures: Path, seed: int, number: int) -> None:
+def _render_shapes(textures: Path, seed: int, number: int) -> Clip:
+    return training_clip(seed, number, _read(textures))
+
+
+def _write(folder: Path, render: Callable[[int], Clip], number: int) -> None:
     """Write one video; its folder appears only when complete."""
-    frames, mask = training_clip(seed, number, _read(textures))
+    frames, mask = render(number)
     with replacing(folder / f"{number:06d}") as partial_folder:
         (partial_folder / "RGB").mkdir(parents=True)
         (partial_folder / "GT").mkdir()

@@ -64,24 +64,25 @@ def photo(picture: Picture, mask: Mask) -> Photo | None:
 
 
 def moving_photo(
-    seed: int, number: int, photos: Sequence[Photo], still: float = 0
+    seed: int, number: int, photos: Sequence[Photo], still: float = 0, close_ups: float = 0.5
 ) -> tuple[NDArray[np.uint8], NDArray[np.bool_]]:
     """Return frames and mask as `training_clip` does, with the object of one of `photos`.
 
-    In a share of `still` clips, only a part of it moves.
+    In a share of `still` clips, only a part of it moves. In a share of `close_ups`, the object is
+    at least as large as in its image.
     """
     rng = np.random.default_rng([seed, number])
     while True:
-        frames, mask = _scene(rng, photos, still)
+        frames, mask = _scene(rng, photos, still, close_ups)
         if training.SHARE[0] < mask.mean() < training.SHARE[1]:
             return np.stack(frames), mask
 
 
 def _scene(
-    rng: Generator, photos: Sequence[Photo], still: float
+    rng: Generator, photos: Sequence[Photo], still: float, close_ups: float
 ) -> tuple[list[Picture], NDArray[np.bool_]]:
     """Return the frames of a scene, and its mask, whatever part of the frame that covers."""
-    star = _on_canvas(rng, photos[int(rng.integers(len(photos)))])
+    star = _on_canvas(rng, photos[int(rng.integers(len(photos)))], close_ups)
     camera = scenery.camera(rng, is_travelling=rng.random() < 0.75)
     bank = np.asarray(cv2.resize(star.ground, textures.BANK[2:0:-1]), np.uint8)[None]
     scene = Scene(rng, bank, camera, rng.uniform(0, 0.6), log_uniform(rng, 2, 30))
@@ -116,11 +117,11 @@ def _scene(
     return training.drawn(scene, restless if is_on_water or rng.random() < 0.2 else None)
 
 
-def _on_canvas(rng: Generator, photo: Photo) -> Photo:
+def _on_canvas(rng: Generator, photo: Photo, close_ups: float) -> Photo:
     """Return a photograph that fills the canvas, its object about where it was, or farther away."""
     frame, size = np.array([layers.WIDTH, layers.HEIGHT]), np.array(photo.mask.shape[::-1])
     scale = (frame / size).max()
-    scale *= rng.uniform(1, 1.4) if rng.random() < 0.5 else log_uniform(rng, 0.22, 1)
+    scale *= rng.uniform(1, 1.4) if rng.random() < close_ups else log_uniform(rng, 0.22, 1)
     from_middle = (photo.centre - size / 2) * scale
     place = np.clip(from_middle, -0.3 * frame, 0.3 * frame) + rng.normal(0, 0.05, 2) * frame
     place += layers.CENTRE

@@ -209,7 +209,7 @@ def test_flag_list() -> None:
     common = {"--data", "--force", "--json", "--quiet", "-q"}
     assert found == {
         "import": common | {"--stride", "--own", "--masks", "--masks-as", "--damaged", "--class"},
-        "synthetic": common | {"--videos", "--seed", "--processes"},
+        "synthetic": common | {"--videos", "--seed", "--processes", "--images"},
         "datasets": {"--data", "--json", "--quiet", "-q"},
         "flow": common
         | {"--engine", "--weights", "--updates", "--preset", "--tail", "--colour", "--out"}

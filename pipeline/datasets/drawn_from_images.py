@@ -1,0 +1,86 @@
+"""Synthetic clips whose objects come from a dataset of still images with masks."""
+
+from dataclasses import dataclass
+from functools import lru_cache
+from pathlib import Path
+
+import cv2
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe.datasets import catalogue, mask_survey, masks
+from vsodpipe.errors import DataError
+from vsodpipe.io.fingerprints import fingerprints
+from vsodpipe.io.images import check_size, read_image
+from vsodpipe.synthetic import photographs
+from vsodpipe.synthetic.layers import WIDTH
+
+IMAGES_PER_CLIP = 6
+"""Images from which a clip takes its moving object and its distractors."""
+ARTICULATED_SHARE = 0.15
+"""Share of the clips in which the object stays in place and only a part of it moves."""
+CLOSE_UP_SHARE = 0.15
+"""Share of the clips with an object as large as in its image; in videos, most are smaller."""
+MAX_SIDE = 2 * WIDTH
+"""Longer side in pixels to which larger images are reduced."""
+
+
+@dataclass(frozen=True)
+class SourceImages:
+    """The annotated images of a dataset."""
+
+    dataset: str
+    pairs: tuple[tuple[Path, Path], ...]
+    """File of each image and of its mask."""
+    reading: masks.Reading
+
+    def fingerprint(self) -> str:
+        """Return a hash of the content of all images and masks."""
+        files = (file for pair in self.pairs for file in pair)
+        return fingerprints([{str(number): file for number, file in enumerate(files)}])[0]
+
+
+def find_images(dataset: str, root: Path) -> SourceImages:
+    """Return the annotated images of `dataset`. Raises DataError if it has none."""
+    frames = (frame for video in catalogue.find(dataset, root).videos for frame in video.frames)
+    pairs = tuple((frame.img.absolute(), frame.gt.absolute()) for frame in frames if frame.gt)
+    if not pairs:
+        raise DataError(f"--images {dataset}: has no masks. Name a dataset such as DUTS_train.")
+    survey = mask_survey.survey([mask for _, mask in pairs])
+    return SourceImages(dataset, pairs, survey.reading)
+
+
+def render_clip(
+    images: SourceImages, seed: int, number: int
+) -> tuple[NDArray[np.uint8], NDArray[np.bool_]]:
+    """Return three frames (3, H, W, 3), and the mask (H, W) of what moves in the middle one.
+
+    Raises DataError if no image has an object.
+    """
+    objects = []
+    for index in np.random.default_rng([seed, number, 1]).permutation(len(images.pairs)):
+        if cutout := _load_object(*images.pairs[index], images.reading):
+            objects.append(cutout)
+        if len(objects) == IMAGES_PER_CLIP:
+            break
+    if not objects:
+        raise DataError(
+            f"--images {images.dataset}: no mask covers {photographs.LEAST:.0%} of its image. "
+            "Name a dataset with larger objects."
+        )
+    return photographs.moving_photo(seed, number, objects, ARTICULATED_SHARE, CLOSE_UP_SHARE)
+
+
+@lru_cache(maxsize=512)
+def _load_object(
+    image_file: Path, mask_file: Path, reading: masks.Reading
+) -> photographs.Photo | None:
+    image = read_image(image_file)
+    mask = masks.read_soft(mask_file, reading)
+    check_size(mask_file, mask.shape, image.shape[:2], "like its image", "Replace the mask.")
+    scale = MAX_SIDE / max(mask.shape)
+    if scale < 1:
+        size = [max(1, round(scale * side)) for side in mask.shape[::-1]]
+        image = np.asarray(cv2.resize(image, size, interpolation=cv2.INTER_AREA), np.uint8)
+        mask = np.asarray(cv2.resize(mask, size, interpolation=cv2.INTER_AREA), np.uint8)
+    return photographs.photo(image, mask)
