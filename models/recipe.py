@@ -53,8 +53,10 @@ class Data:
     """Load ground truth; false for training without labels."""
     masks: Literal["binary", "soft"] = "binary"
     """binary: 0 or 1, nearest-neighbour resizing; soft: levels in 0..1, resized like pictures."""
-    source: Literal["files", "store"] = "files"
-    """Read image files, or stores written by `vsodpipe pack`."""
+    source: Literal["auto", "files", "store"] = "auto"
+    """Read image files, or stores of `vsodpipe pack`; auto: stores if they fit the stage."""
+    features: bool = False
+    """Compute the features of the network's frozen encoder once, and keep them in a store."""
     size: tuple[int, int] = (384, 384)
     """Height and width of a sample in pixels."""
     keep_shape: bool = False
@@ -113,6 +115,11 @@ class Data:
         if not self.references and any(key.startswith("ref_") for key in self.inputs):
             raise UsageError(
                 "recipe key references: expected at least 1, because the inputs use references."
+            )
+        if self.features and (self.source == "files" or self.masks == "soft" or self.references):
+            raise UsageError(
+                "recipe key features: needs a store, binary masks and no references. To run the "
+                "encoder in every step instead: --set data.features=false."
             )
         if self.uint8 and self.without_flow == "zero":
             raise UsageError("recipe key uint8: cannot be combined with without_flow=zero.")
@@ -318,6 +325,8 @@ class Stage:
     """Stages to take the initial weights from (default: the previous stage)."""
     transfer: str = ""
     """Function in the model's file that converts these weights; empty: none."""
+    pretrained: str = ""
+    """Weights that come with vsodpipe, to start from without --init or a previous stage."""
     seed: int = 0
     """Random seed."""
 
@@ -335,6 +344,11 @@ class Stage:
                     "recipe key relabel_from: needs labels, single frames (data.clip=1), and no "
                     "crop or rotation (augment.crop=0, augment.rotate=0)."
                 )
+        if self.data.features and (self.augment.crop or self.augment.rotate or self.scales != (1,)):
+            raise UsageError(
+                "recipe key features: cached features cannot be cropped, rotated or scaled. To run "
+                "the encoder in every step instead: --set data.features=false."
+            )
         if self.init_from and not self.transfer:
             raise UsageError("recipe key init_from: needs transfer, to combine the weights.")
         if self.batch % self.accumulate:

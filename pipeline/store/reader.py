@@ -19,6 +19,7 @@ from vsodpipe.errors import DataError, unknown
 from vsodpipe.io.files import one_line
 from vsodpipe.manifest.schema import one_part, plain
 from vsodpipe.store import hdf5_format, schema, shards, zarr_format
+from vsodpipe.store.features import FeatureArray, FeatureLayout
 from vsodpipe.store.fetch import Files
 
 CACHE_BYTES = 16 * 2**30
@@ -86,6 +87,17 @@ class Store:
         self._has["img"] = np.ones(len(self._names), bool)
         self._group, self._row = self._positions(tables)
         self._checked = {a: np.zeros(len(self._names), bool) for a in self.arrays}
+        self.features: FeatureArray | None = None
+        """The cached features of a frozen encoder, after `open_features`."""
+
+    def open_features(self, layout: FeatureLayout, sizes: Mapping[int, int]) -> FeatureArray:
+        """Make one of the store's feature arrays its `features`; see `FeatureArray`."""
+        self.features = FeatureArray(self._files, layout, sizes)
+        return self.features
+
+    def checksums(self, key: str) -> NDArray[np.uint32]:
+        """Return the CRC-32C of each stored frame of array `key`."""
+        return np.asarray(self._crc[:, self.arrays.index(key)], np.uint32)
 
     def _positions(self, tables: schema.Tables) -> tuple[NDArray[np.int32], NDArray[np.int64]]:
         """Return the group of each frame, and its row there."""

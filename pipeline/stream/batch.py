@@ -160,10 +160,23 @@ class Samples:
                 video, flow = one.video.number, self._data.flow
                 read = load_clip(reader, video, one.frames, tuple(out), flow, soft=self._soft)
                 self._change(one, read, out)
+        if self._data.features:
+            arrays["features"] = self._read_features(picks, chosen)
         if "gt" in keys and self._tell_flips:
             flips = np.array([clip.drawn[0].flip for clip in chosen])
             arrays["flipped"] = np.repeat(flips[:, None], count[1], 1)
         return arrays
+
+    def _read_features(self, picks: list[Pick], chosen: list[_Chosen]) -> NDArray[np.float16]:
+        """Return the cached features (B, T, C, h, w) of the samples, flipped with their frames."""
+        clips = []
+        for pick, clip in zip(picks, chosen, strict=True):
+            store = self._readers[pick.reader]
+            assert isinstance(store, Store) and store.features is not None
+            features = np.empty((len(clip.frames), *store.features.layout.shape), np.float16)
+            store.features.read_into([clip.video.start + frame for frame in clip.frames], features)
+            clips.append(features[..., ::-1] if clip.drawn[0].flip else features)
+        return np.stack(clips)
 
     def _choose(self, place: int, pick: Pick, frames: tuple[int, ...]) -> _Chosen:
         # one change for all frames of a clip, but one for each reference

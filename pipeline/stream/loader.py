@@ -8,7 +8,7 @@ Shapes: B samples of a batch, T frames of a sample, N references, H W rows and c
 
 import hashlib
 import logging
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
@@ -50,7 +50,8 @@ class Clips:
     """Training samples of several data sets, as `stage` of a recipe asks for them.
 
     `weights` say how often the samples of each data set appear in an epoch (1 by default); the
-    recipe's `balanced` may lower them. Each rank gets its share of every batch.
+    recipe's `balanced` may lower them. Each rank gets its share of every batch. `held_out` has
+    (dataset, video) of videos that give no samples.
     """
 
     def __init__(
@@ -61,6 +62,7 @@ class Clips:
         *,
         rank: int = 0,
         world: int = 1,
+        held_out: Container[tuple[str, str]] = (),
     ) -> None:
         self.readers = tuple(readers)
         self._stage = stage
@@ -72,6 +74,7 @@ class Clips:
                 "Use --set data.source=store, or --set data.flow=picture."
             )
         self._usable = [usable(reader, stage.data.labels) for reader in readers]
+        self._held_out = held_out
         rows = [self._starts(number) for number in range(len(readers))]
         self._counts = [len(part) for part in rows]
         factors = weights or [1.0] * len(readers)
@@ -94,8 +97,11 @@ class Clips:
         """Return (reader, video, first frame or anchor) of each sample of a data set."""
         data, reader = self._stage.data, self.readers[number]
         stride = data.anchor_stride.get(reader.dataset, 1)
+        names = reader.videos
         anchors = []
         for video, annotated in enumerate(self._usable[number]):
+            if (reader.dataset, names[video]) in self._held_out:
+                continue
             if data.sample == "group":
                 starts = sampling.group_starts(annotated, data.clip)[::stride]
             else:

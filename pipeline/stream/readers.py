@@ -236,6 +236,6 @@ def open_reader(
     the store is missing or damaged, or if the files have changed since it was packed.
     """
     split = source.split(dataset)
-    if kind == "files":
+    if kind != "store":
         return Files(source, split)
     return fit.choose(source, split, cache, cache_bytes)

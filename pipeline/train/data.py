@@ -130,7 +130,7 @@ def _validation(
         return source, tuple(s for s in source.manifest.datasets if s.split == "val")
     if choice != "train":
         return source, (source.split(choice),)
-    if stage.data.source != "files":
+    if stage.data.source == "store":
         raise UsageError(
             "recipe key validate.split: train only works with data.source=files. "
             "With stores, name a data set of the manifest instead."

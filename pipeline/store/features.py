@@ -1,0 +1,127 @@
+"""Cached features of a frozen encoder: an optional array of a zarr store.
+
+The array `features_ID` is float16 (frame, channel, row, column), with one frame per chunk and a
+CRC-32C behind each chunk. Its attribute `provenance` says which encoder computed it from which
+images, and ID is a hash of that. A store can have the features of several encoders. The array's
+`zarr.json` is written last, so an unfinished array has none.
+"""
+
+import hashlib
+import json
+import math
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe.errors import DataError
+from vsodpipe.store import shards
+from vsodpipe.store.fetch import Files
+from vsodpipe.store.schema import SHARD_BYTES
+
+PREFIX = "features_"
+DTYPE = np.dtype("<f2")
+MAX_SHARD_FRAMES = 32
+"""Frames of a shard at most: an interruption loses the shards at work, and encoders are slow."""
+
+
+@dataclass(frozen=True)
+class FeatureLayout:
+    """Name, shape and shards of a feature array."""
+
+    provenance: Mapping[str, Any]
+    frames: int
+    shape: tuple[int, ...]
+    """(channels, rows, columns) of one frame."""
+
+    @property
+    def name(self) -> str:
+        """Name of the array in the store."""
+        text = json.dumps([self.provenance, self.frames, self.shape], sort_keys=True)
+        return PREFIX + hashlib.sha256(text.encode()).hexdigest()[:8]
+
+    @property
+    def frame_bytes(self) -> int:
+        """Size of the features of one frame."""
+        return math.prod(self.shape) * DTYPE.itemsize
+
+    @property
+    def shard_frames(self) -> int:
+        """Frames per shard."""
+        return max(1, min(MAX_SHARD_FRAMES, SHARD_BYTES // self.frame_bytes))
+
+    def shard_file(self, number: int) -> str:
+        """Return the file name of a shard, relative to the store."""
+        return f"{self.name}/c/{number}/0/0/0"
+
+    def encode_metadata(self) -> bytes:
+        """Return the `zarr.json` of the array."""
+        import zarr
+        from zarr.codecs import Crc32cCodec
+
+        files: dict[str, Any] = {}
+        # xarray wants dimensions of different lengths to have different names
+        dimensions = (f"{self.name}_{axis}" for axis in ("channel", "row", "column"))
+        zarr.create_array(
+            zarr.storage.MemoryStore(files),
+            shape=(self.frames, *self.shape),
+            chunks=(1, *self.shape),
+            shards=(self.shard_frames, *self.shape),
+            dtype=DTYPE,
+            compressors=Crc32cCodec(),
+            dimension_names=("frame", *dimensions),
+            attributes={"provenance": dict(self.provenance)},
+        )
+        return bytes(files["zarr.json"].to_bytes())
+
+
+def encode_chunk(features: NDArray[Any]) -> bytes:
+    """Return the features of one frame as a chunk with its checksum."""
+    data = np.ascontiguousarray(features, DTYPE).tobytes()
+    return data + shards.crc32c(data).to_bytes(shards.CRC_BYTES, "little")
+
+
+class FeatureArray:
+    """Reads a feature array; may be used by several threads.
+
+    `sizes` has the size in bytes of each shard that holds a frame, by its number.
+    """
+
+    def __init__(self, files: Files, layout: FeatureLayout, sizes: Mapping[int, int]) -> None:
+        self.layout = layout
+        self._files = files
+        self._sizes = sizes
+        self._indices: dict[int, NDArray[np.uint64]] = {}
+
+    def read_into(self, frames: Sequence[int], out: NDArray[np.float16]) -> None:
+        """Read the features of `frames[i]` into `out[i]`. Raises DataError if they are damaged."""
+        ranges = [self._locate_chunk(frame) for frame in frames]
+        for (file, _, _), chunk, slot in zip(ranges, self._files.ranges(ranges), out, strict=True):
+            body = np.frombuffer(chunk[: -shards.CRC_BYTES], DTYPE)
+            if shards.crc32c(body) != int.from_bytes(chunk[-shards.CRC_BYTES :], "little"):
+                raise self._corrupt(file, "checksum mismatch")
+            slot[...] = body.reshape(slot.shape)
+
+    def _locate_chunk(self, frame: int) -> tuple[str, int, int]:
+        """Return the file of a frame's chunk, its first byte and the byte after its last."""
+        number, row = divmod(frame, self.layout.shard_frames)
+        file = self.layout.shard_file(number)
+        if number not in self._sizes:
+            raise self._corrupt(file, "a frame is missing")
+        if number not in self._indices:
+            size = self._sizes[number]
+            start = size - shards.index_bytes(self.layout.shard_frames)
+            (index,) = self._files.ranges([(file, start, size)])
+            self._indices[number] = shards.parse_index(index, self._files.path(file), size)
+        start, length = self._indices[number][row].tolist()
+        if length != self.layout.frame_bytes + shards.CRC_BYTES:
+            raise self._corrupt(file, "a frame is missing")
+        return file, start, start + length
+
+    def _corrupt(self, file: str, reason: str) -> DataError:
+        return DataError(
+            f"{self._files.path(file)}: corrupt: {reason}. Delete this file and run again: it is "
+            "computed anew."
+        )
