@@ -19,6 +19,16 @@ ACCELERATORS = ("cuda", "xpu", "mps")
 """Types of GPU, in the order that `auto` tries: NVIDIA and AMD, Intel, Apple."""
 KNOWN = "auto, cpu, cuda, cuda:1, xpu, mps"
 
+_OUT_OF_MEMORY_MESSAGES = (
+    "out of memory",  # CUDA, HIP, XPU, MPS
+    "STATUS_ALLOC_FAILED",  # cuBLAS, cuDNN
+    "OUT_OF_DEVICE_MEMORY",  # Intel's runtime
+    "Invalid buffer size",  # MPS: one tensor is larger than Metal's largest buffer
+    "can't allocate memory",  # the host
+    "DefaultCPUAllocator",
+)
+"""Parts of the messages of failed allocations that torch raises as a plain RuntimeError."""
+
 
 def count(kind: str) -> int:
     """Return how many devices of a type torch can use here."""
@@ -62,6 +72,19 @@ def send(tensor: torch.Tensor, device: torch.device | str) -> torch.Tensor:
     if device.type != "cuda":  # elsewhere, a copy in the background may read freed memory
         return tensor.to(device)
     return tensor.pin_memory().to(device, non_blocking=True)
+
+
+def is_out_of_memory(error: BaseException) -> bool:
+    """Return whether `error` is a failed allocation on a GPU (CUDA, XPU, MPS) or on the host.
+
+    Only the allocators of CUDA and XPU raise `torch.OutOfMemoryError`. So catch RuntimeError, and
+    raise it again unless this function accepts it.
+    """
+    if isinstance(error, torch.OutOfMemoryError | MemoryError):
+        return True
+    if not isinstance(error, RuntimeError):
+        return False
+    return any(message in str(error) for message in _OUT_OF_MEMORY_MESSAGES)
 
 
 def free_cache(device: str) -> None:

@@ -43,3 +43,25 @@ def test_names_of_missing_devices() -> None:
 def test_devices_are_counted_as_in_torch() -> None:
     assert devices.count("cuda") == torch.cuda.device_count()
     devices.free_cache(devices.resolve("auto"))
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        torch.OutOfMemoryError("XPU out of memory. Tried to allocate 2.00 GiB"),
+        RuntimeError("CUDA error: out of memory"),
+        RuntimeError("CUDA error: CUBLAS_STATUS_ALLOC_FAILED when calling `cublasCreate(handle)`"),
+        RuntimeError("Native API returns: 39 (UR_RESULT_ERROR_OUT_OF_DEVICE_MEMORY)"),
+        RuntimeError("MPS backend out of memory (MPS allocated: 8.9 GB, max allowed: 9.07 GB)"),
+        RuntimeError("Invalid buffer size: 14.40 GB"),
+        RuntimeError("DefaultCPUAllocator: not enough memory: you tried to allocate 8 bytes."),
+        MemoryError(),
+    ],
+)
+def test_failed_allocations_are_recognised(error):
+    assert devices.is_out_of_memory(error)
+
+
+def test_other_errors_are_no_lack_of_memory():
+    assert not devices.is_out_of_memory(RuntimeError("shapes cannot be multiplied"))
+    assert not devices.is_out_of_memory(ValueError("out of memory"))

@@ -20,6 +20,7 @@ import torch
 
 from vsodpipe.errors import UsageError
 from vsodpipe.flows.engines.raft.volume import KINDS, block_bytes
+from vsodpipe.runtime.devices import is_out_of_memory
 
 GIB = 2**30
 
@@ -48,10 +49,6 @@ _KEPT = 100_000_000
 
 # Usable share of the free memory, leaving room for other programs and fragmentation.
 _SHARE = 0.9
-
-# Messages of failed allocations on a CPU and in CUDA, cuBLAS and cuDNN; most are plain
-# RuntimeErrors.
-_FAILURES = ("can't allocate memory", "DefaultCPUAllocator", "out of memory", "STATUS_ALLOC_FAILED")
 
 
 def steps(batch: int) -> list[tuple[int, str]]:
@@ -140,19 +137,12 @@ def noticed() -> Iterator[None]:
     try:
         yield
     except (RuntimeError, MemoryError) as error:
-        if not _is_exhausted(error):
+        if not is_out_of_memory(error):
             raise
         failure = Exhausted(str(error))
     else:
         return
     raise failure  # outside `except`, where it would keep the tensors alive
-
-
-def _is_exhausted(error: BaseException) -> bool:
-    """Return whether `error` is an out-of-memory error of a GPU or the host."""
-    if isinstance(error, torch.OutOfMemoryError | MemoryError):
-        return True
-    return isinstance(error, RuntimeError) and any(text in str(error) for text in _FAILURES)
 
 
 def _free_gpu(device: torch.device) -> int:
