@@ -5,24 +5,30 @@ Unsupervised Video Object Segmentation", ACM MM 2022, doi 10.1145/3503161.354803
 code was never released and only the abstract is public. It names the modules and their roles; the
 equations are our reconstruction (section numbers refer to its specification).
 
+The option `encoder = "dinov2"` is ours: it replaces the two MobileViTs by those of `_dbsnet`, so
+that the network trains on a CPU.
+
 Legend: B clips, T frames, N = B.T frames, H W the input, h w a map, C the common width `dim`,
 K recurrent lags. A is appearance (the RGB frame), M motion (the flow picture). Levels 1, 2, 3, 4
 are maps at strides 4, 8, 16, 32.
 """
 
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Literal
+from typing import Any, Literal
 
 import torch
 import torch.nn.functional as F
 from torch import Tensor, nn
 
 from vsodpipe.errors import UsageError, unknown
+from vsodpipe.models.networks import _dino
 from vsodpipe.models.networks._backbones import MOBILEVITS, load_backbones, mobilevit
 from vsodpipe.models.networks._blocks import check_pictures, conv_bn_relu
+from vsodpipe.models.networks._dbsnet import augment, encoders
 from vsodpipe.models.networks._losses import Tensors, annotated_mean, bce_soft_iou
-from vsodpipe.models.recipe import positive, read_stages
+from vsodpipe.models.recipe import Stage, positive, read_stages
 
 SIDES = ("side8", "side16", "side32")
 SIDE_WEIGHT = 0.4
@@ -33,6 +39,9 @@ POOLS = (4, 2, 1)  # levels 2, 3, 4: keys and values always have stride 32
 class Options:
     """Constructor options."""
 
+    encoder: Literal["mobilevit", "dinov2"] = "mobilevit"
+    """mobilevit: `backbone` for frames and flow, as published; dinov2: a frozen DINOv2-small for
+    frames, and a small encoder for the flow that the camera does not explain."""
     backbone: str = "mobilevit_s"
     """mobilevit_xxs, mobilevit_xs or mobilevit_s."""
     backbone_weights: str | None = None
@@ -53,6 +62,10 @@ class Options:
     """Use the Transformer refinement; false for an ablation."""
     use_codga: bool = True
     """Use Co-DGA; false merges the streams with one convolution (ablation)."""
+    context_stride: Literal[8, 16] = 8
+    """Finest stride with propagation and refinement; 16 saves half of their time."""
+    subpixel: bool = False
+    """Predict 2x2 logits for each pixel at stride 4, for finer edges; all maps have half size."""
 
     def __post_init__(self) -> None:
         if self.backbone not in MOBILEVITS:
@@ -61,6 +74,11 @@ class Options:
         if self.dim % self.heads:
             raise UsageError(
                 f"dbsnet option dim: expected a multiple of heads={self.heads}, got {self.dim}."
+            )
+        if self.encoder == "dinov2" and (self.backbone_weights or self.shared_encoder):
+            raise UsageError(
+                "dbsnet option encoder: dinov2 has its own weights and takes frames only. Remove "
+                "--backbone-weights and shared_encoder."
             )
 
 
@@ -170,7 +188,8 @@ def axial_attention(q: Tensor, k: Tensor, v: Tensor) -> Tensor:
     """
     messages = []
     for order, back in (((0, 2, 3, 1), (0, 3, 1, 2)), ((0, 3, 2, 1), (0, 3, 2, 1))):
-        lines = F.scaled_dot_product_attention(q.permute(order), k.permute(order), v.permute(order))
+        # the fused kernels need adjacent channels
+        lines = F.scaled_dot_product_attention(*(x.permute(order).contiguous() for x in (q, k, v)))
         messages.append(lines.permute(back))
     return torch.cat(messages, 1)
 
@@ -223,43 +242,68 @@ class CoDGA(nn.Module):
 class DBSNet(nn.Module):
     """Maps clips of frames and flow pictures to saliency logits."""
 
+    frozen_encoder = "dinov2"
+    """The module whose output training can cache."""
+
     def __init__(self, options: Options) -> None:
         super().__init__()
         dim, lags = options.dim, max(1, options.num_frames - 1)
-        count = 1 if options.shared_encoder else 2
-        self.encoders = nn.ModuleList(mobilevit(options.backbone) for _ in range(count))
-        if options.backbone_weights is not None:
-            load_backbones(self.encoders, options.backbone, options.backbone_weights)
-        widths = self.encoders[0].feature_info.channels()  # type: ignore[union-attr,operator]
-        self.laterals = nn.ModuleList(
-            nn.ModuleList(conv_bn_relu(width, dim, 1) for width in widths) for _ in range(2)
-        )
+        self.has_dinov2 = options.encoder == "dinov2"
+        if self.has_dinov2:
+            self.dinov2 = encoders.FrozenDino()
+            self.appearance = encoders.AppearanceEncoder(dim)
+            self.motion = encoders.MotionEncoder(dim)
+        else:
+            self._add_mobilevits(options)
+        has_context = [32 // pool >= options.context_stride for pool in POOLS]
         # One module per level for both streams, stacked on the batch axis. Level 1 is not
         # propagated: four times the cost, little context.
         self.propagate = nn.ModuleList(
-            BiPropagation(dim, lags) if options.use_prop else nn.Identity() for _ in POOLS
+            BiPropagation(dim, lags) if options.use_prop and is_used else nn.Identity()
+            for is_used in has_context
         )
         self.refine = nn.ModuleList(
             Refinement(dim, options.heads, options.depth, pool)
-            if options.use_refine
+            if options.use_refine and is_used
             else nn.Identity()
-            for pool in POOLS
+            for pool, is_used in zip(POOLS, has_context, strict=True)
         )
         self.codga = nn.ModuleList(CoDGA(dim) for _ in POOLS if options.use_codga)
         self.fuse = nn.ModuleList(conv_bn_relu(2 * dim, dim, 3) for _ in range(4))
         self.decode = nn.ModuleList(
             nn.Sequential(conv_bn_relu(dim, dim, 3), conv_bn_relu(dim, dim, 3)) for _ in POOLS
         )
-        self.heads = nn.ModuleList(nn.Conv2d(dim, 1, 3, padding=1) for _ in range(4))
+        self.output_stride = 2 if options.subpixel else 1
+        outputs = (4 if options.subpixel else 1, 1, 1, 1)
+        self.heads = nn.ModuleList(nn.Conv2d(dim, count, 3, padding=1) for count in outputs)
 
-    def forward(self, img: Tensor, flow: Tensor) -> dict[str, Tensor]:
+    def _add_mobilevits(self, options: Options) -> None:
+        count = 1 if options.shared_encoder else 2
+        self.encoders = nn.ModuleList(mobilevit(options.backbone) for _ in range(count))
+        if options.backbone_weights is not None:
+            load_backbones(self.encoders, options.backbone, options.backbone_weights)
+        widths = self.encoders[0].feature_info.channels()  # type: ignore[union-attr,operator]
+        self.laterals = nn.ModuleList(
+            nn.ModuleList(conv_bn_relu(width, options.dim, 1) for width in widths) for _ in range(2)
+        )
+
+    def fixed_networks(self) -> tuple[nn.Module, ...]:
+        """Return the frozen networks that inference runs besides this one."""
+        return (_dino.backbone(next(self.parameters()).device),) if self.has_dinov2 else ()
+
+    def forward(
+        self, img: Tensor, flow: Tensor, features: Tensor | None = None
+    ) -> dict[str, Tensor]:
         """Map `img` and `flow`, both (B, T, 3, H, W) in 0..1, to float32 logits (B, T, 1, H, W).
 
         `flow` is the colour picture of the flow. H and W are multiples of 32, T is any number.
-        Keys: `saliency`, and in training mode `side8`, `side16`, `side32`, all at input size.
+        Keys: `saliency`, and in training mode `side8`, `side16`, `side32`, all at input size, or
+        at half of it with the option `subpixel`. `features` are those of the frozen encoder, if
+        they were cached; `flow` may then also be vectors at half the size.
         """
-        check_pictures("dbsnet", clips=True, multiple=32, img=img, flow=flow)
-        levels = zip(self._encode(0, img), self._encode(1, flow), strict=True)
+        images = {"img": img, "flow": flow} if features is None else {"img": img}
+        check_pictures("dbsnet", clips=True, multiple=32, **images)
+        levels = zip(*self._encode_streams(img, flow, features), strict=True)
         fused = []
         for level, (a, m) in enumerate(levels):  # each (N, C, h, w)
             if level > 0:
@@ -274,6 +318,16 @@ class DBSNet(nn.Module):
         # not strict: the side heads are unused in eval mode
         heads = zip(names, self.heads, maps, strict=False)
         return {name: self._logits(head, x, img) for name, head, x in heads}
+
+    def _encode_streams(
+        self, img: Tensor, flow: Tensor, features: Tensor | None
+    ) -> tuple[list[Tensor], list[Tensor]]:
+        """Return the four levels of appearance, and those of motion."""
+        if not self.has_dinov2:
+            return self._encode(0, img), self._encode(1, flow)
+        frames = img.flatten(0, 1)
+        tokens = self.dinov2(frames) if features is None else features.flatten(0, 1)
+        return self.appearance(frames, tokens), self.motion(flow.flatten(0, 1), tokens)
 
     def _encode(self, stream: int, x: Tensor) -> list[Tensor]:
         maps = self.encoders[stream % len(self.encoders)](x.flatten(0, 1))
@@ -290,7 +344,9 @@ class DBSNet(nn.Module):
 
     def _logits(self, head: nn.Module, x: Tensor, img: Tensor) -> Tensor:
         logits = head(x).float()  # resize in float32 even with mixed precision
-        resized = F.interpolate(logits, size=img.shape[-2:], mode="bilinear")
+        logits = F.pixel_shuffle(logits, math.isqrt(logits.shape[1]))
+        size = [side // self.output_stride for side in img.shape[-2:]]
+        resized = F.interpolate(logits, size=size, mode="bilinear")
         return resized.unflatten(0, img.shape[:2])
 
 
@@ -302,11 +358,33 @@ def loss(logits: Tensors, sample: Tensors, weights: Mapping[str, float] = {}) ->
     """
     factors = {"saliency": 1.0, **dict.fromkeys(SIDES, SIDE_WEIGHT), **weights}
     present = {name: factor for name, factor in factors.items() if name in logits}
+    gt = sample["gt"]
+    if (stride := gt.shape[-1] // logits["saliency"].shape[-1]) > 1:
+        pooled = F.avg_pool2d(gt.flatten(0, 1), stride)
+        sample = {**sample, "gt": pooled.unflatten(0, gt.shape[:2])}
     return annotated_mean(bce_soft_iou, logits, sample, present)
 
 
-build = DBSNet
+def augment_batch(sample: Mapping[str, Any], stage: Stage) -> dict[str, Any]:
+    """Return a training batch as the network takes it: behind DINOv2, cropped, with distractors."""
+    if stage.network.encoder != "dinov2":
+        return dict(sample)
+    if stage.relabel_from is not None:
+        raise UsageError("recipe key relabel_from: not with network.encoder=dinov2, which crops.")
+    if "features" not in sample:
+        features = encoders.FrozenDino()(sample["img"].flatten(0, 1))
+        sample = {**sample, "features": features.unflatten(0, sample["img"].shape[:2])}
+    return {**sample, **augment.augment_clips(sample)}
+
+
+def build(options: Options) -> DBSNet:
+    """Return the network with new weights."""
+    network = DBSNet(options)
+    return network.to(memory_format=torch.channels_last) if network.has_dinov2 else network
+
+
 LOSSES = ("saliency", *SIDES)
 SAMPLING: Literal["clip"] = "clip"
 CHAIN = ("pretrain", "finetune")
+CPU_CHAIN = ("cpu",)
 STAGES = read_stages(__file__, Options)
