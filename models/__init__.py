@@ -21,12 +21,14 @@ and optionally:
 
     CHAIN       names of the stages that `vsodpipe train NAME` runs in order, each starting from the
                 weights of the previous one (default: all but `debug`)
+    CPU_CHAIN   the stages that it runs instead on a CPU, unless an option changes the recipe
     SAMPLING    input of the network: "frame" (B,3,H,W) by default, "clip" (B,T,3,H,W),
                 "references" (a frame and its reference frames)
     LOSSES      names of the parts of the loss: output heads or terms (default: saliency)
     TAKES       names of other networks whose weights `--init` accepts
     objective   objective(network, sample, stage, epoch) -> scalar, if a training step needs more
                 than forward and loss; random numbers must come from torch's generator
+    augment_batch  augment_batch(sample, stage) -> sample, for augmentation on the training device
     TRAINS_ON   inputs that training reads, if they are fewer than `Data.inputs`; or a function of
                 the stage that returns them
     AT_ONCE     clips that a CPU with as many cores predicts at once (default: 1, to save memory)

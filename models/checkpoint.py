@@ -11,7 +11,7 @@ import torch
 from torch import nn
 
 from vsodpipe import __version__, models
-from vsodpipe.errors import UsageError, WeightsError, shell
+from vsodpipe.errors import UsageError, WeightsError, shell, unknown
 from vsodpipe.io import torch_file
 from vsodpipe.io.files import read_json, replacing
 from vsodpipe.io.torch_file import bare, plain_state
@@ -99,6 +99,19 @@ def locate(path: Path) -> Path:
     if not path.is_file():
         raise WeightsError(f"{path}: no such checkpoint. Name a run folder or a .pt file.")
     return path
+
+
+def locate_pretrained(stage: recipe.Stage) -> Path | None:
+    """Return the file of a stage's `pretrained` weights, None if it starts without.
+
+    Raises UsageError if no such weights come with vsodpipe.
+    """
+    if not stage.pretrained or stage.from_scratch:
+        return None
+    files = {file.stem: file for file in SHIPPED.glob("*.pt")}
+    if stage.pretrained not in files:
+        raise unknown("value of recipe key pretrained:", stage.pretrained, files)
+    return files[stage.pretrained]
 
 
 def load(file: Path) -> Any:

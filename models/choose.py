@@ -49,6 +49,11 @@ def choose_stages(
     return tuple(stages)
 
 
+def name_cpu_stages(model: str) -> tuple[str, ...]:
+    """Return the stages that take the place of a model's `CHAIN` on a CPU; empty if it has none."""
+    return tuple(getattr(models.load(model), "CPU_CHAIN", ()))
+
+
 def _in_time(before: Stage, stage: Stage, keys: Container[str]) -> Stage:
     """Return `stage` with its `step_epochs` scaled to the new epochs, unless `keys` has them."""
     if "optim.step_epochs" in keys or stage.epochs == before.epochs:
@@ -70,7 +75,7 @@ def _check_datasets(stages: Sequence[Stage], known: Sequence[Stage]) -> None:
 
     Data sets of other stages are allowed, because `--set` applies to all stages.
     """
-    if not all(stage.data.datasets for stage in known):
+    if not all(stage.data.datasets for stage in stages):
         return  # trains on any data
     datasets = {name for stage in known for name in stage.data.datasets}
     for data in (stage.data for stage in stages):

@@ -6,6 +6,8 @@ used:
     forward           its argument names select the inputs: img, flow, depth, thermal. A single
                       argument with another name gets img
     frames_per_clip   class attribute for clips (B, T, 3, H, W) instead of frames (B, 3, H, W)
+    frozen_encoder    class attribute that names a submodule whose features training caches; see
+                      `vsodpipe.models.frozen`
     __init__          arguments with a default are the options `network.*` of the recipe
     loss              function loss(logits, gt) -> scalar in the same file
 
@@ -18,7 +20,7 @@ import inspect
 import sys
 import typing
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import field, make_dataclass
+from dataclasses import field, make_dataclass, replace
 from functools import cache, cached_property, partial
 from types import ModuleType, UnionType
 from typing import TYPE_CHECKING, Any, cast
@@ -67,6 +69,8 @@ class ModuleModel:
     @cached_property
     def STAGES(self) -> tuple[Stage, ...]:
         data = Data(inputs=_inputs(self.network), sample=self.SAMPLING, clip=self._clip or 1)  # type: ignore[arg-type]
+        if isinstance(getattr(self.network, "frozen_encoder", None), str):
+            data = replace(data, features=True)
         return (Stage(name="train", network=self.Options(), data=data, epochs=10, batch=8),)
 
     @property

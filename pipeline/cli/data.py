@@ -225,7 +225,7 @@ def export(
     return Outcome(asdict(exported), tuple(layouts_export.lines(exported, out)), step)
 
 
-@app.command(job="store.pack.job:run", epilog="Example: vsodpipe pack DAVIS_train --size 384x640")
+@app.command(job="store.pack.job:run", epilog="Example: vsodpipe pack DAVIS_train --for dbsnet")
 def pack(
     name: Annotated[
         str,
@@ -236,15 +236,30 @@ def pack(
     ],
     container: Annotated[choices.Container, Option("--format", help="Store format.")] = "zarr",
     size: Annotated[
-        str, Option(help="Stored size in pixels: N, HEIGHTxWIDTH, 480p or native.")
-    ] = "384",
+        str | None,
+        Option(help="Stored size in pixels: N, HEIGHTxWIDTH, 480p or native (default: 384)."),
+    ] = None,
     compression: Annotated[
         choices.Compression, Option(help="raw loads fastest; small is jpeg at a lower quality.")
     ] = "raw",
     flow: Annotated[
-        choices.StoredFlow,
-        Option(help="Colour pictures, or raw vectors from `vsodpipe flow --format raw`."),
-    ] = "picture",
+        choices.StoredFlow | None,
+        Option(help="Flow images (default), or vectors from `vsodpipe flow --format raw`."),
+    ] = None,
+    network: Annotated[
+        str | None,
+        Option(
+            "--for",
+            help="Take size and arrays from the recipe of this network, cached features included.",
+            autocompletion=completion.trainable,
+        ),
+    ] = None,
+    stage: Annotated[
+        str | None, Option(help="With --for: the stage (default: the last that train runs here).")
+    ] = None,
+    device: Annotated[
+        str, Option(help="With --for: where the features are computed: auto, cpu, cuda, ...")
+    ] = "auto",
     out: Annotated[
         str | None,
         Option(help="Path or URL to write (default: DATA/NAME.zarr, where train finds it)."),

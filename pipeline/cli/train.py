@@ -71,7 +71,7 @@ def train(
     stage: Annotated[
         list[str] | None,
         Option(
-            help="Training stage to run; repeatable (default: all).",
+            help="Stage to run; repeatable (default: the paper's; dbsnet without a GPU: cpu).",
             autocompletion=completion.stages,
         ),
     ] = None,
@@ -100,6 +100,10 @@ def train(
     ] = None,
     cache_size: Annotated[float, Option(min=0.1, help="Maximum size of the cache in GiB.")] = 16.0,
     device: app.DeviceOption = "auto",
+    cluster: Annotated[
+        str | None,
+        Option(help="Pack stores and compute features on local:N workers or tcp://SCHEDULER:PORT."),
+    ] = None,
 ) -> None:
     """Train a network with its published settings or your own. Supports torchrun."""
 

@@ -34,6 +34,11 @@ def absolute(word: str) -> str:
     return word if own is None else ":".join([str(own[0].absolute()), *filter(None, own[1:])])
 
 
+def is_own_module(name: str) -> bool:
+    """Return whether a module is one of the user's files, which other processes cannot import."""
+    return name.startswith(_PREFIX) or name.partition(".")[0] in _neighbours
+
+
 def load(file: Path) -> ModuleType:
     """Run a file and return it as a module, with the imports of its repository.
 

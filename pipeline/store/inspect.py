@@ -11,11 +11,12 @@ from vsodpipe.errors import DataError, UsageError, counted, shell
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.files import STEPS
 from vsodpipe.io import images
+from vsodpipe.io.output import OutputFolder
 from vsodpipe.manifest import preview as manifest_preview
 from vsodpipe.manifest.build import split_of
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store.pack import feature_index, shard
 from vsodpipe.store.pack import plan as pack_plan
-from vsodpipe.store.pack import shard
 from vsodpipe.store.reader import Store
 
 
@@ -46,6 +47,10 @@ def describe(store: Store) -> dict[str, Any]:
         "bytes": store.nbytes,
         "fingerprint": store.fingerprint,
         "flow": store.attributes.get("flow"),
+        "features": {
+            name: {"shape": array.get("shape", [])[1:], "provenance": array["provenance"]}
+            for name, array in feature_index.list_arrays(OutputFolder(store.url)).items()
+        },
     }
 
 
@@ -60,6 +65,9 @@ def lines(about: dict[str, Any]) -> list[str]:
         missing = about["frames"] - array["frames"]
         lack = f", missing in {missing} frames" if missing else ""
         text.append(f"  {name}: {array['codec']}{lack}")
+    for name, array in about["features"].items():
+        origin = ", ".join(f"{key} {value}" for key, value in array["provenance"].items())
+        text.append(f"  {name}: float16 {'x'.join(map(str, array['shape']))} ({origin})")
     per_frame = about["bytes"] / about["frames"] / 1000
     size = f"{about['bytes'] / 1e6:.0f} MB, {per_frame:.0f} kB per frame"
     text.append(f"{size}, {about['shards']} shards per array, fingerprint {about['fingerprint']}")

@@ -13,7 +13,7 @@ import torch
 from vsodpipe import models
 from vsodpipe.datasets import mask_survey
 from vsodpipe.datasets.masks import PLAIN, Reading
-from vsodpipe.errors import DataError, UsageError
+from vsodpipe.errors import DataError
 from vsodpipe.io import images
 from vsodpipe.manifest import current, mask_reading
 from vsodpipe.manifest.schema import Source, Split, require_flow
@@ -24,7 +24,8 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import loader, transforms
 from vsodpipe.stream.loader import Clips
-from vsodpipe.stream.readers import Files, Sample, open_reader
+from vsodpipe.stream.readers import Files, Sample
+from vsodpipe.train import stores
 from vsodpipe.train.distributed import Distributed
 
 if TYPE_CHECKING:  # which imports this module
@@ -39,12 +40,16 @@ class StageData:
     """Data sets of the recipe that are in the manifest."""
     lacking: tuple[str, ...]
     """Data sets of the recipe that are missing in the manifest."""
+    source: Source
+    """The whole manifest."""
     training: Source
     """The manifest without held-out videos."""
     validation: tuple[Split, ...]
     """Validation data; empty if the manifest has none."""
     left_out: tuple[str, ...] = ()
     """Usable data sets of the manifest that are not in the recipe."""
+    held_out: frozenset[tuple[str, str]] = frozenset()
+    """(dataset, video) of the training videos that serve for validation."""
 
 
 def as_read(model: str, stage: Stage) -> Stage:
@@ -87,7 +92,12 @@ def stage_data(stage: Stage, source: Source, *, strict: bool = False) -> StageDa
         for split in source.manifest.datasets
         if split.split in ("train", None) and split.dataset not in used and _fits(stage, split)
     )
-    return StageData(datasets, lacking, training, validation, left_out)
+    held_out = frozenset(
+        (split.dataset, video.name)
+        for split in (validation if stage.validate.split == "train" else ())
+        for video in split.videos
+    )
+    return StageData(datasets, lacking, source, training, validation, left_out, held_out)
 
 
 def _train_splits(stage: Stage, source: Source) -> tuple[str, ...]:
@@ -130,11 +140,6 @@ def _validation(
         return source, tuple(s for s in source.manifest.datasets if s.split == "val")
     if choice != "train":
         return source, (source.split(choice),)
-    if stage.data.source == "store":
-        raise UsageError(
-            "recipe key validate.split: train only works with data.source=files. "
-            "With stores, name a data set of the manifest instead."
-        )
     held_out = {name: _held_out(source.split(name), stage) for name in here}
     every = source.manifest.datasets
     rest = tuple(_part(split, held_out.get(split.dataset, set()), False) for split in every)
@@ -232,34 +237,34 @@ def _spoilt(stage: Stage, data: StageData) -> str:
     return f" ({'; '.join(faults)})" if faults else ""
 
 
-def clips(stage: Stage, data: StageData, job: Job, ranks: Distributed, reporter: Reporter) -> Clips:
-    """Return the share of training clips of this process.
+def clips(
+    stage: Stage,
+    data: StageData,
+    job: Job,
+    ranks: Distributed,
+    reporter: Reporter,
+    *,
+    encoder: torch.nn.Module | None = None,
+    avoid_stores: bool = False,
+) -> Clips:
+    """Return the share of training clips of this process; see `stores.open_readers` for the rest.
 
     For a GPU they stay uint8 until they are on the device, which saves three quarters of the copy.
     """
     if job.device != "cpu" and stage.data.without_flow != "zero":
         stage = replace(stage, data=replace(stage.data, uint8=True))
+    readers = stores.open_readers(
+        job, stage, data.source, data.datasets, reporter, encoder=encoder, avoid_stores=avoid_stores
+    )
+    # files are listed without the held-out videos; a store has them all
     readers = [
-        open_reader(
-            data.training, name, stage.data.source, cache=job.cache, cache_bytes=job.cache_bytes
-        )
-        for name in data.datasets
+        Files(data.training, data.training.split(r.dataset)) if isinstance(r, Files) else r
+        for r in readers
     ]
-    height, width = stage.data.size
-    soft = stage.data.labels and stage.data.masks == "soft"
-    for reader in readers:
-        if isinstance(reader, Store) and soft:
-            reporter.warn(
-                f"{reader.url} only has binary masks, but the recipe has "
-                "data.masks=soft. For soft masks, use --set data.source=files."
-            )
-        if isinstance(reader, Store) and (reader.stored[0] < height or reader.stored[1] < width):
-            reporter.warn(
-                f"{reader.url} has {reader.stored[1]}x{reader.stored[0]} px, enlarged to "
-                f"{width}x{height}. Re-pack it with --size {height}x{width}."
-            )
     weights = [data.training.split(name).weight or 1.0 for name in data.datasets]
-    return Clips(readers, stage, weights, rank=ranks.rank, world=ranks.world)
+    return Clips(
+        readers, stage, weights, rank=ranks.rank, world=ranks.world, held_out=data.held_out
+    )
 
 
 def on_device(batch: Sample, device: torch.device, model: str, data: Data) -> Sample:
@@ -269,6 +274,8 @@ def on_device(batch: Sample, device: torch.device, model: str, data: Data) -> Sa
     because counting them on a GPU would make the host wait. `flipped` stays on the host.
     """
     sent = {k: send(v, device) for k, v in batch.items() if torch.is_tensor(v) and k != "flipped"}
+    if "features" in sent:
+        sent["features"] = sent["features"].float()
     sample = loader.fed(model, {**batch, **transforms.to_float(sent, data)})
     return {**sample, "annotated": send(batch["valid"].flatten().nonzero()[:, 0], device)}
 

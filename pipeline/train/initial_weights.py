@@ -17,7 +17,7 @@ from torch import Tensor, nn
 from vsodpipe import models
 from vsodpipe.errors import UsageError, unknown
 from vsodpipe.io import torch_file
-from vsodpipe.models import checkpoint, recipe
+from vsodpipe.models import checkpoint, frozen, recipe
 from vsodpipe.train import run_folder
 
 State = Mapping[str, Tensor]
@@ -61,6 +61,10 @@ def begin(job: run_folder.Job, number: int, before: State | None) -> nn.Module:
             transfer = ""  # weights of this stage itself
     elif before is not None and not stage.from_scratch:
         states = [before]
+    remedy = "Use the recipe they were trained with."
+    if not states and (file := checkpoint.locate_pretrained(stage)) is not None:
+        states = [checkpoint.read(file, job.model).state_dict]
+        remedy = "To train another network from random weights: --set from_scratch=true."
     if not states and not stage.from_scratch:
         _check_start(job.model, stage)
     network = _build(job.model, stage, initial=not states)
@@ -69,7 +73,7 @@ def begin(job: run_folder.Job, number: int, before: State | None) -> nn.Module:
         if transfer:
             state = _transfer(job.model, stage)(states, network.state_dict())
         what = f"the weights for stage {stage.name} do not fit the network"
-        torch_file.fill(network, state, what, "Use the recipe they were trained with.")
+        torch_file.fill(network, state, what, remedy)
     return network
 
 
@@ -78,6 +82,26 @@ def resumed(job: run_folder.Job, number: int, saved: checkpoint.Checkpoint) -> n
     network = _build(job.model, job.stages[number], initial=False)
     checkpoint.load_into(network, saved)
     return network
+
+
+def build_encoder(
+    job: run_folder.Job, number: int, saved: checkpoint.Checkpoint | None
+) -> nn.Module:
+    """Return the frozen encoder of stage `number`, before the run starts or resumes from `saved`.
+
+    Raises UsageError if the network has none, or if an earlier stage would change its weights.
+    """
+    stages = job.stages
+    first = max(n for n in range(number + 1) if n == 0 or stages[n].from_scratch)
+    if any(stage.transfer for stage in stages[first + 1 : number + 1]):
+        raise UsageError(
+            f"recipe key data.features: the encoder of stage {stages[number].name} comes from an "
+            "earlier stage. Run the stages separately."
+        )
+    names = [stage.name for stage in stages[first : number + 1]]
+    if saved is not None and saved.stage.name in names:
+        return frozen.require_encoder(resumed(job, number, saved))
+    return frozen.require_encoder(begin(job, first, None))
 
 
 def _check_joined(stage: recipe.Stage, saved: Sequence[checkpoint.Checkpoint]) -> None:

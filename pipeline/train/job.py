@@ -10,13 +10,14 @@ from vsodpipe.errors import Interrupted, UsageError, VsodpipeError, shell, unkno
 from vsodpipe.manifest.open import open_manifest
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models import own_file
-from vsodpipe.models.choose import choose_stages
+from vsodpipe.models.choose import choose_stages, name_cpu_stages
 from vsodpipe.models.recipe import Stage
-from vsodpipe.runtime import devices, own_code
+from vsodpipe.runtime import cluster, devices, own_code
 from vsodpipe.runtime.cores import loader_threads
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.train import distributed, loop, run_folder
+from vsodpipe.store.pack.add_features import Compute
+from vsodpipe.train import distributed, loop, next_step, run_folder
 from vsodpipe.train.run_folder import Job
 
 A2S_V2 = "a2s-v2"
@@ -49,6 +50,14 @@ class TrainOptions:
     cache_size: float = 16.0
     """Maximum size of the cache in GiB."""
     device: str = "auto"
+    cluster: str | None = None
+    """Where stores are packed and features computed; see `runtime.cluster`."""
+
+    @property
+    def changes_recipe(self) -> bool:
+        """Whether an option says which stages to run, or how."""
+        choice = (self.stage, self.file, self.assignments, self.backbone_weights, self.init)
+        return any((*choice, self.recipe))
 
     @property
     def chooses(self) -> bool:
@@ -95,6 +104,7 @@ def run(options: TrainOptions, reporter: Reporter) -> Outcome:
         raise UsageError("--task is only for a2s-v2. Use --stage for the tasks of a network.")
     if options.resume and options.chooses:
         raise UsageError("--resume uses the saved recipe. Remove the options that change it.")
+    cluster.check(options.cluster)
     device = distributed.place(devices.resolve(options.device))
     with distributed.joined(device) as ranks:
         reporter = reporter if ranks.is_main else Reporter(quiet=True)
@@ -110,7 +120,7 @@ def run(options: TrainOptions, reporter: Reporter) -> Outcome:
                 raise
             again = str(options.interrupted(job.run)).partition(". ")[2]
             raise VsodpipeError(f"another process died. {again}") from error
-    following = options.command("test", options.model, "--checkpoint", str(job.run))
+    following = next_step.propose_test(options.model, job.stages[-1], job.source, job.run)
     value = {"run": str(job.run), "weights": str(weights)}
     return Outcome(value, (f"weights: {weights}",), following)
 
@@ -130,7 +140,8 @@ def _prepare(
         if options.recipe and stages != options.recipe:
             raise UsageError(f"run: {folder} has other settings. Choose another folder.")
     else:
-        choice = (options.stage, options.assignments, options.backbone_weights, options.file)
+        names = _choose_stage_names(options, name, device, reporter)
+        choice = (names, options.assignments, options.backbone_weights, options.file)
         stages = options.recipe or choose_stages(name, *choice)
     job = Job(
         name,
@@ -144,7 +155,24 @@ def _prepare(
         logs=tuple(options.log),
         strict_data=options.strict_data,
         compiled=options.compiled,
+        # workers choose their own device for auto
+        compute=Compute(options.device if options.cluster else device, options.cluster),
         cache=options.cache_dir,
         cache_bytes=int(options.cache_size * 2**30),
     )
     return job, is_started
+
+
+def _choose_stage_names(
+    options: TrainOptions, model: str, device: str, reporter: Reporter
+) -> Sequence[str]:
+    """Return the stages of `--stage`, or the model's own for a CPU if no option says otherwise."""
+    names = name_cpu_stages(model)
+    if device != "cpu" or options.changes_recipe or not names:
+        return options.stage
+    stages = [word for stage in models.load(model).CHAIN for word in ("--stage", stage)]
+    reporter.say(
+        f"No GPU in use, so {model} trains its stage {', '.join(names)}. The paper's recipe takes "
+        f"weeks on a CPU: {options.command('train', options.model, *stages)}"
+    )
+    return names

@@ -37,6 +37,7 @@ from vsodpipe.train import (
     multiscale,
     optimisers,
     run_folder,
+    stores,
     validate,
 )
 from vsodpipe.train import state as train_state
@@ -69,8 +70,10 @@ def train(job: Job, reporter: Reporter, *, resume: bool = False) -> Path:
         if position.stage >= len(job.stages):
             reporter.say(f"{job.run} is finished.")
             return job.last
-    pairs = zip(read, feeds, strict=True)
-    clips = [train_data.clips(stage, data, job, job.ranks, reporter) for stage, data in pairs]
+    clips = [
+        _open_clips(job, number, stage, data, saved, reporter)
+        for number, (stage, data) in enumerate(zip(read, feeds, strict=True))
+    ]
     if saved is not None:
         run_folder.check_unchanged(job, feeds, clips, saved.provenance)
     # before anything is written, so that missing weights leave no files
@@ -80,10 +83,10 @@ def train(job: Job, reporter: Reporter, *, resume: bool = False) -> Path:
     origin = saved.provenance if saved else run_folder.provenance(job, feeds, clips)
     logs: list[loggers.Logger] = []
     runs: list[_Run] = []
-    first_step = 0
-    for stage, data, part in zip(job.stages, feeds, clips, strict=True):
-        runs.append(_Run(job, data, part, origin, reporter, logs, first_step, stage))
-        first_step += part.steps() * stage.epochs
+    steps = [part.steps() * stage.epochs for stage, part in zip(job.stages, clips, strict=True)]
+    for number, (stage, data, part) in enumerate(zip(job.stages, feeds, clips, strict=True)):
+        earlier, later = sum(steps[:number]), sum(steps[number + 1 :])
+        runs.append(_Run(job, data, part, origin, reporter, logs, earlier, stage, later))
     with ExitStack() as stack:
         stack.enter_context(run_folder.held(job))
         if job.ranks.is_main and not resume:
@@ -120,6 +123,29 @@ class _Run:
     first_step: int
     """Total steps of earlier stages, for continuous curves."""
     stage: Stage
+    later_steps: int
+    """Total steps of the stages that follow."""
+
+
+def _open_clips(
+    job: Job,
+    number: int,
+    stage: Stage,
+    data: train_data.StageData,
+    saved: checkpoint.Checkpoint | None,
+    reporter: Reporter,
+) -> Clips:
+    """Return the training samples of stage `number`; its stores are packed first if need be."""
+    began_with_files = saved.provenance.get("stages_from_files", ()) if saved else ()
+    return train_data.clips(
+        stage,
+        data,
+        job,
+        job.ranks,
+        reporter,
+        encoder=initial_weights.build_encoder(job, number, saved) if stage.data.features else None,
+        avoid_stores=stage.name in began_with_files,
+    )
 
 
 def _begin(job: Job, position: Position, saved: checkpoint.Checkpoint | None) -> TrainState:
@@ -148,7 +174,8 @@ def _run_stages(runs: Sequence[_Run], position: Position, state: TrainState) -> 
             job.ranks.wait()  # until the checkpoints of earlier stages are written
             network = initial_weights.begin(job, number, state.delivered.state_dict())
             position, state = Position(number), _start(job, number, network)
-        for line in train_data.describe(run.stage, run.data):
+        lines = train_data.describe(run.stage, run.data)
+        for line in (*lines, *stores.describe_readers(run.stage, run.clips.readers)):
             run.reporter.say(line)
         train_data.tell_masks(run.stage, run.clips, run.data, run.reporter)
         _run_stage(run, position, state)
@@ -179,6 +206,8 @@ def _run_stage(run: _Run, position: Position, state: TrainState) -> None:
                     log.numbers(run.first_step + place.epoch * steps + place.step, row)
                 note = f"loss {loss:.3f}, lr {row['lr']:.2g}, {throughput.describe()}"
                 counter.advance(note=note)
+                if forecast := throughput.forecast(total - counter.done, run.later_steps):
+                    run.reporter.say(f"stage {stage.name}: {forecast}")
 
         for epoch in range(position.epoch, stage.epochs):
             start = position.step if epoch == position.epoch else 0
@@ -246,8 +275,11 @@ def _loss(model: str, state: TrainState, sample: Sample, epoch: int) -> Tensor:
         with state.autocast:
             loss: Tensor = objective(state.forward, sample, stage, epoch)
         return loss
+    if augment_batch := getattr(module, "augment_batch", None):
+        sample = augment_batch(sample, stage)
+    cached = {"features": sample["features"]} if "features" in sample else {}
     with state.autocast:
-        logits = state.forward(*(sample[key] for key in stage.data.inputs))
+        logits = state.forward(*(sample[key] for key in stage.data.inputs), **cached)
     if state.labels is not None and epoch >= state.labels.start:
         state.labels.take(sample, outputs.saliency(logits, len(sample["gt"]), state.probabilities))
     sample = {**sample, "probabilities": state.probabilities}

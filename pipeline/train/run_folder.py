@@ -29,6 +29,7 @@ from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint, recipe, trained
 from vsodpipe.runtime import locks
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store.pack.add_features import Compute
 from vsodpipe.store.reader import CACHE_BYTES, Store
 from vsodpipe.stream.loader import Clips
 from vsodpipe.train.data import StageData
@@ -67,6 +68,8 @@ class Job:
     cache: Path | None = None
     """Local cache for remote stores."""
     cache_bytes: int = CACHE_BYTES
+    compute: Compute = Compute()
+    """Where stores are packed and features computed."""
 
     @property
     def last(self) -> Path:
@@ -135,6 +138,8 @@ def provenance(job: Job, feeds: Sequence[StageData], clips: Sequence[Clips]) -> 
         files = [{"file": str(path), "sha256": sha256(path)} for path in paths]
         init = files[0] if len(files) == 1 else files
         trained_on[trained.BEFORE] = trained.before(paths)
+    elif (file := checkpoint.locate_pretrained(job.stages[0])) is not None:
+        init = {"pretrained": job.stages[0].pretrained, "sha256": sha256(file)}
     for stage, feed in zip(job.stages, feeds, strict=True):
         own_splits = [feed.training.split(name) for name in feed.datasets]
         trained_on[stage.name] = {s.dataset: trained.videos(job.source, s) for s in own_splits}
@@ -149,6 +154,17 @@ def provenance(job: Job, feeds: Sequence[StageData], clips: Sequence[Clips]) -> 
         "trained_on": trained_on,
         "frames_and_masks": _frames_and_masks(job.source, feeds),
         "stores": _stores(clips),
+        "stages_from_files": [
+            stage.name
+            for stage, part in zip(job.stages, clips, strict=True)
+            if not any(isinstance(reader, Store) for reader in part.readers)
+        ],
+        "features": {
+            reader.dataset: dict(reader.features.layout.provenance)
+            for part in clips
+            for reader in part.readers
+            if isinstance(reader, Store) and reader.features is not None
+        },
         "recipe_also_names": {
             s.name: list(f.lacking) for s, f in zip(job.stages, feeds, strict=True)
         },

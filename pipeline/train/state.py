@@ -10,6 +10,7 @@ from torch import nn
 from torch.nn.parallel import DistributedDataParallel
 
 from vsodpipe.errors import UsageError
+from vsodpipe.models import frozen
 from vsodpipe.models.recipe import Stage
 from vsodpipe.train import optimisers
 from vsodpipe.train.distributed import Distributed
@@ -114,6 +115,7 @@ def start(
             raise UsageError("recipe key sync_bn: needs CUDA. Use --set sync_bn=false.")
         network = nn.SyncBatchNorm.convert_sync_batchnorm(network)
     network.to(where).train()
+    frozen.freeze_encoder(network)
     optimiser = optimisers.make(network, stage.optim, scaled=scaler.is_enabled())
     average = deepcopy(network).eval().requires_grad_(False) if stage.ema else None
     forward = cast(nn.Module, torch.compile(network)) if compiled else network

@@ -1,16 +1,24 @@
 """Measure samples per second, time spent waiting for data, and memory."""
 
-import resource
+import statistics
 import sys
 import time
 from collections.abc import Iterable, Iterator
 from typing import TypeVar
 
+import psutil
 import torch
+
+from vsodpipe.errors import counted
+from vsodpipe.runtime.progress import duration
 
 T = TypeVar("T")
 KEPT = 0.95
 """Decay of the running means."""
+FORECAST_STEPS = 6
+"""Steps after which time and memory are forecast; the first one, which warms up, does not count."""
+FORECAST_SECONDS = 15.0
+"""Time after which slow steps are enough for that."""
 
 
 class Throughput:
@@ -21,6 +29,8 @@ class Throughput:
         self._began = time.monotonic()
         self._waited = 0.0
         self._step_mean = self._wait_mean = 0.0
+        self._first_steps: list[float] | None = []
+        """Seconds of each step so far; None after the forecast."""
 
     def waiting(self, batches: Iterable[T]) -> Iterator[T]:
         """Yield the batches, and measure the waiting time."""
@@ -33,10 +43,39 @@ class Throughput:
     def step(self) -> dict[str, float]:
         """Return seconds and memory (GB) of the step that just ended."""
         took = time.monotonic() - self._began
+        if self._first_steps is not None:
+            self._first_steps.append(took)
         decay = KEPT if self._step_mean else 0.0
         self._step_mean = decay * self._step_mean + (1 - decay) * took
         self._wait_mean = decay * self._wait_mean + (1 - decay) * self._waited
         return {"seconds": took, "data_wait": self._waited, "memory_gb": self._memory()}
+
+    def forecast(self, steps: int, later_steps: int) -> str | None:
+        """Return device, peak memory and the time of the remaining `steps`, once; else None.
+
+        `later_steps` are those of the stages that follow.
+        """
+        seconds = self._first_steps
+        if not seconds:
+            return None
+        if steps and len(seconds) < FORECAST_STEPS and sum(seconds) < FORECAST_SECONDS:
+            return None
+        self._first_steps = None
+        each = statistics.median(seconds[1:] or seconds)
+        text = (
+            f"runs on {self._name_device()}, needs about {self._memory():.1f} GB of memory and "
+            f"{duration(each * steps)} for {counted(steps, 'more step')}"
+        )
+        if later_steps:
+            text += f"; the later stages about {duration(each * later_steps)} at this rate"
+        return text
+
+    def _name_device(self) -> str:
+        if self._device.type == "cpu":
+            return f"cpu ({counted(torch.get_num_threads(), 'thread')})"
+        if self._device.type == "cuda":
+            return f"{self._device} ({torch.cuda.get_device_name(self._device)})"
+        return str(self._device)
 
     def describe(self) -> str:
         rate = self._batch / max(self._step_mean, 1e-9)
@@ -48,5 +87,12 @@ class Throughput:
         if self._device.type in ("cuda", "xpu"):
             gpu = getattr(torch, self._device.type)
             return float(gpu.max_memory_allocated(self._device) / 1e9)
+        if self._device.type == "mps":
+            return float(torch.mps.driver_allocated_memory() / 1e9)
+        try:
+            import resource
+        except ImportError:  # Windows
+            memory = psutil.Process().memory_info()
+            return float(getattr(memory, "peak_wset", memory.rss) / 1e9)
         unit = 1 if sys.platform == "darwin" else 1024  # bytes on macOS, KiB on Linux
         return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * unit / 1e9

@@ -92,7 +92,8 @@ def fixed_samples(
     job: Job, stage: Stage, data: train_data.StageData, reporter: Reporter
 ) -> list[tuple[str, Sample]]:
     """Return name and sample of the first training clip of a few videos, without augmentation."""
-    clips = train_data.clips(replace(stage, augment=Augment()), data, job, Distributed(), reporter)
+    plain = replace(stage, augment=Augment(), data=replace(stage.data, features=False))
+    clips = train_data.clips(plain, data, job, Distributed(), reporter)
     firsts: dict[tuple[int, int], int] = {}
     for number, (reader, video, _) in enumerate(np.asarray(clips.anchors).tolist()):
         firsts.setdefault((reader, video), number)

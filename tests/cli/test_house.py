@@ -222,13 +222,13 @@ def test_flag_list() -> None:
         | {"--preview", "--masks-as"}
         | {"--out", "--data", "--json", "--quiet", "-q"},
         "pack": common
-        | {"--masks-as"}
+        | {"--masks-as", "--for", "--stage", "--device"}
         | {"--format", "--size", "--compression", "--flow", "--out", "--dry-run", "--cluster"},
         "store": {"--preview"} | {"--check", "--data", "--json", "--quiet", "-q"},
         "unpack": {"--out", "--force", "--json", "--quiet", "-q"},
         "train": {"--manifest", "--stage", "--set", "--backbone-weights", "--init", "--run"}
         | {"--resume", "--workers", "--device", "--quiet", "-q"}
-        | {"--cache-dir", "--cache-size"}
+        | {"--cache-dir", "--cache-size", "--cluster"}
         | {"--recipe", "--strict-data", "--log", "--compile"}
         | {"--task"}
         | {"--json"},

@@ -222,7 +222,7 @@ def test_best_weights_by_the_recipes_rule(
         in said[1]
     )
     assert sum("best so far" in line for line in said) == 2
-    assert all("proxy" in line for line in said[3:7])
+    assert sum("proxy" in line for line in said) == 4
 
 
 def test_scores_are_those_of_the_maps(source: Source, tmp_path: Path, vsodpipe: Run) -> None:
@@ -251,8 +251,6 @@ def test_held_out_videos_are_not_trained_on(source: Source, tmp_path: Path, devi
     train_loop.train(job(source, tmp_path / "r", *held, device=device), QUIET)
     note = json.loads((tmp_path / "r/run.json").read_text())
     assert note["best_chosen_on"] == {"debug": {"TINY_train": out}}
-    with pytest.raises(UsageError, match="only works with data.source=files"):
-        train_data.stage_data(chosen("validate.split=train", "data.source=store")[0], source)
     with pytest.raises(UsageError, match="Did you mean TINY_test"):
         train_data.stage_data(chosen("validate.split=TINY_tset")[0], source)
 

@@ -1,6 +1,7 @@
 """Training: data of a stage, exact resuming, weights passed between stages, and errors."""
 
 import json
+import re
 import signal
 import tomllib
 from dataclasses import replace
@@ -45,7 +46,8 @@ def test_a_run_folder_records_its_origin(source: Source, tmp_path: Path) -> None
     assert len(losses(run)) == 2 * 4
     assert printed[0] == ("stage debug: trains on TINY_train (not in the manifest: DAVIS_train)")
     assert "no validation data, so no best.pt" in printed[1]
-    assert "TINY_train: masks: white on black" in printed[2] and len(printed) == 3
+    assert "TINY_train: masks: white on black" in printed[2] and len(printed) == 4
+    assert re.search(r"runs on cpu \(1 thread\), needs about [\d.]+ GB .* more step", printed[3])
     note = json.loads((run / "run.json").read_text())
     assert {*note["trained_on"]["debug"]["TINY_train"]} == {"ball", "cube"}
     assert note["recipe_also_names"] == {"debug": ["DAVIS_train"]}

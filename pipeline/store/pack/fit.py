@@ -26,14 +26,14 @@ def choose(
     urls = [f"{source.root}/{split.dataset}{suffix}" for suffix in (".zarr", ".h5")]
     existing = [url for url in urls if "://" not in url and Path(url).exists()]
     stores = [Store(url, cache, cache_bytes) for url in existing or urls[:1]]
-    faults = [_fault(store, source, split) for store in stores]
+    faults = [find_fault(store, source, split) for store in stores]
     fitting = [store for store, fault in zip(stores, faults, strict=True) if fault is None]
     if not fitting:
         # the manifest may read the masks in another way than a look at them suggests
         name = str(source.file) if "reading of masks" in str(faults[0]) else split.dataset
         command = _command(_record(stores[0]), source.root, name)
         raise DataError(f"{stores[0].url}: {faults[0]}. Run: {command}")
-    if len({replace(_options(_record(store)), container="zarr") for store in fitting}) > 1:
+    if len({replace(read_options(store), container="zarr") for store in fitting}) > 1:
         raise DataError(
             f"{fitting[0].url} and {fitting[1].url} hold the same frames, packed with different "
             "options. Delete the one that you do not need."
@@ -41,7 +41,7 @@ def choose(
     return fitting[0]
 
 
-def _fault(store: Store, source: Source, split: Split) -> str | None:
+def find_fault(store: Store, source: Source, split: Split) -> str | None:
     """Return how a store differs from the files, None if it fits or the files are not here."""
     own = (store.attributes.get("flow") or {}).get("fingerprint")
     kind = (split.flow or {}).get("fingerprint")
@@ -95,6 +95,11 @@ def check_beside(store: Store) -> None:
     if changed := derived.differences({n: record.inputs[n] for n in packed}, current_contents):
         again = _command(record, str(root), store.dataset)
         raise DataError(f"{store.url}: packed before these changed: {few(changed)}. Run: {again}")
+
+
+def read_options(store: Store) -> PackOptions:
+    """Return the options that a store was packed with."""
+    return _options(_record(store))
 
 
 def _record(store: Store) -> derived.Record:

@@ -5,26 +5,25 @@ import os
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, suppress
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError, VsodpipeError, counted, shell
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io import derived
 from vsodpipe.io.derived import PLAN
 from vsodpipe.io.files import remove
 from vsodpipe.io.output import OutputFolder
-from vsodpipe.manifest.build import group_in
-from vsodpipe.manifest.open import FILES, open_manifest
-from vsodpipe.manifest.schema import Split
+from vsodpipe.manifest.open import open_manifest
+from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.models.recipe import Stage
 from vsodpipe.runtime import cluster
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter, duration
 from vsodpipe.store import hdf5_format, reader, schema, shards, zarr_format
-from vsodpipe.store.pack import metadata, shard
+from vsodpipe.store.pack import feature_index, for_stage, metadata, next_step, shard
 from vsodpipe.store.pack import plan as pack_plan
 from vsodpipe.store.pack.plan import PackOptions, PackPlan
 
@@ -42,9 +41,12 @@ class JobOptions:
 
     name: str
     container: pack_plan.Container = "zarr"
-    size: str = "384"
+    size: str | None = None
     compression: str = "raw"
-    flow: pack_plan.Flow = "picture"
+    flow: pack_plan.Flow | None = None
+    network: str | None = None
+    stage: str | None = None
+    device: str = "auto"
     out: str | None = None
     masks_as: str | None = None
     dry_run: bool = False
@@ -79,46 +81,106 @@ class PackEstimate:
 
 
 def run(options: JobOptions, reporter: Reporter) -> Outcome:
-    """Pack the named data set, or all of a manifest, or estimate it. See `pack` for the errors."""
+    """Pack the named dataset, or all of a manifest, or estimate it. See `pack` for the errors."""
     cluster.check(options.cluster)
+    stage = _choose_stage(options)
     source = open_manifest(options.name, reporter, data=options.data, masks_as=options.masks_as)
-    splits, root = source.manifest.datasets, source.root
+    splits = source.manifest.datasets
+    size = pack_plan.parse_size(options.size or "384")
+    how = PackOptions(size, options.compression, options.container, options.flow or "picture")
+    if stage is not None:
+        splits = for_stage.select_training_splits(splits)
+        recipe = for_stage.choose_options(stage.data)
+        how = replace(how, size=recipe.size, flow=recipe.flow)
+        reporter.say(f"packing for stage {stage.name} of {options.network}")
     if options.out is not None and len(splits) > 1:
-        raise UsageError(f"--out: {options.name} has {len(splits)} data sets. Pack one by one.")
-    size = pack_plan.parse_size(options.size)
-    how = PackOptions(size, options.compression, options.container, options.flow)
+        raise UsageError(f"--out: {options.name} has {len(splits)} datasets. Pack one by one.")
     lines, values = [], {}
     for split in splits:
-        suffix = "h5" if options.container == "hdf5" else "zarr"
-        target = options.out or f"{root}/{split.dataset}.{suffix}"
-        if options.dry_run:
-            plan = estimate(split, root, how)
-            values[split.dataset] = asdict(plan)
-            lines.append(
-                f"{target}: {counted(plan.frames, 'frame')} of {', '.join(plan.arrays)}, about "
-                f"{plan.bytes / 1e6:.0f} MB in {counted(plan.files, 'file')}, "
-                f"{duration(plan.seconds)} in one process (measured on {plan.measured} frames)"
-            )
-            continue
-        store = pack(split, root, target, how, reporter, where=options.cluster, force=options.force)
-        values[split.dataset] = asdict(store)
-        if split.flow is None and options.flow == "picture":
-            remedy = flow_record.remedy(split.dataset, root)
-            reporter.warn(f"{split.dataset} has no flow, so its store has none. {remedy}")
-        lines.append(
-            f"{store.path}: {counted(store.frames, 'frame')} at {options.size}, "
-            f"{store.bytes / 1e6:.0f} MB in {counted(store.shards, 'shard')} per array"
-            f"{' (already up to date)' if store.kept else ''}"
-        )
-    value = values if len(values) > 1 else next(iter(values.values()))
+        target = _choose_target(options, source, split, how, stage)
+        step = _estimate_split if options.dry_run else _pack_split
+        value, line = step(options, source.root, split, target, how, reporter)
+        if stage is not None and stage.data.features:
+            value["features"] = _pack_features(options, target, stage, reporter)
+            line += f", and {value['features'] or 'the features of the frozen encoder'}"
+        values[split.dataset] = value
+        lines.append(line)
+    result = values if len(values) > 1 else next(iter(values.values()))
     if options.dry_run:
-        return Outcome(value, tuple(lines))
-    manifest = options.name
-    if not manifest.endswith(FILES):
-        group, _ = group_in(catalogue.cards(Path(root)), splits[0].dataset)
-        manifest = f"manifests/{group}.json"
-    words = ["train", "MODEL", "--manifest", manifest, "--set", "data.source=store"]
-    return Outcome(value, tuple(lines), shell("vsodpipe", *words))
+        return Outcome(result, tuple(lines))
+    first = splits[0]
+    training = next_step.name_training(first, first.flow is not None and how.flow != "raw")
+    if stage is not None:
+        training = [str(options.network), *(["--stage", stage.name] if options.stage else [])]
+    if options.out is not None or not training:
+        return Outcome(result, tuple(lines), shell("vsodpipe", "store", target))
+    following = next_step.propose_training(options.name, source.root, first, training)
+    return Outcome(result, tuple(lines), following)
+
+
+def _choose_stage(options: JobOptions) -> Stage | None:
+    """Return the stage of `--for`, None without that option."""
+    if options.network is None:
+        if options.stage is not None or options.device != "auto":
+            raise UsageError("--stage and --device need --for NETWORK. Add it, or remove them.")
+        return None
+    if options.size is not None or options.flow is not None:
+        raise UsageError("--for takes size and flow from the recipe. Remove --size and --flow.")
+    from vsodpipe.store.pack import for_network  # imports torch
+
+    stage = for_network.choose_stage(options.network, options.stage, options.device)
+    for_network.check_container(options.container, options.network, stage)
+    return stage
+
+
+def _choose_target(
+    options: JobOptions, source: Source, split: Split, how: PackOptions, stage: Stage | None
+) -> str:
+    if options.out is not None:
+        return options.out
+    if options.container == "hdf5":
+        return f"{source.root}/{split.dataset}.h5"
+    if stage is None:
+        return f"{source.root}/{split.dataset}.zarr"
+    return for_stage.choose_target(source, split, stage.data, how)
+
+
+def _estimate_split(
+    options: JobOptions, root: str, split: Split, target: str, how: PackOptions, reporter: Reporter
+) -> tuple[dict[str, Any], str]:
+    plan = estimate(split, root, how)
+    line = (
+        f"{target}: {counted(plan.frames, 'frame')} of {', '.join(plan.arrays)}, about "
+        f"{plan.bytes / 1e6:.0f} MB in {counted(plan.files, 'file')}, "
+        f"{duration(plan.seconds)} in one process (measured on {plan.measured} frames)"
+    )
+    return asdict(plan), line
+
+
+def _pack_split(
+    options: JobOptions, root: str, split: Split, target: str, how: PackOptions, reporter: Reporter
+) -> tuple[dict[str, Any], str]:
+    store = pack(split, root, target, how, reporter, where=options.cluster, force=options.force)
+    if split.flow is None and how.flow == "picture":
+        remedy = flow_record.remedy(split.dataset, root)
+        reporter.warn(f"{split.dataset} has no flow, so its store has none. {remedy}")
+    size = options.size or "x".join(map(str, how.size or ()))
+    line = (
+        f"{store.path}: {counted(store.frames, 'frame')} at {size}, "
+        f"{store.bytes / 1e6:.0f} MB in {counted(store.shards, 'shard')} per array"
+        f"{' (already up to date)' if store.kept else ''}"
+    )
+    return asdict(store), line
+
+
+def _pack_features(options: JobOptions, url: str, stage: Stage, reporter: Reporter) -> str | None:
+    """Add a stage's features to its store and return the name of their array; None in a dry run."""
+    if options.dry_run:
+        return None
+    from vsodpipe.store.pack import for_network
+
+    compute = for_network.Compute(options.device, options.cluster)
+    return for_network.pack_features(url, str(options.network), stage, compute, reporter)
 
 
 def pack(
@@ -174,6 +236,9 @@ def pack(
                 output.remove([*notes])
                 if not remote:
                     remove(Path(output.url, ".done"))
+                if not remote and not force:
+                    checksums = tables["stored_crc32c"][:, plan.arrays.index("img")]
+                    feature_index.carry_over_arrays(Path(url), Path(output.url), checksums)
     store = reader.Store(url)
     size = os.path.getsize(url) if hdf5 else store.nbytes
     return Packed(url, len(store), plan.shards, size, folder is None)

@@ -1,0 +1,111 @@
+"""Computing one shard of features: read the frames, run the frozen encoder, write."""
+
+import pickle
+import sys
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from functools import lru_cache
+
+import cloudpickle
+import numpy as np
+import torch
+from numpy.typing import NDArray
+from torch import nn
+
+from vsodpipe.errors import UsageError
+from vsodpipe.flows.workers import _device as choose_device
+from vsodpipe.io.output import OutputFolder
+from vsodpipe.models.recipe import Data
+from vsodpipe.runtime import own_code
+from vsodpipe.store import features, shards
+from vsodpipe.store.reader import Store
+
+GPU_BATCH = 8
+"""Frames that a GPU encodes at once; a CPU is fastest with one."""
+
+
+def encode_frames(
+    encoder: nn.Module, store: Store, frames: Sequence[int], data: Data, device: str
+) -> NDArray[np.float16]:
+    """Return the features (N, C, h, w) of stored frames, normalised as the recipe's `data` says.
+
+    Raises UsageError if the encoder returns anything else, or values that float16 cannot hold.
+    """
+    pixels = np.empty((len(frames), *store.frame_shape("img")[0]), np.uint8)
+    store.read_into(frames, "img", pixels)
+    mean, std = (torch.tensor(values).view(3, 1, 1) for values in (data.mean, data.std))
+    img = (torch.from_numpy(pixels).permute(0, 3, 1, 2) / 255 - mean) / std
+    with torch.inference_mode():
+        output = encoder(img.to(device))
+    title = f"frozen encoder {type(encoder).__name__}"
+    if not torch.is_tensor(output) or output.ndim != 4 or len(output) != len(frames):
+        got = tuple(output.shape) if torch.is_tensor(output) else f"a {type(output).__name__}"
+        raise UsageError(f"{title}: expected one tensor (N, C, h, w), got {got}. Return a map.")
+    if not output.half().isfinite().all():
+        raise UsageError(f"{title}: its features are NaN or too large for float16. Normalise them.")
+    return np.asarray(output.half().cpu().numpy())
+
+
+@dataclass(frozen=True)
+class ShardWriter:
+    """Writes shards of one feature array."""
+
+    store: Store
+    layout: features.FeatureLayout
+    encoder: nn.Module
+    data: Data
+    device: str
+
+    def __call__(self, frames: Sequence[int], advance: Callable[[], None]) -> None:
+        """Write the shard of `frames`; `advance` is called for each of them."""
+        room = self.layout.shard_frames
+        chunks: list[bytes | None] = [None] * room
+        step = 1 if self.device == "cpu" else GPU_BATCH
+        for start in range(0, len(frames), step):
+            batch = frames[start : start + step]
+            encoded = encode_frames(self.encoder, self.store, batch, self.data, self.device)
+            for frame, values in zip(batch, encoded, strict=True):
+                chunks[frame % room] = features.encode_chunk(values)
+                advance()
+        file = self.layout.shard_file(frames[0] // room)
+        OutputFolder(self.store.url).write(file, shards.build(chunks, room))
+
+
+@dataclass(frozen=True)
+class RemoteShardWriter:
+    """A `ShardWriter` for the workers of a cluster, each of which builds its own, once."""
+
+    url: str
+    layout: features.FeatureLayout
+    encoder: bytes
+    """From `serialize_encoder`."""
+    data: Data
+    device: str
+    threads: int | None
+    """Threads of torch on each worker; None for its default."""
+
+    def __hash__(self) -> int:
+        return hash((self.url, self.layout.name, self.encoder))
+
+    def __call__(self, frames: Sequence[int], advance: Callable[[], None]) -> None:
+        _build_writer(self)(frames, advance)
+
+
+def serialize_encoder(encoder: nn.Module) -> bytes:
+    """Return an encoder for a worker, with the code of classes from the user's own file."""
+    names = {type(module).__module__ for module in encoder.modules()}
+    own = [sys.modules[name] for name in names if own_code.is_own_module(name)]
+    for module in own:
+        cloudpickle.register_pickle_by_value(module)
+    try:
+        return bytes(cloudpickle.dumps(encoder))
+    finally:
+        for module in own:
+            cloudpickle.unregister_pickle_by_value(module)
+
+
+@lru_cache(maxsize=1)
+def _build_writer(spec: RemoteShardWriter) -> ShardWriter:
+    device = choose_device(spec.device, spec.threads)
+    encoder = pickle.loads(spec.encoder).to(device)  # from the client, like every task of dask
+    return ShardWriter(Store(spec.url), spec.layout, encoder, spec.data, device)

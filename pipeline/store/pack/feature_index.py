@@ -1,0 +1,59 @@
+"""Which feature arrays a zarr store has: its consolidated metadata lists the finished ones."""
+
+import hashlib
+import json
+import os
+import shutil
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe.errors import VsodpipeError
+from vsodpipe.io.output import OutputFolder
+from vsodpipe.store.features import PREFIX
+
+METADATA = "zarr.json"
+
+
+def fingerprint_images(checksums: NDArray[np.uint32]) -> str:
+    """Return a hash of all stored images, from the checksum of each."""
+    return hashlib.sha256(checksums.astype("<u4").tobytes()).hexdigest()[:16]
+
+
+def list_arrays(store: OutputFolder) -> dict[str, dict[str, Any]]:
+    """Return the zarr metadata of each finished feature array; empty for what is no zarr store."""
+    try:
+        arrays = json.loads(store.read(METADATA) or b"")["consolidated_metadata"]["metadata"]
+        return {
+            name: {**metadata, "provenance": dict(metadata["attributes"]["provenance"])}
+            for name, metadata in arrays.items()
+            if name.startswith(PREFIX) and name.removeprefix(PREFIX).isalnum()
+        }
+    except (VsodpipeError, OSError, ValueError, KeyError, TypeError, AttributeError):
+        return {}
+
+
+def register_array(store: OutputFolder, name: str, metadata: bytes) -> None:
+    """Mark a feature array as finished, so that zarr and xarray see it."""
+    if name in list_arrays(store):
+        return
+    store.write(f"{name}/{METADATA}", metadata)
+    root = json.loads(store.read(METADATA) or b"")
+    root["consolidated_metadata"]["metadata"][name] = json.loads(metadata)
+    store.write(METADATA, json.dumps(root, indent=2).encode())
+
+
+def carry_over_arrays(old: Path, new: Path, checksums: NDArray[np.uint32]) -> None:
+    """Give a store that replaces `old` its feature arrays, if their images are the same.
+
+    So new flow or masks do not cost the features. `checksums` are those of the new images.
+    """
+    for name, metadata in list_arrays(OutputFolder(str(old))).items():
+        if metadata["provenance"].get("images") == fingerprint_images(checksums):
+            with suppress(OSError):  # without hard links, they are computed again
+                shutil.rmtree(new / name, ignore_errors=True)
+                shutil.copytree(old / name, new / name, copy_function=os.link)
+                register_array(OutputFolder(str(new)), name, (old / name / METADATA).read_bytes())

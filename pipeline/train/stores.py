@@ -1,0 +1,126 @@
+"""Where a stage reads its data: image files, a store that fits, or one that is packed for it."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from torch import nn
+
+from vsodpipe.errors import DataError
+from vsodpipe.io.files import near
+from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.models.recipe import Stage
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store.pack import fit, for_stage
+from vsodpipe.store.pack import job as pack_job
+from vsodpipe.store.pack.add_features import add_features
+from vsodpipe.store.reader import Store
+from vsodpipe.stream.readers import Files, Reader
+
+if TYPE_CHECKING:  # which imports this module
+    from vsodpipe.train.run_folder import Job
+
+
+def open_readers(
+    job: Job,
+    stage: Stage,
+    source: Source,
+    datasets: tuple[str, ...],
+    reporter: Reporter,
+    *,
+    encoder: nn.Module | None = None,
+    avoid_stores: bool = False,
+) -> list[Reader]:
+    """Return a reader for each dataset of a stage; a store with features is made if needed.
+
+    `data.features` needs the stage's frozen `encoder`. With `avoid_stores`, `data.source = "auto"`
+    reads files, as a run that began with them has to.
+    """
+    splits = [source.split(name) for name in datasets]
+    if stage.data.features:
+        assert encoder is not None
+        return [
+            _open_with_features(job, stage, source, split, encoder, reporter) for split in splits
+        ]
+    if stage.data.source == "store":
+        required = [_require_store(job, stage, source, split) for split in splits]
+        for store in required:
+            _warn_of_losses(store, stage, reporter)
+        return [*required]
+    is_local = "://" not in source.root  # looking for stores at a URL would cost requests
+    may_use_stores = stage.data.source == "auto" and is_local and not avoid_stores
+    if may_use_stores and for_stage.is_storable(stage.data):
+        stores = [_find_intact_store(job, stage, source, split, reporter) for split in splits]
+        if all(store is not None for store in stores):
+            return [store for store in stores if store is not None]
+    return [Files(source, split) for split in splits]
+
+
+def describe_readers(stage: Stage, readers: tuple[Reader, ...]) -> list[str]:
+    """Return a line that names the stores of a stage; none if it reads files."""
+    urls = [reader.url for reader in readers if isinstance(reader, Store)]
+    names = ", ".join(url if "://" in url else str(near(Path(url))) for url in urls)
+    return [f"stage {stage.name}: streams from {names}"] if urls else []
+
+
+def _find_store(job: Job, stage: Stage, source: Source, split: Split) -> Store | None:
+    return for_stage.find_store(source, split, stage.data, job.cache, job.cache_bytes)
+
+
+def _find_intact_store(
+    job: Job, stage: Stage, source: Source, split: Split, reporter: Reporter
+) -> Store | None:
+    try:
+        return _find_store(job, stage, source, split)
+    except DataError as error:
+        reporter.warn(f"reading the image files of {split.dataset}, not its store: {error}")
+        return None
+
+
+def _require_store(job: Job, stage: Stage, source: Source, split: Split) -> Store:
+    """Return the store that was packed for this stage, or else the dataset's, of any size."""
+    if Path(for_stage.name_sized_store(source, split, stage.data)).exists():
+        if (store := _find_store(job, stage, source, split)) is not None:
+            return store
+    return fit.choose(source, split, job.cache, job.cache_bytes)
+
+
+def _warn_of_losses(store: Store, stage: Stage, reporter: Reporter) -> None:
+    """Warn if a store has less than the stage asks for: binary masks, or smaller frames."""
+    height, width = stage.data.size
+    if stage.data.labels and stage.data.masks == "soft":
+        reporter.warn(
+            f"{store.url} only has binary masks, but the recipe has "
+            "data.masks=soft. For soft masks, use --set data.source=files."
+        )
+    if store.stored[0] < height or store.stored[1] < width:
+        reporter.warn(
+            f"{store.url} has {store.stored[1]}x{store.stored[0]} px, enlarged to "
+            f"{width}x{height}. Re-pack it with --size {height}x{width}."
+        )
+
+
+def _open_with_features(
+    job: Job, stage: Stage, source: Source, split: Split, encoder: nn.Module, reporter: Reporter
+) -> Store:
+    # On a disk, the other ranks wait at locks, which unlike a barrier have no time limit.
+    takes_turns = "://" in source.root
+    if takes_turns and not job.ranks.is_main:
+        job.ranks.wait()
+    store = _find_store(job, stage, source, split) or _pack_store(
+        job, stage, source, split, reporter
+    )
+    add_features(store, encoder, stage.data, job.compute, reporter)
+    if takes_turns and job.ranks.is_main:
+        job.ranks.wait()
+    return store
+
+
+def _pack_store(job: Job, stage: Stage, source: Source, split: Split, reporter: Reporter) -> Store:
+    options = for_stage.choose_options(stage.data)
+    target = for_stage.choose_target(source, split, stage.data, options)
+    height, width = stage.data.size
+    reporter.say(f"{target}: packing {split.dataset} at {height}x{width}, once")
+    pack_job.pack(split, source.root, target, options, reporter, where=job.compute.cluster)
+    return Store(target, job.cache, job.cache_bytes)
