@@ -83,7 +83,7 @@ def small(monkeypatch: pytest.MonkeyPatch) -> None:
         data = replace(stage.data, size=(32, 64), clip=min(stage.data.clip, 2))
         once = {"epochs": 1, "steps_per_epoch": 1, "batch": 2, "accumulate": 1, "scales": (1.0,)}
         is_ours = name in ("objects", "motion")  # small, with weights to start from
-        network = stage.network if is_ours else tiny.network
+        network = stage.network if is_ours or stage.data.features else tiny.network
         return replace(stage, network=network, data=data, **once)
 
     def small_job(
