@@ -14,7 +14,7 @@ import pytest
 from PIL import Image
 
 from vsodpipe.datasets import catalogue, masks
-from vsodpipe.datasets.importing import label_files
+from vsodpipe.datasets.importing import image_names, label_files, polygons
 from vsodpipe.datasets.importing.data_folder import ImportSettings
 from vsodpipe.datasets.importing.own import import_own
 from vsodpipe.datasets.masks import PLAIN
@@ -42,6 +42,14 @@ def png(mask: np.ndarray) -> bytes:
 def outline(mask: np.ndarray) -> list[list[int]]:
     ways, _ = cv2.findContours(mask.astype(np.uint8), cv2.RETR_EXTERNAL, cv2.CHAIN_APPROX_NONE)
     return ways[0][:, 0].tolist()
+
+
+def corners(mask: np.ndarray) -> list[list[int]]:
+    """Return the polygon along the outer edges of the pixels of a convex mask."""
+    rows = [(int(y), np.flatnonzero(mask[y])) for y in np.flatnonzero(mask.any(axis=1))]
+    left = [[int(xs[0]), y + down] for y, xs in rows for down in (0, 1)]
+    right = [[int(xs[-1]) + 1, y + down] for y, xs in rows for down in (0, 1)]
+    return left + right[::-1]
 
 
 def runs(mask: np.ndarray) -> list[int]:
@@ -86,7 +94,7 @@ def coco(folder: Path, code: Callable[[np.ndarray], Any]) -> None:
 
 def cvat(folder: Path, by_track: bool) -> None:
     def polygon(mask: np.ndarray, **more: Any) -> str:
-        points = ";".join(f"{x},{y}" for x, y in outline(mask))
+        points = ";".join(f"{x},{y}" for x, y in corners(mask))
         values = " ".join(f'{key}="{value}"' for key, value in more.items())
         return f'<polygon points="{points}" {values}/>'
 
@@ -127,7 +135,7 @@ def brush(mask: np.ndarray) -> list[int]:
 
 def label_studio(folder: Path) -> None:
     def result(kind: str, mask: np.ndarray, label: str) -> dict[str, Any]:
-        points = [[100 * x / W, 100 * y / H] for x, y in outline(mask)]
+        points = [[100 * x / W, 100 * y / H] for x, y in corners(mask)]
         shape = (
             {"points": points} if kind == "polygonlabels" else {"format": "rle", "rle": brush(mask)}
         )
@@ -174,7 +182,7 @@ def task_pictures(folder: Path) -> None:
 EXPORTS: dict[str, Callable[[Path], None]] = {
     "LabelMe outlines": labelme,
     "LabelMe masks": lambda folder: labelme(folder, "mask"),
-    "COCO outlines": lambda folder: coco(folder, lambda m: [np.ravel(outline(m)).tolist()]),
+    "COCO outlines": lambda folder: coco(folder, lambda m: [np.ravel(corners(m)).tolist()]),
     "COCO runs": lambda folder: coco(folder, lambda m: {"size": [H, W], "counts": runs(m.T)}),
     "CVAT pictures": lambda folder: cvat(folder, by_track=False),
     "CVAT video": lambda folder: cvat(folder, by_track=True),
@@ -290,3 +298,162 @@ def test_picture_in_base64() -> None:
     Image.fromarray(white(DOGS[0])).save(buffer, "PNG")
     found = label_files.of_picture(base64.b64encode(buffer.getvalue()).decode())
     np.testing.assert_array_equal(found, DOGS[0])
+
+
+@pytest.mark.parametrize(
+    ("vertices", "counts"),
+    [
+        ([10, 10, 30, 10, 30, 30], "R>1W11O1O1O1O1O1O1O1O1O1O1O1O1O1O1O1O1O1UP1"),
+        (
+            [3.3, 2.7, 50.1, 9.5, 41.6, 37.2, 20.5, 15.5, 6, 33],
+            "k31W1;E<D5KO2N1O1O1N2O1O1O2N1N2O1O1O1O1010O1O2N1O1O1O100O1O1O1O1O1O100O1O1O1O1O1OM4L3M3"
+            "M3L4M3M3MZ7",
+        ),
+        (
+            [-5, -4, 70, 12, 20, 55],
+            "09o02N2N3M2N3M2N2N3M2N2N3M2N2NY10gN0000001O000000001O000000001O000000001O00000O2N1O1O10"
+            "0O2N1O1O1O1O2O0O1O1O1O2N1OH",
+        ),
+    ],
+)
+def test_polygons_equal_those_of_pycocotools(vertices, counts):
+    """The RLE is from pycocotools 2.0.11: centres on an edge, fractions, parts outside."""
+    lengths = label_files.coco_runs(counts)
+    expected = np.repeat(np.arange(len(lengths)) % 2 == 1, lengths).reshape(W, H).T
+    mask = np.zeros((H, W), np.uint8)
+    polygons.fill_polygon(mask, np.reshape(vertices, (-1, 2)).astype(float))
+    np.testing.assert_array_equal(mask > 0, expected)
+
+
+def cvat_video(folder, tracks, meta=""):
+    """Write tracks, each a list of (frame, outside), whose shape is the dog of the first frame."""
+    points = ";".join(f"{x},{y}" for x, y in corners(DOGS[0]))
+    shape = '<polygon frame="{}" outside="{}" keyframe="1" points="' + points + '"/>'
+    body = "".join(
+        f'<track label="dog">{"".join(shape.format(*entry) for entry in track)}</track>'
+        for track in tracks
+    )
+    size = f"<original_size><width>{W}</width><height>{H}</height></original_size>"
+    text = f"<annotations><meta>{meta or f'<task>{size}</task>'}</meta>{body}</annotations>"
+    write_bytes(folder / "annotations.xml", text.encode())
+    return folder
+
+
+@pytest.mark.parametrize(
+    ("tracks", "labelled"),
+    [
+        ([[(0, 0), (1, 1)], [(3, 0), (4, 1)]], [0, 3]),
+        ([[(0, 0), (2, 1)], [(2, 0), (4, 1)]], [0, 2]),  # a task with a step of 2
+        ([[(1, 0), (2, 0), (3, 1)], [(4, 0)]], [1, 2, 4]),
+    ],
+)
+def test_the_end_of_a_cvat_track_is_no_label(frames, tracks, labelled):
+    found = imported(frames, cvat_video(frames.parent / "export", tracks))
+    assert [n for n, mask in enumerate(found) if mask is not None] == labelled
+    check([found[n] for n in labelled], [DOGS[0]] * len(labelled))
+
+
+@pytest.mark.parametrize(
+    ("numbers", "frame", "position"), [(range(10, 20, 2), 14, 2), (range(1, 6), 3, 3)]
+)
+def test_cvat_tracks_on_numbered_frames(frames, numbers, frame, position):
+    """CVAT exports frames under their numbers in the video; FFmpeg counts from 1."""
+    for number, file in zip(numbers, sorted(frames.iterdir()), strict=True):
+        file.rename(frames / f"frame_{number:06d}.png")
+    found = imported(frames, cvat_video(frames.parent / "export", [[(frame, 0)]]))
+    assert [n for n, mask in enumerate(found) if mask is not None] == [position]
+
+
+@pytest.mark.parametrize(
+    ("meta", "remedy"),
+    [("<project><tasks><task/><task/></tasks></project>", "each task"), ("<task/>", "for images")],
+)
+def test_cvat_tracks_without_one_video_are_refused(frames, meta, remedy):
+    with pytest.raises(DataError, match=remedy):
+        imported(frames, cvat_video(frames.parent / "export", [[(0, 0)]], meta))
+
+
+def import_two_videos(frames, export):
+    """Return the masks of the videos `park` and `yard`, which have the same frame names."""
+    for video in ("park", "yard"):
+        shutil.copytree(frames, frames.parent / "videos" / video)
+    root, settings = frames.parent / "data", ImportSettings(masks=export)
+    import_own("mine", [str(frames.parent / "videos")], root, Reporter(quiet=True), settings)
+    videos = catalogue.find("mine", root).videos
+    return [[masks.read(f.gt, PLAIN) if f.gt else None for f in v.frames] for v in videos]
+
+
+def label_studio_project(file, location):
+    size = {"original_height": H, "original_width": W, "type": "brushlabels"}
+    tasks = [
+        {
+            "data": {"note": "v1.2", "img": location(video, name)},
+            "annotations": [{"result": [{**size, "value": {"format": "rle", "rle": brush(mask)}}]}],
+        }
+        for video, shown in (("park", DOGS), ("yard", CATS))
+        for name, mask in zip(NAMES, shown, strict=True)
+    ]
+    write_bytes(file, json.dumps(tasks).encode())
+    return file
+
+
+@pytest.mark.parametrize(
+    "pattern",
+    [
+        "http://localhost:8081/{}/{}.png",
+        "s3://bucket/upload/{}/RGB/{}.png",
+        "https://example.org/{}/left/{}.png?Signature=a/b.c&Expires=1",
+        "/data/local-files/?d=videos%2F{}%2F{}.png",
+        "D:\\videos\\{}\\images\\{}.png",
+    ],
+)
+def test_label_studio_keeps_videos_apart(frames, pattern):
+    export = label_studio_project(frames.parent / "project.json", pattern.format)
+    park, yard = import_two_videos(frames, export)
+    check(park, DOGS)
+    check(yard, CATS)
+
+
+def test_uploads_of_the_same_name_are_not_joined(frames):
+    def upload(video, name):
+        return f"/data/upload/3/{video.encode().hex()}-{name}.png"
+
+    with pytest.raises(DataError, match="both be frame shot_007. Export each video"):
+        import_two_videos(frames, label_studio_project(frames.parent / "project.json", upload))
+
+
+def test_a_cvat_export_for_each_video(frames):
+    cvat_video(frames.parent / "export/park", [[(1, 0)]])
+    cvat_video(frames.parent / "export/yard", [[(3, 0)]])
+    found = import_two_videos(frames, frames.parent / "export")
+    assert [[n for n, m in enumerate(video) if m is not None] for video in found] == [[1], [3]]
+
+
+def test_names_of_images():
+    proxy = "/tasks/1/resolve/?fileuri=" + base64.urlsafe_b64encode(b"gs://b/park/1.png").decode()
+    expected = {
+        proxy: "park/1",
+        "../../yard/2.png": "yard/2",
+        "train/images/3.png": "3",
+        "cam/20240131-4.png": "cam/20240131-4",
+    }
+    assert image_names.name_frames(expected) == expected
+
+
+@pytest.mark.parametrize("user", ["1", "ada@example.org", ""])
+@pytest.mark.parametrize("control", ["brush", "my-brush"])
+def test_label_studio_images_with_any_control(frames, control, user):
+    """The cat is only in one task, and the first task was annotated twice."""
+    export = frames.parent / "export"
+
+    def write(task, annotation, label, mask):
+        name = f"task-{task}-annotation-{annotation}-by-{user}-{control}-{label}-0.png"
+        write_bytes(export / name, png(mask))
+
+    for n, dog in enumerate(DOGS):
+        write(n + 8, n + 20, "sheep-dog", dog)
+    write(8, 3, "sheep-dog", DOGS[4])
+    write(9, 21, "cat", CATS[1])
+    check(imported(frames, export), [DOGS[0], DOGS[1] | CATS[1], *DOGS[2:]])
+    check(imported(frames, export, "sheep-dog"), DOGS)
+    check(imported(frames, export, "cat"), [cat & (n == 1) for n, cat in enumerate(CATS)])

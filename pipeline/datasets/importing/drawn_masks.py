@@ -29,8 +29,12 @@ LABELS = (".json", ".xml")
 ARRAYS = (".npy", ".npz")
 POSITION = "position-{:06d}"
 """Name of the mask for the frame at this position, from 0."""
-TASK = re.compile(r"task-(\d+)-annotation-\d+-by-.*?-tag-(.+?)(?:-\d+)?")
-"""Names of the masks that Label Studio exports as pictures or arrays: task and class."""
+CVAT_POSITION = "cvat-{:06d}"
+"""Name of the mask for the frame with this number in CVAT, which counts a video from 0."""
+TASK = re.compile(
+    r"task-(?P<task>\d+)-annotation-(?P<annotation>\d+)-by-(?:[^@]*@)?[^-]*-(?P<layer>.+?)(?:-\d+)?"
+)
+"""Names of the masks that Label Studio exports as images or arrays; a layer is `CONTROL-CLASS`."""
 
 Drawn = Iterator[tuple[str, NDArray[Any]]]
 """The path of each mask without its ending, and its pixels (H, W) or (H, W, 3)."""
@@ -137,17 +141,39 @@ def _of_labels(files: Sequence[Path], source: Path, classes: Classes) -> Drawn:
     for file in (file for file in files if file.suffix.lower() in LABELS):
         for name, frame in label_files.read(file, classes):
             if isinstance(name, int):
-                name = f"{file.stem}/{POSITION.format(name)}"
+                # every export is called annotations.xml, so its folder tells the video
+                inside = [] if file == source else _folders_below(source, file)
+                name = "/".join((*inside[-1:], file.stem, CVAT_POSITION.format(name)))
             yield _placed(name, file, source), frame.mask
 
 
 def _placed(name: str, file: Path, source: Path) -> str:
     """Return the path of a mask: in the folder of its video, if the name or `file` has one."""
-    folder, _, stem = name.rpartition("/")
-    if not folder and file.parent != source and file != source:
-        folder = file.parent.name
-    is_video = folder and folders.KIND_OF.get(folder.lower()) not in ("img", "gt")
-    return f"{folder}/{stem}" if is_video else stem
+    if "/" in name or source in (file, file.parent):
+        return name
+    return "/".join((*_folders_below(source, file)[-1:], name))
+
+
+def _folders_below(source: Path, file: Path) -> list[str]:
+    """Return the folders between `source` and a file that may name a video: not `annotations`."""
+    names = file.relative_to(source).parts[:-1]
+    return [name for name in names if folders.KIND_OF.get(name.lower()) not in ("img", "gt")]
+
+
+def _task_classes(files: Sequence[Path], classes: Classes) -> dict[Path, str]:
+    """Return the class of each mask among `files` that Label Studio has named.
+
+    Control and class may both contain hyphens. The name of the control ends at the first one,
+    unless only a longer name, which all files share, leaves a chosen class.
+    """
+    layers = {f: task["layer"].split("-") for f in files if (task := TASK.fullmatch(f.stem))}
+    readings = [{file: "-".join(words[1:]) for file, words in layers.items()}]
+    for length in range(2, min(map(len, layers.values()), default=0)):
+        if len({tuple(words[:length]) for words in layers.values()}) == 1:
+            readings.append({file: "-".join(words[length:]) for file, words in layers.items()})
+    chosen = set(map(_key, classes.chosen))
+    fitting = (labels for labels in readings if chosen & set(map(_key, labels.values())))
+    return next(fitting, readings[0])
 
 
 def _of_pictures(files: Sequence[Path], source: Path, classes: Classes) -> Drawn:
@@ -156,10 +182,12 @@ def _of_pictures(files: Sequence[Path], source: Path, classes: Classes) -> Drawn
     for file in (file for file in files if file.name == "labelmap.txt" and classes.chosen):
         rows = [row.split(":") for row in text.read_text(file).splitlines() if row[:1] != "#"]
         colours |= {row[0]: [int(n) for n in row[1].split(",")] for row in rows if len(row) > 1}
+    labels = _task_classes(files, classes)
     for file in filter(_is_mask, files if classes.chosen else ()):
-        task = TASK.fullmatch(file.stem)
-        if task and task[2] in classes:
-            yield _placed(file.stem, file, source), masks.read_soft(file, masks.PLAIN)
+        if file in labels:
+            # a task with other classes only is labelled too, and keeps its place in the order
+            levels = masks.read_soft(file, masks.PLAIN)
+            yield _placed(file.stem, file, source), levels * (labels[file] in classes)
         elif colours and file.parent.name != "SegmentationObject":
             with images.opened(file, io.BytesIO(read_bytes(file))) as picture:
                 pixels = np.array(picture.convert("RGB"))
@@ -171,10 +199,8 @@ def _of_pictures(files: Sequence[Path], source: Path, classes: Classes) -> Drawn
 
 def _of_arrays(files: Sequence[Path], source: Path, classes: Classes) -> Drawn:
     """Yield the masks in files of numpy: one array (H, W) per frame, or (frame, H, W)."""
+    labels = _task_classes(files, classes)
     for file in (file for file in files if file.suffix.lower() in ARRAYS):
-        task = TASK.fullmatch(file.stem)
-        if task and task[2] not in classes:
-            continue
         try:
             loaded = np.load(file, allow_pickle=False)
             arrays = dict(loaded) if isinstance(loaded, np.lib.npyio.NpzFile) else {"": loaded}
@@ -182,7 +208,7 @@ def _of_arrays(files: Sequence[Path], source: Path, classes: Classes) -> Drawn:
             raise DataError(f"{file}: not an array of numbers. Save it with numpy.save.") from error
         for key, array in arrays.items():
             stem = file.stem if len(arrays) == 1 else key
-            levels = _levels(file, array)
+            levels = _levels(file, array) * (file not in labels or labels[file] in classes)
             if levels.ndim == 2:
                 yield _placed(stem, file, source), levels
             for position, mask in enumerate(levels if levels.ndim == 3 else ()):

@@ -7,11 +7,9 @@ so they are left out.
 import base64
 import io
 import json
-import re
 from collections.abc import Container, Iterable, Iterator, Sequence
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 from typing import Any
-from urllib.parse import unquote
 from xml.etree import ElementTree
 
 import cv2
@@ -19,17 +17,17 @@ import numpy as np
 from numpy.typing import NDArray
 from PIL import Image
 
+from vsodpipe.datasets.importing import image_names, polygons
+from vsodpipe.datasets.importing.image_names import AmbiguousExportError
 from vsodpipe.errors import DataError
 from vsodpipe.io import images, text
 from vsodpipe.io.files import one_line
 
 MAX_BYTES = 2**30
 """Size limit of an export in bytes."""
-_UPLOAD = re.compile(r"[0-9a-f]{8}-(?=.)")
-"""What Label Studio puts in front of the names of uploaded files."""
 CVAT_SHAPES = ("polygon", "ellipse", "mask")
 FINE = 4
-"""Outlines are drawn in steps of 1/16 pixel."""
+"""The polygons of LabelMe are rasterised in steps of 1/16 pixel."""
 
 
 class LabelledFrame:
@@ -45,12 +43,18 @@ class LabelledFrame:
         """Whether there are any objects, also of other classes."""
 
     def add_outlines(self, label: str, *outlines: NDArray[np.float64]) -> None:
-        """Add an object with the outlines (n, 2) of its parts, as x and y in pixels."""
+        """Add an object with the polygons (n, 2) of its parts; whole x and y are pixel corners."""
         self.has_objects = True
         if label in self.classes:
             for points in outlines:
-                fine = np.rint(points * 2**FINE).astype(np.int32)
-                cv2.fillPoly(self.mask, [fine], 255, shift=FINE)
+                polygons.fill_polygon(self.mask, points)
+
+    def add_contour(self, label: str, points: NDArray[np.float64]) -> None:
+        """Add an object whose boundary pixels (n, 2) belong to it, as in LabelMe's own masks."""
+        self.has_objects = True
+        if label in self.classes:
+            fine = np.rint(points * 2**FINE).astype(np.int32)
+            cv2.fillPoly(self.mask, [fine], 255, shift=FINE)
 
     def add_bitmap(self, label: str, bitmap: NDArray[np.bool_], x: int = 0, y: int = 0) -> None:
         """Add an object with a bitmap, whose upper left pixel is in column `x` and row `y`."""
@@ -83,6 +87,8 @@ def read(file: Path, classes: Container[str]) -> Masks:
         elif isinstance(parsed, list) and parsed and isinstance(parsed[0], dict):
             if {"data", "annotations"} <= parsed[0].keys():
                 yield from _label_studio(parsed, classes)
+    except AmbiguousExportError as error:
+        raise DataError(f"{file}: {error}") from error
     except (KeyError, IndexError, TypeError, ValueError, AttributeError, OverflowError) as error:
         raise DataError(
             f"{file}: damaged export of a labelling tool ({type(error).__name__}: "
@@ -113,9 +119,9 @@ def _labelme(parsed: dict[str, Any], stem: str, classes: Container[str]) -> Mask
             frame.add_bitmap(label, of_picture(shape["mask"]), x, y)
         elif kind == "circle":
             radius = float(np.hypot(*(points[1] - points[0])))
-            frame.add_outlines(label, _ellipse(points[0], (radius, radius)))
+            frame.add_contour(label, _ellipse(points[0], (radius, radius)))
         elif kind == "polygon":
-            frame.add_outlines(label, points)
+            frame.add_contour(label, points)
     if frame.has_objects:
         yield stem, frame
 
@@ -127,6 +133,7 @@ def _coco(parsed: dict[str, Any], classes: Container[str]) -> Masks:
     for entry in parsed["annotations"]:
         if entry.get("segmentation"):  # else it is only a box
             objects.setdefault(entry["image_id"], []).append(entry)
+    names = image_names.name_frames(image["file_name"] for image in parsed["images"])
     for image in parsed["images"]:
         if image["id"] not in objects:
             continue
@@ -139,27 +146,46 @@ def _coco(parsed: dict[str, Any], classes: Container[str]) -> Masks:
                 frame.add_bitmap(label, _of_runs(runs, *shape["size"], by_column=True))
             else:
                 frame.add_outlines(label, *map(_outline, shape))
-        yield _plain(image["file_name"]), frame
+        yield names[image["file_name"]], frame
 
 
 def _cvat(parsed: ElementTree.Element, classes: Container[str]) -> Masks:
     """Yield the frames of `annotations.xml`: pictures by name, and tracks by position."""
+    names = image_names.name_frames(image.attrib["name"] for image in parsed.iter("image"))
     for image in parsed.iter("image"):
         frame = LabelledFrame(int(image.attrib["height"]), int(image.attrib["width"]), classes)
         for shape in image:
             _add_cvat(frame, shape, shape.attrib.get("label", ""))
         if frame.has_objects:
-            yield _plain(image.attrib["name"]), frame
+            yield names[image.attrib["name"]], frame
+    yield from _cvat_tracks(parsed, classes)
+
+
+def _cvat_tracks(parsed: ElementTree.Element, classes: Container[str]) -> Masks:
+    """Yield the frames of a video on which a track has a shape.
+
+    An entry with `outside="1"` only ends a track, and CVAT adds one after every single shape. It
+    does not say that its frame was labelled.
+    """
     tracked: dict[int, list[tuple[ElementTree.Element, str]]] = {}
+    tasks = set()
     for track in parsed.iter("track"):
         for shape in track:
-            if shape.tag in CVAT_SHAPES:
+            if shape.tag in CVAT_SHAPES and shape.attrib.get("outside") != "1":
+                tasks.add(track.attrib.get("task_id"))
                 shapes = tracked.setdefault(int(shape.attrib["frame"]), [])
-                if shape.attrib.get("outside") != "1":  # the object is gone
-                    shapes.append((shape, track.attrib["label"]))
-    original = next(parsed.iter("original_size")) if tracked else parsed
+                shapes.append((shape, track.attrib["label"]))
+    if not tracked:
+        return
+    if len(tasks) > 1 or len(parsed.findall("meta/project/tasks/task")) > 1:
+        raise AmbiguousExportError("is a project with several videos. Export each task on its own.")
+    original = next(parsed.iter("original_size"), None)
+    if original is None:
+        raise AmbiguousExportError(
+            "has neither the names nor the size of its frames. Export it as CVAT for images."
+        )
+    height, width = (int(original.findtext(side, "")) for side in ("height", "width"))
     for position, shapes in sorted(tracked.items()):
-        height, width = (int(original.findtext(side, "")) for side in ("height", "width"))
         frame = LabelledFrame(height, width, classes)
         for shape, label in shapes:
             _add_cvat(frame, shape, label)
@@ -183,19 +209,17 @@ def _add_cvat(frame: LabelledFrame, shape: ElementTree.Element, label: str) -> N
 
 def _label_studio(parsed: list[Any], classes: Container[str]) -> Masks:
     """Yield the frames of a JSON export; of several annotations of a task, the last one counts."""
-    for task in parsed:
-        entries = [entry for entry in task["annotations"] if not entry.get("was_cancelled")]
-        pictures = [v for v in task["data"].values() if isinstance(v, str) and "." in v[-6:]]
+    labelled = [(task, regions) for task in parsed if (regions := _regions_of_task(task))]
+    locations = [_image_of_task(task, regions) for task, regions in labelled]
+    names = image_names.name_frames(locations)
+    for location, (_, regions) in zip(locations, labelled, strict=True):
         frame = None
-        for result in entries[-1]["result"] if entries else ():
-            kind, shape = result.get("type", ""), result.get("value", {})
-            is_brush = shape.get("format") == "rle"
-            if not (is_brush or kind.startswith(("polygon", "ellipse"))):
-                continue
+        for result in regions:
+            kind, shape = result.get("type", ""), result["value"]
             height, width = result["original_height"], result["original_width"]
             frame = frame or LabelledFrame(height, width, classes)
             label, scale = next(iter(shape.get(kind) or [""])), (width / 100, height / 100)
-            if is_brush:
+            if shape.get("format") == "rle":
                 frame.add_bitmap(label, _of_brush(shape["rle"], height, width))
             elif kind.startswith("polygon"):
                 frame.add_outlines(label, _outline(shape["points"]) * scale)
@@ -205,19 +229,34 @@ def _label_studio(parsed: list[Any], classes: Container[str]) -> Masks:
                 points = _ellipse((x, y), (across, down), shape.get("rotation", 0))
                 frame.add_outlines(label, points)
         if frame:
-            yield _plain(pictures[0]), frame
+            yield names[location], frame
 
 
-def _plain(name: str) -> str:
-    """Return the path of a picture, as a tool stores it, without its ending.
+def _regions_of_task(task: dict[str, Any]) -> list[dict[str, Any]]:
+    """Return the brush strokes, polygons and ellipses in the last annotation of a task."""
+    entries = [entry for entry in task["annotations"] if not entry.get("was_cancelled")]
+    return [
+        result
+        for result in (entries[-1]["result"] if entries else ())
+        if result.get("value", {}).get("format") == "rle"
+        or result.get("type", "").startswith(("polygon", "ellipse"))
+    ]
 
-    URLs, drives and the codes of uploaded files are left out.
-    """
-    path = PurePosixPath(unquote(name).rpartition("?d=")[2].replace("\\", "/"))
-    is_upload = "upload" in path.parts or _UPLOAD.match(path.name)
-    folder = "" if is_upload else path.parent.name
-    stem = _UPLOAD.sub("", path.stem, count=1) if is_upload else path.stem
-    return f"{folder}/{stem}" if folder not in ("", "..") and "://" not in name else stem
+
+def _image_of_task(task: dict[str, Any], regions: Sequence[dict[str, Any]]) -> str:
+    """Return the path or URL of the image on which the `regions` of a task were drawn."""
+    fields = {key: value for key, value in task["data"].items() if isinstance(value, str)}
+    targets = {region.get("to_name", "image") for region in regions}
+    candidates = [fields[key] for key in targets if key in fields] or [
+        value
+        for value in fields.values()
+        if image_names.parse_path(value).suffix.lower() in images.IMAGE_SUFFIXES
+    ]
+    if len(candidates) != 1:
+        raise AmbiguousExportError(
+            f"task {task.get('id', '')} has {len(candidates)} images, not one. Export it as COCO."
+        )
+    return candidates[0]
 
 
 def _outline(numbers: Iterable[Any]) -> NDArray[np.float64]:

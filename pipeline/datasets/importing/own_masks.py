@@ -15,6 +15,7 @@ from vsodpipe.io import images
 from vsodpipe.runtime.progress import Reporter
 
 _POSITION = re.compile(r"position-(\d+)")
+_CVAT_POSITION = re.compile(r"cvat-(\d+)")
 _CVAT = re.compile(r"frame_(\d{6})")
 """Names that CVAT gives to the frames of a video, by position."""
 CLASSES = "SegmentationClass"
@@ -167,7 +168,7 @@ def matched(video: OwnVideo, names: Sequence[str], masks: Sequence[Path]) -> Own
     if len(several) > len(matches.files) / 2:  # one per object
         most = max(map(len, several))
         notes.append(f"up to {most} masks per frame are combined, such as {several[0][1]}")
-    else:
+    elif numbered is None:
         matches.one_each()
     masked = [name in matches.files for name in names]
     if 1 < sum(masked) < len(names) and all(masked[: sum(masked)]):
@@ -192,16 +193,12 @@ def by_position(
         and (mask.parent.name == CLASSES or drawn_masks.FOLDER in mask.parts)
         for mask in masks
     )
-    if tasks := {m: int(t[1]) for m in masks if (t := drawn_masks.TASK.fullmatch(m.stem))}:
-        order = {task: position for position, task in enumerate(sorted({*tasks.values()}))}
-        if len(order) != len(names):
-            raise DataError(
-                f"{video.place}: Label Studio names masks by task, not by frame, and there are "
-                f"{len(order)} tasks for {len(names)} frames. Export them as JSON, which has the "
-                "names of the frames, and import that file."
-            )
-        places = {mask: order[task] for mask, task in tasks.items()}
-        notes = ["the tasks of Label Studio are taken in the order of the frames"]
+    notes = []
+    if tasks := {m: task for m in masks if (task := drawn_masks.TASK.fullmatch(m.stem))}:
+        places, notes = _place_tasks(video, names, tasks)
+        masks = [mask for mask in masks if mask in places or mask not in tasks]
+    elif stems and all(map(_CVAT_POSITION.fullmatch, stems)):
+        places = _place_cvat_frames(names, masks)
     elif is_cvat or all(map(_POSITION.fullmatch, stems)):
         places = {mask: int(mask.stem[-6:]) for mask in masks}
         notes = ["frame_000000 of CVAT is taken as the first frame"] if is_cvat else []
@@ -213,3 +210,39 @@ def by_position(
             files[names[place]] = (*files.get(names[place], ()), mask)
     extra = tuple(mask for mask in masks if places.get(mask, len(names)) >= len(names))
     return frame_names.Beside(files, extra, 0), notes
+
+
+def _place_tasks(
+    video: OwnVideo, names: Sequence[str], tasks: Mapping[Path, re.Match[str]]
+) -> tuple[dict[Path, int], list[str]]:
+    """Return the frame position of Label Studio's masks, and notes on what was assumed.
+
+    Of several annotations of a task, the last one counts, as in JSON exports.
+    """
+    numbers = {mask: (int(name["task"]), int(name["annotation"])) for mask, name in tasks.items()}
+    latest = dict(sorted(numbers.values()))
+    if len(latest) != len(names):
+        raise DataError(
+            f"{video.place}: Label Studio names masks by task, not by frame, and there are "
+            f"{len(latest)} tasks for {len(names)} frames. Export them as JSON, which has the "
+            "names of the frames, and import that file."
+        )
+    order = {pair: position for position, pair in enumerate(latest.items())}
+    places = {mask: order[pair] for mask, pair in numbers.items() if pair in order}
+    notes = ["the tasks of Label Studio are taken in the order of the frames"]
+    if len(places) < len(tasks):
+        notes.append("of several annotations of a task, the last one is used")
+    return places, notes
+
+
+def _place_cvat_frames(names: Sequence[str], masks: Sequence[Path]) -> dict[Path, int]:
+    """Return the frame position of masks from CVAT's tracks, which count the whole video from 0.
+
+    A task with a start frame or a step exports only its own frames, named by these numbers.
+    """
+    places = {mask: int(mask.stem.removeprefix("cvat-")) for mask in masks}
+    numbers = [int(match[1]) for name in names if (match := _CVAT.fullmatch(name))]
+    if len(numbers) < len(names) or numbers == list(range(1, len(names) + 1)):  # as from FFmpeg
+        return places
+    position_of = {number: position for position, number in enumerate(numbers)}
+    return {mask: position_of[number] for mask, number in places.items() if number in position_of}
