@@ -13,7 +13,7 @@ from typing import Literal
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.datasets import mask_values, masks
+from vsodpipe.datasets import cut_outs, mask_values, masks
 from vsodpipe.datasets.mask_values import NEAR, VOID, Look, Table, look, merged
 from vsodpipe.datasets.masks import PLAIN, Reading
 from vsodpipe.errors import DataError, UsageError
@@ -78,7 +78,7 @@ def say(name: str, found: Sequence[Survey], reporter: Reporter, what: str = "mas
 
 def described(reading: Reading, objects: int = 0) -> str:
     """Describe a reading; `objects` is the number of different ones, 0 if unknown."""
-    if reading.foreground == reading.background ^ mask_values.EDGE:
+    if cut_outs.is_lossy(reading):
         return "the objects themselves, cut out of the frames"
     if reading.by == "alpha":
         way = "the opaque part" if reading.background == 0 else "the transparent part"
@@ -127,6 +127,8 @@ def survey(
     may_be_cut = pictures and choice is None and is_varied
     if not is_expected and may_be_cut and (cut := mask_values.cut_out(files, pictures)):
         reading = cut
+        if cut_outs.is_lossy(cut):
+            cut_outs.check_readable(files, pictures, cut)
     elif not is_expected:
         try:
             reading, objects = _meant(looks, choice or (DARK if official else None), maps)

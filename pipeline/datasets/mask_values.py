@@ -150,12 +150,15 @@ def merged(tables: Sequence[Table]) -> Table:
 
 def cut_out(files: Sequence[str | Path], frames: Sequence[str | Path]) -> masks.Reading | None:
     """Return how to read `files` if they are cut-outs from `frames`, None if they are not."""
+    is_lossy = str(files[0]).lower().endswith((*images.JPEG_SUFFIXES, ".webp"))
     grounds = set()
     spaced = slice(None, None, -(-len(files) // COMPARED))
     for file, frame in list(zip(files, frames, strict=True))[spaced]:
         picture, whole = images.read_image(file), images.read_image(frame)
         if picture.shape != whole.shape:
             return None
+        if (picture == picture[0, 0]).all():  # no object in this frame
+            continue
         if (picture == picture[..., :1]).all():  # grey, between the darkest and brightest channel
             whole = np.clip(picture, whole.min(axis=2)[..., None], whole.max(axis=2)[..., None])
         is_equal = np.abs(picture.astype(np.int16) - whole).max(axis=2) <= CLOSE
@@ -166,11 +169,16 @@ def cut_out(files: Sequence[str | Path], frames: Sequence[str | Path]) -> masks.
         colours, counts = np.unique(surroundings, return_counts=True)
         ground = int(colours[np.argmax(counts)])
         is_ground = masks.distance(codes, ground) <= CLOSE
+        if is_lossy:  # compression spares the brightness more than the colours
+            brightness = (cv2.cvtColor(image, cv2.COLOR_RGB2GRAY) for image in (picture, whole))
+            is_equal = cv2.absdiff(*brightness) <= CLOSE
         is_mask = len(np.unique(codes[~is_ground])) < COLOURS
-        if is_mask or np.mean(is_equal | is_ground) < 0.98:
+        if is_mask or np.mean(is_equal | is_ground) < (0.95 if is_lossy else 0.98):
+            return None
+        if np.mean(is_equal[~is_ground]) < 0.6:  # a small, noisy mask
             return None
         grounds.add(ground)
     if len(grounds) != 1:
         return None
-    is_lossy = str(files[0]).lower().endswith((*images.JPEG_SUFFIXES, ".webp"))
+    (ground,) = grounds
     return masks.Reading("colour", ground, ground ^ EDGE if is_lossy else None)

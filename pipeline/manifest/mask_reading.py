@@ -5,9 +5,10 @@ from dataclasses import replace
 from functools import lru_cache
 from pathlib import Path
 
-from vsodpipe.datasets import mask_survey
+from vsodpipe.datasets import cut_outs, mask_survey
 from vsodpipe.datasets.card import Card
 from vsodpipe.datasets.masks import PLAIN, Reading
+from vsodpipe.errors import DataError
 from vsodpipe.manifest.schema import Source, Split, Video, full_path
 from vsodpipe.runtime.progress import Reporter
 
@@ -29,13 +30,23 @@ def decide(
     if not masked:
         return None
     soft = card is not None and any(layout.mask == "soft" for layout in card.layouts)
+    masks = files(videos, str(root))
+    frames = [full_path(str(root), frame.img) for frame in masked]
     survey = mask_survey.survey(
-        files(videos, str(root)),
+        masks,
         choice=choice,
         expected=PLAIN if imported or soft else None,
         official=card is not None,
-        pictures=[full_path(str(root), frame.img) for frame in masked],
+        pictures=frames,
     )
+    if cut_outs.is_lossy(survey.reading):
+        iou = cut_outs.threshold_iou(masks, frames, survey.reading)
+        if iou < cut_outs.MIN_IOU:
+            raise DataError(
+                f"{Path(masks[0]).parent}: the masks are cut-outs in a lossy format (JPEG, WebP), "
+                f"whose noise hides parts of the objects (IoU {iou:.2f}). An import compares them "
+                "with their frames and saves them as PNG: vsodpipe import --own NAME FOLDER"
+            )
     return str(survey.reading)
 
 

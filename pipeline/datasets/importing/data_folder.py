@@ -7,7 +7,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from vsodpipe.datasets import folders
+from vsodpipe.datasets import cut_outs, folders
 from vsodpipe.datasets.importing import mask_rules
 from vsodpipe.errors import DataError
 from vsodpipe.io import derived, images
@@ -167,7 +167,8 @@ def import_masks(
 
     def inputs() -> dict[str, str]:
         files = ({str(n): file for n, file in enumerate(f.masks)} for f in masked.values())
-        return {"their reading": str(rule), **dict(zip(masked, fingerprints(files), strict=True))}
+        reading = f"{rule}, compared with the frames" if cut_outs.is_lossy(rule) else str(rule)
+        return {"their reading": reading, **dict(zip(masked, fingerprints(files), strict=True))}
 
     def is_whole(_: derived.Record) -> bool:
         complete = {path.name for path in folders.pictures(gt)} == masked.keys()
@@ -183,7 +184,7 @@ def import_masks(
             if mask_rules.linked(rule, frame.masks):
                 link(frame.masks[0], draft / name)
             else:
-                mask = mask_rules.read(rule, frame.masks, images.image_size(frame.img))
+                mask = mask_rules.read_for_frame(rule, frame.masks, frame.img)
                 (draft / name).write_bytes(images.encode_png(mask))
 
 

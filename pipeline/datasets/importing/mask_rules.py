@@ -20,10 +20,10 @@ import cv2
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.datasets import masks
+from vsodpipe.datasets import cut_outs, masks
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import read_bytes
-from vsodpipe.io.images import check_size
+from vsodpipe.io.images import check_size, image_size
 
 Mask = NDArray[np.bool_]
 Levels = NDArray[np.uint8]
@@ -45,6 +45,13 @@ def linked(rule: Rule, files: tuple[Path, ...]) -> bool:
     Raises DataError for a file that is not a picture.
     """
     return rule == masks.PLAIN and len(files) == 1 and masks.is_plain(files[0])
+
+
+def read_for_frame(rule: Rule, files: tuple[Path, ...], frame: Path) -> Levels:
+    """Return the mask in `files` of the image `frame`; see `read`."""
+    if isinstance(rule, masks.Reading) and cut_outs.is_lossy(rule):
+        return _white(np.logical_or.reduce([cut_outs.read(f, frame, rule).mask for f in files]))
+    return read(rule, files, image_size(frame))
 
 
 def read(rule: Rule, files: tuple[Path, ...], size: tuple[int, int]) -> Levels:

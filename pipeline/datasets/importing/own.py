@@ -189,15 +189,20 @@ class _Writer:
                 f"{video.place}: frame {series[0]} is followed by {series[1]}. If these are two "
                 "videos, put each into its own folder."
             )
+        return (self._link if video.frames else self._decode)(video, target)
+
+    def _survey_masks(self, video: OwnVideo) -> Reading:
+        """Return how the masks of a video are encoded; they are matched to its frames."""
         masks = video.masks()
         pictures = [frame.img for frame in video.frames.values() for _ in frame.masks]
         survey = mask_survey.survey(masks, choice=self.settings.masks_as, pictures=pictures)
         if masks:
             self.surveys.append(survey)
-        return (self._link if video.frames else self._decode)(video, target, survey.reading)
+        return survey.reading
 
-    def _link(self, video: OwnVideo, target: Path, reading: Reading) -> OwnVideo:
+    def _link(self, video: OwnVideo, target: Path) -> OwnVideo:
         """Import a folder of frames."""
+        reading = self._survey_masks(video)
         _check_sizes(video)
         rgb, force, frames = target / "RGB", self.settings.force, list(video.frames.values())
         stands = data_folder.stands(rgb, {frame.img.name: frame.img for frame in frames})
@@ -219,7 +224,7 @@ class _Writer:
         self.counter.advance(len(frames))
         return video
 
-    def _decode(self, video: OwnVideo, target: Path, reading: Reading) -> OwnVideo:
+    def _decode(self, video: OwnVideo, target: Path) -> OwnVideo:
         """Write the frames of a video file, and its masks."""
         rgb, say, settings = target / "RGB", self.reporter.say, self.settings
         step = settings.stride or 1
@@ -253,6 +258,7 @@ class _Writer:
                     self.counter.advance()
             video = _decoded(video, length, draft or rgb)
             record.made.update(frames=len(video.frames), length=length)
+            reading = self._survey_masks(video)
             _check_sizes(video)
             frames = list(video.frames.values())
             data_folder.import_masks(reading, target, frames, settings.force, say)

@@ -1,0 +1,105 @@
+"""Read masks from lossy cut-outs: frames in which all but the objects has one colour.
+
+JPEG leaves noise around an object that is as strong as the contrast of its darkest parts, so no
+threshold separates them. Each pixel is compared with both the frame and the background colour
+instead, and its neighbours decide where these are too similar.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import cv2
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe.datasets import mask_values, masks
+from vsodpipe.errors import DataError
+from vsodpipe.io import images
+
+TO_LUMA_CHROMA = np.array(
+    [[0.299, 0.587, 0.114], [-0.075, -0.147, 0.222], [0.175, -0.147, -0.028]], np.float32
+)
+"""RGB to luma and two colour differences, which count less, as JPEG blurs them."""
+NEIGHBOUR_WEIGHT = 4.0
+"""Log odds that a pixel gains if all its neighbours are foreground."""
+BACKGROUND_BIAS = 0.2
+"""Log odds in favour of the background, for areas of the frame that have its colour."""
+ITERATIONS = 12
+MAX_UNCERTAIN = 0.03
+"""Share of the object that may be uncertain."""
+MIN_IOU = 0.98
+"""Agreement with `read` from which a threshold alone is good enough."""
+
+
+@dataclass(frozen=True, slots=True)
+class CutOut:
+    """The mask in a cut-out, bool (H, W), and the number of pixels that could go either way."""
+
+    mask: NDArray[np.bool_]
+    uncertain: int
+
+
+def is_lossy(reading: object) -> bool:
+    """Return whether `reading` is that of cut-outs in JPEG or WebP files."""
+    return (
+        isinstance(reading, masks.Reading)
+        and reading.by == "colour"
+        and reading.foreground == reading.background ^ mask_values.EDGE
+    )
+
+
+def read(file: str | Path, frame: str | Path, reading: masks.Reading) -> CutOut:
+    """Return the mask in a cut-out of `frame`. Raises DataError if their sizes differ."""
+    cut, whole = images.read_image(file), images.read_image(frame)
+    images.check_size(file, cut.shape[:2], whole.shape[:2], "like its frame", "Resize it.")
+    background = np.array(list(reading.background.to_bytes(3)), np.float32)
+    is_grey = bool((cut == cut[..., :1]).all())
+    transform = TO_LUMA_CHROMA[: 1 if is_grey else 3].T
+    observed = (cut - background) @ transform
+    expected = (whole - background) @ transform
+    to_background = np.square(observed).sum(axis=2)
+    to_frame = np.square(observed - expected).sum(axis=2)
+    noise = 2 * cv2.blur(np.minimum(to_background, to_frame), (7, 7)) + 1
+    log_odds = (to_background - to_frame) / (2 * noise)
+    belief = np.tanh((log_odds - BACKGROUND_BIAS) / 2)
+    for _ in range(ITERATIONS):  # mean-field inference
+        neighbours = cv2.blur(belief, (5, 5))
+        belief = np.tanh((log_odds - BACKGROUND_BIAS + NEIGHBOUR_WEIGHT * neighbours) / 2)
+    mask = belief > 0
+    is_near = cv2.dilate(mask.astype(np.uint8), np.ones((5, 5), np.uint8)) > 0
+    is_uncertain = is_near & (np.abs(log_odds) < 1) & (np.abs(neighbours) < 0.6)
+    return CutOut(mask, int(is_uncertain.sum()))
+
+
+def check_readable(
+    files: Sequence[str | Path], frames: Sequence[str | Path], reading: masks.Reading
+) -> None:
+    """Raise DataError if even their `frames` do not tell where the objects in cut-outs end."""
+    samples = [read(file, frame, reading) for file, frame in _sample_pairs(files, frames)]
+    area = sum(int(sample.mask.sum()) for sample in samples)
+    share = sum(sample.uncertain for sample in samples) / max(area, 1)
+    if share > MAX_UNCERTAIN:
+        raise DataError(
+            f"{Path(files[0]).parent}: the masks are cut-outs in a lossy format (JPEG, WebP), and "
+            f"{share:.0%} of the objects cannot be told from the background colour. Save the "
+            "masks as PNG, white on black or with an alpha channel."
+        )
+
+
+def threshold_iou(
+    files: Sequence[str | Path], frames: Sequence[str | Path], reading: masks.Reading
+) -> float:
+    """Return how well `reading` alone, without the `frames`, finds the masks in cut-outs."""
+    intersection = union = 0
+    for file, frame in _sample_pairs(files, frames):
+        rough, exact = masks.read(file, reading), read(file, frame, reading).mask
+        intersection += int((rough & exact).sum())
+        union += int((rough | exact).sum())
+    return intersection / union if union else 1.0
+
+
+def _sample_pairs(
+    files: Sequence[str | Path], frames: Sequence[str | Path]
+) -> Sequence[tuple[str | Path, str | Path]]:
+    return images.spaced(list(zip(files, frames, strict=True)), mask_values.COMPARED)
