@@ -93,6 +93,28 @@ class VideoLayout:
     gt: str | None
     flow: str
 
+    def mask_folder(self, folder: Path, video: str) -> Path | None:
+        """Return the folder of a video's masks in `folder`; None if the layout has no masks.
+
+        If the usual folder is missing or empty, one with a similar name is used, such as
+        `Annotations_unsupervised` or `masks`. Raises DataError if several of these have masks.
+        """
+        if self.gt is None:
+            return None
+        first, _, rest = self.gt.partition("/")
+        base, inner = folder / first, rest.format(video=video)
+        if first == "{video}":
+            base, inner = folder / video / rest, ""
+        if pictures(base / inner) or (inner and entries(base)):
+            return base / inner
+        others = sorted(p for p in folders.called(base.parent, "gt") if pictures(p / inner))
+        if len(others) > 1:
+            raise DataError(
+                f"{base.parent}: has masks in {few([path.name for path in others])}. Rename the "
+                f"right folder to {base.name}."
+            )
+        return (others[0] if others else base) / inner
+
     def flow_place(self, folder: Path, video: str) -> tuple[Path, str]:
         """Return the flow folder of a video in `folder`, and the path inside it.
 
@@ -111,8 +133,8 @@ class VideoLayout:
 LAYOUTS = tuple(VideoLayout(**layout) for layout in NAMES["layouts"])
 """The usual ones; the first is ours."""
 
-RESOLUTION = "480p"
-"""A folder in JPEGImages of DAVIS that holds the videos, and is not a video itself."""
+RESOLUTIONS = ("JPEGImages/480p", "JPEGImages/Full-Resolution", "JPEGImages/1080p")
+"""Folders of DAVIS that hold the videos, and are not videos themselves."""
 
 
 def data_root(data: Path | None) -> Path:
@@ -234,7 +256,7 @@ def layout_of(folder: Path) -> VideoLayout | None:
 def video_names(folder: Path, layout: VideoLayout) -> list[str]:
     """Return the names of the videos in `folder`, in natural order."""
     names = _names(folder, layout)
-    return [n for n in names if layout.img.format(video=n) != f"JPEGImages/{RESOLUTION}"]
+    return [n for n in names if layout.img.format(video=n) not in RESOLUTIONS]
 
 
 def _names(folder: Path, layout: VideoLayout) -> list[str]:
@@ -312,6 +334,8 @@ def _check_left_out(folder: Path, layout: VideoLayout, names: list[str]) -> None
         alternative.img.format(video=n)
         for alternative in LAYOUTS
         for n in _names(folder, alternative)
+        # DAVIS has the same videos in several resolutions
+        if n not in names or alternative.img.removesuffix("/{video}") not in RESOLUTIONS
     ]
     if layout.img.startswith("{video}"):
         siblings = (path for path in entries(folder) if not folders.is_made(path))
@@ -334,7 +358,8 @@ def read_video(folder: Path, layout: VideoLayout, name: str, matched: bool = Tru
         raise DataError(f"{img}: no frames found. Add them, or remove the folder.")
     top = layout.img.split("/")[0]
     sides = folders.sides_of(img) if top == "{video}" else folders.sides_of(folder / top, name)
-    masks = pictures(folder / layout.gt.format(video=name)) if layout.gt else []
+    mask_folder = layout.mask_folder(folder, name)
+    masks = pictures(mask_folder) if mask_folder else []
     if matched:
         sides["gt"], masks = masks, []
     base, inner = layout.flow_place(folder, name)

@@ -78,7 +78,7 @@ def _video(img: str, dataset: str) -> str:
     """Return the name of the video that a frame belongs to."""
     matches = (match[1] for pattern in _PATTERNS if (match := pattern.search(img)))
     # JPEGImages/480p/00000.jpg has no video name
-    name = next((video for video in matches if video != catalogue.RESOLUTION), None)
+    name = next((v for v in matches if f"JPEGImages/{v}" not in catalogue.RESOLUTIONS), None)
     if name is None:
         parts = PurePosixPath(img).parts
         inner = (

@@ -73,7 +73,7 @@ def places(folder: Path) -> list[ShelfFolder]:
     videos = []
     for name in catalogue.video_names(folder, layout):
         base, inner = layout.flow_place(folder, name)
-        gt = folder / layout.gt.format(video=name) if layout.gt else None
+        gt = layout.mask_folder(folder, name)
         videos.append(ShelfFolder(name, folder / layout.img.format(video=name), gt, base, inner))
     return videos
 
