@@ -18,7 +18,7 @@ from numpy.typing import NDArray
 from vsodpipe.datasets import folders, frame_names
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.errors import DataError
-from vsodpipe.flows import Flow
+from vsodpipe.flows import Flow, alignment
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.files import read_flo, read_kitti
@@ -55,7 +55,8 @@ def find(dataset: Dataset, reporter: Reporter) -> FoundFlow:
     """Return `dataset` with the flow found next to its frames, from any program.
 
     Vectors are converted to colour pictures in `FLOW_COLOUR` once. With N - 1 flows for N frames,
-    the last frame reuses the nearest. Raises DataError for frames without flow, and vice versa.
+    `alignment` finds their frames, and the one that is left reuses the nearest. Raises DataError
+    for frames without flow, and vice versa.
     """
     records = {video.name: flow_record.read(video.flow_folder) for video in dataset.videos}
     foreign = {
@@ -71,6 +72,8 @@ def find(dataset: Dataset, reporter: Reporter) -> FoundFlow:
             f"{dataset.name}: {len(bare)} of {len(records)} videos have no flow (first: "
             f"{bare[0]}), but others do, such as {first}. Add the missing flow, or remove the rest."
         )
+    given = {v.name: _match_files(v, foreign[v.name]) for v in dataset.videos if v.name in foreign}
+    aligned = alignment.align(dataset.name, given, reporter)
     repeated, videos = 0, []
     with reporter.task(
         f"flow of {dataset.name}", sum(map(len, foreign.values())), "frame"
@@ -78,7 +81,7 @@ def find(dataset: Dataset, reporter: Reporter) -> FoundFlow:
         for video in dataset.videos:
             if video.name in foreign:
                 names = [frame.name for frame in video.frames]
-                by_frame = _by_frame(names, foreign[video.name])
+                by_frame = aligned[video.name]
                 by_frame, records[video.name] = _pictures(video, by_frame, counter, reporter.say)
                 repeated += len(by_frame) < len(names)
                 flows = nearest(names, by_frame)
@@ -115,6 +118,14 @@ def _kind(file: Path) -> str:
     with open(file, "rb") as opened:
         header = opened.read(26)
     return KITTI if header[24:] == b"\x10\x02" else ""  # 16 bits, RGB
+
+
+def _match_files(video: VideoFiles, files: Sequence[Path]) -> alignment.VideoFlow:
+    """Return the frames of a video with its flow files, matched by number."""
+    frames = {frame.name: frame.img for frame in video.frames}
+    return alignment.VideoFlow(
+        frames, _by_frame([*frames], files), read if _kind(files[0]) else None
+    )
 
 
 def _by_frame(names: Sequence[str], files: Sequence[Path]) -> dict[str, Path]:

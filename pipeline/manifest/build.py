@@ -19,6 +19,7 @@ from vsodpipe.datasets import card as dataset_card
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.importing import data_folder, own_masks
 from vsodpipe.errors import DataError, UsageError, shell, unwritable
+from vsodpipe.flows import alignment
 from vsodpipe.flows import others as flow_others
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io import images
@@ -256,9 +257,11 @@ def with_published_flow(
     folders = {posixpath.dirname(path): path for path in dataset.paths("flow")}
     if not folders:
         return dataset
+    # in a list, the user has paired flow and frames
+    aligned = {} if dataset.listed else _align_foreign_flow(dataset, root, reporter)
     videos, repeated = {}, 0
     for video, files in dataset.videos.items():
-        flow = files.get("flow", {})
+        flow = aligned.get(video, files.get("flow", {}))
         filled = flow_others.nearest([*files["img"]], flow)
         lacking = [path for frame, path in files["img"].items() if frame not in filled]
         if lacking and not dataset.listed:
@@ -277,6 +280,23 @@ def with_published_flow(
         _say_repeated(dataset.name, repeated, reporter)
         dataset = replace(dataset, videos=videos)
     return replace(dataset, flow=record)
+
+
+def _align_foreign_flow(
+    dataset: DatasetFiles, root: Path, reporter: Reporter
+) -> dict[str, dict[str, str]]:
+    """Return video -> frame -> flow image, for the videos whose flow has no record."""
+    videos = {}
+    for name, files in dataset.videos.items():
+        frames, flows = (
+            {n: root / p for n, p in files.get(k, {}).items()} for k in ("img", "flow")
+        )
+        if flows and flow_record.beside(next(iter(flows.values()))) is None:
+            videos[name] = alignment.VideoFlow(frames, flows)
+    return {
+        name: {frame: file.relative_to(root).as_posix() for frame, file in flows.items()}
+        for name, flows in alignment.align(dataset.name, videos, reporter).items()
+    }
 
 
 def entry(
