@@ -1,5 +1,6 @@
 """Writing video files frame by frame, with the timing and audio of another video."""
 
+import math
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from fractions import Fraction
@@ -31,8 +32,14 @@ WITH_ALPHA = {
     ),
 }
 """File format -> encoder, settings and pixel format for pictures with transparency."""
-TICKS = 90_000
-"""Ticks of the video clock per second, divisible by 24, 25, 30 and 60."""
+TICKS = 120_000
+"""Ticks of the video clock per second; a frame at any usual rate lasts a whole number of them."""
+NTSC_TOLERANCE = 1e-4
+"""Relative difference up to which a rate such as 23.976 means 24000/1001."""
+JITTER = 0.001
+"""Seconds by which a frame may miss an even rate because its container rounds times."""
+BT709 = 1
+"""FFmpeg's code for the matrix, primaries and transfer function of BT.709."""
 COPIED = frozenset({"aac", "ac3", "alac", "eac3", "flac", "mp2", "mp3", "opus"})
 """Audio codecs that fit in an mp4 file."""
 AHEAD = 64
@@ -117,6 +124,13 @@ def sound(file: Path | None) -> Sound | None:
     return None
 
 
+def exact_rate(rate: float) -> Fraction:
+    """Return a frame rate as a fraction, such as 24000/1001 for 23.976."""
+    ntsc = Fraction(round(rate * 1.001) * 1000, 1001)
+    is_ntsc = abs(ntsc - rate) < NTSC_TOLERANCE * rate
+    return ntsc if is_ntsc else Fraction(rate).limit_denominator(1001)
+
+
 class VideoWriter:
     """A video of about `rate` frames per second, with `comment` in its header.
 
@@ -135,7 +149,9 @@ class VideoWriter:
         form: str = "mp4",
         pixel: Fraction = Fraction(1),
     ) -> None:
-        self._rate = min(240.0, max(1.0, rate))
+        self._rate = exact_rate(min(240.0, max(1.0, rate)))
+        self._frame_ticks = math.ceil(TICKS / self._rate.numerator) * self._rate.denominator
+        self._time_base = 1 / (self._frame_ticks * self._rate)
         if form in WITH_ALPHA:
             name, options, self._pixels = WITH_ALPHA[form]
         else:
@@ -147,22 +163,23 @@ class VideoWriter:
         flags = {} if form == "webm" else {"movflags": "+faststart"}
         self._container = av.open(str(file.absolute()), "w", format=form, options=flags)
         self._container.metadata["comment"] = comment
-        about = Fraction(self._rate).limit_denominator(1001)
         # Any: the stubs also allow an audio stream here
-        stream: Any = self._container.add_stream(name, rate=about, options=options)
+        stream: Any = self._container.add_stream(name, rate=self._rate, options=options)
         stream.height, stream.width = size
         stream.pix_fmt = self._pixels
         context = stream.codec_context
-        context.time_base = Fraction(1, TICKS)
+        context.time_base = self._time_base
         context.sample_aspect_ratio = pixel
         # players disagree on untagged video
-        context.colorspace = context.color_primaries = context.color_trc = 1  # BT.709
+        context.colorspace = context.color_primaries = context.color_trc = BT709
         context.color_range = 1  # 16 to 235
         self._stream = stream
         self._sound, self._copy = sound, None
         if sound is not None:
             self._copy = self._container.add_stream_from_template(sound.stream)
         self._frames = 0
+        self._ticks = -1
+        """Time of the last frame."""
         self._last: Any = None
         """The last packet, which lasts until the next one begins."""
 
@@ -180,9 +197,15 @@ class VideoWriter:
         frame = source.reformat(
             format=self._pixels, dst_colorspace="ITU709", dst_color_range="MPEG"
         )
-        seconds = self._frames / self._rate if time is None else time
-        frame.pts, frame.time_base = round(seconds * TICKS), Fraction(1, TICKS)
-        self._put_sound(seconds)
+        # ProRes stores these in every frame, and takes them from there
+        frame.color_primaries = frame.color_trc = BT709
+        ticks = self._frames * self._frame_ticks
+        if time is not None and abs(time - ticks * self._time_base) > JITTER:
+            ticks = round(time / self._time_base)
+        self._ticks = max(ticks, self._ticks + 1)
+        frame.pts = self._ticks
+        frame.time_base = self._time_base
+        self._put_sound(float(self._ticks * self._time_base))
         self._put(self._stream.encode(frame))
         self._frames += 1
 
@@ -190,7 +213,7 @@ class VideoWriter:
         """Write the remaining frames and audio."""
         self._put(self._stream.encode())
         if self._last is not None:
-            mean = self._last.pts / (self._frames - 1) if self._frames > 1 else TICKS / self._rate
+            mean = self._last.pts / (self._frames - 1) if self._frames > 1 else self._frame_ticks
             self._last.duration = round(mean)
             self._container.mux(self._last)
         self._put_sound(float("inf"))

@@ -39,6 +39,8 @@ ENDINGS = {
 WITH_SOUND = ("overlay", "tint")
 MARK = "vsodpipe predict "
 """Start of every mark."""
+FAINT = 16
+"""In WebM, colours fade to black below this alpha, as Safari ignores the alpha channel."""
 
 Draw = Callable[[PredictedFrame, Sequence[Image]], None]
 """Adds a frame with the map of each network."""
@@ -148,7 +150,11 @@ def _picture(form: str, img: Image, saliency: Image) -> Image:
         return overlay.painted(img, saliency)
     if form == "matte":
         return np.repeat(saliency[..., None], 3, 2)
-    return np.dstack((img, saliency))
+    # a cut-out must not carry the background along, where it is only hidden
+    if form == "webm":
+        weights = np.minimum(saliency, FAINT).astype(np.uint16)[..., None]
+        return np.dstack(((img * weights // FAINT).astype(np.uint8), saliency))
+    return np.dstack((img * (saliency > 0)[..., None], saliency))
 
 
 @contextmanager

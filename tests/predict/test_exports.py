@@ -158,3 +158,16 @@ def test_files_of_others_are_kept(tmp_path: Path) -> None:
         path.write_bytes(b"mine")
         with pytest.raises(DataError, match="is not from vsodpipe predict"):
             Export(form, path, ("net",), MARK).is_there(force=False)
+
+
+@pytest.mark.parametrize("form", ["prores", "webm", "cutout"])
+def test_cut_outs_do_not_hide_the_background_under_alpha_0(tmp_path, form):
+    path = write(tmp_path, form)
+    if form == "cutout":
+        with images.stored(path / "00000.png", path / "00000.png") as picture:
+            first = np.array(picture)
+    else:
+        first = decoded(path, "rgba")[0]
+    img, saliency = frame(0)
+    assert img[saliency == 0].mean() > 50
+    assert first[saliency == 0, :3].mean() < 3
