@@ -75,7 +75,9 @@ def inspect(
 def eval_(
     folders: Annotated[
         list[Path],
-        Argument(metavar="MAPS", help="Folders of maps: one per method, data set or video."),
+        Argument(
+            metavar="MAPS", help="Folders or zip files of maps: one per method, dataset or video."
+        ),
     ],
     manifest: Annotated[list[str], Option(help="Manifest with the masks; repeatable.")],
     protocol: app.ProtocolOption = None,

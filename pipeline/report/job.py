@@ -105,7 +105,7 @@ def _subjects(
         if not manifests:
             raise UsageError("a manifest is required: --manifest manifests/davis.json")
     sources = [open_manifest(place, reporter) for place in manifests]
-    folders = match_maps.find(scored, sources) if scored else []
+    folders = match_maps.find(scored, sources, reporter) if scored else []
     beside = [run for f in folders if (run := run_of(near(f.root)))]
     return list(dict.fromkeys([*runs, *beside])), sources, folders
 

@@ -31,10 +31,9 @@ def read(path: Path) -> dict[str, tuple[str, ...]]:
         if file == path:
             raise DataError(f"{path}: contains no {' or '.join(PLACES[:2])}. Give the file itself.")
     try:
-        rows = yaml.safe_load(read_text(file, limit=MAX_BYTES))["sequences"]
-        attributes = {
-            name_key(_word(row["name"])): tuple(map(_word, row["attributes"])) for row in rows
-        }
+        # the base loader builds only text, lists and dicts: `007` and `NO` stay as they are
+        rows = yaml.load(read_text(file, limit=MAX_BYTES), yaml.BaseLoader)["sequences"]
+        attributes = {name_key(_word(row["name"])): _words(row["attributes"]) for row in rows}
     except (yaml.YAMLError, TypeError, KeyError, ValueError, RecursionError) as error:
         raise DataError(
             f"{file}: expected the official list of DAVIS, with `sequences` that have a `name` and "
@@ -43,11 +42,20 @@ def read(path: Path) -> dict[str, tuple[str, ...]]:
     return attributes
 
 
+def _words(value: Any) -> tuple[str, ...]:
+    """Return the attributes in a list, or in a text such as `OCC` or `OCC, FM`."""
+    if isinstance(value, list):
+        return tuple(map(_word, value))
+    if _word(value) in ("~", "null", "Null", "NULL"):
+        return ()
+    return tuple(value.replace(",", " ").split())
+
+
 def _word(value: Any) -> str:
     """Return a scalar as text. Nothing else, as YAML aliases can expand to billions of items."""
-    if not isinstance(value, str | int):
+    if not isinstance(value, str):
         raise TypeError("not a word")
-    return str(value)
+    return value
 
 
 def add(result: Mapping[str, Any], attributes: Mapping[str, Sequence[str]]) -> None:

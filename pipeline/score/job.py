@@ -29,7 +29,7 @@ class ScoreOptions(EvalOptions):
     """Which maps to score, how, and what to add."""
 
     folders: Sequence[Path]
-    """Folders of maps: one per method, data set or video."""
+    """Folders or archives of maps: one per method, dataset or video."""
     manifest: Sequence[str]
     masks_as: str | None = None
     """What counts as foreground in the masks; by default it is detected."""
@@ -55,7 +55,7 @@ def run(options: ScoreOptions, reporter: Reporter) -> Outcome:
     sources = [
         open_manifest(place, reporter, masks_as=options.masks_as) for place in options.manifest
     ]
-    folders = match_maps.find(options.folders, sources)
+    folders = match_maps.find(options.folders, sources, reporter)
     if options.compare and len({folder.split.dataset for folder in folders}) == len(folders):
         raise UsageError("--compare needs maps of at least two methods for the same data set.")
     used = [options.of(folder) for folder in folders]
@@ -73,10 +73,11 @@ def run(options: ScoreOptions, reporter: Reporter) -> Outcome:
         curves.draw(result, options.curves)
         files.append(options.curves)
     manifests = [word for place in options.manifest for word in ("--manifest", place)]
+    report = shell("vsodpipe", "report", *options.folders, *manifests, *options.words)
     return Outcome(
         result,
         tuple(f"wrote {file}" for file in files),
-        shell("vsodpipe", "report", *options.folders, *manifests),
+        "" if options.masks_as else report,  # which would read the masks in another way
         shown=_shown(result, options.form, metrics),
     )
 

@@ -22,6 +22,8 @@ from vsodpipe.errors import DataError, few
 from vsodpipe.io import images
 from vsodpipe.io.text import name_key
 from vsodpipe.manifest.schema import Frame, Source, Split
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.score import archives
 
 OTHER_NAMES: Mapping[str, tuple[str, ...]] = {
     "davis": ("davis16", "davis2016"),
@@ -81,11 +83,14 @@ class Matched:
     """A map and its frame, if names of maps have other text than that of their video."""
 
 
-def find(paths: Sequence[Path], sources: Sequence[Source]) -> list[Folder]:
+def find(
+    paths: Sequence[Path], sources: Sequence[Source], reporter: Reporter | None = None
+) -> list[Folder]:
     """Return the folders of maps below `paths`, for the data sets of the manifests `sources`.
 
-    Methods are named by their folder (for `RUN/maps`, that of the run), with parent folders if
-    needed to distinguish them. Raises DataError for no maps, or two folders for a data set.
+    A path may be an archive, which is unpacked. Methods are named by their folder (for `RUN/maps`,
+    that of the run) or archive, with parent folders if needed to distinguish them. Raises DataError
+    for no maps, or two folders for a data set.
     """
     splits = [(source, split) for source in sources for split in source.manifest.datasets]
     ((twice, count),) = Counter(split.dataset for _, split in splits).most_common(1)
@@ -94,9 +99,13 @@ def find(paths: Sequence[Path], sources: Sequence[Source]) -> list[Folder]:
     names = _labels(splits)
     by_place: dict[tuple[Path, str], Folder] = {}
     for path in paths:
-        if not path.is_dir():
-            raise DataError(f"{path}: no such folder. Create maps with vsodpipe test.")
-        below = list(_below(path, splits, names))
+        if not path.exists():
+            raise DataError(f"{path}: no such folder or archive. Create maps with vsodpipe test.")
+        top = path if path.is_dir() else archives.unpack(path, reporter or Reporter(quiet=True))
+        below = list(_below(top, splits, names))
+        while not below and top != path and len(inner := _folders(top)) == 1:
+            top = inner[0]  # most archives have all in one folder
+            below = list(_below(top, splits, names))
         if not below:
             datasets = ", ".join(split.dataset for _, split in splits)
             raise DataError(
@@ -307,7 +316,13 @@ def _folders(folder: Path) -> list[Path]:
 
 def _methods(roots: Collection[Path]) -> dict[Path, str]:
     """Return a unique name for each method."""
-    places = {root: (folders.run_of(root) or root).parts for root in roots}
+    origins = {root: archives.find_origin(root) for root in roots}
+    counts = Counter(origins.values())
+    # an archive with a single method is named by itself, not by a folder such as `results`
+    packed = {root: origin for root, origin in origins.items() if origin and counts[origin] == 1}
+    places = {root: (packed.get(root) or folders.run_of(root) or root).parts for root in roots}
+    if len(set(places.values())) < len(places):  # such as a.zip beside a
+        places = {root: root.parts for root in roots}
     names: dict[Path, str] = {}
     for length in range(1, max(map(len, places.values())) + 1):
         names = {root: "/".join(parts[-length:]) for root, parts in places.items()}

@@ -1,0 +1,48 @@
+"""Archives of saliency maps or masks, as authors publish them.
+
+MATNet.zip is unpacked once, to MATNet.zip_FILES/MATNet beside it.
+"""
+
+import os
+import tempfile
+from pathlib import Path
+
+from vsodpipe.errors import DataError
+from vsodpipe.io import archive
+from vsodpipe.io.fingerprints import digests
+from vsodpipe.runtime.progress import Reporter
+
+SUFFIX = "_FILES"
+OTHER_FORMATS = (".rar", ".7z")
+
+
+def unpack(file: Path, reporter: Reporter) -> Path:
+    """Return the folder with the content of an archive. Raises DataError if it is none."""
+    if file.suffix.lower() in OTHER_FORMATS:
+        raise DataError(
+            f"{file}: only zip and tar archives are read. Unpack it, and name the folder."
+        )
+    if not archive.is_archive(file):
+        raise DataError(
+            f"{file}: expected a folder of maps, or a zip or tar archive of one. If it is a "
+            "download, it may be incomplete."
+        )
+    folder = file.with_name(file.name + SUFFIX)
+    if not os.access(folder if folder.exists() else file.parent, os.W_OK):
+        folder = Path(tempfile.gettempdir(), f"vsodpipe-{digests([file])[0][-16:]}", folder.name)
+    # the inner folder has the name of the archive, which may be that of the method or the dataset
+    target = folder / archive.stem(file)
+    if not target.exists():
+        reporter.say(f"{file}: unpacking to {folder}")
+    archive.extract(file, target, reporter)
+    return target
+
+
+def find_origin(path: Path) -> Path | None:
+    """Return the archive, without its suffix, that `path` was unpacked from; None if it was not."""
+    for folder in (path, *path.parents):
+        if folder.name.endswith(SUFFIX):
+            name = archive.stem(Path(folder.name.removesuffix(SUFFIX)))
+            if (folder / name / archive.RECORD).is_file():
+                return folder.with_name(name)
+    return None
