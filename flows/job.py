@@ -5,13 +5,13 @@ Folders appear only when complete, so an interrupted run continues with the next
 
 import time
 from collections.abc import Callable, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 from vsodpipe import flows
-from vsodpipe.datasets import catalogue, frame_names, select
+from vsodpipe.datasets import catalogue, flow_hints, frame_names, select
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.errors import UsageError, VsodpipeError, counted, few, shell
 from vsodpipe.flows import Engine
@@ -47,6 +47,14 @@ class JobOptions(FlowOptions):
     device: str = "auto"
     data: Path | None = None
     force: bool = False
+
+    @property
+    def engine_files(self) -> dict[str, str]:
+        """The absolute paths of an engine and of weights that are files."""
+        files = {"engine": own_code.absolute(self.engine)} if own_code.parse(self.engine) else {}
+        if self.weights is not None and Path(self.weights).is_file():
+            files["weights"] = str(Path(self.weights).absolute())
+        return files
 
 
 @dataclass(frozen=True)
@@ -88,6 +96,7 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
         dataset = flow_video.with_flow_in(dataset, out, several)
     if options.video:  # after --out, so that output paths do not depend on --video
         dataset = select.only(dataset, options.video)
+    options = _match_engine_to_weights(options, reporter)
     engine, spec = _engine(options)
     if options.dry_run:
         plan = estimate.estimate(dataset, engine, options, force=options.force)
@@ -99,10 +108,39 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
     if options.preview is not None:
         preview.write(options.preview, pictures(dataset, engine, options))
         text.append(f"Preview: {options.preview}")
-    is_data_set = out is None and set(options.names) & set(catalogue.present(root))
     value = {"dataset": dataset.name, **vars(summary)}
-    following = shell("vsodpipe", "manifest", *catalogue.data_option(root))
-    return Outcome(value, tuple(text), following if is_data_set else "")
+    return Outcome(value, tuple(text), _propose_next(options, root))
+
+
+def _propose_next(options: JobOptions, root: Path) -> str:
+    """Return the command that follows: the flow of the other videos, or the manifest."""
+    names = [name for name in catalogue.present(root) if name in options.names]
+    if options.out is not None or not names:
+        return ""
+    data = catalogue.data_option(root)
+    for name in names if options.video else ():
+        videos = catalogue.find(name, root).videos
+        if len({video.flow_folder.is_dir() for video in videos}) > 1:
+            return shell("vsodpipe", "flow", name, *flow_hints.propose_options(name, root), *data)
+    return shell("vsodpipe", "manifest", *data)
+
+
+def _match_engine_to_weights(options: JobOptions, reporter: Reporter) -> JobOptions:
+    """Return the options with the RAFT network whose weights are in the file `--weights`."""
+    if options.engine != JobOptions.engine or "weights" not in options.engine_files:
+        return options
+    from vsodpipe.flows.engines.raft import weights  # imports torch
+    from vsodpipe.io import torch_file
+
+    try:
+        state = torch_file.plain_state(torch_file.load(Path(options.engine_files["weights"])))
+    except Exception:  # torch.load raises anything for a bad file, which the engine then reports
+        return options
+    report = None if state is None else weights.examine(state)
+    if report is None or report.engine == options.engine:
+        return options
+    reporter.say(f"note: {options.weights} has weights of {report.engine}, so that engine is used")
+    return replace(options, engine=report.engine)
 
 
 def _engine(options: JobOptions) -> tuple[Engine, EngineSpec | None]:

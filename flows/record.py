@@ -7,11 +7,11 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.datasets.catalogue import data_root
+from vsodpipe.datasets import flow_hints
+from vsodpipe.datasets.catalogue import data_option, data_root
 from vsodpipe.datasets.folders import FLOW_RECORD
 from vsodpipe.errors import DataError, shell
 from vsodpipe.io import derived
-from vsodpipe.runtime import hints
 
 
 def make(settings: Mapping[str, Any]) -> dict[str, Any]:
@@ -89,37 +89,29 @@ def common(
 def remedy(dataset: str, root: str | Path, more: str = "") -> str:
     """Return the command that computes the flow of a data set in `root`, a folder or URL.
 
-    `more` are further options.
+    It has the settings of the flow that is already there. `more` are further options, which replace
+    those of the same name.
     """
-    more = more or "".join(f" {word}" for word in hints.options("flow"))
     usual = data_root(None)
-    if (usual / dataset).is_dir():
-        return f"Run: {shell('vsodpipe', 'flow', dataset)}{more}, then vsodpipe manifest."
-    if "://" not in str(root) and (Path(root) / dataset).is_dir():
-        manifest = shell("vsodpipe", "manifest", "--data", root)
-        return f"Run: {shell('vsodpipe', 'flow', dataset, '--data', root)}{more}, then {manifest}"
-    return (
-        f"Its files are in {root}, outside the data root {usual}. Run vsodpipe import, vsodpipe "
-        "flow and vsodpipe manifest."
-    )
+    # the root that has the files first, as the default one may have another dataset of this name
+    roots = [usual] if "://" in str(root) else [Path(root), usual]
+    found = next((folder for folder in roots if (folder / dataset).is_dir()), None)
+    if found is None:
+        return (
+            f"Its files are in {root}, outside the data root {usual}. Run vsodpipe import, "
+            "vsodpipe flow and vsodpipe manifest."
+        )
+    proposed = flow_hints.propose_options(dataset, found)
+    pairs = zip(proposed[::2], proposed[1::2], strict=True)
+    kept = [word for pair in pairs if pair[0] not in more.split() for word in pair]
+    data = data_option(found)
+    flow = shell("vsodpipe", "flow", dataset, *data, *kept)
+    return f"Run: {flow}{more}, then {shell('vsodpipe', 'manifest', *data)}{'' if data else '.'}"
 
 
 def options(record: Mapping[str, Any]) -> str:
     """Return the non-default options of `vsodpipe flow` that reproduce `record`."""
-    engine = record.get("engine", {})
-    settings = {**engine, **record, "engine": engine.get("engine")}
-    changed = {
-        name: settings[name] for name in OPTIONS if settings.get(name) not in (None, OPTIONS[name])
-    }
-    return "".join(f" --{n.replace('_', '-')} {shell(v)}" for n, v in changed.items())
-
-
-OPTIONS = {
-    **{"engine": "raft_large", "preset": "medium", "weights": "C_T_SKHT_V2", "updates": 20},
-    **{"precision": None, "max_side": None, "direction": "forward", "gap": 1},
-    **{"tail": "backward", "colour": "frame"},
-}
-"""Options of `vsodpipe flow` that are in a record, with their defaults."""
+    return "".join(f" {shell(word)}" for word in flow_hints.reproduce_options(record))
 
 
 def describe(record: Mapping[str, Any]) -> str:

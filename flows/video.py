@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, get_args
 
-from vsodpipe.datasets import folders
+from vsodpipe.datasets import flow_hints, folders
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.errors import DataError, UsageError, VsodpipeError, unknown
 from vsodpipe.flows import DIRECTIONS, Engine, Flow
@@ -78,6 +78,11 @@ class FlowOptions:
                 f"unknown colour rule {self.colour!r}. Known: frame, video, radius:N (px)."
             )
         return radius
+
+    @property
+    def engine_files(self) -> dict[str, str]:
+        """The options that name a file, such as `weights`; a record keeps them for hints."""
+        return {}
 
     @property
     def is_picture(self) -> bool:
@@ -352,6 +357,8 @@ def _writers(
     # in the same order in all processes, which would else wait for each other forever
     for output in sorted(todo, key=lambda output: output.folder):
         record = flow_record.note({**output.record, "source": made_from})
+        if options.engine_files:
+            record.made[flow_hints.FILES] = options.engine_files
         draft = derived.draft(
             output.folder / folders.FLOW_RECORD,
             record,

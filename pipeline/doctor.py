@@ -30,6 +30,8 @@ EXTRAS = {
     "mlflow": (("mlflow",), "train --log mlflow"),
 }
 """Extra -> its modules, and the features that need them."""
+SPEED_UPS = ("httptools", "uvloop")
+"""Modules of extras without which everything works, only more slowly."""
 
 
 @dataclass(frozen=True)
@@ -91,7 +93,8 @@ def _cuda() -> Finding:
 
 def _extras() -> Iterator[Finding]:
     for extra, (modules, commands) in EXTRAS.items():
-        missing = [module for module in modules if find_spec(module) is None]
+        needed = (module for module in modules if module not in SPEED_UPS)
+        missing = [module for module in needed if find_spec(module) is None]
         state = f"{', '.join(missing)} missing, needed" if missing else "installed,"
         remedy = f"pip install '.[{extra}]'" if missing else ""
         yield Finding("extras", extra, f"{state} for: {commands}", not missing, remedy)

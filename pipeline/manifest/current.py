@@ -172,7 +172,7 @@ def flow_fault(split: Split, root: Path | str) -> str | None:
             if os.path.islink(file) and frame.flow:  # an export may have renamed it
                 file = os.path.realpath(file)
             if made_from.get(Path(file).stem) != digest_of[f"{root}/{frame.img}"]:
-                how = flow_record.remedy(split.dataset, root, flow_record.options(record))
+                how = flow_record.remedy(split.dataset, root)
                 return f"the flow of {place} was made from other frames. {how}"
     return None
 

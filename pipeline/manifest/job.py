@@ -8,14 +8,12 @@ from pathlib import Path
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import UsageError, counted, shell
 from vsodpipe.flows import record as flow_record
-from vsodpipe.flows.formats import FORMS
 from vsodpipe.io.text import LISTS
-from vsodpipe.manifest import build, current, mask_reading, subset
+from vsodpipe.manifest import build, current, mask_reading, next_step, subset
 from vsodpipe.manifest import check as manifest_check
 from vsodpipe.manifest.layouts import read as layouts_read
 from vsodpipe.manifest.open import FILES, open_manifest
-from vsodpipe.manifest.schema import Manifest, Source, Split
-from vsodpipe.runtime import hints
+from vsodpipe.manifest.schema import Manifest, Source
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 
@@ -76,7 +74,8 @@ def run(options: ManifestOptions, reporter: Reporter) -> Outcome:
             written.append(options.out / f"{manifest.name}.jpg")
             preview.write(written[-1], manifest, base, options.preview)
         files[manifest.name] = [str(file) for file in written]
-        steps.append(_describe(manifest, base, files[manifest.name], reporter))
+        _describe(manifest, base, files[manifest.name], reporter)
+        steps.append(next_step.propose(manifest, base, files[manifest.name][0]))
     return Outcome(files, next=next(filter(None, steps), ""))
 
 
@@ -193,8 +192,8 @@ def _command(options: ManifestOptions) -> str:
 
 def _describe(
     manifest: Manifest, base: Path | str, files: Sequence[str], reporter: Reporter
-) -> str:
-    """Report what was written, warn of missing flow, and return the next command."""
+) -> None:
+    """Report what was written, and warn of missing flow."""
     for split in manifest.datasets:
         kind = "no flow" if split.flow is None else f"flow {split.flow['fingerprint']}"
         weight = "" if split.weight is None else f", weight {split.weight:g}"
@@ -204,27 +203,9 @@ def _describe(
     reporter.say(f"wrote {', '.join(files)}")
     if problem := subset.kinds_of_flow(manifest):
         reporter.warn(problem)
-    for split in manifest.datasets:
-        if split.flow is None and any(len(video.frames) > 1 for video in split.videos):
-            if _has_vectors(split, base):
-                words = ["vsodpipe", "pack", split.dataset, "--flow", "raw"]
-                return shell(*words, *catalogue.data_option(base))
-            if not os.path.isabs(manifest.root):  # the folders of others are not for our flow
-                reporter.warn(
-                    f"{split.dataset} has no flow yet. {flow_record.remedy(split.dataset, base)}"
-                )
-            return ""
-    if any(split.split == "train" for split in manifest.datasets):
-        words = ["train", "MODEL", *hints.options("train")]
-    else:
-        words = ["test", "MODEL", "--checkpoint", "RUN"]
-    return shell("vsodpipe", *words, "--manifest", files[0])
-
-
-def _has_vectors(split: Split, base: Path | str) -> bool:
-    """Return whether a data set has raw flow, which only stores can hold."""
-    if not (Path(base) / split.dataset).is_dir():
-        return False
-    video = catalogue.find(split.dataset, Path(base)).videos[0]
-    folders = (video.flow_beside(form.folder) for form in FORMS.values() if not form.is_picture)
-    return any(folder.is_dir() for folder in folders)
+    if os.path.isabs(manifest.root):  # the folders of others are not for our flow
+        return
+    for split in filter(next_step.lacks_flow, manifest.datasets):
+        if not next_step.has_only_vectors(split, base):
+            remedy = flow_record.remedy(split.dataset, base)
+            reporter.warn(f"{split.dataset} has no flow yet. {remedy}")

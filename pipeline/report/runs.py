@@ -9,10 +9,9 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe import models
-from vsodpipe.datasets import card, catalogue
+from vsodpipe.datasets import card, catalogue, flow_hints
 from vsodpipe.datasets.folders import run_of
 from vsodpipe.errors import DataError, VsodpipeError, few, shell
-from vsodpipe.flows import record as flow_record
 from vsodpipe.io.files import near, read_json
 from vsodpipe.io.text import read_text
 from vsodpipe.manifest.open import open_manifest
@@ -261,7 +260,7 @@ def _flow(split: Split) -> list[str]:
     about = split.flow or {}
     settings = {**about, **about["engine"]}
     words = ["vsodpipe", "flow", split.dataset]
-    for key in flow_record.OPTIONS:
+    for key in flow_hints.OPTIONS:
         if settings.get(key) is not None:
             words += [f"--{key.replace('_', '-')}", str(settings[key])]
     return words

@@ -5,8 +5,8 @@ import shutil
 from functools import cache
 from pathlib import Path
 
-_ON_A_CPU = {"flow": ("--engine", "dis"), "train": ("--stage", "debug")}
-"""Without a GPU, RAFT needs hours for a data set, and a full training weeks."""
+_ON_A_CPU = {"flow": ("--engine", "dis")}
+"""Without a GPU, RAFT needs hours for a dataset."""
 
 
 @cache

@@ -4,12 +4,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from vsodpipe.datasets import catalogue
+from vsodpipe.datasets import catalogue, flow_hints
 from vsodpipe.datasets.importing.data_folder import ImportSettings
 from vsodpipe.datasets.importing.official import import_dataset
 from vsodpipe.datasets.importing.own import import_own
 from vsodpipe.errors import UsageError, counted, shell
-from vsodpipe.runtime import hints
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 
@@ -48,7 +47,8 @@ def run(options: ImportOptions, reporter: Reporter) -> Outcome:
         lines.append(f"{card.title}{terms}. {cite}.")
     step = "manifest" if card is not None and card.kind == "image" else "flow"
     value = {s.dataset: {"videos": s.videos, "frames": s.frames} for s in imported}
-    options_of_step = (*hints.options(step), *catalogue.data_option(root))
+    flow_options = flow_hints.propose_options(imported[0].dataset, root) if step == "flow" else ()
+    options_of_step = (*flow_options, *catalogue.data_option(root))
     return Outcome(value, tuple(lines), shell("vsodpipe", step, *value, *options_of_step))
 
 

@@ -1,0 +1,79 @@
+"""Propose `vsodpipe flow` with the settings of the flow that is already in the data root.
+
+Flow of different settings cannot share a dataset, and should not be mixed in a training.
+"""
+
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from vsodpipe.datasets import catalogue, folders
+from vsodpipe.errors import DataError
+from vsodpipe.io import derived
+from vsodpipe.runtime import hints
+
+OPTIONS = {
+    "engine": "raft_large",
+    "preset": "medium",
+    "weights": "C_T_SKHT_V2",
+    "updates": 20,
+    "precision": None,
+    "max_side": None,
+    "direction": "forward",
+    "gap": 1,
+    "tail": "backward",
+    "colour": "frame",
+}
+"""Options of `vsodpipe flow` that are in a record, with their defaults."""
+FILES = "files"
+"""Key in a record's `made`: the paths that `--engine` and `--weights` had, if they were files."""
+_FORMAT_FOLDERS = ("", "_RAW", "_FLO", "_KITTI")
+
+
+def propose_options(dataset: str, root: Path) -> tuple[str, ...]:
+    """Return the options with which to compute the flow of a dataset in `root`.
+
+    They reproduce the flow of its own videos, else that of its other splits, else that of any
+    dataset. Without any flow, they suit this machine.
+    """
+    group = dataset.rpartition("_")[0] or dataset
+    names = sorted(
+        (path.name for path in folders.entries(root)),
+        key=lambda name: (name != dataset, not name.startswith(f"{group}_"), name),
+    )
+    for name in names:
+        with suppress(DataError):  # commands that use this dataset report it
+            for record in _read_records(root / name):
+                return reproduce_options(record.settings, record.made.get(FILES))
+    return hints.options("flow")
+
+
+def reproduce_options(
+    settings: Mapping[str, Any], files: Mapping[str, str] | None = None
+) -> tuple[str, ...]:
+    """Return the non-default options that give flow with the `settings` of a record."""
+    engine = settings.get("engine", {})
+    values = {**engine, **settings, "engine": engine.get("engine")}
+    if isinstance(files, Mapping):
+        values |= {name: file for name, file in files.items() if Path(str(file)).exists()}
+    words = []
+    for name, default in OPTIONS.items():
+        if values.get(name) not in (None, default):
+            words += [f"--{name.replace('_', '-')}", str(values[name])]
+    if settings.get("format") == "png":
+        words += ["--format", "png"]
+    return tuple(words)
+
+
+def _read_records(folder: Path) -> Iterator[derived.Record]:
+    """Yield the records of the flow that vsodpipe has computed for the dataset in `folder`."""
+    layout = catalogue.layout_of(folder)
+    for video in catalogue.video_names(folder, layout) if layout else ():
+        assert layout is not None
+        base, inner = layout.flow_place(folder, video)
+        for suffix in _FORMAT_FOLDERS:
+            record = derived.read(base.with_name(base.name + suffix) / inner / folders.FLOW_RECORD)
+            engine = record.settings.get("engine") if record else None
+            if record and isinstance(engine, dict) and engine.get("engine") != "unknown":
+                yield record
