@@ -4,6 +4,7 @@ Needs Playwright's Python package and a Chromium of the system (`apt-get install
 """
 
 import json
+import re
 import shutil
 import zipfile
 from collections.abc import Iterator
@@ -85,7 +86,7 @@ def page(context: Any, server: Server) -> Iterator[Any]:
     shown.locator("#view img").first.wait_for()
     yield shown
     # the browser reports every refused request
-    assert [fault for fault in faults if "status of 400" not in fault] == []
+    assert [fault for fault in faults if not re.search("status of 40[04]", fault)] == []
     assert {url for url in requests if not url.startswith((f"{server.url}/", "data:,"))} == set()
     assert not [url for url in requests if TOKEN in url], "the token is in a URL"
     assert shown.title() == "vsodpipe", "a name was run as a script"
@@ -152,30 +153,64 @@ def write_film(file: Path) -> Path:
     return file
 
 
-def test_drop_a_video_and_play_the_result(page: Any, server: Server, tmp_path: Path) -> None:
-    film = write_film(tmp_path / "surf.mp4").read_bytes()
+def drop_video(page: Any, file: Path) -> Any:
+    """Drop a new video on the page; return its card once the result plays."""
     dropped = page.evaluate_handle(
-        """bytes => {
+        """([bytes, name]) => {
             const data = new DataTransfer();
-            data.items.add(new File([new Uint8Array(bytes)], "surf.mp4"));
+            data.items.add(new File([new Uint8Array(bytes)], name));
             return data;
         }""",
-        list(film),
+        [list(write_film(file).read_bytes()), file.name],
     )
     page.dispatch_event("#drop", "drop", {"dataTransfer": dropped})
-    result = page.locator("#results article").filter(has_text="surf.mp4")
+    result = page.locator("#results article").filter(has_text=file.name)
     expect(result.locator("video")).to_be_visible(timeout=600_000)  # the job may wait for cores
+    return result
+
+
+def test_drop_two_videos_and_open_the_first_link(page: Any, server: Server, tmp_path: Path) -> None:
+    result = drop_video(page, tmp_path / "surf.mp4")
+    result.get_by_role("button", name="Cut-out").click()
+    expect(result.locator("video")).to_have_attribute("src", re.compile(r"surf\.cutout.*webm$"))
     expect(result.locator("video")).to_have_js_property("readyState", 4)  # it can play
     expect(result.locator("video")).to_have_js_property("paused", False)
-    expect(result.get_by_role("link", name="surf.vsod.mp4")).to_be_visible()
+    expect(result.get_by_role("link", name="Cut-out video")).to_have_text("Cut-out video (WebM)")
     with page.expect_download() as download:
-        result.get_by_role("link", name="surf_maps.zip").click()
+        result.get_by_role("link", name="Masks").click()
     with zipfile.ZipFile(download.value.path()) as archive:
         assert len([name for name in archive.namelist() if name.endswith(".png")]) == 8
-    job = server.get("/api/jobs?limit=1", authorization=f"Bearer {TOKEN}").json["jobs"][0]
+    drop_video(page, tmp_path / "dog.mp4")
+    jobs = server.get("/api/jobs?limit=2", authorization=f"Bearer {TOKEN}").json["jobs"]
+    second, first = (f"{server.url}/#job-{job['id']}" for job in jobs)
+    onlooker = page.context.new_page()
+    onlooker.goto(first)
+
     page.goto("about:blank")
-    page.goto(f"{server.url}/#job-{job['id']}")  # the shared link
-    expect(result.locator("video")).to_be_visible()
+    page.goto(first)
+    player = page.locator("video")  # the only one
+    expect(player).to_have_attribute("src", re.compile(r"/surf\.tint"))
+    expect(player).to_have_js_property("paused", False)
+    expect(page.locator("#drop")).to_be_hidden()
+    for width, height in ((1280, 720), (390, 844)):
+        page.set_viewport_size({"width": width, "height": height})
+        expect(player).to_be_in_viewport(ratio=1)
+        expect(page.locator(".take").last).to_be_in_viewport(ratio=1)
+    page.goto(second)  # without loading the page again
+    expect(player).to_have_attribute("src", re.compile(r"/dog\.tint"))
+    page.get_by_role("link", name="All results").click()
+    expect(player).to_have_count(2)
+
+    expect(onlooker.locator("video")).to_be_visible()
+    page.once("dialog", lambda dialog: dialog.accept())
+    result.get_by_role("button", name="Delete").click()
+    expect(result).to_have_count(0)
+    expect(onlooker.locator("#shared")).to_contain_text("deleted")
+    onlooker.close()
+    for link in (first, f"{server.url}/#job-999", f"{server.url}/#job-"):
+        page.goto(link)
+        expect(page.locator("#shared")).to_contain_text("No such result")
+        expect(player).to_have_count(0)
 
 
 def test_an_upload_becomes_a_data_set(page: Any, server: Server, tmp_path: Path) -> None:

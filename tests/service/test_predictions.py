@@ -85,6 +85,10 @@ def test_a_local_video_is_sent_and_its_results_come_back(
     overlay = server.get(urls["surf.vsod.mp4"]).body
     assert len(overlay) > 1000 and (tmp_path / "surf.vsod.mp4").read_bytes() == overlay
     assert str(server.log.parent) not in err
+    assert server.ask("DELETE", f"/api/jobs/{job}").status == 204
+    for gone in (f"/api/jobs/{job}", f"/api/jobs/{job}/log", *urls.values()):
+        assert server.get(gone).status == 404
+    assert not list(server.log.parent.rglob("surf*")), "the upload or a result is left"
     everything = film.name, "surf.vsod.mp4", "other.mp4"
     code, _, err = vsodpipe("predict", *everything, "--server", server.url)
     assert "left out earlier results and small copies: surf.vsod.mp4" in err
@@ -123,3 +127,26 @@ def test_maps_are_a_layer_of_the_viewer(settings: Settings) -> None:
     answer = client.get("/api/data/TINY_test/frames?video=dice").json()
     url = "/runs/p/maps/TINY_test/dice_maps/00001.png"
     assert answer["maps"] == [{"run": "p", "files": [None, url]}]
+
+
+def test_deleting_leaves_the_files_of_others(settings):
+    mine = settings.runs / "shared/a_maps/0.png"
+    others = [
+        settings.runs / "shared/b_maps/0.png",
+        settings.runs / "w.pt",
+        settings.data / "a.mp4",
+    ]
+    for file in (mine, *others):
+        write_bytes(file, b"content")
+    row = {"video": "a", "maps": {"w": str(mine.parent)}, "checkpoint": str(others[1])}
+    done = {"id": 1, "kind": "predict", "state": "done", "created": 0.0}
+    done |= {"arguments": {"names": [str(others[2])]}, "summary": {"videos": [row]}}
+    jobs = {1: done, 2: done | {"id": 2, "state": "running"}, 3: done | {"id": 3, "kind": "train"}}
+    app = Starlette(routes=routes.routes())
+    app.state.jobs = SimpleNamespace(get=jobs.__getitem__, delete=jobs.pop)
+    app.state.settings = settings
+    client = TestClient(app)
+    assert [client.delete(f"/api/jobs/{n}").status_code for n in (2, 3, 4)] == [409, 409, 404]
+    assert mine.exists()
+    assert [client.delete("/api/jobs/1").status_code for _ in range(2)] == [204, 404]
+    assert not mine.parent.exists() and all(file.exists() for file in others)

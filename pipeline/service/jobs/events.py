@@ -32,7 +32,8 @@ async def of_all(runner: Runner) -> AsyncIterator[bytes]:
                 continue
             for what, job in sorted(news):
                 if what == "job":
-                    yield event("job", runner.get(job))
+                    state = _find_job(runner, job)
+                    yield event("job", state) if state else event("deleted", {"id": job})
                 elif job in runner.progress:
                     yield event("progress", runner.progress[job])
 
@@ -44,7 +45,10 @@ async def of_job(runner: Runner, job: int, offset: int) -> AsyncIterator[bytes]:
         async for news in stream:
             if not news:
                 yield _ALIVE
-            state = runner.get(job)  # before reading the log, so that no line comes after the end
+            # before reading the log, so that no line comes after the end
+            if (state := _find_job(runner, job)) is None:
+                yield event("deleted", {"id": job})
+                return
             ended = state["state"] in ENDED
             if ("job", job) in news and not ended:
                 yield event("job", state)
@@ -59,6 +63,14 @@ async def of_job(runner: Runner, job: int, offset: int) -> AsyncIterator[bytes]:
             if ended:
                 yield event("job", state)
                 return
+
+
+def _find_job(runner: Runner, job: int) -> dict[str, Any] | None:
+    """Return a job, None if it was deleted."""
+    try:
+        return runner.get(job)
+    except KeyError:
+        return None
 
 
 def event(kind: str, data: dict[str, Any], place: int | None = None) -> bytes:

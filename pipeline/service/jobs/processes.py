@@ -47,7 +47,10 @@ async def start(words: Sequence[str], out: Path, settings: Settings) -> Process:
 async def stop(process: Process) -> None:
     """Interrupt a job as Ctrl-C does, and kill remaining processes after GRACE seconds."""
     if process.returncode is None:
-        process.send_signal(signal.SIGINT)
+        if _has_groups():
+            process.send_signal(signal.SIGINT)
+        else:
+            kill_group(process.pid)
         with suppress(TimeoutError):
             await asyncio.wait_for(process.wait(), GRACE)
     kill_group(process.pid)
@@ -55,8 +58,21 @@ async def stop(process: Process) -> None:
 
 def kill_group(pid: int) -> None:
     """Kill the remaining processes in a job's group, such as its workers."""
-    with suppress(ProcessLookupError, PermissionError):
-        os.killpg(pid, signal.SIGKILL)
+    if _has_groups():
+        with suppress(ProcessLookupError, PermissionError):
+            os.killpg(pid, signal.SIGKILL)
+        return
+    with suppress(psutil.Error):
+        job = psutil.Process(pid)
+        if job.ppid() == os.getpid():  # else it has ended, and another process has its number
+            for process in (*job.children(recursive=True), job):
+                with suppress(psutil.Error):
+                    process.kill()
+
+
+def _has_groups() -> bool:
+    """Return whether there are process groups and SIGINT for a child, which Windows lacks."""
+    return hasattr(os, "killpg")
 
 
 def orphans(state: Path) -> list[psutil.Process]:
@@ -80,7 +96,7 @@ def end_orphans(state: Path, grace: float = 10.0) -> int:
     first = orphans(state)
     for process in first:
         with suppress(psutil.Error):
-            process.send_signal(signal.SIGINT)
+            process.send_signal(signal.SIGINT if _has_groups() else signal.SIGTERM)
     until = time.monotonic() + grace
     while running := orphans(state):
         for process in running if time.monotonic() > until else ():

@@ -159,6 +159,10 @@ class Queue:
         """Mark a running job as cancelled, in case the server stops before the job ends."""
         self._db.execute("UPDATE jobs SET cancelled = 1 WHERE id = ?", (job,))
 
+    def delete(self, job: int) -> None:
+        """Remove a job. Its number is never used again, so its link shows no other result."""
+        self._db.execute("DELETE FROM jobs WHERE id = ?", (job,))
+
     def unfinished(self) -> dict[int, bool]:
         """Return the jobs left running by a killed server, and whether they were cancelled."""
         rows = self._db.execute("SELECT id, cancelled FROM jobs WHERE state = 'running'")

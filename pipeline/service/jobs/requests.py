@@ -185,9 +185,7 @@ def words(job: dict[str, Any], settings: Settings) -> list[str]:
         values["json"] = True
     if kind == "manifest":
         values["out"] = settings.manifests
-    # the same folder if the job is started again
-    when = time.strftime("%Y%m%d-%H%M%S", time.localtime(job["created"]))
-    folder = settings.runs / f"{values.get('model', kind)}-{when}-{job['id']}"
+    folder = default_folder(job, settings)
     if kind == "predict" and "out" not in values:
         if len(names) == 1 and names[0][0] != "/" and (settings.data / names[0]).is_dir():
             folder = folder / "maps" / Path(names[0]).parts[0]  # where the viewer looks
@@ -199,6 +197,12 @@ def words(job: dict[str, Any], settings: Settings) -> list[str]:
         else:
             values["run"] = run
     return _words(kind, values)
+
+
+def default_folder(job: dict[str, Any], settings: Settings) -> Path:
+    """Return the folder for the results of a job that names none; the same at every start."""
+    when = time.strftime("%Y%m%d-%H%M%S", time.localtime(job["created"]))
+    return settings.runs / f"{job['arguments'].get('model', job['kind'])}-{when}-{job['id']}"
 
 
 def _words(kind: str, values: dict[str, Any]) -> list[str]:

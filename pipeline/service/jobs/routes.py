@@ -1,8 +1,7 @@
-"""HTTP routes for jobs: submit, list, follow, cancel, log, results."""
+"""HTTP routes for jobs: submit, list, follow, cancel, log, results, delete."""
 
 import asyncio
 import re
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Literal
 
@@ -13,10 +12,10 @@ from starlette.responses import FileResponse, JSONResponse, Response, StreamingR
 from starlette.routing import BaseRoute, Route
 
 from vsodpipe.errors import UsageError, unknown
-from vsodpipe.service.data.state import url
 from vsodpipe.service.jobs import events, requests
+from vsodpipe.service.jobs import results as job_results
 from vsodpipe.service.jobs.kinds import KINDS
-from vsodpipe.service.jobs.queue import STATES
+from vsodpipe.service.jobs.queue import OPEN, STATES
 from vsodpipe.service.jobs.runner import Runner
 from vsodpipe.service.server import guard
 from vsodpipe.service.server.settings import Settings
@@ -66,6 +65,7 @@ def routes() -> list[BaseRoute]:
         Route("/api/jobs", submit, methods=["POST"]),
         Route("/api/jobs", listed, methods=["GET"]),
         Route("/api/jobs/{job}", job, methods=["GET"]),
+        Route("/api/jobs/{job}", delete_prediction, methods=["DELETE"]),
         Route("/api/jobs/{job}/cancel", cancel, methods=["POST"]),
         Route("/api/jobs/{job}/log", log, methods=["GET"]),
         Route("/api/jobs/{job}/output", output, methods=["GET"]),
@@ -149,30 +149,29 @@ def _text(file: Path) -> Response:
 
 async def results(request: Request) -> Response:
     """List the videos of a finished prediction, with the URLs of overlay, maps and others."""
-    job, runs = _known(request), request.app.state.settings.runs
-    videos = []
-    if job["kind"] == "predict" and job["summary"]:
-        for row in job["summary"]["videos"]:
-            by_url = {file["url"]: file for file in _files(row, runs)}
-            videos.append({"video": row["video"], "files": list(by_url.values())})
+    videos = job_results.list_videos(_known(request), request.app.state.settings)
     return JSONResponse({"videos": videos})
 
 
-def _files(value: Any, runs: Path) -> Iterator[dict[str, str]]:
-    """Yield name and URL of each file and folder that a result names."""
-    if isinstance(value, dict | list):
-        for part in value.values() if isinstance(value, dict) else value:
-            yield from _files(part, runs)
-    elif isinstance(value, str) and (path := Path(value)).is_relative_to(runs) and path.exists():
-        inside = path.relative_to(runs).as_posix()
-        if path.is_dir():
-            yield {"name": f"{path.name}.zip", "url": f"{url('api/folders', inside)}.zip"}
-        else:
-            yield {"name": path.name, "url": url("runs", inside)}
+async def delete_prediction(request: Request) -> Response:
+    """Delete a prediction that has ended: its results, its upload, its log and the job."""
+    job = _known(request)
+    if job["kind"] != "predict":
+        raise HTTPException(409, f"job {job['id']}: only predictions can be deleted.")
+    if job["state"] in OPEN:
+        raise HTTPException(409, f"job {job['id']}: is {job['state']}. Cancel it first.")
+    try:
+        await asyncio.to_thread(job_results.delete_files, job, request.app.state.settings)
+    except FileNotFoundError:
+        raise HTTPException(409, f"job {job['id']}: is being deleted already.") from None
+    except OSError as error:
+        raise HTTPException(500, f"job {job['id']}: cannot be deleted: {error.strerror}.") from None
+    _runner(request).delete(job["id"])
+    return Response(status_code=204)
 
 
 async def follow(request: Request) -> Response:
-    """Stream server-sent events of one job (`job=ID`) or all jobs: job, progress, line."""
+    """Stream server-sent events of one job (`job=ID`) or all jobs: job, progress, line, deleted."""
     number, runner = _number(request, "job", 2**53, None), _runner(request)
     if number is None:
         stream = events.of_all(runner)

@@ -87,6 +87,14 @@ class Runner:
             self._end(job, "cancelled", 130, "cancelled before it started")
         return self.get(job)
 
+    def delete(self, job: int) -> None:
+        """Remove a job that has ended, with its log and output."""
+        self.queue.delete(job)
+        self.finished.pop(job, None)
+        self.log(job).unlink(missing_ok=True)
+        self.output(job).unlink(missing_ok=True)
+        self._tell(job, "deleted")
+
     def log(self, job: int) -> Path:
         """Return the log file of a job."""
         return self.folder / f"{job}.log"

@@ -3,7 +3,7 @@ import { ask, at } from "./page_dom.js";
 import { refresh } from "./page_data.js";
 import { startForms } from "./page_forms.js";
 import { added, startJobs } from "./page_jobs.js";
-import { showPrediction, startPredictions } from "./page_predict.js";
+import { removePrediction, showPrediction, startPredictions } from "./page_predict.js";
 
 const THEMES = ["system", "light", "dark"];
 const button = at("theme");
@@ -41,11 +41,10 @@ const enter = async (event) => {
 const start = async () => {
   const { ok } = await ask("/api/me");
   at("login").hidden = ok;
-  at("inside").hidden = at("contents").hidden = !ok;
   if (!ok) return at("token").focus();
+  startPredictions(added); // also shows the page, or the one result of a link
   await startForms(added);
-  startPredictions(added);
-  await Promise.all([startJobs(() => later(), showPrediction), refresh()]);
+  await Promise.all([startJobs(() => later(), showPrediction, removePrediction), refresh()]);
 };
 
 // Many jobs may end at once, so wait a little and refresh only once.

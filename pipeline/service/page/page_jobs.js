@@ -9,6 +9,7 @@ let all = false;
 let older = null; // start of the next page of ended jobs
 let ended = () => {};
 let changed = () => {}; // called with each job that is new or has moved
+let deleted = () => {}; // called with the number of each deleted job
 
 const badge = (state) => h("span", { class: `tag ${state}` }, state);
 const by = (text, key, onclick, more = {}) => h("button", { type: "button", "data-key": key, onclick, ...more }, text);
@@ -36,7 +37,7 @@ const card = (job) => {
   const now = job.progress;
   // a bar without a value is animated: the job runs but has not reported progress yet
   const bar = h("progress", { max: now?.total || 1, value: now?.total ? now.done : null, hidden: job.state !== "running", "aria-label": `progress of job ${job.id}` });
-  return h("article", { class: "card job", id: `job-${job.id}` },
+  return h("article", { class: "card job", id: `open-${job.id}` },
     h("div", { class: "line" }, h("code", { class: "command" }, job.command), badge(job.state)),
     bar,
     h("div", { class: "line" },
@@ -50,7 +51,7 @@ const card = (job) => {
 // Only update the card that changed, to keep a page with many jobs fast.
 const move = (job) => {
   changed(job);
-  const place = at(`job-${job.id}`);
+  const place = at(`open-${job.id}`);
   if (!place) return;
   place.querySelector(".status").textContent = status(job);
   const bar = place.querySelector("progress");
@@ -128,6 +129,8 @@ const closeLog = () => at("log").close();
 
 // ---- live ---------------------------------------------------------------------------------------
 
+const tellAll = () => [...jobs.values()].sort((a, b) => a.id - b.id).forEach((job) => changed(job));
+
 const listen = () => {
   const source = new EventSource("/api/events");
   const say = (text) => (at("state").textContent = text);
@@ -136,6 +139,7 @@ const listen = () => {
     try {
       await read(); // catch up after a reconnection
       draw();
+      tellAll();
     } catch (fault) {
       say(fault.message);
     }
@@ -155,6 +159,13 @@ const listen = () => {
     changed(jobs.get(job.id));
     if (!OPEN.includes(job.state)) ended(job);
   });
+  source.addEventListener("deleted", (event) => {
+    const { id } = JSON.parse(event.data);
+    jobs.delete(id);
+    draw();
+    deleted(id);
+    ended();
+  });
   source.addEventListener("progress", (event) => {
     const progress = JSON.parse(event.data);
     const job = jobs.get(progress.job);
@@ -165,13 +176,13 @@ const listen = () => {
   source.addEventListener("reload", source.onopen);
 };
 
-export const startJobs = async (whenEnded, whenChanged) => {
-  [ended, changed] = [whenEnded, whenChanged];
+export const startJobs = async (whenEnded, whenChanged, whenDeleted) => {
+  [ended, changed, deleted] = [whenEnded, whenChanged, whenDeleted];
   at("log-close").addEventListener("click", closeLog);
   at("log").addEventListener("close", () => following?.close());
   await read();
   draw();
-  [...jobs.values()].sort((a, b) => a.id - b.id).forEach(changed);
+  tellAll();
   listen();
 };
 
@@ -179,5 +190,5 @@ export const added = (job) => {
   jobs.set(job.id, job);
   draw();
   changed(job);
-  if (job.kind !== "predict") at(`job-${job.id}`)?.scrollIntoView({ block: "center" });
+  if (job.kind !== "predict") at(`open-${job.id}`)?.scrollIntoView({ block: "center" });
 };

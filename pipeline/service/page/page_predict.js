@@ -1,28 +1,35 @@
-// Drop a video, watch its job, play the result, share its link, take it along.
+// Drop a video, watch its job, play the result, share its link, download or delete it.
+// The address #job-N shows the result of that job and nothing else.
 import { ask, at, bytes, h } from "./page_dom.js";
 import { send } from "./page_forms.js";
 import { status } from "./page_jobs.js";
 
 const MOST = 6; // latest results on the page
-const WRITE = "overlay,tint,cutout";
-const cards = new Map(); // number of a job -> its card
+const WRITE = "overlay,tint,cutout,webm";
+// What a browser can play; the tinted video first, as it has the full size, also on a phone.
+const PLAYED = { tint: "Tinted", webm: "Cut-out", overlay: "Side by side", matte: "Mask" };
+const DOWNLOADS = ["tint", "webm", "prores", "overlay", "matte", "maps", "cutout", "boxes"];
+const cards = new Map(); // number of a job -> its card in the list
+let linkedCard = null; // the card of the job in the address, with its number as `id`
 let added = () => {};
 
-const linked = () => Number(location.hash.match(/^#job-(\d+)$/)?.[1]);
+const linkedId = () => location.hash.match(/^#job-(.*)$/)?.[1];
+const titleOf = (job) => job.arguments.names.map((name) => name.split(/[/\\]/).pop()).join(", ");
 
-const card = (title) => {
+const createCard = (title) => {
   const parts = {
     words: h("span", { class: "soft status", role: "status" }),
     bar: h("progress", { max: 1, value: 0, "aria-label": `progress of ${title}` }),
     fault: h("p", { class: "fault", role: "alert" }),
     videos: h("div", { class: "videos" }),
+    actions: h("span", { class: "buttons" }),
   };
-  const whole = h("article", { class: "card result" }, h("h3", {}, h("bdi", {}, title)), parts.bar, parts.words, parts.fault, parts.videos);
-  at("results").prepend(whole);
+  const head = h("div", { class: "line" }, h("h3", {}, h("bdi", {}, title)), parts.actions);
+  const whole = h("article", { class: "card result" }, head, parts.bar, parts.words, parts.fault, parts.videos);
   return { ...parts, whole, state: null };
 };
 
-const share = (job) => {
+const createShareButton = (job) => {
   const address = `${location.origin}/#job-${job.id}`;
   const button = h("button", { type: "button" }, "Copy link");
   button.addEventListener("click", async () => {
@@ -30,79 +37,166 @@ const share = (job) => {
       await navigator.clipboard.writeText(address);
       button.textContent = "Copied";
     } catch {
-      button.replaceWith(h("input", { type: "text", readonly: true, value: address, "aria-label": "link to this result" }));
+      const field = h("input", { type: "text", readonly: true, value: address, "aria-label": "link to this result" });
+      button.replaceWith(field);
+      field.select();
     }
   });
   return button;
 };
 
-const play = async (job, parts) => {
-  const { videos } = await ask(`/api/jobs/${job.id}/results`);
-  parts.videos.replaceChildren(...videos.map(({ video, files }) => {
-    // the tinted video first: it has the full size, also on a phone
-    const films = files.filter(({ name }) => /\.(mp4|webm)$/.test(name)).sort((a, b) => b.name.includes(".tint.") - a.name.includes(".tint."));
-    const player = h("video", { src: films[0]?.url, controls: true, loop: true, muted: true, autoplay: true, playsinline: true, preload: "metadata", "aria-label": `result of ${video}` });
-    const choose = h("select", { "aria-label": "video to play", onchange: (event) => (player.src = event.target.value) },
-      films.map(({ name, url }) => h("option", { value: url }, name.includes(".tint.") ? "tinted" : /\.(matte|cutout)\./.test(name) ? name : "side by side")));
+const createDeleteButton = (job, card) => {
+  const onclick = async () => {
+    if (!confirm(`Delete the result of ${titleOf(job)} for everyone? Its link will stop working.`)) return;
+    try {
+      await ask(`/api/jobs/${job.id}`, { method: "DELETE" });
+      removePrediction(job.id);
+    } catch (fault) {
+      card.fault.textContent = fault.message;
+    }
+  };
+  return h("button", { type: "button", onclick }, "Delete");
+};
+
+// The files of some forms, in their order. Those of several networks also get their file names.
+const pickFiles = (files, forms, labelOf) => forms.flatMap((form) => {
+  const same = files.filter((file) => file.form === form);
+  return same.map((file) => ({ ...file, label: same.length > 1 ? `${labelOf(file)}: ${file.name}` : labelOf(file) }));
+});
+
+const createPlayer = (video, sources) => {
+  const player = h("video", { controls: true, loop: true, autoplay: true, playsinline: true, preload: "metadata", "aria-label": `result of ${video}` });
+  player.muted = true; // the attribute is not enough for autoplay
+  const buttons = sources.map((source) => h("button", { type: "button", onclick: () => select(source) }, source.label));
+  const select = (chosen) => {
+    const time = player.currentTime;
+    player.src = chosen.url;
+    player.currentTime = time;
+    player.classList.toggle("transparent", chosen.form === "webm");
+    sources.forEach((source, i) => buttons[i].setAttribute("aria-pressed", source === chosen));
+  };
+  select(sources[0]);
+  return [player, sources.length > 1 && h("div", { class: "views", role: "group", "aria-label": "video to play" }, buttons)];
+};
+
+const showFiles = async (job, card) => {
+  const videos = (await ask(`/api/jobs/${job.id}/results`)).videos.filter(({ files }) => files.length);
+  card.videos.replaceChildren(...videos.map(({ video, files }) => {
+    const sources = pickFiles(files, Object.keys(PLAYED), (file) => PLAYED[file.form]);
+    const links = pickFiles(files, [...DOWNLOADS, ""], (file) => file.label).map(({ name, url, label }) =>
+      h("a", { class: "take", href: url, download: name, "aria-label": label.includes(name) ? label : `${label}: ${name}` }, label));
     return h("div", {},
-      films.length > 0 && player,
-      h("div", { class: "tools" }, films.length > 1 && choose, share(job), files.map(({ name, url }) => h("a", { class: "take", href: url, download: name }, name))));
+      videos.length > 1 && h("h4", {}, h("bdi", {}, video)),
+      sources.length > 0 && createPlayer(video, sources),
+      h("div", { class: "downloads" }, links));
   }));
-  if (!videos.length) parts.words.textContent = "Its results are gone.";
+  if (!videos.length) card.words.textContent = "Its files are gone.";
+};
+
+const updateCard = (job, card) => {
+  const isOpen = job.ended === null;
+  if (isOpen && card.hasEnded) return; // a slow answer, which an event has overtaken
+  card.hasEnded = !isOpen;
+  card.bar.hidden = !isOpen;
+  if (job.progress?.total) [card.bar.max, card.bar.value] = [job.progress.total, job.progress.done];
+  else card.bar.removeAttribute("value");
+  if (isOpen) card.words.textContent = status(job);
+  if (job.state === card.state) return;
+  card.state = job.state;
+  if (!isOpen) card.words.textContent = job.state === "cancelled" ? "Cancelled." : "";
+  card.fault.textContent = job.state === "failed" ? job.message : "";
+  card.actions.replaceChildren(...[(isOpen || job.state === "done") && createShareButton(job), !isOpen && createDeleteButton(job, card)].filter(Boolean));
+  if (job.state === "done") showFiles(job, card).catch((fault) => (card.fault.textContent = fault.message));
 };
 
 // Show a prediction, or its progress.
 export const showPrediction = (job) => {
   if (job.kind !== "predict") return;
-  const isLinked = job.id === linked();
+  if (linkedCard?.id === job.id) updateCard(job, linkedCard);
   if (!cards.has(job.id)) {
     if (job.state === "cancelled") return;
-    cards.set(job.id, card(job.arguments.names.map((name) => name.split("/").pop()).join(", ")));
-    const numbers = [...cards.keys()].sort((a, b) => a - b).filter((id) => id !== linked());
-    if (numbers.length > MOST) {
-      cards.get(numbers[0]).whole.remove();
-      cards.delete(numbers[0]);
-      if (numbers[0] === job.id) return;
-    }
-    if (isLinked) cards.get(job.id).whole.scrollIntoView({ block: "center" });
+    const oldest = Math.min(...cards.keys());
+    if (cards.size >= MOST && job.id < oldest) return;
+    if (cards.size >= MOST) removeCard(oldest);
+    cards.set(job.id, createCard(titleOf(job)));
+    at("results").prepend(cards.get(job.id).whole);
   }
-  const parts = cards.get(job.id);
-  const isOpen = job.ended === null;
-  parts.bar.hidden = !isOpen;
-  if (job.progress?.total) [parts.bar.max, parts.bar.value] = [job.progress.total, job.progress.done];
-  else parts.bar.removeAttribute("value");
-  parts.words.textContent = isOpen ? status(job) : "";
-  parts.fault.textContent = job.state === "failed" ? job.message : "";
-  if (job.state === "done" && parts.state !== "done") play(job, parts).catch((fault) => (parts.fault.textContent = fault.message));
-  parts.state = job.state;
+  const card = cards.get(job.id);
+  if (!card.job?.ended) card.job = job;
+  if (linkedId() === undefined) updateCard(card.job, card); // else the list is hidden, and loads nothing
+};
+
+const removeCard = (id) => {
+  cards.get(id)?.whole.remove();
+  cards.delete(id);
+};
+
+const showNotice = (title, text) => {
+  linkedCard = null;
+  at("shared").replaceChildren(h("div", { class: "card", role: "alert" }, h("h2", {}, title), h("p", { class: "soft" }, text)));
+};
+
+export const removePrediction = (id) => {
+  removeCard(id);
+  if (linkedCard?.id === id) showNotice("This result was deleted", "Its files are no longer on the server.");
 };
 
 const predict = async (file) => {
-  const parts = card(file.name);
+  const card = createCard(file.name);
+  at("results").prepend(card.whole);
   const show = ({ offset, bytes: total }) => {
-    [parts.bar.max, parts.bar.value] = [total, offset];
-    parts.words.textContent = `sending: ${offset ? bytes(offset) : "0 B"} of ${bytes(total)}`;
+    [card.bar.max, card.bar.value] = [total, offset];
+    card.words.textContent = `sending: ${offset ? bytes(offset) : "0 B"} of ${bytes(total)}`;
   };
   try {
     const id = await send(file, { predict: { write: WRITE } }, show);
-    if (cards.has(id)) cards.get(id).whole.remove(); // its first event was faster
-    cards.set(id, parts);
+    removeCard(id); // if its first event was faster
+    cards.set(id, card);
     added(await ask(`/api/jobs/${id}`));
   } catch (fault) {
-    parts.bar.hidden = true;
-    parts.words.textContent = "";
-    parts.fault.textContent = fault.message;
+    card.bar.hidden = true;
+    card.words.textContent = "";
+    card.fault.textContent = fault.message;
   }
 };
 
 // One after another, so that the first result is there early.
-const take = async (files) => {
+const predictAll = async (files) => {
+  if (files.length && linkedId() !== undefined) location.hash = "#predict";
   for (const file of files) await predict(file);
 };
 
-const showLinked = async () => {
-  if (!linked() || cards.has(linked())) return cards.get(linked())?.whole.scrollIntoView({ block: "center" });
-  showPrediction(await ask(`/api/jobs/${linked()}`)); // older than those on the page
+const showLinked = async (id) => {
+  const job = /^\d+$/.test(id) ? await ask(`/api/jobs/${id}`).catch((fault) => fault) : { status: 404 };
+  if (id !== linkedId()) return; // the address has changed meanwhile
+  if (job.status === 404) return showNotice("No such result", "It was deleted, or the link is incomplete or from another server.");
+  if (job instanceof Error) return showNotice("This result cannot be loaded", job.message);
+  if (job.kind !== "predict") return showNotice("No such result", `Job ${job.id} is not a prediction: ${job.command}`);
+  linkedCard = { ...createCard(titleOf(job)), id: job.id };
+  at("shared").replaceChildren(linkedCard.whole);
+  const latest = cards.get(job.id)?.job; // an event may have overtaken the answer
+  updateCard(latest?.ended ? latest : job, linkedCard);
+};
+
+// Show what the address asks for: one result, or the whole page.
+const route = () => {
+  const id = linkedId();
+  const wasLinked = !at("linked").hidden;
+  linkedCard = null;
+  at("shared").replaceChildren();
+  at("linked").hidden = id === undefined;
+  at("inside").hidden = at("contents").hidden = id !== undefined;
+  if (id === undefined) {
+    for (const card of cards.values()) if (card.job) updateCard(card.job, card);
+    if (wasLinked) at(location.hash.slice(1))?.scrollIntoView();
+    return;
+  }
+  for (const card of cards.values()) {
+    card.videos.replaceChildren();
+    card.state = null;
+  }
+  scrollTo(0, 0);
+  showLinked(id);
 };
 
 export const startPredictions = (whenAdded) => {
@@ -117,12 +211,12 @@ export const startPredictions = (whenAdded) => {
   addEventListener("dragleave", over(false));
   addEventListener("drop", (event) => {
     over(false)(event);
-    take([...event.dataTransfer.files]);
+    predictAll([...event.dataTransfer.files]);
   });
   at("videos").addEventListener("change", (event) => {
-    take([...event.target.files]);
+    predictAll([...event.target.files]);
     event.target.value = "";
   });
-  addEventListener("hashchange", () => showLinked().catch(() => {}));
-  showLinked().catch((fault) => at("results").append(h("p", { class: "fault" }, fault.message)));
+  addEventListener("hashchange", route);
+  route();
 };

@@ -73,7 +73,8 @@ def _operation(route: Route, path: str, method: str) -> dict[str, Any]:
     if method == "GET":
         places += [(name, "query", kind) for name, kind in _QUERIES.get(path, {}).items()]
     fine: dict[str, Any] = {"description": "Done."}
-    if path.startswith("/api/jobs") and path.rpartition("/")[2] in ("jobs", "{job}", "cancel"):
+    is_job = path.startswith("/api/jobs") and path.rpartition("/")[2] in ("jobs", "{job}", "cancel")
+    if is_job and method != "DELETE":
         many = {"jobs": {"type": "array", "items": _ref("Job")}, "next": {}}
         listed = (method, path) == ("GET", "/api/jobs")
         fine |= _json(_object(many, ["jobs", "next"]) if listed else _ref("Job"))

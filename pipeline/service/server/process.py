@@ -1,8 +1,7 @@
-"""The server process: one per data root, with a JSON log and graceful shutdown."""
+"""The server process: one per data root, with its log and graceful shutdown."""
 
 import ipaddress
 import logging
-import resource
 import signal
 import socket
 import sys
@@ -57,7 +56,10 @@ def run(settings: Settings) -> None:
     busy = UsageError(f"{settings.data}: in use by another vsodpipe serve. Use that or stop it.")
     with locks.exclusive_or(lock, lambda _: busy), _listener(settings) as listener:
         handler = logging.StreamHandler()
-        handler.setFormatter(telemetry.JsonLines())
+        is_terminal = sys.stderr.isatty()
+        handler.setFormatter(telemetry.PlainLines() if is_terminal else telemetry.JsonLines())
+        if is_terminal:  # a page makes requests all the time
+            handler.addFilter(lambda record: record.msg != "request")
         logging.basicConfig(handlers=[handler])  # also for warnings of libraries
         LOG.setLevel(logging.INFO)
         hub = Hub()
@@ -82,8 +84,10 @@ def run(settings: Settings) -> None:
             timeout_graceful_shutdown=5,
         )
         host, port = listener.getsockname()[:2]
-        address = f"[{host}]" if ":" in host else host
-        LOG.info("serving", extra={"url": f"http://{address}:{port}", "data": str(settings.data)})
+        if is_terminal:
+            sys.stderr.write(greet(host, port, settings))
+        else:
+            LOG.info("serving", extra={"url": _format_url(host, port), "data": str(settings.data)})
         server = Server(config)
         # for signals before uvicorn runs; it also raises the final signal again at the end
         for number in (signal.SIGTERM, signal.SIGINT):
@@ -94,8 +98,28 @@ def run(settings: Settings) -> None:
         sys.exit(1)
 
 
+def greet(host: str, port: int, settings: Settings) -> str:
+    """Return the lines for a person who has started the server on a terminal."""
+    is_everywhere = host in ("0.0.0.0", "::")
+    local = ("::1" if ":" in host else "127.0.0.1") if is_everywhere else host
+    lines = [f"Open {_format_url(local, port)} in a browser."]
+    if is_everywhere:
+        lines.append(f"From other machines: {_format_url(socket.gethostname(), port)}")
+    audience = "on this machine" if settings.token is None else "with the token"
+    lines.append(f"Everyone {audience} sees the data in {settings.data} and all results.")
+    return "\n".join([*lines, "Ctrl-C stops the server.\n"])
+
+
+def _format_url(host: str, port: int) -> str:
+    return f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}"
+
+
 def _allow_connections() -> None:
     """Raise the limit of open files, usually 1024, as each connection needs one."""
+    try:
+        import resource
+    except ImportError:  # Windows, which has no such limit
+        return
     current, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     target = _FILES if most == resource.RLIM_INFINITY else min(_FILES, most)
     if current != resource.RLIM_INFINITY and current < target:

@@ -1,4 +1,4 @@
-"""Metrics in the Prometheus format, and a JSON log."""
+"""Metrics in the Prometheus format, and the log as JSON or plain text."""
 
 import asyncio
 import json
@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Any
 
+from vsodpipe.runtime.progress import printable
 from vsodpipe.service.jobs.runner import Runner
 
 _RECORD = vars(logging.makeLogRecord({})).keys()
@@ -35,6 +36,19 @@ class JsonLines(logging.Formatter):
         if record.exc_info:
             line["trace"] = self.formatException(record.exc_info)
         return json.dumps(line)
+
+
+class PlainLines(logging.Formatter):
+    """Formats log records for a terminal, such as `14:03:22 job 7 done`."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        """Return the line for a record."""
+        fields = {key: value for key, value in vars(record).items() if key not in _RECORD}
+        words = [self.formatTime(record, "%H:%M:%S"), record.getMessage()]
+        words += [str(fields.pop(key)) for key in ("job", "state") if key in fields]
+        words += [f"{key}={value}" for key, value in fields.items()]
+        trace = f"\n{self.formatException(record.exc_info)}" if record.exc_info else ""
+        return printable(" ".join(words)) + trace
 
 
 @dataclass

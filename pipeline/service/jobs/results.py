@@ -1,0 +1,81 @@
+"""The files of a prediction: their URLs and labels, and deleting them."""
+
+import os
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from vsodpipe.errors import DataError
+from vsodpipe.io.files import read_json, remove
+from vsodpipe.service.data import upload
+from vsodpipe.service.data.state import url
+from vsodpipe.service.jobs import requests
+from vsodpipe.service.server.settings import Settings
+
+FORMS = {
+    "tint": (r".*\.tint\.vsod\.mp4", "Tinted video (MP4)"),
+    "webm": (r".*\.cutout\.vsod\.webm", "Cut-out video (WebM)"),
+    "prores": (r".*\.cutout\.vsod\.mov", "Cut-out video (ProRes)"),
+    "matte": (r".*\.matte\.vsod\.mp4", "Mask video (MP4)"),
+    "overlay": (r".*\.vsod\.mp4", "Side by side (MP4)"),
+    "cutout": (r".*_cutout", "Cut-out frames (PNG, zip)"),
+    "boxes": (r".*\.boxes\.json", "Boxes (COCO JSON)"),
+    "maps": (r".*_maps(-.*)?", "Masks (PNG, zip)"),
+}
+"""Word of `predict --write` -> pattern of its file name, and its label; the first match counts."""
+
+
+def list_videos(job: dict[str, Any], settings: Settings) -> list[dict[str, Any]]:
+    """Return the videos of a prediction, each with name, URL, form and label of its files."""
+    videos = []
+    for row in _rows(job):
+        files = [_describe_file(path, settings.runs) for path in _find_files(row, settings.runs)]
+        videos.append({"video": row["video"], "files": files})
+    return videos
+
+
+def delete_files(job: dict[str, Any], settings: Settings) -> None:
+    """Delete what a prediction has written below the folder of runs, and its upload.
+
+    In a folder that the user chose with `out`, other files stay. Raises OSError.
+    """
+    for row in _rows(job):
+        for path in _find_files(row, settings.runs):
+            if Path(os.path.realpath(path.parent)).is_relative_to(os.path.realpath(settings.runs)):
+                remove(path)
+    remove(requests.default_folder(job, settings))
+    for name in job["arguments"]["names"]:
+        folder = Path(name).parent
+        if folder.parent == settings.state / "uploads" and _job_of_upload(folder) == job["id"]:
+            remove(folder)
+
+
+def _job_of_upload(folder: Path) -> Any:
+    """Return the latest job of an upload, None if it is gone."""
+    try:
+        return read_json(folder / upload.RECORD)["job"]
+    except (DataError, OSError):
+        return None
+
+
+def _rows(job: dict[str, Any]) -> list[dict[str, Any]]:
+    return job["summary"]["videos"] if job["kind"] == "predict" and job["summary"] else []
+
+
+def _find_files(row: dict[str, Any], runs: Path) -> Iterator[Path]:
+    """Yield the existing files and folders below `runs` that were written for a video."""
+    names = (*row.get("maps", {}).values(), row.get("overlay"), *row.get("files", ()))
+    for path in map(Path, dict.fromkeys(filter(None, names))):
+        if path.is_relative_to(runs) and path.exists():
+            yield path
+
+
+def _describe_file(path: Path, runs: Path) -> dict[str, str]:
+    forms = (form for form, (pattern, _) in FORMS.items() if re.fullmatch(pattern, path.name))
+    form = next(forms, "")
+    about = {"form": form, "label": FORMS[form][1] if form else path.name}
+    inside = path.relative_to(runs).as_posix()
+    if path.is_dir():
+        return {"name": f"{path.name}.zip", "url": f"{url('api/folders', inside)}.zip", **about}
+    return {"name": path.name, "url": url("runs", inside), **about}
