@@ -82,8 +82,8 @@ def align(
     outcomes: Counter[tuple[Direction, Direction]] = Counter()
     unclear = []
     for name, direction in measured.items():
-        others = [way for by_numbers, way in verdicts if by_numbers == named[name]]
-        direction = direction or (others[0] if len(others) == 1 else None)
+        votes = [way for by_numbers, way in verdicts if by_numbers == named[name]]
+        direction = direction or (votes[0] if len(votes) == 1 else None)
         if direction is None:
             unclear += [name] if named[name] == "backward" else []
             continue
@@ -156,9 +156,9 @@ def _compare_colours(first: Image, second: Image, image: NDArray[np.generic]) ->
     """Return the direction whose flow, estimated with DIS, has the colours of a flow image."""
     engine = flows.create("dis", max_side=MAX_SIDE)
     (estimates,) = engine.clip([first, second], "both")
-    given = _normalise_chroma(image)
+    chroma = _normalise_chroma(image)
     forward, backward = (
-        float((given * _normalise_chroma(flow_to_picture(flow))).sum()) for flow in estimates
+        float((chroma * _normalise_chroma(flow_to_picture(flow))).sum()) for flow in estimates
     )
     if max(forward, backward) < MIN_SIMILARITY or abs(forward - backward) < SIMILARITY_MARGIN:
         return None

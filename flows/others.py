@@ -72,8 +72,10 @@ def find(dataset: Dataset, reporter: Reporter) -> FoundFlow:
             f"{dataset.name}: {len(bare)} of {len(records)} videos have no flow (first: "
             f"{bare[0]}), but others do, such as {first}. Add the missing flow, or remove the rest."
         )
-    given = {v.name: _match_files(v, foreign[v.name]) for v in dataset.videos if v.name in foreign}
-    aligned = alignment.align(dataset.name, given, reporter)
+    by_number = {
+        v.name: _match_files(v, foreign[v.name]) for v in dataset.videos if v.name in foreign
+    }
+    aligned = alignment.align(dataset.name, by_number, reporter)
     repeated, videos = 0, []
     with reporter.task(
         f"flow of {dataset.name}", sum(map(len, foreign.values())), "frame"

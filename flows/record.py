@@ -95,17 +95,17 @@ def remedy(dataset: str, root: str | Path, more: str = "") -> str:
     usual = data_root(None)
     # the root that has the files first, as the default one may have another dataset of this name
     roots = [usual] if "://" in str(root) else [Path(root), usual]
-    found = next((folder for folder in roots if (folder / dataset).is_dir()), None)
-    if found is None:
+    home = next((folder for folder in roots if (folder / dataset).is_dir()), None)
+    if home is None:
         return (
             f"Its files are in {root}, outside the data root {usual}. Run vsodpipe import, "
             "vsodpipe flow and vsodpipe manifest."
         )
-    proposed = flow_hints.propose_options(dataset, found)
+    proposed = flow_hints.propose_options(dataset, home)
     pairs = zip(proposed[::2], proposed[1::2], strict=True)
-    kept = [word for pair in pairs if pair[0] not in more.split() for word in pair]
-    data = data_option(found)
-    flow = shell("vsodpipe", "flow", dataset, *data, *kept)
+    settings = [word for pair in pairs if pair[0] not in more.split() for word in pair]
+    data = data_option(home)
+    flow = shell("vsodpipe", "flow", dataset, *data, *settings)
     return f"Run: {flow}{more}, then {shell('vsodpipe', 'manifest', *data)}{'' if data else '.'}"
 
 

@@ -96,7 +96,7 @@ class VideoLayout:
     def mask_folder(self, folder: Path, video: str) -> Path | None:
         """Return the folder of a video's masks in `folder`; None if the layout has no masks.
 
-        If the usual folder is missing or empty, one with a similar name is used, such as
+        If the usual folder is missing, one with a similar name is used, such as
         `Annotations_unsupervised` or `masks`. Raises DataError if several of these have masks.
         """
         if self.gt is None:
@@ -105,15 +105,15 @@ class VideoLayout:
         base, inner = folder / first, rest.format(video=video)
         if first == "{video}":
             base, inner = folder / video / rest, ""
-        if pictures(base / inner) or (inner and entries(base)):
+        if is_folder(base):
             return base / inner
-        others = sorted(p for p in folders.called(base.parent, "gt") if pictures(p / inner))
-        if len(others) > 1:
+        candidates = sorted(p for p in folders.called(base.parent, "gt") if pictures(p / inner))
+        if len(candidates) > 1:
             raise DataError(
-                f"{base.parent}: has masks in {few([path.name for path in others])}. Rename the "
-                f"right folder to {base.name}."
+                f"{base.parent}: has masks in {few([path.name for path in candidates])}. Rename "
+                f"the right folder to {base.name}."
             )
-        return (others[0] if others else base) / inner
+        return (candidates[0] if candidates else base) / inner
 
     def flow_place(self, folder: Path, video: str) -> tuple[Path, str]:
         """Return the flow folder of a video in `folder`, and the path inside it.

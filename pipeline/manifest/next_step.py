@@ -31,7 +31,9 @@ def propose(manifest: Manifest, base: Path | str, file: str) -> str:
         if not any(map(_has_videos, training)):
             # unlike DBSNet, it has no stage that is useful on a CPU
             stage = () if hints.has_gpu() else ("--stage", "debug")
-            return shell("vsodpipe", "train", "dpa_pretrain", *stage, "--manifest", file)
+            # its recipe names DUTS; an empty list stands for the training splits of the manifest
+            words = ("train", "dpa_pretrain", *stage, "--set", "data.datasets=[]")
+            return shell("vsodpipe", *words, "--manifest", file)
     for split in manifest.datasets:
         if _has_videos(split) and is_in_data_root(split, base):
             out = Path("maps", split.dataset)

@@ -321,10 +321,10 @@ def test_masks_in_an_unusual_folder_are_reported(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     write_video(tmp_path / "cam" / "dog", 1, 2)
-    (tmp_path / "cam/dog/GT").rename(tmp_path / "cam/dog/masks")
+    (tmp_path / "cam/dog/GT").rename(tmp_path / "cam/masks")
     split_of(catalogue.find("cam", tmp_path), tmp_path, Reporter(quiet=True))
     said = " ".join(capsys.readouterr().err.split())
-    assert f"cam has no masks; {tmp_path / 'cam/dog/masks'} is not used." in said
+    assert f"cam has no masks; {tmp_path / 'cam/masks'} is not used." in said
 
 
 def test_masks_and_depth_of_still_pictures(tmp_path: Path, quiet: Reporter) -> None:

@@ -55,9 +55,9 @@ def name_frames(locations: Iterable[str]) -> dict[str, str]:
     names = {path: "/".join((*endings[parents[path]], stems[path])) for path in parents}
     owners: dict[str, PurePosixPath] = {}
     for path, name in names.items():
-        if (other := owners.setdefault(name, path)) != path:
+        if (owner := owners.setdefault(name, path)) != path:
             raise AmbiguousExportError(
-                f"{other} and {path} would both be frame {name}. Export each video on its own."
+                f"{owner} and {path} would both be frame {name}. Export each video on its own."
             )
     return {location: names[path] for location, path in paths.items()}
 

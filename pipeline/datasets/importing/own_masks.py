@@ -193,7 +193,7 @@ def by_position(
         and (mask.parent.name == CLASSES or drawn_masks.FOLDER in mask.parts)
         for mask in masks
     )
-    notes = []
+    notes: list[str] = []
     if tasks := {m: task for m in masks if (task := drawn_masks.TASK.fullmatch(m.stem))}:
         places, notes = _place_tasks(video, names, tasks)
         masks = [mask for mask in masks if mask in places or mask not in tasks]
