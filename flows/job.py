@@ -13,12 +13,12 @@ from typing import Any
 from vsodpipe import flows
 from vsodpipe.datasets import catalogue, flow_hints, frame_names, select
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
-from vsodpipe.errors import UsageError, VsodpipeError, counted, few, shell
+from vsodpipe.errors import UsageError, counted, few, shell
 from vsodpipe.flows import Engine
 from vsodpipe.flows import video as flow_video
 from vsodpipe.flows.formats import FORMS
 from vsodpipe.flows.video import FlowOptions, FlowTask, WrittenFlow, survey
-from vsodpipe.flows.workers import EngineSpec, engine_of
+from vsodpipe.flows.workers import EngineSpec, require_engine
 from vsodpipe.runtime import cluster as clusters
 from vsodpipe.runtime import own_code
 from vsodpipe.runtime.outcome import Outcome
@@ -96,8 +96,7 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
         dataset = flow_video.with_flow_in(dataset, out, several)
     if options.video:  # after --out, so that output paths do not depend on --video
         dataset = select.only(dataset, options.video)
-    options = _match_engine_to_weights(options, reporter)
-    engine, spec = _engine(options)
+    engine, spec = create_engine(options, reporter)
     if options.dry_run:
         plan = estimate.estimate(dataset, engine, options, force=options.force)
         return Outcome({"dataset": dataset.name, **asdict(plan)}, tuple(estimate.lines(plan)))
@@ -143,8 +142,9 @@ def _match_engine_to_weights(options: JobOptions, reporter: Reporter) -> JobOpti
     return replace(options, engine=report.engine)
 
 
-def _engine(options: JobOptions) -> tuple[Engine, EngineSpec | None]:
+def create_engine(options: JobOptions, reporter: Reporter) -> tuple[Engine, EngineSpec | None]:
     """Return the engine of this process, and what the workers of a cluster create theirs from."""
+    options = _match_engine_to_weights(options, reporter)
     name = own_code.absolute(options.engine)
     names = ("weights", "updates", "preset", "precision", "batch", "compile", "memory", "max_side")
     settings = {key: getattr(options, key) for key in names}
@@ -275,10 +275,5 @@ def _remote(
     advance: Callable[[], None],
 ) -> WrittenFlow:
     """Process one video on a cluster worker."""
-    engine = engine_of(spec)
-    if engine.fingerprint != fingerprint:
-        raise VsodpipeError(
-            f"cluster: the engine of a worker is {engine.fingerprint}, expected {fingerprint}. "
-            "Install the same packages there, and set --weights and --precision."
-        )
+    engine = require_engine(spec, fingerprint)
     return flow_video.write(engine, options, lambda _: None, task, advance)

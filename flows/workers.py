@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from vsodpipe import flows
+from vsodpipe.errors import VsodpipeError
 from vsodpipe.runtime import cluster
 
 
@@ -40,7 +41,7 @@ def engine_of(spec: EngineSpec) -> flows.Engine:
 
             cv2.setNumThreads(spec.threads)
         if "device" in settings:
-            settings["device"] = _device(str(settings["device"]), spec.threads)
+            settings["device"] = choose_device(str(settings["device"]), spec.threads)
         if spec.sharing > 1 and settings.get("device") == "cpu":
             if "memory" in flows.options(spec.name):
                 # otherwise each would plan with all free memory
@@ -50,7 +51,18 @@ def engine_of(spec: EngineSpec) -> flows.Engine:
     return engines[key]
 
 
-def _device(name: str, threads: int | None) -> str:
+def require_engine(spec: EngineSpec, fingerprint: Mapping[str, object]) -> flows.Engine:
+    """Return the engine of this worker. Raises VsodpipeError if it differs from the client's."""
+    engine = engine_of(spec)
+    if engine.fingerprint != fingerprint:
+        raise VsodpipeError(
+            f"cluster: the engine of a worker is {engine.fingerprint}, expected {fingerprint}. "
+            "Install the same packages there, and set --weights and --precision."
+        )
+    return engine
+
+
+def choose_device(name: str, threads: int | None) -> str:
     """Return the device of this worker: with several GPUs, the one with its number."""
     import torch
 

@@ -9,7 +9,6 @@ from typer import Argument, Option
 
 from vsodpipe.cli import app, choices, completion
 from vsodpipe.errors import check_suffix, counted, shell
-from vsodpipe.runtime import hints
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter, printable
 
@@ -135,7 +134,7 @@ def synthetic(
     reporter: Reporter,
 ) -> Outcome:
     """Draw videos of moving objects, with masks, for training without real data."""
-    from vsodpipe.datasets import catalogue, drawn
+    from vsodpipe.datasets import catalogue, drawn, flow_hints
     from vsodpipe.runtime.cores import core_count
 
     root, count = catalogue.data_root(data), processes or core_count()
@@ -145,7 +144,13 @@ def synthetic(
     return Outcome(
         vars(result),
         (f"{result.folder}: {counted(result.videos, 'video')}, {result.drawn} of them new",),
-        shell("vsodpipe", "flow", name, *hints.options("flow"), *catalogue.data_option(root)),
+        shell(
+            "vsodpipe",
+            "flow",
+            name,
+            *flow_hints.propose_options(name, root),
+            *catalogue.data_option(root),
+        ),
     )
 
 

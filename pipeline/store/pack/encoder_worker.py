@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 from torch import nn
 
 from vsodpipe.errors import UsageError
-from vsodpipe.flows.workers import _device as choose_device
+from vsodpipe.flows.workers import choose_device
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.models.recipe import Data
 from vsodpipe.runtime import own_code
