@@ -369,6 +369,7 @@ def augment_batch(sample: Mapping[str, Any], stage: Stage) -> dict[str, Any]:
     """Return a training batch as the network takes it: behind DINOv2, cropped, with distractors."""
     if stage.network.encoder != "dinov2":
         return dict(sample)
+    check_pictures("dbsnet", clips=True, multiple=32, img=sample["img"], flow=sample["flow"])
     if stage.relabel_from is not None:
         raise UsageError("recipe key relabel_from: not with network.encoder=dinov2, which crops.")
     if "features" not in sample:

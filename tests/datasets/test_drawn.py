@@ -96,3 +96,17 @@ def test_other_data_sets_are_left_alone(tmp_path: Path) -> None:
         draw(tmp_path, 1, force=True)
     with pytest.raises(UsageError, match="known data set"):
         drawn.draw("DAVIS_train", 1, tmp_path, Reporter(quiet=True))
+
+
+def test_objects_of_still_images_move_through_the_clips(data_root: Path) -> None:
+    quiet = Reporter(quiet=True)
+    drawn.draw(NAME, 2, data_root, quiet, images="TINY_train")
+    first, second = (video.frames for video in catalogue.find(NAME, data_root).videos)
+    assert read_map(first[1].gt).any() and read_image(first[1].img).shape == (256, 448, 3)
+    assert first[1].img.read_bytes() != second[1].img.read_bytes()
+    with pytest.raises(DataError, match="other settings: images"):
+        drawn.draw(NAME, 2, data_root, quiet, images="TINY_test")
+    for mask in data_root.glob("TINY_test/*/GT/*"):
+        mask.unlink()
+    with pytest.raises(DataError, match="has no masks"):
+        drawn.draw("OTHER_train", 1, data_root, quiet, images="TINY_test")
