@@ -21,7 +21,7 @@ from vsodpipe.__main__ import main
 PAGES = (
     *("get_started", "predict", "flow", "your_data", "training", "recipes", "own_network", "a2s"),
     *("evaluation", "testing", "clusters", "service", "python"),
-    *("datasets", "data", "layouts", "stores", "models"),
+    *("datasets", "data", "layouts", "stores", "models", "dbsnet_cpu"),
 )
 INSTALLS = ("pip", "python3")
 """Commands that `test_installation` runs."""
@@ -88,11 +88,21 @@ def test_a_guide(page: str, reader: Path, tmp_path: Path, monkeypatch: pytest.Mo
     read(f"docs/{page}.md", folder, monkeypatch)
 
 
+def read_installations() -> list[str]:
+    """Return the README's commands that install the project: for the demo, and for the tests."""
+    blocks = guides.blocks((ROOT / "README.md").read_text(encoding="utf-8"))
+    return [block.text for block in blocks if block.text.startswith("python3 -m venv")]
+
+
+def test_ci_runs_the_test_command_of_the_readme() -> None:
+    _, tests = read_installations()
+    assert tests in (ROOT / ".ci" / "run").read_text(encoding="utf-8").splitlines()[-2]
+
+
 @pytest.mark.slow
-def test_installation(reader: Path, tmp_path: Path) -> None:
-    """The first commands of the README work in a new clone. They download a gigabyte."""
+def test_installation(tmp_path: Path) -> None:
+    """The first command of the README works in a new clone. It downloads gigabytes."""
     subprocess.run(["git", "clone", "-q", ROOT, tmp_path / "clone"], check=True)
-    shutil.copy(reader / "my_video.mp4", tmp_path / "clone")
-    first, *_ = guides.blocks((ROOT / "README.md").read_text(encoding="utf-8"))
-    subprocess.run(["bash", "-e", "-c", first.text], cwd=tmp_path / "clone", check=True)
-    assert (tmp_path / "clone" / "my_video.vsod.mp4").is_file()
+    first, _ = read_installations()
+    subprocess.run(["bash", "-e", "-c", first], cwd=tmp_path / "clone", check=True)
+    assert (tmp_path / "clone" / "vsodpipe-demo" / "demo.png").is_file()
