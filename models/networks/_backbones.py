@@ -18,6 +18,7 @@ from torchvision.models.vgg import make_layers
 from vsodpipe.errors import WeightsError
 from vsodpipe.models.networks import _hub
 from vsodpipe.models.networks._hub import load_strictly, read_state_dict
+from vsodpipe.runtime.downloads import DownloadError
 
 MOBILEVITS = ("mobilevit_xxs", "mobilevit_xs", "mobilevit_s")
 # Apple's weights on timm (ml-cvnets licence, no redistribution). Inputs are RGB in 0..1 without
@@ -114,8 +115,7 @@ def load_backbones(encoders: Iterable[nn.Module], name: str, source: str) -> Non
     That is torchvision's IMAGENET1K_V1, or Apple's MobileViT, as published by timm. A file can also
     have the classifier.
     """
-    tag = MOBILEVIT_TAG if name in MOBILEVITS else "tv_in1k"
-    path = fetch_timm(f"timm/{name}.{tag}") if source == "imagenet" else Path(source).expanduser()
+    path = fetch_timm(hub_id(name)) if source == "imagenet" else Path(source).expanduser()
     # timm names stages `stages.0.` in a classifier, but `stages_0.` in a feature extractor
     state = {
         re.sub(r"^stages\.(\d+)\.", r"stages_\1.", key.removeprefix("features.")): tensor
@@ -126,17 +126,22 @@ def load_backbones(encoders: Iterable[nn.Module], name: str, source: str) -> Non
         load_strictly(encoder, state, f"{path} as weights of {name}")
 
 
-def fetch_timm(hub_id: str) -> Path:
+def hub_id(name: str) -> str:
+    """Return the model on Hugging Face that has the ImageNet weights of a backbone."""
+    return f"timm/{name}.{MOBILEVIT_TAG if name in MOBILEVITS else 'tv_in1k'}"
+
+
+def fetch_timm(model: str) -> Path:
     """Return the local path of the weights of a timm model; downloads them on first use.
 
-    Raises WeightsError with alternatives.
+    Raises WeightsError with the cause and with alternatives.
     """
     try:
-        return _hub.fetch(hub_id)
-    except _hub.HubError as error:
+        return _hub.fetch(model)
+    except DownloadError as error:
+        url = f"{_hub.endpoint()}/{model}/resolve/main/{_hub.HUB_FILE}"
         raise WeightsError(
-            f"cannot download ImageNet weights: expected {_hub.HUB_FILE} of the timm model "
-            f"{hub_id.removeprefix('timm/')}, got: {error}. "
-            "Download the file yourself and use --backbone-weights FILE, or start from random "
-            "weights with --backbone-weights none."
+            f"cannot download ImageNet weights, {_hub.HUB_FILE} of the timm model "
+            f"{model.removeprefix('timm/')}: {error}. {error.remedy} Or get {url} yourself and use "
+            "--backbone-weights FILE, or start from random weights with --backbone-weights none."
         ) from error

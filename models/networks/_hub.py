@@ -1,24 +1,39 @@
 """Weights of backbones: from files, and from the Hugging Face hub."""
 
 import logging
+import re
 import warnings
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import huggingface_hub
+import huggingface_hub.constants
 import huggingface_hub.utils
 from safetensors.torch import load_file
 from torch import Tensor, nn
 
 from vsodpipe.errors import WeightsError
 from vsodpipe.io import torch_file
+from vsodpipe.runtime import downloads
+from vsodpipe.runtime.downloads import DownloadError
 
 log = logging.getLogger(__name__)
 
 HUB_FILE = "model.safetensors"
-HUB_TIMEOUT = 5.0  # seconds to wait for the hub, whose default is six attempts of ten seconds
+HUB_TIMEOUTS = (5.0, 15.0, 45.0)
+"""Seconds to wait for the hub in each attempt: a machine without internet soon goes on, and a slow
+mirror gets its time."""
+_NO_SUCH_COMMIT = (400, 403, 404)
+"""What mirrors answer that only have `main`."""
+
+
+class Pin(NamedTuple):
+    """One version of a model on the hub."""
+
+    commit: str
+    sha256: str
 
 
 def read_state_dict(path: Path) -> dict[str, Tensor]:
@@ -57,53 +72,116 @@ def load_strictly(module: nn.Module, state: Mapping[str, Tensor], where: str) ->
     torch_file.fill(module, state, f"cannot load {where}", remedy)
 
 
-class HubError(Exception):
-    """The hub did not deliver a file; the text is the reason."""
+def endpoint() -> str:
+    """Return the address of the hub, which HF_ENDPOINT may replace by that of a mirror."""
+    return str(huggingface_hub.constants.ENDPOINT)
 
 
-def cached(hub_id: str) -> Path | None:
-    """Return the weights of a model on the hub if they are on this machine."""
-    path = huggingface_hub.try_to_load_from_cache(hub_id, HUB_FILE)
-    return Path(path) if isinstance(path, str) else None
+def cached(hub_id: str, pin: Pin | None = None) -> Path | None:
+    """Return the weights of a model on the hub if they are on this machine, and intact."""
+    return next((file for file in _cached_files(hub_id, pin) if _is_intact(file, pin)), None)
 
 
-def fetch(hub_id: str, announce: Callable[[], None] | None = None) -> Path:
+def fetch(hub_id: str, announce: Callable[[], None] | None = None, pin: Pin | None = None) -> Path:
     """Return the local path of the weights of a model on the hub; downloads them on first use.
 
-    A HEAD request first checks the connection, because the hub's retries take most of a minute.
-    With `announce`, which is called before a download, a progress bar is shown. Raises HubError.
+    A corrupt file in the cache is downloaded again. With `announce`, which is called before a
+    download, a progress bar is shown. Raises DownloadError.
     """
-    if (path := cached(hub_id)) is not None:  # no network needed
-        return path
-    url = huggingface_hub.hf_hub_url(hub_id, HUB_FILE)
+    if (file := cached(hub_id, pin)) is not None:  # no network needed
+        return file
+    corrupt = _cached_files(hub_id, pin)
+    replaces = bool(corrupt)
+
+    def download(attempt: int) -> Path:
+        nonlocal replaces
+        options = _locate(hub_id, pin, HUB_TIMEOUTS[min(attempt, len(HUB_TIMEOUTS) - 1)])
+        if replaces:
+            options["force_download"] = True
+        log.info("fetching %s from %s", hub_id, endpoint())
+        if announce is not None:
+            announce()
+        with _quiet_hub(bars=announce is not None):
+            file = Path(huggingface_hub.hf_hub_download(hub_id, HUB_FILE, **options))
+        if not _is_intact(file, pin):
+            replaces = True
+            raise _wrong_file(hub_id, downloads.sha256(file), attempts=2)
+        return file
+
+    folder = Path(huggingface_hub.constants.HF_HUB_CACHE)
     try:
+        return downloads.retry(download, endpoint(), folder, "HF_HUB_CACHE")
+    except DownloadError as error:
+        if not corrupt:
+            raise
+        cause = f"{corrupt[0]} has a wrong SHA-256, and {error}"
+        raise DownloadError(cause, error.remedy) from error
+
+
+def _cached_files(hub_id: str, pin: Pin | None) -> list[Path]:
+    """Return the files in the cache: of the pinned commit, and of `main`."""
+    paths = [huggingface_hub.try_to_load_from_cache(hub_id, HUB_FILE)]
+    if pin is not None:
+        paths.insert(0, huggingface_hub.try_to_load_from_cache(hub_id, HUB_FILE, None, pin.commit))
+    return [Path(path) for path in paths if isinstance(path, str)]
+
+
+def _is_intact(file: Path, pin: Pin | None) -> bool:
+    """Return whether a file has the pinned SHA-256, or else the one that the hub named it by."""
+    expected = pin.sha256 if pin else file.resolve().name
+    return not _is_sha256(expected) or downloads.sha256(file) == expected
+
+
+def _is_sha256(text: str) -> bool:
+    return re.fullmatch("[0-9a-f]{64}", text) is not None
+
+
+def _locate(hub_id: str, pin: Pin | None, timeout: float) -> dict[str, Any]:
+    """Return the options of the download: the pinned commit, if the server has it.
+
+    This HEAD request also checks the connection, for which the hub's own retries take a minute.
+    """
+
+    def head(revision: str | None) -> Any:
+        url = huggingface_hub.hf_hub_url(hub_id, HUB_FILE, revision=revision, endpoint=endpoint())
         with _quiet_hub():
-            huggingface_hub.get_hf_file_metadata(url, timeout=HUB_TIMEOUT)
-        log.info("fetching %s", url)
-        if announce is None:
-            with _quiet_hub():
-                return Path(huggingface_hub.hf_hub_download(hub_id, HUB_FILE))
-        announce()
-        return Path(huggingface_hub.hf_hub_download(hub_id, HUB_FILE))
+            return huggingface_hub.get_hf_file_metadata(url, timeout=timeout)
+
+    if pin is None:
+        head(None)
+        return {}
+    try:
+        head(pin.commit)
+        return {"revision": pin.commit}
     except Exception as error:  # depends on the HTTP library of the hub
-        reason = str(error).strip().partition("\n")[0] or type(error).__name__
-        raise HubError(f"{reason} ({url})") from error
+        if downloads.http_status(error) not in _NO_SUCH_COMMIT:
+            raise
+    if _is_sha256(etag := head(None).etag or "") and etag != pin.sha256:
+        raise _wrong_file(hub_id, etag, attempts=1)
+    return {}
+
+
+def _wrong_file(hub_id: str, sha256: str, attempts: int) -> DownloadError:
+    cause = f"{endpoint()} sends a file with the wrong SHA-256 {sha256[:16]}... for {hub_id}"
+    return DownloadError(cause, "Choose another server with HF_ENDPOINT.", attempts, 0.0)
 
 
 @contextmanager
-def _quiet_hub() -> Iterator[None]:
-    """Silence the log, progress bars and warnings of the hub during the block."""
+def _quiet_hub(bars: bool = False) -> Iterator[None]:
+    """Silence the log and warnings of the hub during the block, and its progress unless `bars`."""
     logger = logging.getLogger("huggingface_hub")
     level, no_bars = logger.level, huggingface_hub.utils.are_progress_bars_disabled()
     logger.setLevel(logging.CRITICAL)
-    huggingface_hub.utils.disable_progress_bars()
+    hides_bars = not bars and not no_bars
+    if hides_bars:
+        huggingface_hub.utils.disable_progress_bars()
     try:
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")
             yield
     finally:
         logger.setLevel(level)
-        if not no_bars:
+        if hides_bars:
             huggingface_hub.utils.enable_progress_bars()
 
 

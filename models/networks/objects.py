@@ -27,6 +27,7 @@ import torch.nn.functional as F
 from torch import Tensor, nn
 from torch.nn.utils.fusion import fuse_conv_bn_eval
 
+from vsodpipe.errors import WeightsError
 from vsodpipe.io import torch_file
 from vsodpipe.models.networks import (
     _dino,
@@ -150,9 +151,18 @@ class Objects(nn.Module):
 
     def fixed_networks(self) -> tuple[nn.Module, ...]:
         """Return the networks that work with the head; they are no part of a checkpoint."""
-        _downloads.weights(*_downloads.ALL)  # one line names both
+        try:
+            _downloads.weights(*_downloads.ALL)  # one line names both
+        except WeightsError as error:
+            raise WeightsError(
+                f"{error} Or use --checkpoint motion, which needs no download."
+            ) from error
         device = self.head.out.weight.device
         return embedded(device), _dino.backbone(device), _sam.tracker(device)
+
+    def pretrained_weights(self) -> dict[str, str]:
+        """Return the SHA-256 of each downloaded network, by its id on the hub."""
+        return {hub_id: _downloads.SHA256[hub_id] for hub_id in _downloads.ALL}
 
     def _clip(
         self, img: Tensor, flow: Tensor, before: Future[Any] | None, after: Future[Any] | None

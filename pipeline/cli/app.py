@@ -24,7 +24,7 @@ from vsodpipe.runtime.tables import print_tables
 Function = TypeVar("Function", bound=Callable[..., Any])
 
 GROUPS = {
-    "Try it": ("predict", "demo", "doctor"),
+    "Try it": ("predict", "demo", "doctor", "download"),
     "Prepare data": (
         *("import", "datasets", "synthetic", "flow", "manifest", "export"),
         *("pack", "store", "unpack"),

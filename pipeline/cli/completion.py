@@ -24,6 +24,11 @@ RECORDS = {
     "raft_small": ("C_T_V1", "C_T_V2"),
 }
 """Names of torchvision's weights for each engine."""
+DOWNLOADS = (
+    *("objects", "raft_large", "raft_small", "dbsnet", "ianet", "smcf"),
+    *("dpa", "dpa_pretrain", "a2s", "cornet", "midnet"),
+)
+"""Networks and engines that have pretrained weights to download."""
 LARGEST = 32 * 2**20
 """Larger manifests, in bytes, are not read for completion."""
 

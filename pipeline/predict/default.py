@@ -2,8 +2,6 @@
 
 from collections.abc import Callable
 
-from huggingface_hub.constants import HF_HUB_OFFLINE
-
 from vsodpipe.errors import WeightsError
 from vsodpipe.models.networks import _downloads
 
@@ -16,18 +14,14 @@ def is_at_hand(network: str) -> bool:
     return network != BEST or not _downloads.missing()
 
 
-def choose(say: Callable[[str], None]) -> str:
-    """Return the name of the default network; `say` tells if it is not the best one.
+def choose(warn: Callable[[str], None]) -> str:
+    """Return the name of the default network; `warn` tells why if it is not the best one.
 
     What `objects` needs is downloaded on first use.
     """
     try:
         _downloads.weights(*_downloads.ALL)
-    except WeightsError:
-        remedy = "unset HF_HUB_OFFLINE" if HF_HUB_OFFLINE else "connect to huggingface.co once"
-        say(
-            f"Using {SMALL}, which marks what moves. For whole objects, {remedy}: vsodpipe then "
-            f"downloads {_downloads.missing()}."
-        )
+    except WeightsError as error:
+        warn(f"using {SMALL}, which segments only what moves, instead of {BEST}: {error}")
         return SMALL
     return BEST

@@ -28,7 +28,7 @@ def run(options: PredictOptions, reporter: Reporter) -> Outcome:
     dataset = _videos(options, reporter)
     for file in options.network:
         own_file.find(file)
-    names = options.checkpoint or [default.choose(reporter.say)]
+    names = options.checkpoint or [default.choose(reporter.warn)]
     columns = networks.columns(names, device, reporter, options)
     jobs = video_maps.jobs(dataset.videos, columns, _forms(options), options)
     for job in jobs:

@@ -95,6 +95,9 @@ def predict(
         todo = {}
         for name in datasets:
             records = _records(saved, settings, source, source.split(name), out / name, reporter)
+            if pretrained := predictors[0].pretrained_weights:
+                for record in records.values():
+                    record.made["pretrained_weights"] = pretrained
             todo[name] = _missing(records, source.split(name), out / name, force, reporter.say)
         for name, missing in todo.items():
             split = source.split(name)

@@ -94,11 +94,13 @@ class VideoJob:
             label: base.with_name(f"{base.name}_maps{ending}") for label, ending in endings.items()
         }
         source = flow_video.source(video)
-        self.made: dict[str, Any] = {}
         self.records = {
-            label: derived.Record("vsodpipe predict", _settings(network), source, self.made)
+            label: derived.Record("vsodpipe predict", _settings(network), source)
             for label, network in networks.items()
         }
+        for label, network in networks.items():
+            if pretrained := network.pretrained_weights:
+                self.records[label].made["pretrained_weights"] = pretrained
         self.exports: list[Export] = []
         for form in forms:
             groups = {"": tuple(networks)}
@@ -141,7 +143,9 @@ class VideoJob:
                 export: stack.enter_context(export.writer(source, self.options.audio, reporter))
                 for export in exports
             }
-            count = self.made["frames"] = self._write(source, drafts, draws, reporter)
+            count = self._write(source, drafts, draws, reporter)
+            for record in self.records.values():
+                record.made["frames"] = count
         return self._result(count, computed=True)
 
     def _result(self, frames: int, *, computed: bool) -> dict[str, Any]:

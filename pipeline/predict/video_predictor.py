@@ -71,7 +71,7 @@ class Predictor(FramePredictor):
         if crf is not None:
             predict_crf.find(crf)
         where = devices.resolve(device)
-        saved, built = _opened(default.choose(Reporter().say) if model is None else model, network)
+        saved, built = _opened(default.choose(Reporter().warn) if model is None else model, network)
         if isinstance(model, nn.Module) and device == "auto":  # leave it on its device
             where = str(next((p.device for p in model.parameters()), where))
         if size is not None:
@@ -138,6 +138,13 @@ class Predictor(FramePredictor):
             "maps": recipe.to_dict(self.maps),
             "crf": self.crf,
         }
+
+    @property
+    def pretrained_weights(self) -> dict[str, str]:
+        """The SHA-256 of each downloaded network that this one uses, by its id on the hub."""
+        # of the class, as a layer of the user's own network may have this name
+        method = getattr(type(self.network), "pretrained_weights", None)
+        return dict(method(self.network)) if callable(method) else {}
 
     def __call__(self, video: video_frames.Video) -> Iterator[Saliency]:
         """Yield the saliency map of each frame: float32 (H, W) in 0..1, at the size of the frame.

@@ -19,6 +19,7 @@ from vsodpipe.io import video_writer
 from vsodpipe.models.networks import _dino, _hub, objects
 from vsodpipe.predict import film, live_flow, one_pass
 from vsodpipe.predict.relay import Relay
+from vsodpipe.runtime.downloads import DownloadError
 from vsodpipe.runtime.progress import Reporter
 
 Run = Callable[..., tuple[int, str, str]]
@@ -51,10 +52,10 @@ def offline(monkeypatch: pytest.MonkeyPatch) -> None:
     """Neither the backbone of `objects` nor a way to get it."""
 
     def fetch(*_: object) -> Path:
-        raise _hub.HubError("no connection")
+        raise DownloadError("no connection", "Connect.")
 
     monkeypatch.setattr(_hub, "fetch", fetch)
-    monkeypatch.setattr(_hub, "cached", lambda hub_id: None)
+    monkeypatch.setattr(_hub, "cached", lambda *_: None)
     _dino.backbone.cache_clear()  # of tests before
 
 
@@ -65,9 +66,9 @@ def test_without_the_backbone_the_small_network_answers(
     frames, masks = dog
     write_mp4(tmp_path / "dog.mp4", frames[:10])
     code, _, err = vsodpipe("predict", "dog.mp4")
-    assert code == 0 and err.count("Using motion, which marks what moves.") == 1
+    assert code == 0 and err.count("warning: using motion, which segments only what moves") == 1
     assert "facebook/dinov2-small (88 MB) and facebook/sam2.1-hiera-tiny (156 MB)" in err
-    assert "warning" not in err
+    assert err.count("warning") == 1 and ": no connection. Connect." in err
     found = [io_images.read_map(tmp_path / f"dog_maps/{n:05d}.png") > 127 for n in range(10)]
     assert np.mean([overlap(a, b) for a, b in zip(found, masks, strict=False)]) > 0.75
     assert (tmp_path / "dog.vsod.mp4").is_file()

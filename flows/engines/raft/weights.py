@@ -13,15 +13,19 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from typing import Any
+from urllib.error import HTTPError
+from urllib.parse import urlsplit
 from urllib.request import urlopen
 
 import torch
 from torchvision.models import optical_flow
 
-from vsodpipe.errors import WeightsError, shell
+from vsodpipe.errors import WeightsError
 from vsodpipe.flows.engines.raft.princeton import translated
 from vsodpipe.io import torch_file
 from vsodpipe.io.torch_file import Comparison, plain_state
+from vsodpipe.runtime import downloads
+from vsodpipe.runtime.downloads import DownloadError
 
 NETWORKS = {"raft_large": optical_flow.raft_large, "raft_small": optical_flow.raft_small}
 # not torchvision's DEFAULT, which may change
@@ -113,22 +117,14 @@ def _file(name: str, weights: str | Path | None) -> tuple[Path, str, str]:
     weights = str(weights)
     file = Path(weights).expanduser() if record is None else _fetched(name, record)
     try:
-        with file.open("rb") as stream:
-            digest = hashlib.file_digest(stream, "sha256").hexdigest()
+        digest = downloads.sha256(file)
     except OSError as error:
         raise WeightsError(
             f"{name} weights: expected a file, or one of {', '.join(r.name for r in records)}, "
             f"got {weights!r} ({error.strerror})."
         ) from error
     # identified by content, wherever the file is
-    identity = record_of(name, digest) or file.name
-    if record is not None and identity != record.name:
-        raise WeightsError(
-            f"{name} weights {record.name}: expected SHA-256 {_hash(record)}..., got "
-            f"{digest[:16]}... ({file}). Delete the file to download it again, or use it "
-            f"anyway with {shell('--weights', file)}"
-        )
-    return file, identity, digest
+    return file, record_of(name, digest) or file.name, digest
 
 
 def _record(name: str, weights: str | Path | None) -> Any:
@@ -147,22 +143,49 @@ def _hash(record: Any) -> str:
 
 
 def _fetched(name: str, record: Any) -> Path:
-    """Return the file of a torchvision `record`; downloads it if necessary."""
-    file = _local(record)  # not by torchvision's loader, which would print to stdout
-    if file.exists():
-        return file
+    """Return the file of a torchvision `record`. Raises WeightsError with alternatives."""
     try:
+        return download(record)
+    except DownloadError as error:
+        raise WeightsError(
+            f"{name} weights {record.name}: {error}. {error.remedy} Or download {record.url} to "
+            f"{_local(record)} yourself, use your own file with --weights FILE, or use --engine "
+            "dis, which needs no weights."
+        ) from error
+
+
+def download(record: Any) -> Path:
+    """Return the file of a torchvision `record`; downloads it if it is missing or corrupt.
+
+    Raises DownloadError.
+    """
+    file = _local(record)  # not by torchvision's loader, which would print to stdout
+    cached_sha256 = downloads.sha256(file) if file.is_file() else ""
+    if cached_sha256.startswith(_hash(record)):
+        return file
+    address = urlsplit(record.url)
+    endpoint = f"{address.scheme}://{address.netloc}"
+
+    def attempt(_: int) -> None:
         file.parent.mkdir(parents=True, exist_ok=True)
         _wait_for_answer(record.url)
-        torch.hub.download_url_to_file(
-            record.url, str(file), _hash(record), progress=sys.stderr.isatty()
-        )
-    except Exception as error:  # the remedy is always the same
-        raise WeightsError(
-            f"{name} weights {record.name}: the download failed ({error}). Download {record.url} "
-            f"to {file} yourself, use your own file with --weights FILE, or use --engine dis, "
-            "which needs no weights."
-        ) from error
+        try:
+            torch.hub.download_url_to_file(
+                record.url, str(file), _hash(record), progress=sys.stderr.isatty()
+            )
+        except RuntimeError as error:  # also for a file that ends early
+            if "invalid hash" not in str(error):
+                raise
+            cause = f"{endpoint} sends a file with a wrong SHA-256"
+            raise DownloadError(cause, "Check your proxy.", attempts=2, pause=0.0) from error
+
+    try:
+        downloads.retry(attempt, endpoint, file.parent, "TORCH_HOME")
+    except DownloadError as error:
+        if not cached_sha256:
+            raise
+        fault = f"expected SHA-256 {_hash(record)}..., got {cached_sha256[:16]}... ({file})"
+        raise DownloadError(f"{fault}, and {error}", error.remedy) from error
     return file
 
 
@@ -178,6 +201,8 @@ def _wait_for_answer(url: str) -> None:
             urlopen(url, timeout=PATIENCE).close()
             failure.clear()
         except Exception as error:
+            if isinstance(error, HTTPError):  # it holds the connection
+                error.close()
             failure[0] = error
 
     thread = threading.Thread(target=ask, daemon=True)

@@ -1,0 +1,104 @@
+"""What `vsodpipe download` does: fetch pretrained weights ahead of use, also for another machine.
+
+With `out`, the files are copied to a folder that is laid out like `~/.cache`:
+
+    huggingface/hub/models--facebook--dinov2-small/snapshots/COMMIT/model.safetensors
+    torch/hub/checkpoints/raft_large_C_T_SKHT_V2-ff5fadd5.pth
+"""
+
+import shutil
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from vsodpipe.errors import WeightsError, shell, unknown
+from vsodpipe.flows.engines.raft import weights as raft_weights
+from vsodpipe.io.files import replacing, write_bytes
+from vsodpipe.models.networks import _backbones, _downloads, _hub
+from vsodpipe.runtime.downloads import DownloadError, sha256
+from vsodpipe.runtime.outcome import Outcome
+from vsodpipe.runtime.progress import Reporter
+
+_RESNET50 = (_backbones.hub_id("resnet50"),)
+_VGG16 = (_backbones.hub_id("vgg16"),)
+NEEDS = {
+    "objects": _downloads.ALL,
+    "raft_large": ("raft_large",),
+    "raft_small": ("raft_small",),
+    "dbsnet": (*map(_backbones.hub_id, _backbones.MOBILEVITS), _downloads.DINO),
+    "ianet": (_backbones.hub_id("resnet34"),),
+    "smcf": _RESNET50,
+    "dpa": _VGG16,
+    "dpa_pretrain": _VGG16,
+    "a2s": _RESNET50,
+    "cornet": _RESNET50,
+    "midnet": _RESNET50,
+}
+"""What each network and flow engine can download: ids on the hub, and names of RAFT."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class DownloadOptions:
+    """Whose weights to download, and where to copy them."""
+
+    names: Sequence[str] = ()
+    """Networks and flow engines; by default all."""
+    out: Path | None = None
+
+
+def run(options: DownloadOptions, reporter: Reporter) -> Outcome:
+    """Download and verify the weights. One that fails does not stop the others."""
+    for name in options.names:
+        if name not in NEEDS:
+            raise unknown("network or engine with downloads", name, NEEDS)
+    wanted = dict.fromkeys(item for name in options.names or NEEDS for item in NEEDS[name])
+    files = {}
+    failures = {}
+    for item in wanted:
+        try:
+            file = _fetch(item, reporter)
+        except DownloadError as error:
+            failures[item] = f"{error}. {error.remedy}"
+            reporter.warn(f"{item}: {failures[item]}")
+            continue
+        if options.out is not None:
+            file = _copy(item, file, options.out)
+        files[item] = {"file": str(file), "bytes": file.stat().st_size, "sha256": sha256(file)}
+        reporter.say(f"{item}: {file} ({file.stat().st_size / 1e6:.0f} MB)")
+    value = {"files": files, "failed": failures}
+    if failures:
+        fault = f"cannot download {', '.join(failures)}. The other files are kept: run again."
+        if not files:
+            raise WeightsError(f"nothing was downloaded: {next(iter(failures.values()))}")
+        return Outcome(value, fault=fault)
+    if options.out is None:
+        command = shell("vsodpipe", "download", *options.names, "--out", "weights")
+        return Outcome(value, (f"To take them to another machine: {command}",))
+    following = (
+        f"copy the contents of {options.out} into ~/.cache on the machine without internet, or "
+        "set HF_HOME and TORCH_HOME there to its folders huggingface and torch"
+    )
+    return Outcome(value, next=following)
+
+
+def _fetch(item: str, reporter: Reporter) -> Path:
+    """Return the verified file in this machine's cache. Raises DownloadError."""
+    if item in raft_weights.RECORDS:
+        return raft_weights.download(raft_weights.RECORDS[item])
+    pin = _downloads.pin(item) if item in _downloads.ALL else None
+    return _hub.fetch(item, lambda: reporter.say(f"downloading {item} from {_hub.endpoint()}"), pin)
+
+
+def _copy(item: str, file: Path, out: Path) -> Path:
+    """Copy a cached file to its place in `out`, without links; return the copy."""
+    if item in raft_weights.RECORDS:
+        copy = out / "torch" / "hub" / "checkpoints" / file.name
+    else:
+        commit = file.parent.name
+        repository = out / "huggingface" / "hub" / file.parents[2].name
+        write_bytes(repository / "refs" / "main", commit.encode())
+        copy = repository / "snapshots" / commit / file.name
+    if not (copy.is_file() and sha256(copy) == sha256(file)):
+        with replacing(copy) as partial:
+            shutil.copyfile(file, partial)
+    return copy

@@ -1,0 +1,163 @@
+"""Downloads of pretrained weights: retries, checksums, and the cause of a failure in one line."""
+
+import errno
+import hashlib
+import itertools
+import logging
+import os
+import time
+from collections.abc import Callable
+from functools import cache
+from pathlib import Path
+from typing import Any, TypeVar
+from urllib.error import HTTPError
+
+T = TypeVar("T")
+
+log = logging.getLogger(__name__)
+
+PAUSE_SECONDS = 1.0
+"""Pause before the second attempt; it doubles with each further one."""
+LONGEST_PAUSE_SECONDS = 30.0
+"""Limit for a pause that a server asks for with Retry-After."""
+ATTEMPTS = 4
+"""Attempts for a server that is busy, or drops the connection."""
+TIMEOUT_ATTEMPTS = 3
+"""Attempts for a server that does not answer in time."""
+
+_TRANSIENT_STATUSES = {
+    408: "request timeout",
+    429: "too many requests",
+    500: "internal server error",
+    502: "bad gateway",
+    503: "service unavailable",
+    504: "gateway timeout",
+}
+_DISK_FULL = (errno.ENOSPC, errno.EDQUOT)
+_NOT_WRITABLE = (errno.EACCES, errno.EPERM, errno.EROFS, errno.ENOTDIR, errno.EEXIST)
+# by name, as the hub's client uses requests or httpx, depending on its version
+_DROPPED = {
+    "ChunkedEncodingError",
+    "ConnectionResetError",
+    "IncompleteRead",
+    "ReadError",
+    "RemoteProtocolError",
+}
+
+
+class DownloadError(Exception):
+    """A file was not delivered. The text is the cause; `remedy` is a sentence."""
+
+    def __init__(self, cause: str, remedy: str, attempts: int = 1, pause: float | None = None):
+        super().__init__(cause)
+        self.remedy = remedy
+        self.attempts = attempts
+        """How many attempts are worthwhile."""
+        self.pause = pause
+        """Seconds to wait before the next one; None for exponential backoff."""
+
+
+def sha256(file: Path) -> str:
+    """Return the SHA-256 of a file; a process reads an unchanged file only once."""
+    status = file.stat()
+    return _sha256(file, status.st_ino, status.st_size, status.st_mtime_ns)
+
+
+@cache
+def _sha256(file: Path, *_identity: int) -> str:
+    with file.open("rb") as stream:
+        return hashlib.file_digest(stream, "sha256").hexdigest()
+
+
+def retry(download: Callable[[int], T], endpoint: str, folder: Path, variable: str) -> T:
+    """Return `download(attempt)`, with attempts counted from 0; transient errors are retried.
+
+    It loads from `endpoint` into the cache `folder`, which the environment `variable` chooses.
+    Raises DownloadError.
+    """
+    for attempt in itertools.count():
+        try:
+            return download(attempt)
+        except Exception as error:  # each HTTP library has its own
+            failure = diagnose(error, endpoint, folder, variable)
+            if attempt + 1 >= failure.attempts:
+                count = f" ({attempt + 1} attempts)" if attempt else ""
+                raise DownloadError(f"{failure}{count}", failure.remedy) from error
+        # without a handler of the program, Python shows warnings on stderr
+        log.warning("%s; trying again", failure)
+        time.sleep(PAUSE_SECONDS * 2**attempt if failure.pause is None else failure.pause)
+    raise AssertionError("unreachable")
+
+
+def diagnose(error: Exception, endpoint: str, folder: Path, variable: str) -> DownloadError:
+    """Return the cause of a failed download, its remedy, and whether to try again."""
+    if isinstance(error, DownloadError):
+        return error
+    causes = _causes(error)
+    kinds = {kind.__name__ for cause in causes for kind in type(cause).__mro__}
+    reason = str(causes[-1]).strip().partition("\n")[0].rstrip(".") or type(causes[-1]).__name__
+    later = "Try again later."
+    by_hand = "Connect once, or run vsodpipe download --out FOLDER on a machine that can."
+    if "OfflineModeIsEnabled" in kinds:
+        return DownloadError(f"HF_HUB_OFFLINE forbids requests to {endpoint}", "Unset it once.")
+    if _has_errno(causes, _DISK_FULL):
+        remedy = f"Free some space, or set {variable} to a folder on another disk."
+        return DownloadError(f"no space left on the disk of the cache {folder}", remedy)
+    # with a file name: a firewall refuses a connection with the same numbers
+    if _has_errno([cause for cause in causes if getattr(cause, "filename", "")], _NOT_WRITABLE):
+        remedy = f"Set {variable} to a folder that you can write to."
+        return DownloadError(f"the cache {folder} cannot be written: {reason}", remedy)
+    if (status := http_status(error)) in _TRANSIENT_STATUSES:
+        cause = f"{endpoint} answered HTTP {status}, {_TRANSIENT_STATUSES[status]}"
+        return DownloadError(cause, later, ATTEMPTS, _retry_after(causes))
+    if status is not None:
+        remedy = "Check the address of the server, and your proxy and access token."
+        return DownloadError(f"{endpoint} answered HTTP {status}", remedy)
+    if "ConnectTimeout" not in kinds and kinds & {"ReadTimeout", "TimeoutError"}:
+        return DownloadError(f"{endpoint} is too slow: {reason}", later, TIMEOUT_ATTEMPTS, 0.0)
+    if kinds & _DROPPED or "Consistency check failed" in reason:
+        return DownloadError(f"{endpoint} dropped the connection: {reason}", later, ATTEMPTS)
+    return DownloadError(f"cannot connect to {endpoint}: {reason}", by_hand)
+
+
+def http_status(error: BaseException) -> int | None:
+    """Return the HTTP status behind an error; None if the server did not answer with one."""
+    response = _response(_causes(error))
+    if response is None:
+        return None
+    return int(response.code if isinstance(response, HTTPError) else response.status_code)
+
+
+def _causes(error: BaseException) -> list[BaseException]:
+    """Return an error and those that led to it, the original one last."""
+    causes = [error]
+    while True:
+        inner = getattr(error, "reason", None)  # of urllib
+        if not isinstance(inner, BaseException):
+            inner = error.__cause__ or (None if error.__suppress_context__ else error.__context__)
+        if inner is None or inner in causes:
+            return causes
+        error = inner
+        causes.append(error)
+
+
+def _has_errno(causes: list[BaseException], numbers: tuple[int, ...]) -> bool:
+    # the hub's downloader in Rust has only the text
+    texts = [os.strerror(number) for number in numbers]
+    return any(
+        getattr(cause, "errno", None) in numbers or any(text in str(cause) for text in texts)
+        for cause in causes
+    )
+
+
+def _response(causes: list[BaseException]) -> Any:
+    for cause in causes:
+        response = cause if isinstance(cause, HTTPError) else getattr(cause, "response", None)
+        if response is not None:
+            return response
+    return None
+
+
+def _retry_after(causes: list[BaseException]) -> float | None:
+    seconds = str(_response(causes).headers.get("Retry-After", ""))
+    return min(float(seconds), LONGEST_PAUSE_SECONDS) if seconds.isdecimal() else None
