@@ -28,6 +28,9 @@ T = TypeVar("T")
 R = TypeVar("R")
 Advance = Callable[[], None]
 
+LOOPBACK = "127.0.0.1"
+"""Where a local cluster listens: its web servers have no authentication."""
+
 _REPORT_SECONDS = 0.2
 """Interval between progress reports of a task."""
 
@@ -194,7 +197,9 @@ def _client(cluster: str, say: Callable[[str], None]) -> Iterator[Client]:
             LocalCluster(
                 n_workers=count,
                 threads_per_worker=1,
-                dashboard_address=":0",
+                host=LOOPBACK,
+                dashboard_address=f"{LOOPBACK}:0",
+                worker_dashboard_address=f"{LOOPBACK}:0",
                 silence_logs=50,
                 memory_limit=None,
             ) as local,

@@ -1,14 +1,24 @@
 """File locks between processes.
 
-They are released when the process ends, so there are no stale locks. On systems and file systems
-without such locks, nothing is locked.
+They are released when the process ends, so there are no stale locks. On file systems without such
+locks, nothing is locked. Without `fcntl`, as on Windows, they hold among the processes of one user
+on one machine.
 """
 
 import errno
+import hashlib
 import os
+import tempfile
+import time
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from functools import partial
 from pathlib import Path
+
+Release = Callable[[], None]
+
+_POLL_SECONDS = 0.05
+"""Interval between attempts where the system cannot wait for a lock."""
 
 
 @contextmanager
@@ -18,14 +28,15 @@ def exclusive(path: Path, say: Callable[[str], None] = lambda _: None) -> Iterat
     While another process holds it, wait and name that process with `say`. If `path` is replaced in
     the meantime, lock the new one. Raises FileNotFoundError if it does not exist.
     """
-    handle = _lock(path)
-    while handle is None:
+    release = _lock(path)
+    if release is None:
         say(f"waiting for {holder(path)}, which is using {path}")
-        handle = _lock(path, wait=True)
+    while release is None:
+        release = _lock(path, wait=True)
     try:
         yield
     finally:
-        os.close(handle)
+        release()
 
 
 def exclusive_or(path: Path, error: Callable[[str], Exception]) -> AbstractContextManager[None]:
@@ -37,19 +48,19 @@ def exclusive_or(path: Path, error: Callable[[str], Exception]) -> AbstractConte
     return exclusive(path, refuse)
 
 
-def _lock(path: Path, wait: bool = False) -> int | None:
-    """Return a handle on the locked `path`, None if another process holds or replaced it."""
+def _lock(path: Path, wait: bool = False) -> Release | None:
+    """Lock `path` and return what releases it; None if another process holds or replaced it."""
     try:
         import fcntl
-    except ImportError:  # not supported by this system
-        return os.open(os.devnull, os.O_RDONLY)
+    except ImportError:
+        return _lock_by_name(path, wait)
     # NFS only locks what is open for writing
     writable = not path.is_dir() and os.access(path, os.W_OK)
     handle = os.open(path, os.O_RDWR if writable else os.O_RDONLY)
     try:
         fcntl.flock(handle, fcntl.LOCK_EX | (0 if wait else fcntl.LOCK_NB))
         if os.path.samestat(os.fstat(handle), os.stat(path)):
-            return handle
+            return partial(os.close, handle)
     except (BlockingIOError, FileNotFoundError):
         pass
     except OSError as error:
@@ -57,12 +68,59 @@ def _lock(path: Path, wait: bool = False) -> int | None:
         if error.errno == errno.EBADF and path.is_dir() and (file := _beside(path)):
             os.close(handle)
             return _lock(file, wait)
-        return handle  # not supported by this file system
+        return partial(os.close, handle)  # not supported by this file system
     except BaseException:  # Ctrl-C while waiting
         os.close(handle)
         raise
     os.close(handle)
     return None
+
+
+def _lock_by_name(path: Path, wait: bool) -> Release | None:
+    """Do the same as `_lock` without `fcntl`.
+
+    Windows cannot open a folder, nor rename a file that is open. So an empty temporary file stands
+    for the path, and SQLite locks it: the one portable file lock of the standard library.
+    """
+    import sqlite3
+
+    name = hashlib.sha256(os.fsencode(os.path.normcase(os.path.realpath(path)))).hexdigest()[:32]
+    file = Path(tempfile.gettempdir(), f"vsodpipe-{name}.lock")
+    with suppress(FileExistsError):  # an open and close would release the lock of another thread
+        file.touch(exist_ok=False)
+    with ExitStack() as stack:
+        try:
+            identity = file.stat()
+            database = sqlite3.connect(file, 0, isolation_level=None, check_same_thread=False)
+            stack.callback(database.close)
+            database.execute("PRAGMA journal_mode = OFF")
+            database.execute("BEGIN EXCLUSIVE")
+            if not os.path.samestat(identity, file.stat()):
+                return None
+        except FileNotFoundError:  # its holder has just deleted it
+            return None
+        except sqlite3.OperationalError as error:
+            is_busy = error.sqlite_errorcode & 0xFF == sqlite3.SQLITE_BUSY
+            with suppress(FileNotFoundError):
+                if not is_busy and os.path.samestat(identity, file.stat()):
+                    raise OSError(errno.EIO, str(error), str(file)) from error
+            time.sleep(_POLL_SECONDS * wait)
+            return None
+        stack.pop_all()
+
+    def release() -> None:
+        try:
+            file.unlink()
+        except OSError:  # Windows deletes only what nobody has open, so never a lock in use
+            database.close()
+            with suppress(OSError):
+                file.unlink()
+        database.close()
+
+    if not path.exists():
+        release()
+        raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), str(path))
+    return release
 
 
 def _beside(folder: Path) -> Path | None:

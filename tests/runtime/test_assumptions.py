@@ -3,6 +3,11 @@
 import errno
 import fcntl
 import os
+import subprocess
+import sys
+import tempfile
+import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import dask.system
@@ -38,3 +43,60 @@ def test_locks_on_a_network_file_system(
     with locks.exclusive_or(path, BlockingIOError):
         pass
     assert path.is_file() or not [*path.iterdir()]
+
+
+@pytest.fixture
+def without_fcntl(tmp_path, monkeypatch):
+    """As on Windows; returns the folder of temporary files."""
+    (tmp_path / "temp").mkdir()
+    monkeypatch.setitem(sys.modules, "fcntl", None)
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "temp"))
+    monkeypatch.setenv("TMPDIR", str(tmp_path / "temp"))
+    return tmp_path / "temp"
+
+
+@pytest.mark.parametrize("kind", ["folder", "file"])
+def test_locks_without_fcntl(without_fcntl, tmp_path, kind):
+    path = tmp_path / "results"
+    path.mkdir() if kind == "folder" else path.touch()
+    with locks.exclusive(path):
+        with pytest.raises(BlockingIOError), locks.exclusive_or(path, BlockingIOError):
+            pass
+        path.rename(tmp_path / "finished")
+    with pytest.raises(FileNotFoundError), locks.exclusive(path):
+        pass
+    assert not [*without_fcntl.iterdir()]
+
+
+def test_a_lock_without_fcntl_is_held_by_one_at_a_time(without_fcntl, tmp_path, monkeypatch):
+    monkeypatch.setattr(locks, "_POLL_SECONDS", 0.001)
+    counter = tmp_path / "counter"
+    counter.write_text("0")
+
+    def increment(_):
+        with locks.exclusive(counter):
+            count = int(counter.read_text())
+            time.sleep(0.001)
+            counter.write_text(str(count + 1))
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(increment, range(40)))
+    assert counter.read_text() == "40"
+
+
+def test_a_lock_without_fcntl_ends_with_its_process(without_fcntl, tmp_path):
+    program = (
+        "import sys, pathlib\n"
+        "from vsodpipe.runtime import locks\n"
+        "sys.modules['fcntl'] = None\n"
+        "with locks.exclusive(pathlib.Path(sys.argv[1])):\n"
+        "    input('locked\\n')"
+    )
+    command = [sys.executable, "-c", program, tmp_path]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
+        assert holder.stdout.readline() == b"locked\n"
+        with pytest.raises(BlockingIOError), locks.exclusive_or(tmp_path, BlockingIOError):
+            pass
+        holder.kill()
+    with locks.exclusive_or(tmp_path, BlockingIOError):
+        pass
