@@ -1,11 +1,12 @@
-"""What a GPU makes of flow, training and streaming, as Markdown tables.
+"""What a GPU makes of flow, inference, training and streaming, as Markdown tables.
 
     python benchmarks/gpu.py [--device cuda] > gpu.md
     python benchmarks/gpu.py --device cpu --small        the same code on tiny sizes
 
-Flow and logits are compared with those of the CPU first; if they differ, their row says so and the
-exit code is 1. "Idle" is the share of the time in which the device computed nothing, by torch's
-profiler. Made clips, random weights, no download.
+Flow, masks and logits are compared with those of the CPU first, at the precision that the commands
+use; if they differ, their row says so and the exit code is 1. "Idle" is the share of the time in
+which the device computed nothing, by torch's profiler. The clips are synthetic. Inference uses the
+weights that come with vsodpipe and the downloads of `objects`; all other weights are random.
 """
 
 from __future__ import annotations
@@ -38,6 +39,7 @@ from vsodpipe.manifest.build import build_manifests, write_manifest
 from vsodpipe.manifest.schema import Source, read_manifest
 from vsodpipe.models import outputs, recipe
 from vsodpipe.models.recipe import Stage
+from vsodpipe.predict.video_predictor import Predictor
 from vsodpipe.runtime import cores, devices
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.pack import job as pack_job
@@ -50,6 +52,10 @@ from vsodpipe.train.run_folder import Job
 
 QUIET = Reporter(quiet=True)
 SPLIT = "MADE_train"
+PREDICTORS = (("objects", "dis"), ("motion", "dis"), ("motion", "raft_small"))
+"""Networks and their flow engines; RAFT shares the device with the network."""
+LEAST_IOU = 0.98
+"""Of the masks of a device with those of the CPU."""
 unequal: list[str] = []
 """Networks that give other results than on the CPU."""
 
@@ -67,6 +73,7 @@ def main() -> None:
     name = torch.cuda.get_device_name(device) if device.startswith("cuda") else device
     print(f"{name}, {platform.machine()}, {cores.core_count()} cores, torch {torch.__version__}\n")
     flow_table(device, chosen.small)
+    inference_table(device, chosen.small)
     with tempfile.TemporaryDirectory() as folder:
         source = made_data(Path(folder), chosen.small)
         training_table(source, Path(folder), device, chosen.small)
@@ -130,15 +137,39 @@ def flow_table(device: str, small: bool) -> None:
             row = f"| {name}, {title}, {precision} |"
             try:
                 # for torchvision's loop; the engine sets its own
-                with torch.backends.cudnn.flags(enabled=True, allow_tf32=precision == "tf32"):
+                with devices.convolution_precision(device, tf32=precision == "tf32"):
                     seconds = timed(variants, rounds)
                 waited = idle(variants["engine"], device)
-            except torch.OutOfMemoryError:
+            except RuntimeError as error:
+                if not devices.is_out_of_memory(error):
+                    raise
                 devices.free_cache(device)
                 print(f"{row} out of memory | | | |")
                 continue
             ours, theirs = ((len(clip) - 1) / seconds[key] for key in ("engine", "plain"))
             print(f"{row} {ours:.3g} | {waited} | {theirs:.3g} | {ours / theirs:.2f} |", flush=True)
+
+
+def inference_table(device: str, small: bool) -> None:
+    """Run what `vsodpipe predict` runs: from frames to maps, with the flow on the way."""
+    print("\n| predict, flow included | IoU with the CPU's masks | frames/s |")
+    print("| --- | ---: | ---: |")
+    clip = synthetic.make_clip(0, 3 if small else 64, size=(64, 96) if small else (480, 854))
+    frames = list(clip.img)
+    for name, engine in PREDICTORS:
+        options = {"engine": engine, "size": (64, 96) if small else None}
+        if engine != "dis":
+            options["weights"] = untrained(engine).state_dict()
+        on_cpu, on_device = (Predictor(name, device=where, **options) for where in ("cpu", device))
+        expected, masks = (np.stack(list(run(frames[:9]))) > 0.5 for run in (on_cpu, on_device))
+        iou = ((masks & expected).sum() + 1) / ((masks | expected).sum() + 1)
+        row = f"| {name}, {engine} | {iou:.4f} |"
+        if iou < LEAST_IOU:
+            unequal.append(f"{name} with {engine}")
+            print(f"{row} differs from the CPU |", flush=True)
+            continue
+        seconds = timed({name: lambda run=on_device: list(run(frames))}, 1 if small else 3)[name]
+        print(f"{row} {len(frames) / seconds:.3g} |", flush=True)
 
 
 def made_data(folder: Path, small: bool) -> Source:
@@ -183,7 +214,7 @@ def same_logits(name: str, source: Source, device: str) -> bool:
     for where in ("cpu", device):
         sample = train_data.on_device(batch, torch.device(where), name, stage.data)
         inputs = (sample[key] for key in stage.data.inputs)
-        with torch.no_grad(), torch.backends.cudnn.flags(enabled=True, allow_tf32=False):
+        with torch.no_grad(), devices.convolution_precision(where):
             logits = network.to(where)(*inputs)
         maps.append(outputs.saliency(logits, sample["valid"].numel()).cpu())
     difference = float((maps[0] - maps[1]).abs().max())
@@ -205,7 +236,9 @@ def training_table(source: Source, folder: Path, device: str, small: bool) -> No
         job = Job(name, source, (stage,), folder / "runs" / name, device, workers)
         try:
             train_loop.train(job, QUIET)
-        except torch.OutOfMemoryError:
+        except RuntimeError as error:
+            if not devices.is_out_of_memory(error):
+                raise
             devices.free_cache(device)
             print(f"| {name}, {stage.name} | {stage.batch} | out of memory | |")
             continue

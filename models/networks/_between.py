@@ -14,7 +14,7 @@ import torch.nn.functional as F
 from torch import Tensor
 
 from vsodpipe.models.networks._boxes import SURE, box, crop_around, pasted
-from vsodpipe.models.networks._camera import warp
+from vsodpipe.models.networks._camera import sample, warp
 from vsodpipe.models.networks._over_time import Shot
 
 SIDE = 192
@@ -67,7 +67,7 @@ def between(shot: Shot, t: int, maps: Mapping[int, Tensor]) -> Tensor:
 
 def _sampled(picture: Tensor, places: Tensor) -> Tensor:
     """Return (C, S, S) of a picture at `places` (S, S, 2) in -1..1."""
-    return F.grid_sample(picture[None], places[None], "bilinear", "border", align_corners=False)[0]
+    return sample(picture[None], places[None])[0]
 
 
 def _aligned(view: Tensor, img: Tensor) -> Tensor:

@@ -20,7 +20,17 @@ def warp(picture: Tensor, flow: Tensor) -> Tensor:
     at = flow * torch.stack([x.new_full((1, 1), 2 / side) for side in (width, height)])
     at[:, 0].add_(x, alpha=2 / width)
     at[:, 1].add_(y, alpha=2 / height)
-    return F.grid_sample(picture, at.movedim(1, 3), padding_mode="border", align_corners=False)
+    return sample(picture, at.movedim(1, 3))
+
+
+def sample(picture: Tensor, grid: Tensor) -> Tensor:
+    """Sample `picture` (N, C, H, W) at `grid` (N, h, w, 2) in -1..1; the border is repeated."""
+    if picture.device.type != "mps":
+        return F.grid_sample(picture, grid, padding_mode="border", align_corners=False)
+    # older versions of torch lack this padding on Apple's GPU
+    axes = zip(grid.unbind(3), reversed(picture.shape[-2:]), strict=True)
+    inside = torch.stack([axis.clamp(1 / side - 1, 1 - 1 / side) for axis, side in axes], 3)
+    return F.grid_sample(picture, inside, align_corners=False)
 
 
 def backward_flow(forward: Tensor) -> Tensor:

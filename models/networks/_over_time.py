@@ -11,6 +11,7 @@ import torch.nn.functional as F
 from torch import Tensor
 
 from vsodpipe.models.networks._camera import backward_flow, warp
+from vsodpipe.models.networks._pooling import adaptive_avg_pool
 
 THUMBNAIL, CUT = (18, 32), 20.0
 """Size at which frames are compared, and the least mean difference at a cut, in grey levels."""
@@ -27,7 +28,7 @@ def cuts(changes: Sequence[float]) -> list[int]:
 
 def shots(img: Tensor) -> list[slice]:
     """Return the parts of a clip (T, 3, H, W) in 0..1 between its cuts."""
-    thumbnails = 255 * F.adaptive_avg_pool2d(img[..., ::4, ::4], THUMBNAIL).mean(1)
+    thumbnails = 255 * adaptive_avg_pool(img[..., ::4, ::4], THUMBNAIL).mean(1)
     starts = cuts(thumbnails.diff(dim=0).abs().mean((1, 2)).tolist())
     return list(map(slice, (0, *starts), (*starts, len(img))))
 

@@ -12,7 +12,6 @@ the second picture, levels 0 to 4 at strides 2, 4, 8, 16, 32; g is the global co
 from collections.abc import Iterable, Mapping
 
 import torch
-import torch.nn.functional as F
 from torch import Tensor, nn
 
 from vsodpipe.models.networks._a2s_losses import label_loss
@@ -20,6 +19,7 @@ from vsodpipe.models.networks._backbones import ResNet
 from vsodpipe.models.networks._blocks import check_pictures, conv_bn_relu, resized, start_small
 from vsodpipe.models.networks._losses import Tensors, annotated_mean
 from vsodpipe.models.networks._moco import Options, classifier, encode, load_moco
+from vsodpipe.models.networks._pooling import adaptive_max_pool
 from vsodpipe.models.recipe import read_rules, read_stages
 
 HEAD_WEIGHTS = {"saliency": 1.0, "score1": 0.2}
@@ -61,7 +61,7 @@ class GlobalContext(nn.Module):
         """Map two (N, 8 C, h, w) to (N, 8 C, h, w)."""
         x = self.reduce(self.attend(torch.cat((r, t), 1)))
         pooled = [
-            resized(torch.relu(squeeze(F.adaptive_max_pool2d(x, cells))), x)
+            resized(torch.relu(squeeze(adaptive_max_pool(x, cells))), x)
             for squeeze, cells in zip(self.pooled, CELLS, strict=True)
         ]
         return self.fuse(torch.cat((*pooled, x), 1))

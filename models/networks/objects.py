@@ -46,6 +46,7 @@ from vsodpipe.models.networks._memory import remembered
 from vsodpipe.models.networks._moving_photos import TRAINS_ON as TRAINS_ON
 from vsodpipe.models.networks._outlines import Sighting, outline
 from vsodpipe.models.networks._over_time import Shot, resized_flow
+from vsodpipe.models.networks._pooling import adaptive_avg_pool
 from vsodpipe.models.networks._still_motion import FINE, Photo
 from vsodpipe.models.networks._tracking import Key, agreed, filled
 from vsodpipe.models.networks._windows import WHOLE, Window, window
@@ -345,7 +346,7 @@ def clips(sample: Mapping[str, Tensor]) -> Iterator[tuple[Photo, Tensor]]:
 
 def views(img: Tensor, gt: Tensor, size: tuple[int, int]) -> list[Photo]:
     """Return a picture (3, H, W) of the native `size`, and the window around a small object."""
-    shares = F.interpolate(gt[None].float(), scale_factor=0.25, mode="area")[0]
+    shares = adaptive_avg_pool(gt.float(), [side // 4 for side in gt.shape[-2:]])
     pictures = [(img, gt)]
     if part := window(shares > 0.5, framed=True):
         rows, cols = part.slices(*img.shape[-2:])
@@ -356,7 +357,7 @@ def views(img: Tensor, gt: Tensor, size: tuple[int, int]) -> list[Photo]:
 def seen(img: Tensor, mask: Tensor, size: tuple[int, int]) -> Photo:
     """Return a picture (3, H, W) of the native `size` with its mask (1, H, W) for the training."""
     patches, small = patches_of(img[None], grid(*size, least=_still_motion.ROWS))
-    levels = F.interpolate(mask[None].float(), small.shape[-2:], mode="area")
+    levels = adaptive_avg_pool(mask[None].float(), small.shape[-2:])
     return Photo(_dino.tokens(patches, half=True)[0].half(), small[0], levels[0])
 
 
@@ -368,7 +369,7 @@ def loss(
     `sample` holds `gt` (..., 1, H, W) in 0..1 and `valid` (...).
     """
     saliency = logits["saliency"].float().flatten(0, -4)
-    mask = F.interpolate(sample["gt"].float().flatten(0, -4), saliency.shape[-2:], mode="area")
+    mask = adaptive_avg_pool(sample["gt"].float().flatten(0, -4), saliency.shape[-2:])
     edges = 1 + 6 * (F.avg_pool2d(mask, 5, 1, 2) - mask).abs()
     entropy = F.binary_cross_entropy_with_logits(saliency, mask, reduction="none") * edges
     each = entropy.mean((1, 2, 3)) + 0.6 * (1 - soft_iou(saliency.sigmoid(), mask, 2))

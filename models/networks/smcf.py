@@ -20,6 +20,7 @@ from vsodpipe.errors import UsageError
 from vsodpipe.models.networks._backbones import ResNet, load_backbones
 from vsodpipe.models.networks._blocks import check_pictures, conv_bn, numbered, resized, start_small
 from vsodpipe.models.networks._losses import Tensors, annotated_mean, bce
+from vsodpipe.models.networks._pooling import adaptive_avg_pool
 from vsodpipe.models.recipe import positive, read_rules, read_stages
 
 DIM = 32
@@ -129,7 +130,7 @@ class PyramidPooling(nn.Module):
     def forward(self, x: Tensor) -> Tensor:
         """Map (N, 32, h, w) to the same shape."""
         cells = zip(self.pooled.values(), self.sides, strict=True)
-        pooled = [resized(conv(F.adaptive_avg_pool2d(x, side)), x) for conv, side in cells]
+        pooled = [resized(conv(adaptive_avg_pool(x, side)), x) for conv, side in cells]
         return self.merge(torch.cat((x, *pooled), 1))
 
 

@@ -13,7 +13,7 @@ WeightsOption = Annotated[
     str | None,
     Option(
         "--weights",
-        help="RAFT weights: a file, or a torchvision name such as C_T_V1.",
+        help="RAFT weights: a file, which also selects its network, or a name such as C_T_V1.",
         autocompletion=completion.records,
     ),
 ]

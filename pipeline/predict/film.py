@@ -13,6 +13,7 @@ from vsodpipe.errors import DataError
 from vsodpipe.io import images as io_images
 from vsodpipe.io import video as video_files
 from vsodpipe.io.memory import Image
+from vsodpipe.predict.bars import Bars
 
 FPS = 24.0
 """Default frames per second, for pictures and for files without a frame rate."""
@@ -38,6 +39,8 @@ class Film:
     """Frames in memory; a stream if they can only be read once."""
     pixel: Fraction = Fraction(1)
     """Width of a pixel when played, relative to its height."""
+    bars: Bars | None = None
+    """What is cropped from every frame."""
 
     @property
     def is_stream(self) -> bool:
@@ -63,7 +66,7 @@ class Film:
         for number, (time, image) in enumerate(timed):
             size = size or image.shape
             self._check_size(number, image, size)
-            yield Frame(time, image)
+            yield Frame(time, self.crop(image))
         if not size:
             raise DataError("video: expected at least one frame, got none.")
 
@@ -76,6 +79,17 @@ class Film:
 
     def some(self, numbers: Collection[int]) -> Iterator[Image]:
         """Yield single frames in order."""
+        return map(self.crop, self._some(numbers))
+
+    def crop(self, image: Image) -> Image:
+        """Return a frame of the video without the `bars`."""
+        return self.bars.crop(image) if self.bars else image
+
+    def is_original(self) -> bool:
+        """Return whether the frames are those of the video, so that its stored flow fits."""
+        return self.bars is None
+
+    def _some(self, numbers: Collection[int]) -> Iterator[Image]:
         if self.video.file is not None:
             return video_files.frames(self.video.file, numbers, video_files.ignore)
         if files := self.video.frames:

@@ -5,10 +5,12 @@ such as published weights, the defaults of `vsodpipe flow` are used.
 """
 
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any
 
 from vsodpipe import flows, models
 from vsodpipe.errors import UsageError, WeightsError, shell
+from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.formats import FORMS
 from vsodpipe.flows.video import FlowOptions
 from vsodpipe.models.checkpoint import Checkpoint
@@ -31,6 +33,28 @@ def record(saved: Checkpoint) -> dict[str, Any]:
     if not isinstance(first, dict) or not isinstance(first.get("engine", {}), dict):
         raise _damaged(saved)
     return first
+
+
+def command_options(saved: Checkpoint) -> str:
+    """Return the options of `vsodpipe flow` for the flow that `saved` was trained on.
+
+    They are empty if that is not known, as for published weights and imported flow.
+    """
+    trained = record(saved)
+    settings = dict(trained.get("engine", {}))
+    name = str(settings.get("engine"))
+    if "source" in settings or own_code.parse(name):
+        settings = {"engine": "FILE.py"}  # never propose code because of a checkpoint
+    elif name not in flows.names():
+        return ""
+    if settings.get("precision") in ("fp32", "tf32"):  # the default, which every device supports
+        del settings["precision"]
+    options = flow_record.options({**trained, "engine": settings})
+    if "--engine" not in options:
+        options = f" --engine {settings['engine']}{options}"
+    if trained.get("format") == FORMS["png"].words and "--format" not in options:
+        options += " --format png"
+    return options
 
 
 def is_trained_on(saved: Checkpoint, fingerprint: object) -> bool:
@@ -75,9 +99,17 @@ def engine(
     """Return the name of the flow engine for a checkpoint, and its options.
 
     This is `name` with the `chosen` options, if given. Otherwise it is the engine of the training,
-    whose options `chosen` replaces. Raises UsageError if that engine needs a file from the user.
+    whose options `chosen` replaces; a file of RAFT's weights selects its network. Raises UsageError
+    if that engine needs a file from the user.
     """
     trained = record(saved).get("engine")
+    file = chosen.get("weights")
+    if name is None and isinstance(file, str | Path) and Path(file).is_file():
+        from vsodpipe.flows.engines.raft.weights import engine_of
+
+        name = engine_of(Path(file))
+        if trained and trained.get("engine") == name:
+            name = None  # with the options of the training
     if name is not None or not trained:
         return name or ENGINE, dict(chosen)
     engine = str(trained.get("engine", ENGINE))

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from vsodpipe.datasets import catalogue, select
 from vsodpipe.datasets.catalogue import Dataset
+from vsodpipe.datasets.folders import run_of
 from vsodpipe.errors import UsageError, counted, shell, unknown
 from vsodpipe.flows import job as flow_job
 from vsodpipe.io import video_writer
@@ -151,8 +152,11 @@ def test(options: TestOptions, reporter: Reporter) -> Outcome:
         crf=options.crf,
         force=options.force or options.out is None,  # maps of a run always match its weights
     )
-    return Outcome(
-        {"maps": str(out), "weights": str(saved.file), "datasets": datasets},
-        tuple(f"maps: {folder}" for folder in folders),
-        shell("vsodpipe", "eval", out, "--manifest", source.file),
-    )
+    value = {"maps": str(out), "weights": str(saved.file), "datasets": datasets}
+    lines = [f"maps: {folder}" for folder in folders]
+    frames = (f for name in datasets for video in source.split(name).videos for f in video.frames)
+    if all(frame.gt is None for frame in frames):
+        return Outcome(value, (*lines, "These videos have no masks to evaluate the maps with."))
+    report = shell("vsodpipe", "report", run_of(out) or out, "--manifest", source.file)
+    following = shell("vsodpipe", "eval", out, "--manifest", source.file)
+    return Outcome(value, (*lines, f"After eval, for a page of results: {report}"), following)

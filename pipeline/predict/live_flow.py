@@ -89,7 +89,7 @@ class FilmFlow:
             record = flow_record.read(output.folder)
             if record is not None and record["fingerprint"] == output.record["fingerprint"]:
                 is_whole = flow_video.is_done(video, output, force=True)
-                self._folder = output.folder if is_whole else None
+                self._folder = output.folder if is_whole and film.is_original() else None
         self._longest = 0.0
         """The largest motion of the film in pixels, for the colour rule `video`."""
         if flow.options.colour == "video" and self._folder is None:

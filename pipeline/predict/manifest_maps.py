@@ -8,7 +8,7 @@ get new maps. Several devices share the videos.
 import math
 import os
 import threading
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
 from contextlib import closing
 from dataclasses import replace
@@ -19,18 +19,20 @@ from typing import Any
 import torch
 
 from vsodpipe.datasets import folders
-from vsodpipe.datasets.catalogue import FrameFiles, VideoFiles
-from vsodpipe.errors import DataError, UsageError, few
+from vsodpipe.datasets.catalogue import FrameFiles, VideoFiles, data_option, data_root
+from vsodpipe.errors import DataError, UsageError, few, shell
 from vsodpipe.io import derived, images
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import remove
 from vsodpipe.io.fingerprints import digests
+from vsodpipe.io.memory import Image
 from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import Source, Split, require_flow
 from vsodpipe.models import checkpoint, trained
 from vsodpipe.models.networks import _a2s_tasks as a2s_tasks
-from vsodpipe.predict import film, flow_settings, one_pass
+from vsodpipe.predict import film, flow_settings, one_pass, scene
 from vsodpipe.predict import predictor as predict_predictor
+from vsodpipe.predict.scene_check import SceneLog
 from vsodpipe.predict.video_predictor import Predictor
 from vsodpipe.runtime import devices, locks
 from vsodpipe.runtime.background import run_behind
@@ -79,9 +81,10 @@ def predict(
     maps of other weights, and for frames that cannot be decoded.
     """
     _check(saved, source, datasets)
-    predictors = [
-        Predictor(saved, device=name, crf=crf, batch_size=batch) for name in device.split(",")
-    ]
+    names = device.split(",")
+    if sum(not devices.is_thread_safe(name) for name in names) > 1:
+        raise UsageError(f"--device {device}: Apple's GPU cannot be shared. Name it once.")
+    predictors = [Predictor(saved, device=name, crf=crf, batch_size=batch) for name in names]
     for predictor in predictors:
         predictor.stop, predictor.say = predictors[0].stop, reporter.warn
         predictor.stretches = True
@@ -99,10 +102,17 @@ def predict(
                 for record in records.values():
                     record.made["pretrained_weights"] = pretrained
             todo[name] = _missing(records, source.split(name), out / name, force, reporter.say)
+            if _computes_flow(saved):
+                files = Files(source, source.split(name))
+                kept = {video: r for video, r in records.items() if video not in todo[name]}
+                todo[name] |= _outdated(kept, files, out / name, reporter.say)
         for name, missing in todo.items():
             split = source.split(name)
+            files = Files(source, split)
             with reporter.task(f"test {saved.model} on {name}", split.frames, "frame") as counter:
-                _dataset(predictors, Files(source, split), out / name, missing, counter)
+                _dataset(predictors, files, out / name, missing, counter)
+            if saved.stage.data.takes_flow and not _computes_flow(saved) and not split.is_still:
+                _warn_of_misleading_flow(files, missing, reporter)
     return [out / name for name in datasets]
 
 
@@ -111,12 +121,26 @@ def _check(saved: checkpoint.Checkpoint, source: Source, datasets: Sequence[str]
     splits = []
     for split in map(source.split, datasets):
         if loader.needs_flow(saved.stage, split):
+            if split.flow is None and (remedy := _flow_remedy(saved, source, split.dataset)):
+                raise DataError(f"{split.dataset} has no flow in its manifest. {remedy}")
             require_flow(split, source.root)
             splits.append(split)
         else:
             splits.append(split.model_copy(update={"flow": None}))
     read = source.manifest.model_copy(update={"datasets": tuple(splits)})
     current.check(replace(source, manifest=read))
+
+
+def _flow_remedy(saved: checkpoint.Checkpoint, source: Source, dataset: str) -> str:
+    """Return the commands that give a dataset the flow of the training; empty if unknown."""
+    options = flow_settings.command_options(saved)
+    roots = (Path(source.root), data_root(None))
+    root = next((folder for folder in roots if (folder / dataset).is_dir()), None)
+    if not options or root is None:
+        return ""
+    data = data_option(root)
+    flow = shell("vsodpipe", "flow", dataset, *data)
+    return f"Run: {flow}{options}, then {shell('vsodpipe', 'manifest', *data)}"
 
 
 def _records(
@@ -194,6 +218,40 @@ def _missing(
     return missing
 
 
+def _outdated(
+    records: Mapping[str, Record], files: Files, folder: Path, say: Callable[[str], None]
+) -> dict[str, Record]:
+    """Return the `records` of the videos whose existing maps were misled by bars or repeats."""
+    outdated = {
+        name: records[name]
+        for video, name in enumerate(files.videos)
+        if name in records
+        and scene.is_unchecked(folder / name / folders.MAPS_RECORD)
+        and scene.has_bars_or_repeats(partial(_images, files, video))
+    }
+    if outdated:
+        say(f"{folder}: recreating the maps of {few(list(outdated))}, {scene.OUTDATED}.")
+    return outdated
+
+
+def _warn_of_misleading_flow(files: Files, names: Container[str], reporter: Reporter) -> None:
+    """Name the videos with bars or repeats. Stored flow is used as it is, as benchmarks do."""
+    misleading = [
+        name
+        for video, name in enumerate(files.videos)
+        if name in names and scene.has_bars_or_repeats(partial(_images, files, video))
+    ]
+    if misleading:
+        reporter.warn(
+            f"{files.dataset}: bars or repeated frames in {few(misleading)} distort the stored "
+            "flow, so these maps may be wrong. vsodpipe predict computes the flow without them."
+        )
+
+
+def _images(files: Files, video: int) -> Iterator[Image]:
+    return (files.read(video, frame, "img") for frame in range(len(files.frames(video))))
+
+
 def _dataset(
     predictors: Sequence[Predictor],
     files: Files,
@@ -263,7 +321,9 @@ def _video(
         with run_behind(threads, 2 * threads) as run:
             if _computes_flow(predictor.saved):
                 quiet = Reporter(quiet=True)
-                with closing(one_pass.predict(_film(files, video), [predictor], quiet)) as frames:
+                logs = [SceneLog(metadata=record.made)]
+                frames = one_pass.predict(_film(files, video), [predictor], quiet, logs=logs)
+                with closing(frames):
                     for frame in frames:
                         run(partial(write, frame, frame.number, frame.maps[0]))
             else:

@@ -1,66 +1,35 @@
 """One pass over a video: each frame with its flow and the maps of one or more networks.
 
-A file is decoded once. Only networks with references, and flow coloured by the largest motion of
-the video, need a look at all frames before. Memory use does not depend on the length.
+Networks that take flow get the `scene`, without bars and repeated frames; their maps are then put
+back into the frames of the video. An ordinary file is decoded once. Only networks with references,
+and flow coloured by the largest motion of the video, need a look at all frames before. Memory use
+does not depend on the length.
 """
 
 from __future__ import annotations
 
-import math
-import threading
-from collections import deque
-from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
+import bisect
+from collections.abc import Generator, Iterator, Sequence
 from contextlib import ExitStack, closing
-from dataclasses import dataclass
-from functools import cached_property
-from itertools import chain, islice, tee
+from dataclasses import replace
+from itertools import accumulate, chain, dropwhile
 from typing import TYPE_CHECKING
 
-from vsodpipe.errors import DataError
-from vsodpipe.flows import Flow
-from vsodpipe.io.memory import Image
-from vsodpipe.predict import fixed_camera
+import numpy as np
+
+from vsodpipe.predict import fixed_camera, scene
+from vsodpipe.predict.bars import Bars
 from vsodpipe.predict.film import Film, Frame
-from vsodpipe.predict.live_flow import DECODED, FilmFlow, LiveFlow, pairs_to_compare
-from vsodpipe.predict.predictor import Saliency
+from vsodpipe.predict.frame_pass import Member, needed_flows, predict_frames
+from vsodpipe.predict.frame_pass import PredictedFrame as PredictedFrame
+from vsodpipe.predict.live_flow import LiveFlow
 from vsodpipe.predict.relay import Relay
-from vsodpipe.predict.scene_check import SceneCheck
-from vsodpipe.runtime.background import read_ahead
+from vsodpipe.predict.repeats import DistinctFilm
+from vsodpipe.predict.scene_check import SceneCheck, SceneLog
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.stream import sampling
 
 if TYPE_CHECKING:  # which imports this module
     from vsodpipe.predict.video_predictor import Predictor
-
-HEAD = 120
-"""Number of frames at the start of a video that are checked for slow motion."""
-HEAD_BYTES = 2**28
-"""Maximum size of these frames in memory; larger ones are decoded twice."""
-
-
-@dataclass(frozen=True)
-class FrameWithFlow:
-    """A frame with each kind of flow that the networks need."""
-
-    time: float
-    img: Image
-    flow: Mapping[LiveFlow, Image | Flow]
-
-
-@dataclass(frozen=True)
-class PredictedFrame:
-    """A frame with its maps, one per network, not yet `finished`."""
-
-    number: int
-    time: float
-    img: Image
-    maps: tuple[Saliency, ...]
-    flow: Image | Flow | None
-    """The flow to show: that of `panel`; the last frames, which lead nowhere, have one before."""
-
-    def read(self, video: int, frame: int, key: str) -> Image:
-        """Return the image, for `FramePredictor.finished`."""
-        return self.img
 
 
 def predict(
@@ -70,239 +39,152 @@ def predict(
     panel: LiveFlow | None = None,
     finished: int = 0,
     relays: Sequence[Relay] = (),
+    logs: Sequence[SceneLog] = (),
 ) -> Generator[PredictedFrame]:
     """Yield the frames of `film` in order with the maps of all `networks`.
 
     Of the first `finished` frames, those are skipped that no other map depends on; `relays`, one
     per network, have what these frames handed over. Warns of a video that misleads networks with
-    flow. Raises DataError for frames that cannot be decoded, and for a film too short for flow.
+    flow, and fills in their `logs`. Raises DataError for frames that cannot be decoded, and for a
+    film too short for flow.
     """
-    flows = dict.fromkeys(network.flow for network in networks if network.flow is not None)
-    flows |= {panel: None} if panel is not None else {}
-    if any(network.stage.data.references for network in networks):
+    relays = relays or [Relay() for _ in networks]
+    logs = logs or [SceneLog() for _ in networks]
+    members = list(map(Member, networks, relays, logs))
+    with_flow = [member for member in members if member.network.flow is not None]
+    without_flow = [member for member in members if member.network.flow is None]
+    if film.is_stream and _needs_all_frames(networks, panel):
         film = film.counted()
-    elif film.is_stream and any(flow.options.colour == "video" for flow in flows):
-        film = film.counted()
-    with ExitStack() as stack:
+    if not with_flow and panel is None:
+        yield from _predict_video(film, members, reporter, None, finished)
+        return
+    if not without_flow:
+        yield from _predict_video(film, members, reporter, panel, finished)
+        return
+    # two passes, since a network must get the same frames as if it were alone
+    film = film.counted() if film.is_stream else film
+    with (
+        closing(_predict_video(film, with_flow, reporter, panel, finished)) as scene_pass,
+        closing(_predict_video(film, without_flow, reporter, None, finished)) as plain_pass,
+    ):
+        firsts = next(scene_pass), next(plain_pass)
+        start = max(frame.number for frame in firsts)
+        passes = (
+            dropwhile(lambda frame: frame.number < start, chain([first], rest))
+            for first, rest in zip(firsts, (scene_pass, plain_pass), strict=True)
+        )
+        for frame, plain in zip(*passes, strict=True):
+            scene_maps, plain_maps = iter(frame.maps), iter(plain.maps)
+            maps = tuple(next(scene_maps if n.flow else plain_maps) for n in networks)
+            yield replace(frame, maps=maps)
+
+
+def _needs_all_frames(networks: Sequence[Predictor], panel: LiveFlow | None) -> bool:
+    """Return whether the frames are read more than once."""
+    has_references = any(network.stage.data.references for network in networks)
+    return has_references or any(
+        flow.options.colour == "video" for flow in needed_flows(networks, panel)
+    )
+
+
+def _predict_video(
+    film: Film, members: Sequence[Member], reporter: Reporter, panel: LiveFlow | None, finished: int
+) -> Generator[PredictedFrame]:
+    """Yield the frames of a video with the maps of networks that all take flow, or none."""
+    networks = [member.network for member in members]
+    flows = needed_flows(networks, panel)
+    run_lengths: list[int] = []
+    if flows:
+        cropped, frames = scene.crop_bars(film, reporter)
+        source: Film
+        source, frames, finished = _drop_repeats(cropped, frames, flows, finished, run_lengths)
+    else:
+        source = cropped = film
         frames = film.frames(reporter.warn)
-        fitted = {flow: flow for flow in flows}
-        if any(not flow.options.is_picture for flow in flows):
-            head, length, frames = _head(film, frames)
-            fitted = {flow: flow.fitted(head, length) for flow in flows}
-        sources = {flow: FilmFlow(film, flow, reporter) for flow in dict.fromkeys(fitted.values())}
-        references = _references(film, networks, fitted, sources)
-        relays = relays or [Relay() for _ in networks]
-        start = _start(finished, film.length, networks, fitted, relays)
-        frames = islice(frames, start, None)
-        stream = stack.enter_context(closing(_with_flow(frames, sources, start)))
-        window = FlowWindow(film, stream, references, start)
-        maps = []
-        for network, relay in zip(networks, relays, strict=True):
-            view = View(window, fitted[network.flow] if network.flow else None)
-            video = network.video(view, 0, view.step, window.reach, start, relay)
-            maps.append(stack.enter_context(closing(video)))
-        corrects = [network.fixed_camera for network in networks]
-        backgrounds = stack.enter_context(closing(fixed_camera.backgrounds(film, start)))
-        scene, number, flow_picture = SceneCheck(start), start, None
-        while window.reach(number + 1) > number:
-            saliencies = tuple(next(video)[1] for video in maps)
-            frame = window.frame(number)
+    if any(network.stage.data.references for network in networks):
+        source = source.counted()
+    check = SceneCheck(cropped, [member.log for member in members]) if flows else None
+    corrects = [network.fixed_camera for network in networks]
+    originals = scene.Originals(film)
+    with ExitStack() as stack:
+        predictions = predict_frames(source, frames, members, reporter, panel, finished)
+        first = next(stack.enter_context(closing(predictions)))
+        number = sum(run_lengths[: first.number]) if flows else first.number
+        if check and first.number:
+            _check_skipped(check, source, run_lengths[: first.number], members)
+        backgrounds = stack.enter_context(closing(fixed_camera.backgrounds(cropped, number)))
+        for frame in chain([first], predictions):
+            run = range(number, number + (run_lengths[frame.number] if flows else 1))
             if any(corrects) and (background := next(backgrounds)):
-                saliencies = tuple(
+                corrected = (
                     background.corrected(saliency, frame.img) if is_wanted else saliency
-                    for saliency, is_wanted in zip(saliencies, corrects, strict=True)
+                    for saliency, is_wanted in zip(frame.maps, corrects, strict=True)
                 )
-            if panel is not None:
-                gap = fitted[panel].options.gap
-                if flow_picture is None or window.reach(number + gap + 1) > number + gap:
-                    flow_picture = frame.flow[fitted[panel]]
-            scene.see(frame.img)
-            window.forget(number)
-            yield PredictedFrame(number, frame.time, frame.img, saliencies, flow_picture)
-            number += 1
-        for text in scene.warnings(film) if flows else ():
-            reporter.warn(f"{film.video.name}: {text}")
+                frame = replace(frame, maps=tuple(corrected))
+            for _ in run[1:] if any(corrects) else ():
+                next(backgrounds)
+            if check:
+                check.see(run, frame.img, [saliency > 0.5 for saliency in frame.maps])
+            yield from _restore(frame, run, cropped.bars, originals)
+            number = run.stop
+    if check:
+        check.report(reporter)
 
 
-def _start(
-    done: int,
-    length: int,
-    networks: Sequence[Predictor],
-    fitted: Mapping[LiveFlow, LiveFlow],
-    relays: Sequence[Relay],
-) -> int:
-    """Return the first frame whose flow and map have to be computed."""
-    steps = [fitted[network.flow].step if network.flow else 1 for network in networks]
-    spans = (n.span(step) for n, step in zip(networks, steps, strict=True))
-    # the flow of the last frames may lead back by two gaps
-    gap = max((flow.options.gap for flow in fitted.values()), default=0)
-    span = math.lcm(*spans)
-    # the last frames, too few for a group, are predicted with those before them
-    for start in range(min(done - 2 * gap, length - span) // span * span, 0, -span):
-        if all(
-            relay.restore(range(start, start + step))
-            for network, relay, step in zip(networks, relays, steps, strict=True)
-            if network.follows
-        ):
-            return start
-    return 0
-
-
-def _head(film: Film, frames: Iterator[Frame]) -> tuple[dict[int, Image], int, Iterator[Frame]]:
-    """Return pairs of frames from the start of a film, their range, and again all frames."""
-    first = next(frames)
-    if not film.is_stream and HEAD * first.img.nbytes > HEAD_BYTES:
-        images = film.pick(pairs_to_compare(min(HEAD, film.length)))
-        return images, max(images) + 1, chain([first], frames)
-    head = deque([first, *islice(frames, HEAD - 1)])
-    length = len(head)
-    images = {number: head[number].img for number in pairs_to_compare(length) if number < length}
-
-    def again() -> Iterator[Frame]:
-        while head:
-            yield head.popleft()
-        yield from frames
-
-    return images, length, again()
-
-
-def _references(
+def _drop_repeats(
     film: Film,
-    networks: Sequence[Predictor],
-    fitted: Mapping[LiveFlow, LiveFlow],
-    sources: Mapping[LiveFlow, FilmFlow],
-) -> dict[int, FrameWithFlow]:
-    """Return the reference frames of all networks, which are spread over the film."""
-    references: dict[int, FrameWithFlow] = {}
-    for network in networks:
-        flow = network.flow
-        numbers = sampling.even_references(film.length, network.stage.data.references)
-        if flow is None:
-            for number, img in film.pick(set(numbers)).items():
-                references.setdefault(number, FrameWithFlow(0.0, img, {}))
-            continue
-        for number, (img, vectors) in sources[fitted[flow]].single(set(numbers)).items():
-            flows = references[number].flow if number in references else {}
-            references[number] = FrameWithFlow(0.0, img, {**flows, fitted[flow]: vectors})
-    return references
+    frames: Iterator[Frame],
+    flows: Sequence[LiveFlow],
+    finished: int,
+    run_lengths: list[int],
+) -> tuple[Film, Iterator[Frame], int]:
+    """Return the film of the distinct `frames`, these frames, and how many of them are finished.
+
+    As they are read, `run_lengths` gets how often the video shows each.
+    """
+    distinct = DistinctFilm(**vars(film), least=2 * max(flow.options.gap for flow in flows))
+    if finished:
+        distinct = distinct.counted()
+        finished = bisect.bisect_right(list(accumulate(distinct.run_lengths)), finished)
+
+    def distinct_frames() -> Iterator[Frame]:
+        for run in distinct.runs(frames):
+            run_lengths.append(run.length)
+            yield run.frame
+
+    return distinct, distinct_frames(), finished
 
 
-def _with_flow(
-    frames: Iterable[Frame], sources: Mapping[LiveFlow, FilmFlow], start: int
-) -> Generator[FrameWithFlow]:
-    """Yield the frames from number `start` on with their flow of all kinds."""
-    with read_ahead(frames, DECODED) as decoded:
-        own, *copies = tee(decoded, len(sources) + 1)
-        streams = [
-            source.of((frame.img for frame in copy), start)
-            for source, copy in zip(sources.values(), copies, strict=True)
-        ]
-        for frame, *flows in zip(own, *streams, strict=False):
-            yield FrameWithFlow(frame.time, frame.img, dict(zip(sources, flows, strict=True)))
+def _check_skipped(
+    check: SceneCheck, source: Film, run_lengths: Sequence[int], members: Sequence[Member]
+) -> None:
+    """Let `check` see the frames that an interrupted run has finished, with their saved maps."""
+    readers = [member.log.read_map for member in members if member.log.read_map]
+    if len(readers) < len(members):
+        return
+    number = 0
+    for length, frame in zip(run_lengths, source.frames(), strict=False):
+        masks = [source.crop(read_map(number)) > 127 for read_map in readers]
+        check.see(range(number, number + length), frame.img, masks)
+        number += length
 
 
-class FlowWindow:
-    """A window that moves over the frames of a film; may be used by several threads."""
-
-    def __init__(
-        self,
-        film: Film,
-        frames: Iterator[FrameWithFlow],
-        references: Mapping[int, FrameWithFlow],
-        start: int = 0,
-    ) -> None:
-        self.film = film
-        self._frames, self._references = frames, references
-        self._window: dict[int, FrameWithFlow] = {}
-        self.start = self._next = self._first = start
-        self._lock = threading.RLock()
-        self._error: BaseException | None = None
-
-    def reach(self, count: int) -> int:
-        """Return the number of frames, or `count` if there are more; reads them up to there."""
-        with self._lock:
-            if self._error is not None and not isinstance(self._error, StopIteration):
-                raise self._error
-            try:
-                while self._next < count and self._error is None:
-                    frame = next(self._frames)
-                    if self._next >= self._first:
-                        self._window[self._next] = frame
-                    self._next += 1
-            except StopIteration as end:
-                self._error = end
-            except BaseException as error:  # raised again in every thread that needs it
-                self._error = error
-                raise
-            return min(count, self._next)
-
-    def frame(self, number: int, flow: LiveFlow | None = None) -> FrameWithFlow:
-        """Return a frame that is not yet released, or a reference with this `flow`."""
-        with self._lock:
-            reference = self._references.get(number)
-            if reference is not None and number not in self._window:
-                if flow is None or flow in reference.flow:
-                    return reference
-            self.reach(number + 1)
-            return self._window[number]
-
-    def forget(self, number: int) -> None:
-        """Release a frame that is no longer needed; call this in the order of the frames."""
-        with self._lock:
-            self._window.pop(number, None)
-            self._first = number + 1
-
-
-@dataclass(frozen=True)
-class View:
-    """The frames of a window with one kind of flow, as a `Reader` for a network."""
-
-    window: FlowWindow
-    flow: LiveFlow | None
-
-    @property
-    def dataset(self) -> str:
-        return self.videos[0]
-
-    @property
-    def videos(self) -> list[str]:
-        return [self.window.film.video.name]
-
-    @property
-    def step(self) -> int:
-        """Distance between the frames of a group: the gap of flow vectors, else 1."""
-        return self.flow.step if self.flow else 1
-
-    @property
-    def is_still(self) -> bool:
-        return self.window.reach(2) == 1
-
-    def holds(self, key: str) -> bool:
-        """Return whether frames have `flow`; they have no other input."""
-        return key == "flow" and self.flow is not None
-
-    def frames(self, video: int) -> list[str]:
-        """Return the names of the frames, if their number is known."""
-        return [self.window.film.name(number) for number in range(self.window.film.length)]
-
-    def annotated(self, video: int) -> list[bool]:
-        """Return False for every frame."""
-        return [False] * self.window.film.length
-
-    def size(self, video: int) -> tuple[int, int]:
-        """Return the native (height, width)."""
-        return self._size
-
-    @cached_property
-    def _size(self) -> tuple[int, int]:  # read once, because the first frame is released later
-        height, width = self.window.frame(self.window.start).img.shape[:2]
-        return height, width
-
-    def read(self, video: int, frame: int, key: str) -> Image | Flow:
-        """Return `img` or `flow` of a frame."""
-        content = self.window.frame(frame, self.flow)
-        if key == "img":
-            return content.img
-        if key != "flow" or self.flow is None:
-            raise DataError(f"video {self.videos[0]}: has no {key}.")
-        return content.flow[self.flow]
+def _restore(
+    frame: PredictedFrame, run: range, bars: Bars | None, originals: scene.Originals
+) -> Iterator[PredictedFrame]:
+    """Yield the frames of the video that show one frame of its scene."""
+    maps = frame.maps
+    flow = frame.flow
+    if bars is not None:
+        maps = tuple(map(bars.pad, maps))
+    if bars is not None and flow is not None:
+        no_motion = 255 if flow.dtype == np.uint8 else 0
+        flow = bars.pad(flow, no_motion, flow.shape[1] / frame.img.shape[1])
+    for number in run:
+        if bars is None and number == run.start:
+            time, img = frame.time, frame.img
+        else:
+            time, img = originals.frame(number, frame.img)
+        # callers in Python own their maps, and may change them
+        copies = maps if number == run[-1] else tuple(saliency.copy() for saliency in maps)
+        yield PredictedFrame(number, time, img, copies, flow)

@@ -13,7 +13,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Generator, Iterator, Sequence
 from concurrent.futures import Future
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, Protocol, TypeVar, runtime_checkable
@@ -34,7 +34,13 @@ from vsodpipe.predict.groups import Group, Reach, batches, full_groups, uneven_g
 from vsodpipe.predict.inputs import Sample, load_sample
 from vsodpipe.predict.relay import Relay
 from vsodpipe.runtime.background import read_ahead
-from vsodpipe.runtime.devices import free_cache, send, torch_thread_pool
+from vsodpipe.runtime.devices import (
+    convolution_precision,
+    free_cache,
+    is_out_of_memory,
+    send,
+    torch_thread_pool,
+)
 from vsodpipe.stream import sampling, transforms
 from vsodpipe.stream.readers import Reader
 
@@ -162,13 +168,14 @@ class FramePredictor:
         reach: Reach | None = None,
         start: int = 0,
         relay: Relay | None = None,
+        reads_ahead: bool = True,
     ) -> Generator[tuple[int, Saliency]]:
         """Yield (frame, map) for each frame of a video in order; pass the maps to `finished`.
 
         The frames of a group are `step` apart, like the gap of their flow. `reach` is needed for a
         video of unknown length. `start`, a multiple of `span`, skips the frames before; a network
-        that `follows` then needs a restored `relay`. A few batches are in memory. Raises DataError
-        for a frame that cannot be decoded, and Stopped.
+        that `follows` then needs a restored `relay`. With `reads_ahead`, a thread reads `files`. A
+        few batches are in memory. Raises DataError for a frame that cannot be decoded, and Stopped.
         """
         assert relay or not (start and self.follows), "it would wait for the clip before forever"
         data = self.stage.data
@@ -213,7 +220,8 @@ class FramePredictor:
 
         samples = map(sample, groups)
         running: deque[tuple[Batch, Future[NDArray[np.float32]]]] = deque()
-        with self._starter(predicted, at_once) as begin, read_ahead(samples, self.batch) as ahead:
+        reader = read_ahead(samples, self.batch) if reads_ahead else nullcontext(samples)
+        with self._starter(predicted, at_once) as begin, reader as ahead:
             for batch in batches(ahead, lambda: self.batch):
                 yield from ready((running[0][0] if running else batch)[0][0].first)
                 if self.stop.is_set():
@@ -260,9 +268,11 @@ class FramePredictor:
         references = {k: sample[k.removeprefix("ref_")].to(self.device)[None] for k in beside}
         if isinstance(network, Remembering):
             try:
-                with evaluating(network):
+                with evaluating(network), convolution_precision(self.device):
                     memory = network.remember(*references.values())
-            except torch.OutOfMemoryError as error:
+            except RuntimeError as error:
+                if not is_out_of_memory(error):
+                    raise
                 raise self._too_small() from error
             return lambda batch: network.segment(*(batch[key] for key in own), memory)
 
@@ -279,7 +289,9 @@ class FramePredictor:
         """Return the maps (frames, H, W) of some groups; tries half of them if memory runs out."""
         try:
             return self._forward(samples, ask, target)
-        except torch.OutOfMemoryError as error:
+        except RuntimeError as error:
+            if not is_out_of_memory(error):
+                raise
             if len(samples) == 1:
                 raise self._too_small() from error
         free_cache(self.device)
@@ -302,10 +314,11 @@ class FramePredictor:
 
     def _too_small(self) -> VsodpipeError:
         height, width = self.stage.data.size
-        return VsodpipeError(
-            f"{self.device}: not enough memory for one group of frames at {width}x{height}. Use a "
-            "larger device, or --device cpu."
-        )
+        remedy = "Use a larger device, or --device cpu."
+        if self.device == "cpu":
+            remedy = "Free some memory."
+        problem = f"not enough memory for one group of frames at {width}x{height}"
+        return VsodpipeError(f"{self.device}: {problem}. {remedy}")
 
     def _forward(
         self, samples: Sequence[Sample], ask: Ask, target: tuple[int, int]
@@ -316,7 +329,7 @@ class FramePredictor:
         }
         if models.load(self.model).SAMPLING != "clip":
             batch = {key: value.flatten(0, 1) for key, value in batch.items()}
-        with evaluating(self.network):
+        with evaluating(self.network), convolution_precision(self.device):
             if self._probabilities is None:
                 own, first = models.is_own(self.model), {k: v[:1] for k, v in batch.items()}
                 self._probabilities = own and outputs.are_probabilities(

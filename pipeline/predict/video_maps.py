@@ -9,10 +9,10 @@ Results appear only when complete. An interrupted run continues with the frames 
 
 import hashlib
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing
 from dataclasses import replace
-from functools import partial
+from functools import cached_property, partial
 from itertools import chain, islice
 from pathlib import Path
 from typing import Any
@@ -25,7 +25,8 @@ from vsodpipe.flows.formats import JPEG_QUALITY
 from vsodpipe.io import derived
 from vsodpipe.io import images as io_images
 from vsodpipe.io.files import near, remove
-from vsodpipe.predict import film, one_pass, overlay
+from vsodpipe.io.memory import Image
+from vsodpipe.predict import film, one_pass, overlay, scene, scene_check
 from vsodpipe.predict.exports import ENDINGS, MARK, Draw, Export
 from vsodpipe.predict.options import PredictOptions
 from vsodpipe.predict.relay import Relay
@@ -133,6 +134,9 @@ class VideoJob:
             drafts = {}
             for label in sorted(self.folders):  # two processes lock them in the same order
                 rules = {**self._rules(label), "say": reporter.say, "resume": True}
+                if label in self._outdated:
+                    rules["anew"] = True
+                    reporter.say(f"{self.folders[label]}: recreating it, {scene.OUTDATED}.")
                 draft = derived.draft(self._note(label), self.records[label], inputs, **rules)
                 drafts[label] = stack.enter_context(draft)
             exports = self._missing_exports()
@@ -155,6 +159,7 @@ class VideoJob:
             "frames": frames,
             "computed": computed,
             "maps": {label: str(folder) for label, folder in self.folders.items()},
+            "guessed_frames": {label: self._guessed_frames(label) for label in self.folders},
             "overlay": files.get("overlay"),
             "files": [str(export.path) for export in self.exports],
         }
@@ -172,7 +177,31 @@ class VideoJob:
         }
 
     def _missing_exports(self) -> list[Export]:
-        return [e for e in self.exports if not e.is_there(self.options.force)]
+        return [
+            export
+            for export in self.exports
+            if not export.is_there(self.options.force) or self._outdated & set(export.labels)
+        ]
+
+    @cached_property
+    def _outdated(self) -> set[str]:
+        """The networks whose existing maps were misled by the bars or repeats of this video."""
+        labels = {
+            label
+            for label, network in self.networks.items()
+            if network.flow and scene.is_unchecked(self._note(label))
+        }
+
+        def images() -> Iterator[Image]:
+            return (frame.img for frame in film.of_files(self.video).frames())
+
+        return labels if labels and scene.has_bars_or_repeats(images) else set()
+
+    def _guessed_frames(self, label: str) -> list[list[str]]:
+        """Return first and last frame of each range in which the finished maps are guesses."""
+        record = derived.read(self._note(label))
+        findings = record.made.get(scene_check.METADATA) if record else None
+        return list(findings.get("guessed_frames", [])) if isinstance(findings, dict) else []
 
     def _write(
         self,
@@ -215,8 +244,16 @@ class VideoJob:
         networks = [network for label, network in self.networks.items() if label in missing]
         panel = flows[0] if has_panel else None
         relays = [Relay(draft / HANDOVERS) for draft in missing.values()]
-        # the last file of a killed run may be incomplete
-        frames = one_pass.predict(source, networks, reporter, panel, max(0, finished - 1), relays)
+        logs = [
+            scene_check.SceneLog(
+                label if len(self.networks) > 1 else "",
+                self.records[label].made,
+                partial(_read_map, draft, source),
+            )
+            for label, draft in missing.items()
+        ]
+        finished = max(0, finished - 1)  # the last file of a killed run may be incomplete
+        frames = one_pass.predict(source, networks, reporter, panel, finished, relays, logs)
         title = f"predict {source.video.name}"
         with ExitStack() as stack:
             stack.enter_context(closing(frames))
@@ -241,6 +278,10 @@ def _settings(network: Predictor) -> dict[str, Any]:
     """Return everything but the video that affects the maps."""
     kind = network.flow.fingerprint if network.flow else None
     return {**network.settings, "flow_kind": kind}
+
+
+def _read_map(folder: Path, source: film.Film, frame: int) -> Image:
+    return io_images.read_map(folder / f"{source.name(frame)}.png")
 
 
 def _count(folder: Path) -> int:

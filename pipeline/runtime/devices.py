@@ -1,9 +1,10 @@
-"""Torch devices (`auto`, `cpu`, `cuda:1`, `mps`) and torch's number of threads."""
+"""Torch devices (`auto`, `cpu`, `cuda:1`, `mps`), their precision, and torch's threads."""
 
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
+from typing import Any
 
 import torch
 
@@ -92,6 +93,86 @@ def free_cache(device: str) -> None:
     kind = torch.device(device).type
     if kind in ACCELERATORS:
         getattr(torch, kind).empty_cache()
+
+
+def is_thread_safe(device: torch.device | str) -> bool:
+    """Return whether several threads may compute on a device; on Apple's, the process aborts."""
+    return torch.device(device).type != "mps"
+
+
+@contextmanager
+def convolution_precision(device: torch.device | str, tf32: bool = False) -> Iterator[None]:
+    """Let CUDA compute the float32 convolutions of the block exactly, or in TF32.
+
+    By default, torch uses TF32 on NVIDIA GPUs since Ampere. Its switch is global: threads that want
+    the same precision share it, and others wait for their turn. The last one restores the setting.
+    """
+    if torch.device(device).type != "cuda":
+        yield
+        return
+    outer = _TF32_SWITCH.release()  # a nested block must not wait for its own thread
+    try:
+        _TF32_SWITCH.acquire(tf32)
+        yield
+    finally:
+        _TF32_SWITCH.release()
+        if outer is not None:
+            _TF32_SWITCH.acquire(outer)
+
+
+class _Tf32Switch:
+    """cuDNN's switch for TF32, and the threads that rely on its position."""
+
+    def __init__(self) -> None:
+        self._changed = threading.Condition()
+        self._holders: set[int] = set()
+        self._tf32 = False
+        self._restore = ExitStack()
+
+    def acquire(self, tf32: bool) -> None:
+        with self._changed:
+            self._changed.wait_for(lambda: not self._holders or self._tf32 == tf32)
+            if not self._holders:
+                self._restore.enter_context(_cudnn_tf32(tf32))
+                self._tf32 = tf32
+            self._holders.add(threading.get_ident())
+
+    def release(self) -> bool | None:
+        """Return the position that this thread held; None if it held none."""
+        with self._changed:
+            if threading.get_ident() not in self._holders:
+                return None
+            self._holders.remove(threading.get_ident())
+            if not self._holders:
+                self._restore.close()
+                self._changed.notify_all()
+            return self._tf32
+
+
+_TF32_SWITCH = _Tf32Switch()
+
+
+@contextmanager
+def _cudnn_tf32(tf32: bool) -> Iterator[None]:
+    cudnn: Any = torch.backends.cudnn
+    # before torch 2.9, `allow_tf32`; since then, that fails in programs that set `fp32_precision`
+    conv = getattr(cudnn, "conv", None)
+    if conv is None:
+        allowed = cudnn.allow_tf32
+        cudnn.allow_tf32 = tf32
+        try:
+            yield
+        finally:
+            cudnn.allow_tf32 = allowed
+        return
+    previous = conv.fp32_precision
+    conv.fp32_precision = "tf32" if tf32 else "ieee"
+    try:
+        yield
+    finally:
+        conv.fp32_precision = "none"  # that of torch.backends, unless it had one of its own
+        if conv.fp32_precision != previous:
+            conv.fp32_precision = previous
 
 
 def use_threads(pixels: int) -> None:

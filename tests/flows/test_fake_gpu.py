@@ -9,8 +9,9 @@ from torch._subclasses import FakeTensorMode
 from torchvision.models import optical_flow
 
 from helpers.fake_gpu import GPU, watched
-from vsodpipe.flows.engines.raft import engine, stream
+from vsodpipe.flows.engines.raft import stream
 from vsodpipe.flows.engines.raft.volume import KINDS
+from vsodpipe.runtime.devices import convolution_precision
 
 
 @pytest.mark.parametrize(
@@ -68,7 +69,7 @@ def test_convolutions_have_the_precision_of_the_engine(own: str | None, precisio
         if own is not None:
             backends.fp32_precision, conv.fp32_precision = own, "none"
         expected = conv.fp32_precision
-        with engine.convolutions(precision):
+        with convolution_precision(GPU, tf32=precision == "tf32"):
             assert conv.fp32_precision == precision
         assert conv.fp32_precision == expected
         if own is not None:  # still follows the general setting

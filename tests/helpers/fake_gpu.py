@@ -1,7 +1,12 @@
-"""A simulated GPU without data: finds mixed devices and hidden waiting on any machine."""
+"""Simulated GPUs, for any machine.
+
+An NVIDIA GPU without data finds mixed devices and hidden waiting. Apple's GPU has data, for
+networks that choose their steps by it, and has the limits of the real one.
+"""
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
@@ -11,10 +16,14 @@ import torch
 import torch.cuda.amp.common
 from torch import Tensor, nn
 from torch._subclasses import FakeTensorMode
+from torch.overrides import TorchFunctionMode
 from torch.utils._python_dispatch import TorchDispatchMode
-from torch.utils._pytree import tree_leaves
+from torch.utils._pytree import tree_leaves, tree_map
+
+from vsodpipe.runtime import devices
 
 GPU = torch.device("cuda", 0)
+APPLE = torch.device("mps")
 
 
 class Waits(Exception):
@@ -101,4 +110,96 @@ def watched() -> Iterator[None]:
     """
     with _Watched(), pytest.MonkeyPatch.context() as patch:
         patch.setattr(Tensor, "pin_memory", lambda self: self)  # needs a real GPU
+        yield
+
+
+class OnApple(Tensor):
+    """A tensor of the CPU that claims to be on Apple's GPU, which only one thread may use."""
+
+    thread: threading.Thread | None = None
+
+    @classmethod
+    def __torch_function__(cls, func, types, args=(), kwargs=None):
+        if threading.current_thread() is not cls.thread:
+            raise SystemError(f"{func}: a second thread uses the GPU, which aborts the process")
+        return _on_apple(func, args, kwargs or {})
+
+
+class _Apple(TorchFunctionMode):
+    """Sees the calls that create tensors there, or move them there."""
+
+    def __torch_function__(self, func, types, args=(), kwargs=None):
+        return _on_apple(func, args, kwargs or {})
+
+
+def _is_device(value):
+    return isinstance(value, torch.device) or (isinstance(value, str) and value in ("cpu", "mps"))
+
+
+def _on_apple(func, args, kwargs):
+    """Call a function of torch on the CPU, under the rules of Apple's GPU."""
+    name = getattr(func, "__name__", "")
+    leaves = tree_leaves((args, kwargs))
+    tensors = [leaf for leaf in leaves if isinstance(leaf, Tensor)]
+    is_there = any(isinstance(tensor, OnApple) for tensor in tensors)
+    targets = [torch.device(leaf).type for leaf in leaves if _is_device(leaf)]
+    with torch._C.DisableTorchFunction():
+        if func is torch.device or not (is_there or "mps" in targets):
+            return func(*args, **kwargs)
+        if name == "__get__":
+            return APPLE if func.__self__ is Tensor.device else _placed(func(*args), True)
+        if name in ("to", "cpu"):
+            targets += ["mps" if isinstance(x, OnApple) else "cpu" for x in tensors[1:]]
+            targets += ["cpu"] * (name == "cpu")
+        else:
+            _check_apple(name, args, kwargs, tensors if is_there else [])
+        args, kwargs = tree_map(lambda leaf: "cpu" if _is_device(leaf) else leaf, (args, kwargs))
+        result = func(*args, **kwargs)
+        return _placed(result, targets[0] == "mps" if targets else True)
+
+
+def _check_apple(name, args, kwargs, tensors):
+    if name in ("numpy", "__array__"):
+        raise TypeError("can't convert mps tensor to numpy")
+    if name in ("__getitem__", "__setitem__") and isinstance(args[0], OnApple):
+        tensors = [x for x in args[2:] if isinstance(x, Tensor)]  # indices may be on the host
+    if name != "copy_" and any(x.ndim and not isinstance(x, OnApple) for x in tensors):
+        raise RuntimeError(f"{name}: expected all tensors to be on the same device")
+    if name == "grid_sample" and kwargs.get("padding_mode") == "border":
+        raise RuntimeError("MPS: Unsupported Border padding mode")
+    if name.startswith("adaptive_") or kwargs.get("mode") == "area":
+        size = kwargs.get("size") or args[1]
+        height, width = (size, size) if isinstance(size, int) else size
+        if args[0].shape[-2] % height or args[0].shape[-1] % width:
+            raise RuntimeError("Adaptive pool MPS: input sizes must be divisible by output sizes")
+
+
+def _placed(result, is_there):
+    def place(leaf):
+        if not isinstance(leaf, Tensor) or isinstance(leaf, OnApple) == is_there:
+            return leaf
+        if is_there and leaf.dtype == torch.float64:
+            raise TypeError("float64, which Apple's GPUs lack")
+        return leaf.as_subclass(OnApple if is_there else Tensor)
+
+    return result if isinstance(result, torch.Size) else tree_map(place, result)
+
+
+@contextmanager
+def apple() -> Iterator[None]:
+    """Give this thread the device `mps`. Networks that are moved there stay there."""
+
+    def move(network, *args, **kwargs):
+        if not any(_is_device(arg) and torch.device(arg).type == "mps" for arg in args):
+            return to(network, *args, **kwargs)
+        for module in network.modules():
+            for held in (module._parameters, module._buffers):
+                held.update({k: v.detach().to(APPLE) for k, v in held.items() if v is not None})
+        return network
+
+    to = nn.Module.to
+    with pytest.MonkeyPatch.context() as patch, _Apple():
+        patch.setattr(OnApple, "thread", threading.current_thread())
+        patch.setattr(devices, "count", lambda kind: int(kind == "mps"))
+        patch.setattr(nn.Module, "to", move)
         yield

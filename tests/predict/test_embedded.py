@@ -17,7 +17,7 @@ from vsodpipe.flows.video import FlowOptions
 from vsodpipe.io import images as io_images
 from vsodpipe.io import video_writer
 from vsodpipe.models.networks import _dino, _hub, objects
-from vsodpipe.predict import film, live_flow, one_pass
+from vsodpipe.predict import film, frame_pass, live_flow, one_pass
 from vsodpipe.predict.relay import Relay
 from vsodpipe.runtime.downloads import DownloadError
 from vsodpipe.runtime.progress import Reporter
@@ -199,7 +199,7 @@ def test_slow_motion_is_compared_over_a_larger_gap() -> None:
 
     def gap(pixels: int) -> int:
         source = film.of_pictures([wide[:, n * pixels // 8 :][:, :160] for n in range(40)])
-        head, length, _ = one_pass._head(source, source.frames())
+        head, length, _ = frame_pass._head(source, source.frames())
         return live_flow.LiveFlow(engine, look).fitted(head, length).options.gap
 
     assert gap(16) == 1

@@ -16,7 +16,7 @@ from vsodpipe.errors import DataError, UsageError, WeightsError
 from vsodpipe.io import images
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint
-from vsodpipe.predict import manifest_maps, one_pass
+from vsodpipe.predict import frame_pass, manifest_maps
 from vsodpipe.runtime.progress import Reporter
 
 
@@ -113,7 +113,7 @@ def test_wrong_calls(run: Path, tmp_path: Path) -> None:
 def test_the_size_of_a_video_is_known_after_its_first_frame_was_released() -> None:
     frames = [SimpleNamespace(img=np.zeros((4, 6, 3), np.uint8))]
     window: Any = SimpleNamespace(start=0, frame=frames.__getitem__)
-    view = one_pass.View(window, None)
+    view = frame_pass.View(window, None)
     assert view.size(0) == (4, 6)
     frames.clear()
     assert view.size(0) == (4, 6)

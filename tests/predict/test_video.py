@@ -36,9 +36,9 @@ from vsodpipe.models import checkpoint, networks, recipe
 from vsodpipe.predict import (
     film,
     flow_settings,
+    frame_pass,
     live_flow,
     manifest_maps,
-    one_pass,
     overlay,
     predictor,
     video_maps,
@@ -361,13 +361,13 @@ def test_memory_does_not_depend_on_the_length_of_the_video(
     for length in (20, 30):
         write_film(tmp_path / f"{length}.mp4", [i / 25 for i in range(length)])
         held = []
-        real = one_pass.FlowWindow.forget
+        real = frame_pass.FlowWindow.forget
         with monkeypatch.context() as patch:
             forget = lambda self, frame, real=real, held=held: (  # noqa: E731
                 held.append(len(self._window)),
                 real(self, frame),
             )
-            patch.setattr(one_pass.FlowWindow, "forget", forget)
+            patch.setattr(frame_pass.FlowWindow, "forget", forget)
             options = predict_job.PredictOptions(
                 names=[str(tmp_path / f"{length}.mp4")],
                 checkpoint=named,
@@ -576,10 +576,10 @@ def test_a_waiting_thread_gets_the_error(clip: Path, tmp_path: Path) -> None:
 
     def failing() -> Any:
         for frame in islice(source.frames(), 2):
-            yield one_pass.FrameWithFlow(frame.time, frame.img, {})
+            yield frame_pass.FrameWithFlow(frame.time, frame.img, {})
         raise DataError("broken")
 
-    window = one_pass.FlowWindow(source, failing(), {})
+    window = frame_pass.FlowWindow(source, failing(), {})
     errors: list[BaseException] = []
 
     def ask() -> None:

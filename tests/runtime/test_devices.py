@@ -1,5 +1,8 @@
 """Names of devices, on machines with other devices than this one."""
 
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 import torch
 
@@ -65,3 +68,38 @@ def test_failed_allocations_are_recognised(error):
 def test_other_errors_are_no_lack_of_memory():
     assert not devices.is_out_of_memory(RuntimeError("shapes cannot be multiplied"))
     assert not devices.is_out_of_memory(ValueError("out of memory"))
+
+
+def uses_tf32():
+    conv = getattr(torch.backends.cudnn, "conv", None)
+    return torch.backends.cudnn.allow_tf32 if conv is None else conv.fp32_precision == "tf32"
+
+
+def test_no_thread_changes_the_precision_of_another():
+    default = uses_tf32()
+    pause = threading.Event().wait
+
+    def work(tf32):
+        for _ in range(20):
+            with devices.convolution_precision("cuda", tf32):
+                pause(0.0005)
+                assert uses_tf32() == tf32
+                with devices.convolution_precision("cuda:1", not tf32):
+                    assert uses_tf32() != tf32
+                assert uses_tf32() == tf32
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(work, [True, False, False, True]))
+    assert uses_tf32() == default
+
+
+def test_threads_with_one_precision_compute_at_once():
+    together = threading.Barrier(2, timeout=30)
+
+    def work(device):
+        with devices.convolution_precision(device):
+            together.wait()
+            return uses_tf32()
+
+    with ThreadPoolExecutor(2) as pool:
+        assert list(pool.map(work, ["cuda:0", "cuda:1"])) == [False, False]

@@ -17,6 +17,7 @@ def benchmark(monkeypatch: pytest.MonkeyPatch) -> ModuleType:
     monkeypatch.syspath_prepend(ROOT / "benchmarks")
     module = importlib.import_module("gpu")
     monkeypatch.setattr(module, "ENGINES", ("raft_small",))
+    monkeypatch.setattr(module, "PREDICTORS", (("motion", "dis"),))
     monkeypatch.setattr(module, "unequal", [])
     return module
 
@@ -31,8 +32,9 @@ def test_it_fills_its_tables(
     title, *tables = capsys.readouterr().out.strip().split("\n\n")
     assert title.startswith("cpu, ")
     sizes = [(len(rows), {row.count("|") for row in rows}) for rows in map(str.splitlines, tables)]
-    assert sizes == [(3, {6}), (3, {5}), (4, {3})]
-    assert "| motion, debug | 2 |" in tables[1]
+    assert sizes == [(3, {6}), (3, {4}), (3, {5}), (4, {3})]
+    assert "| motion, dis | 1.0000 |" in tables[1]
+    assert "| motion, debug | 2 |" in tables[2]
 
 
 def test_every_network_can_train_on_its_clips(benchmark: ModuleType, tmp_path: Path) -> None:

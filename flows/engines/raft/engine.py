@@ -10,7 +10,7 @@ network up to rounding; see `stream` for the optimisations and `memory` for larg
 import gc
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
-from contextlib import AbstractContextManager, closing, contextmanager, nullcontext
+from contextlib import AbstractContextManager, closing
 from itertools import chain
 from typing import Any
 
@@ -23,7 +23,7 @@ from vsodpipe.flows.engines.raft.memory import Exhausted
 from vsodpipe.flows.engines.raft.plan import Plans
 from vsodpipe.flows.engines.raft.stream import SCALE, StreamingRaft
 from vsodpipe.flows.engines.raft.weights import Weights, find, network_of
-from vsodpipe.runtime.devices import free_cache
+from vsodpipe.runtime.devices import convolution_precision, free_cache
 
 ENGINES = ("raft_large", "raft_small")
 
@@ -150,34 +150,7 @@ class Raft:
 
     def _convolutions(self) -> AbstractContextManager[None]:
         """Return a context that sets the precision of convolutions."""
-        if torch.device(self._device).type != "cuda":
-            return nullcontext()
-        return convolutions("tf32" if self._precision == "tf32" else "ieee")
-
-
-@contextmanager
-def convolutions(precision: str) -> Iterator[None]:
-    """Let cuDNN compute float32 convolutions as `tf32` or `ieee`, whatever the program has set."""
-    cudnn: Any = torch.backends.cudnn
-    names = {"enabled": True, "benchmark": False, "deterministic": False}
-    # before torch 2.9, `allow_tf32`; since then, that fails in programs that set `fp32_precision`
-    conv = getattr(cudnn, "conv", None)
-    if conv is None:
-        names["allow_tf32"] = precision == "tf32"
-    else:
-        own, conv.fp32_precision = conv.fp32_precision, precision
-    previous = {name: getattr(cudnn, name) for name in names}
-    try:
-        for name, setting in names.items():
-            setattr(cudnn, name, setting)
-        yield
-    finally:
-        for name, setting in previous.items():
-            setattr(cudnn, name, setting)
-        if conv is not None:
-            conv.fp32_precision = "none"  # that of torch.backends, unless it had one of its own
-            if conv.fp32_precision != own:
-                conv.fp32_precision = own
+        return convolution_precision(self._device, tf32=self._precision == "tf32")
 
 
 def _noted(pictures: Iterator[Image], seen: deque[Image]) -> Iterator[Image]:

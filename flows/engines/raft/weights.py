@@ -68,6 +68,16 @@ def examine(state: Mapping[str, torch.Tensor]) -> Report | None:
     return Report(engine=engine, keys=keys, tensors=len(fitting), **differences)
 
 
+def engine_of(file: Path) -> str | None:
+    """Return the RAFT network whose weights are in `file`; None for any other file."""
+    try:
+        state = plain_state(torch_file.load(file))
+    except Exception:  # torch.load raises anything for a bad file, which the engine then reports
+        return None
+    report = None if state is None else examine(state)
+    return report.engine if report else None
+
+
 def record_of(engine: str, sha256: str) -> str | None:
     """Return the name of the torchvision weights with this hash; None if unknown."""
     records = type(RECORDS[engine])

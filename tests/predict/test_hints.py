@@ -1,0 +1,73 @@
+"""What `vsodpipe test` proposes and warns of fits the checkpoint and the data."""
+
+from dataclasses import replace
+
+import pytest
+import torch
+from torchvision.models.optical_flow import raft_small
+
+from vsodpipe.errors import DataError
+from vsodpipe.predict import flow_settings, job, manifest_maps
+from vsodpipe.runtime.progress import Reporter
+
+RAFT = {"engine": "raft_large", "weights": "C_T_SKHT_V2", "updates": 20, "precision": "fp32"}
+
+
+def with_frames(source, change):
+    def videos(split):
+        changed = (v.model_copy(update={"frames": tuple(change(v.frames))}) for v in split.videos)
+        return {"videos": tuple(changed)}
+
+    return replace(source, manifest=source.manifest.updated(videos))
+
+
+@pytest.mark.parametrize(
+    ("record", "options"),
+    [
+        ({"engine": RAFT}, "--engine raft_large,"),
+        (
+            {"engine": {**RAFT, "updates": 12}, "gap": 2},
+            "--engine raft_large --updates 12 --gap 2,",
+        ),
+        (
+            {"engine": {"engine": "dis", "preset": "fast", "max_side": 320}, "format": "png"},
+            "--engine dis --preset fast --max-side 320 --format png,",
+        ),
+        ({"engine": {"engine": "mine", "source": "0"}}, "--engine FILE.py,"),
+    ],
+)
+def test_missing_flow_is_proposed_as_in_training(saved, source, tmp_path, quiet, record, options):
+    source = replace(source, manifest=source.manifest.updated(lambda _: {"flow": None}))
+    saved = replace(saved, provenance={"flow_records": {"TINY_train": record}})
+    with pytest.raises(DataError, match=f"has no flow.*vsodpipe flow TINY_test.* {options}"):
+        manifest_maps.predict(saved, source, ["TINY_test"], tmp_path / "maps", "cpu", quiet)
+
+
+def test_the_next_steps_are_eval_and_the_report_of_the_run(saved, source, tmp_path, quiet):
+    (tmp_path / "run.json").write_text("{}")
+    options = job.TestOptions(saved, source, out=tmp_path / "maps", device="cpu")
+    outcome = job.test(options, quiet)
+    assert outcome.next == f"vsodpipe eval {tmp_path}/maps --manifest {source.file}"
+    assert outcome.lines[-1].endswith(f"vsodpipe report {tmp_path} --manifest {source.file}")
+
+
+def test_without_masks_there_is_nothing_to_evaluate(saved, source, tmp_path, quiet):
+    source = with_frames(source, lambda frames: (replace(frame, gt=None) for frame in frames))
+    outcome = job.test(job.TestOptions(saved, source, out=tmp_path / "maps", device="cpu"), quiet)
+    assert not outcome.next and "no masks" in outcome.lines[-1]
+
+
+def test_repeated_frames_beside_stored_flow_are_named(saved, source, tmp_path, capsys, monkeypatch):
+    monkeypatch.setattr(manifest_maps.current, "check", lambda _: None)  # of the changed frames
+    source = with_frames(source, lambda f: (f[0], replace(f[1], img=f[0].img), *f[2:]))
+    manifest_maps.predict(saved, source, ["TINY_test"], tmp_path / "m", "cpu", Reporter(True))
+    assert "TINY_test: bars or repeated frames in dice" in capsys.readouterr().err
+
+
+def test_a_file_of_weights_selects_its_engine(saved, tmp_path):
+    chosen = {"weights": str(tmp_path / "raft-small.pth")}
+    torch.save(raft_small().state_dict(), chosen["weights"])
+    for engine, options in (("raft_large", {}), ("dis", {}), ("raft_small", {"updates": 7})):
+        records = {"A": {"engine": {"engine": engine, "updates": 7}}}
+        trained = replace(saved, provenance={"flow_records": records})
+        assert flow_settings.engine(trained, None, chosen) == ("raft_small", options | chosen)
