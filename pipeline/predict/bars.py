@@ -100,10 +100,10 @@ def find_bars(images: Iterable[Image], colour: NDArray[np.int16]) -> Bars | None
     shares = total / count
     is_black = bool(colour.max() <= BLACK)
     top, bottom = _thicknesses(shares.mean(1), row_peaks, is_black)
-    left, right = _thicknesses(shares.mean(0), column_peaks, is_black)
-    bars = Bars(top, bottom, left, right)
+    sides = _thicknesses(shares.mean(0), column_peaks, is_black)
+    bars = Bars(top, bottom, *sides)
     is_scene = bars.crop(shares).mean() >= LEAST_FILLED
-    return bars if is_scene and any((top, bottom, left, right)) else None
+    return bars if is_scene and any((top, bottom, *sides)) else None
 
 
 def _plain_colour(line: Image) -> NDArray[np.int16] | None:

@@ -51,10 +51,10 @@ def run(options: DownloadOptions, reporter: Reporter) -> Outcome:
     for name in options.names:
         if name not in NEEDS:
             raise unknown("network or engine with downloads", name, NEEDS)
-    wanted = dict.fromkeys(item for name in options.names or NEEDS for item in NEEDS[name])
+    items = dict.fromkeys(item for name in options.names or NEEDS for item in NEEDS[name])
     files = {}
     failures = {}
-    for item in wanted:
+    for item in items:
         try:
             file = _fetch(item, reporter)
         except DownloadError as error:

@@ -104,8 +104,8 @@ def predict(
             todo[name] = _missing(records, source.split(name), out / name, force, reporter.say)
             if _computes_flow(saved):
                 files = Files(source, source.split(name))
-                kept = {video: r for video, r in records.items() if video not in todo[name]}
-                todo[name] |= _outdated(kept, files, out / name, reporter.say)
+                existing = {video: r for video, r in records.items() if video not in todo[name]}
+                todo[name] |= _outdated(existing, files, out / name, reporter.say)
         for name, missing in todo.items():
             split = source.split(name)
             files = Files(source, split)

@@ -102,7 +102,7 @@ class ObjectMotion:
         def error(positions: NDArray[Any]) -> NDArray[Any]:
             warped = cv2.remap(
                 earlier, positions, None, cv2.INTER_LINEAR, None, cv2.BORDER_REPLICATE
-            )  # type: ignore[call-overload]
+            )
             return cv2.blur(cv2.absdiff(now, warped).astype(np.float32), (5, 5))
 
         x, y = cv2.split(by_camera)
