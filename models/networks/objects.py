@@ -27,6 +27,7 @@ import torch.nn.functional as F
 from torch import Tensor, nn
 from torch.nn.utils.fusion import fuse_conv_bn_eval
 
+from vsodpipe.errors import WeightsError
 from vsodpipe.io import torch_file
 from vsodpipe.models.networks import (
     _dino,
@@ -45,6 +46,7 @@ from vsodpipe.models.networks._memory import remembered
 from vsodpipe.models.networks._moving_photos import TRAINS_ON as TRAINS_ON
 from vsodpipe.models.networks._outlines import Sighting, outline
 from vsodpipe.models.networks._over_time import Shot, resized_flow
+from vsodpipe.models.networks._pooling import adaptive_avg_pool
 from vsodpipe.models.networks._still_motion import FINE, Photo
 from vsodpipe.models.networks._tracking import Key, agreed, filled
 from vsodpipe.models.networks._windows import WHOLE, Window, window
@@ -150,9 +152,18 @@ class Objects(nn.Module):
 
     def fixed_networks(self) -> tuple[nn.Module, ...]:
         """Return the networks that work with the head; they are no part of a checkpoint."""
-        _downloads.weights(*_downloads.ALL)  # one line names both
+        try:
+            _downloads.weights(*_downloads.ALL)  # one line names both
+        except WeightsError as error:
+            raise WeightsError(
+                f"{error} Or use --checkpoint motion, which needs no download."
+            ) from error
         device = self.head.out.weight.device
         return embedded(device), _dino.backbone(device), _sam.tracker(device)
+
+    def pretrained_weights(self) -> dict[str, str]:
+        """Return the SHA-256 of each downloaded network, by its id on the hub."""
+        return {hub_id: _downloads.SHA256[hub_id] for hub_id in _downloads.ALL}
 
     def _clip(
         self, img: Tensor, flow: Tensor, before: Future[Any] | None, after: Future[Any] | None
@@ -335,7 +346,7 @@ def clips(sample: Mapping[str, Tensor]) -> Iterator[tuple[Photo, Tensor]]:
 
 def views(img: Tensor, gt: Tensor, size: tuple[int, int]) -> list[Photo]:
     """Return a picture (3, H, W) of the native `size`, and the window around a small object."""
-    shares = F.interpolate(gt[None].float(), scale_factor=0.25, mode="area")[0]
+    shares = adaptive_avg_pool(gt.float(), [side // 4 for side in gt.shape[-2:]])
     pictures = [(img, gt)]
     if part := window(shares > 0.5, framed=True):
         rows, cols = part.slices(*img.shape[-2:])
@@ -346,7 +357,7 @@ def views(img: Tensor, gt: Tensor, size: tuple[int, int]) -> list[Photo]:
 def seen(img: Tensor, mask: Tensor, size: tuple[int, int]) -> Photo:
     """Return a picture (3, H, W) of the native `size` with its mask (1, H, W) for the training."""
     patches, small = patches_of(img[None], grid(*size, least=_still_motion.ROWS))
-    levels = F.interpolate(mask[None].float(), small.shape[-2:], mode="area")
+    levels = adaptive_avg_pool(mask[None].float(), small.shape[-2:])
     return Photo(_dino.tokens(patches, half=True)[0].half(), small[0], levels[0])
 
 
@@ -358,7 +369,7 @@ def loss(
     `sample` holds `gt` (..., 1, H, W) in 0..1 and `valid` (...).
     """
     saliency = logits["saliency"].float().flatten(0, -4)
-    mask = F.interpolate(sample["gt"].float().flatten(0, -4), saliency.shape[-2:], mode="area")
+    mask = adaptive_avg_pool(sample["gt"].float().flatten(0, -4), saliency.shape[-2:])
     edges = 1 + 6 * (F.avg_pool2d(mask, 5, 1, 2) - mask).abs()
     entropy = F.binary_cross_entropy_with_logits(saliency, mask, reduction="none") * edges
     each = entropy.mean((1, 2, 3)) + 0.6 * (1 - soft_iou(saliency.sigmoid(), mask, 2))
