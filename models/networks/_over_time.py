@@ -10,26 +10,15 @@ import torch
 import torch.nn.functional as F
 from torch import Tensor
 
+from vsodpipe.flows.shots import THUMBNAIL, find_cuts
 from vsodpipe.models.networks._camera import backward_flow, warp
 from vsodpipe.models.networks._pooling import adaptive_avg_pool
-
-THUMBNAIL, CUT = (18, 32), 20.0
-"""Size at which frames are compared, and the least mean difference at a cut, in grey levels."""
-
-
-def cuts(changes: Sequence[float]) -> list[int]:
-    """Return the frames that begin a new shot, given how much each differs from the next."""
-    return [
-        t + 1
-        for t, change in enumerate(changes)
-        if change > max(CUT, 3 * max((0, *changes[max(0, t - 2) : t], *changes[t + 1 : t + 3])))
-    ]
 
 
 def shots(img: Tensor) -> list[slice]:
     """Return the parts of a clip (T, 3, H, W) in 0..1 between its cuts."""
     thumbnails = 255 * adaptive_avg_pool(img[..., ::4, ::4], THUMBNAIL).mean(1)
-    starts = cuts(thumbnails.diff(dim=0).abs().mean((1, 2)).tolist())
+    starts = find_cuts(thumbnails.diff(dim=0).abs().mean((1, 2)).tolist())
     return list(map(slice, (0, *starts), (*starts, len(img))))
 
 

@@ -23,7 +23,7 @@ import torch.nn.functional as F
 from torch import Tensor, nn
 
 from vsodpipe.errors import UsageError, unknown
-from vsodpipe.models.networks import _dino
+from vsodpipe.models.networks import _dino, _downloads
 from vsodpipe.models.networks._backbones import MOBILEVITS, load_backbones, mobilevit
 from vsodpipe.models.networks._blocks import check_pictures, conv_bn_relu
 from vsodpipe.models.networks._dbsnet import augment, encoders
@@ -189,7 +189,8 @@ def axial_attention(q: Tensor, k: Tensor, v: Tensor) -> Tensor:
     messages = []
     for order, back in (((0, 2, 3, 1), (0, 3, 1, 2)), ((0, 3, 2, 1), (0, 3, 2, 1))):
         # the fused kernels need adjacent channels
-        lines = F.scaled_dot_product_attention(*(x.permute(order).contiguous() for x in (q, k, v)))
+        query, key, value = (x.permute(order).contiguous() for x in (q, k, v))
+        lines = F.scaled_dot_product_attention(query, key, value)
         messages.append(lines.permute(back))
     return torch.cat(messages, 1)
 
@@ -291,6 +292,10 @@ class DBSNet(nn.Module):
         """Return the frozen networks that inference runs besides this one."""
         return (_dino.backbone(next(self.parameters()).device),) if self.has_dinov2 else ()
 
+    def pretrained_weights(self) -> dict[str, str]:
+        """Return name and SHA-256 of the downloaded weights that its results depend on."""
+        return {_downloads.DINO: _downloads.SHA256[_downloads.DINO]} if self.has_dinov2 else {}
+
     def forward(
         self, img: Tensor, flow: Tensor, features: Tensor | None = None
     ) -> dict[str, Tensor]:
@@ -301,8 +306,8 @@ class DBSNet(nn.Module):
         at half of it with the option `subpixel`. `features` are those of the frozen encoder, if
         they were cached; `flow` may then also be vectors at half the size.
         """
-        images = {"img": img, "flow": flow} if features is None else {"img": img}
-        check_pictures("dbsnet", clips=True, multiple=32, **images)
+        if features is None:
+            check_pictures("dbsnet", clips=True, multiple=32, img=img, flow=flow)
         levels = zip(*self._encode_streams(img, flow, features), strict=True)
         fused = []
         for level, (a, m) in enumerate(levels):  # each (N, C, h, w)

@@ -9,13 +9,13 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.errors import counted, few
+from vsodpipe.flows import shots
 from vsodpipe.io.memory import Image
-from vsodpipe.models.networks import _over_time
 from vsodpipe.predict import bars, object_motion
 from vsodpipe.predict.film import Film
 from vsodpipe.runtime.progress import Reporter
 
-SIZE = _over_time.THUMBNAIL[::-1]
+SIZE = shots.THUMBNAIL[::-1]
 STILL = 0.3
 """Mean difference of two frames in grey levels below which nothing moves."""
 SHORTEST_REST = 3
@@ -124,7 +124,7 @@ class SceneCheck:
         is_still = max(self._changes, default=0) < STILL
         if is_still and all(all(rests) or not any(rests) for rests in zip(*self._rests)):  # noqa: B905
             warnings = ["nothing moves in it, so the maps are guesses."]
-        if cuts := [name(self._runs[t].start) for t in _over_time.cuts(self._changes)]:
+        if cuts := [name(self._runs[t].start) for t in shots.find_cuts(self._changes)]:
             warnings.append(
                 f"seems to have cuts (at frame {few(cuts)}). Maps next to a cut may be wrong."
             )

@@ -36,11 +36,16 @@ PLUG_INS = {
     "vsodpipe.flows.engines": ("vsodpipe.flows",),
     "vsodpipe.models.networks": (
         *("vsodpipe.models", "vsodpipe.models.recipe"),
-        *("vsodpipe.flows", "vsodpipe.synthetic"),
+        *("vsodpipe.flows", "vsodpipe.flows.shots", "vsodpipe.synthetic"),
     ),
 }
 """Packages of plug-ins, and their allowed imports besides `SHARED` and themselves."""
-SHARED = ("vsodpipe.errors", "vsodpipe.runtime.devices", "vsodpipe.io.torch_file")
+SHARED = (
+    "vsodpipe.errors",
+    "vsodpipe.runtime.devices",
+    "vsodpipe.runtime.downloads",
+    "vsodpipe.io.torch_file",
+)
 
 
 def sources() -> dict[str, Path]:
@@ -251,6 +256,7 @@ def test_flag_list() -> None:
         | {"--json", "--quiet", "-q"},
         "inspect": {"--network", "--json"},
         "doctor": {"--json"},
+        "download": {"--out", "--json", "--quiet", "-q"},
         "report": {"--quoted"}
         | {"--manifest", "--out", "--protocol", "--frames", "--resize", "--workers"}
         | {"--partial", "--json", "--quiet", "-q"},

@@ -1,4 +1,4 @@
-"""The main job without a GPU: `vsodpipe train dbsnet` runs its stage `cpu`. DINOv2 has a stand-in."""
+"""The main job without a GPU: `train dbsnet` runs its stage `cpu`. DINOv2 has a stand-in."""
 
 import json
 import shlex

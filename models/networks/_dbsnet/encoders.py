@@ -23,6 +23,7 @@ class FrozenDino(nn.Module):
 
     provenance = {
         "weights": _downloads.DINO,
+        "weights_sha256": _downloads.SHA256[_downloads.DINO],
         "layers": list(_dino.LAYERS),
         "stride": TOKEN_STRIDE,
     }
