@@ -114,21 +114,29 @@ class ShardCache:
                 self._make_room(size)
                 handle, partial = tempfile.mkstemp(".partial", path.name, self.folder)
                 stack.callback(remove, Path(partial))
-                stack.callback(os.close, handle)
+                file = stack.enter_context(open(handle, "wb"))
                 stack.enter_context(locks.exclusive(Path(partial)))  # marks it as in use
-                os.truncate(handle, size)
-                os.pwrite(handle, first, 0)
+                file.truncate(size)
+                file.write(first)
+            writing = threading.Lock()
 
             def part(start: int) -> None:
                 end = min(start + PART_BYTES, size)
                 data = retry(lambda: system.cat_file(where, start=start, end=end), url)
                 if len(data) != end - start:
                     raise DataError(f"{url}: got {len(data)} bytes, expected {end - start}.")
-                os.pwrite(handle, data, start)
+                with writing:
+                    file.seek(start)
+                    file.write(data)
 
             with ThreadPoolExecutor(IN_FLIGHT) as pool:
                 list(pool.map(part, range(len(first), size, PART_BYTES)))
-            os.replace(partial, path)
+            file.close()  # Windows neither renames nor replaces an open file
+            try:
+                os.replace(partial, path)
+            except PermissionError:
+                if not path.exists():  # else another process has downloaded it, too
+                    raise
 
     def _make_room(self, size: int) -> None:
         """Delete the least recently used files until `size` more bytes fit."""
@@ -138,7 +146,7 @@ class ShardCache:
             raise DataError(f"{self.folder}: cannot be written: {error.strerror}.") from error
         cached = []
         for file in self.folder.glob("*.shard*"):
-            with suppress(FileNotFoundError, BlockingIOError):
+            with suppress(FileNotFoundError, BlockingIOError, PermissionError):
                 status = file.stat()
                 cached.append((status.st_mtime, status.st_size, file))
                 age = abs(time.time() - status.st_mtime)  # abs: the clock may have been set back
@@ -151,6 +159,6 @@ class ShardCache:
             if total + size <= self.limit:
                 return
             if file.suffix == ".shard":
-                with suppress(FileNotFoundError):
-                    file.unlink()
-                total -= bytes_
+                with suppress(PermissionError):  # on Windows, while it is being read
+                    file.unlink(missing_ok=True)
+                    total -= bytes_

@@ -1,4 +1,4 @@
-"""Reading bytes from the files of a store: local ones with preadv, remote ones through fsspec.
+"""Reading bytes from the files of a store: local ones directly, remote ones through fsspec.
 
 Remote ranges are requested in parallel. With a cache, shards are downloaded whole on first use. A
 server that only sends whole files (`python -m http.server`) gets a temporary cache.
@@ -8,6 +8,7 @@ import logging
 import os
 import shutil
 import tempfile
+import threading
 import weakref
 from collections.abc import Sequence
 from contextlib import suppress
@@ -39,11 +40,29 @@ Range = tuple[str, int, int]
 class _Open:
     """An open file that is closed when nothing refers to it any more."""
 
-    def __init__(self, number: int) -> None:
-        self.number = number
+    def __init__(self, path: str | Path) -> None:
+        self.number = -1  # for __del__, if opening fails
+        self.number = os.open(path, os.O_RDONLY | getattr(os, "O_BINARY", 0))
+        self._lock = threading.Lock()
+        self._process = os.getpid()
 
     def __del__(self) -> None:
-        os.close(self.number)
+        if self.number >= 0:
+            os.close(self.number)
+
+    @property
+    def is_usable(self) -> bool:
+        """False after a fork if reads seek, as the position is shared with the parent."""
+        return hasattr(os, "preadv") or self._process == os.getpid()
+
+    def read_at(self, views: Sequence[memoryview], start: int) -> int:
+        """Read from byte `start` into `views`, and return the number of bytes, possibly fewer."""
+        if hasattr(os, "preadv"):
+            return os.preadv(self.number, views[:_IOV_MAX], start)
+        # Windows has no reads at a position
+        with self._lock, open(self.number, "rb", buffering=0, closefd=False) as file:
+            file.seek(start)
+            return file.readinto(views[0]) or 0
 
 
 class Files:
@@ -51,6 +70,8 @@ class Files:
 
     def __init__(self, url: str, cache: Path | None, cache_bytes: int) -> None:
         self.url, self.local = url, "://" not in url
+        self.location = os.path.abspath(url) if self.local else url
+        """The URL, or a path that stays valid when the working directory changes."""
         _allow_open_files()
         self.cache = ShardCache(cache, cache_bytes) if cache and not self.local else None
         self.stamp = ""
@@ -63,6 +84,17 @@ class Files:
     def path(self, name: str) -> str:
         return f"{self.url}/{name}" if name else self.url
 
+    def _local_path(self, name: str) -> str:
+        return os.path.join(self.location, name) if name else self.location
+
+    def identify(self, name: str) -> tuple[int, ...] | None:
+        """Return what changes when a local file is replaced; None if it is missing or remote."""
+        try:
+            status = os.stat(self._local_path(name)) if self.local else None
+        except OSError:
+            return None
+        return status and (status.st_ino, status.st_size, status.st_mtime_ns)
+
     def whole(self, names: Sequence[str]) -> Sequence[Data]:
         """Return the content of several files at once. Raises DataError if one is missing."""
         if self.local:
@@ -72,7 +104,7 @@ class Files:
     def size(self, name: str) -> int | None:
         """Return the size of a local file in bytes, None if it is missing or remote."""
         try:
-            return os.stat(self.path(name)).st_size if self.local else None
+            return os.stat(self._local_path(name)).st_size if self.local else None
         except OSError:
             return None
 
@@ -96,15 +128,15 @@ class Files:
             if self.cache is None:
                 system, path = remote.filesystem(self.url)
                 return system.open(path, "rb")
-        file = self._open("")  # closes when it goes out of scope
+        file = self._open_anew("")  # closes when it goes out of scope
         return os.fdopen(os.dup(file.number), "rb")
 
     def read_into(self, name: str, start: int, slots: Sequence[NDArray[Any]]) -> None:
         """Read consecutive bytes of a file into C-contiguous arrays, beginning at `start`."""
         file = self._open(name)
         views = [slot.data.cast("B") for slot in slots]
-        while views:  # preadv may return early
-            count = os.preadv(file.number, views[:_IOV_MAX], start) if start >= 0 else 0
+        while views:  # a read may return early
+            count = file.read_at(views, start) if start >= 0 else 0
             if not count:
                 raise corrupt(self.path(name), "truncated")
             start += count
@@ -129,23 +161,26 @@ class Files:
         make threads wait for each other.
         """
         file = self._opened.get(name)
-        if file is not None:
+        if file is not None and file.is_usable:
             return file
+        file = self._open_anew(name)
+        if self.cache is None:  # cached files are opened each time, to update their last use
+            while len(self._opened) >= MOST_OPEN:
+                self._opened.pop(next(iter(self._opened.copy()), ""), None)  # the oldest one
+            self._opened[name] = file
+        return file
+
+    def _open_anew(self, name: str) -> _Open:
         try:
-            while self.cache is not None:  # opened each time, to update its last use
+            while self.cache is not None:
                 with suppress(FileNotFoundError):  # evicted in the meantime
-                    local = self.cache.local(self.path(name), self.stamp)
-                    return _Open(os.open(local, os.O_RDONLY))
-            file = _Open(os.open(self.path(name), os.O_RDONLY))
+                    return _Open(self.cache.local(self.path(name), self.stamp))
+            return _Open(self._local_path(name))
         except OSError as error:
             raise DataError(
                 f"{self.path(name)}: cannot be read: {error.strerror}. "
                 "Copy the store again or re-pack it."
             ) from error
-        while len(self._opened) >= MOST_OPEN:
-            self._opened.pop(next(iter(self._opened.copy()), ""), None)  # the oldest one
-        self._opened[name] = file
-        return file
 
     def _many(self, wanted: Sequence[tuple[str, int | None, int | None]]) -> Sequence[Data]:
         """Read ranges of remote files in parallel, and retry failed ones.
@@ -186,10 +221,22 @@ class Files:
             f"{self.url}: its server sends whole files instead of parts. They are downloaded to a "
             "temporary folder; train with --cache-dir to keep them for the next run."
         )
-        folder = Path(tempfile.mkdtemp(prefix="vsodpipe-"))
-        weakref.finalize(self, shutil.rmtree, folder, ignore_errors=True)
+        folder = make_temporary_folder(self)
         self.cache = ShardCache(folder, shutil.disk_usage(folder).free // 2)
         return self.ranges(ranges)
+
+
+def make_temporary_folder(owner: object) -> Path:
+    """Return a new folder that is deleted with `owner`, but not with its copy in a forked worker."""
+    folder = Path(tempfile.mkdtemp(prefix="vsodpipe-"))
+    process = os.getpid()
+
+    def delete() -> None:
+        if os.getpid() == process:
+            shutil.rmtree(folder, ignore_errors=True)
+
+    weakref.finalize(owner, delete)
+    return folder
 
 
 @cache

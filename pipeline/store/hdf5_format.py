@@ -11,7 +11,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -27,6 +27,8 @@ from vsodpipe.store.zarr_format import shard_file
 SUFFIXES = (".h5", ".hdf5")
 TRIAL_SECONDS = 60
 """CPU time after which reading the metadata counts as hanging."""
+_WINDOWS_CRASH = 0xC0000000
+"""The lowest exit code of a crashed process on Windows."""
 
 
 def assemble(target: Path, attributes: dict[str, Any], tables: schema.Tables, folder: Path) -> None:
@@ -99,18 +101,26 @@ def _try(url: str, _version: tuple[int, ...]) -> None:
     """
     call = [sys.executable, "-P", "-m", __name__, url, str(TRIAL_SECONDS)]
     silent = subprocess.DEVNULL
-    ended = subprocess.run(call, stdin=silent, stdout=silent, stderr=silent)
-    if ended.returncode < 0:
-        what = "hangs" if ended.returncode == -signal.SIGXCPU else "crashes"
-        raise schema.corrupt(url, f"the HDF5 library {what} when reading it")
+    # without a limit of CPU time, as on Windows, the clock decides
+    timeout = None if hasattr(signal, "SIGXCPU") else 10 * TRIAL_SECONDS
+    hangs = schema.corrupt(url, "the HDF5 library hangs when reading it")
+    try:
+        ended = subprocess.run(call, stdin=silent, stdout=silent, stderr=silent, timeout=timeout)
+    except subprocess.TimeoutExpired as error:
+        raise hangs from error
+    if timeout is None and ended.returncode == -signal.SIGXCPU:
+        raise hangs
+    if not 0 <= ended.returncode < _WINDOWS_CRASH:
+        raise schema.corrupt(url, "the HDF5 library crashes when reading it")
 
 
 def _read_limited(url: str, seconds: int) -> None:
     """Read the metadata of a file with limited CPU time and without core dumps."""
-    import resource  # missing on some systems, where files are opened without this test
+    with suppress(ImportError):  # not on Windows
+        import resource
 
-    for limit, most in ((resource.RLIMIT_CPU, seconds), (resource.RLIMIT_CORE, 0)):
-        resource.setrlimit(limit, (most, resource.getrlimit(limit)[1]))
+        for limit, most in ((resource.RLIMIT_CPU, seconds), (resource.RLIMIT_CORE, 0)):
+            resource.setrlimit(limit, (most, resource.getrlimit(limit)[1]))
     _read(Files(url, None, 0))
 
 

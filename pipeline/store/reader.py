@@ -1,16 +1,17 @@
 """Reading stores.
 
-    store = Store("datasets/DAVIS_train.zarr")    # or .h5, or s3://bucket/DAVIS_train.zarr
+    store = Store("datasets/DAVIS_train.zarr")    # or .h5, .zip, s3://bucket/DAVIS_train.zarr
     store.read_into([5, 17, 18], "img", batch)    # batch: uint8 (3, H, W, 3)
 
 The arrays are img, gt, flow (int16 u, v), flow_picture (RGB), depth and thermal. Missing, truncated
-or changed data raises an error: the checksum of each frame is verified on first read. Stores can be
+or changed data raises an error: the checksum of each frame is verified on first read, for a remote
+store on every read, and a store that was packed anew since it was opened is refused. Stores can be
 pickled, and used after a fork.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -18,9 +19,11 @@ from numpy.typing import NDArray
 from vsodpipe.errors import DataError, unknown
 from vsodpipe.io.files import one_line
 from vsodpipe.manifest.schema import one_part, plain
-from vsodpipe.store import hdf5_format, schema, shards, zarr_format
+from vsodpipe.store import containers, schema, shards, zarr_format
 from vsodpipe.store.features import FeatureArray, FeatureLayout
 from vsodpipe.store.fetch import Files
+
+T = TypeVar("T")
 
 CACHE_BYTES = 16 * 2**30
 Indices = Sequence[int] | NDArray[np.int64]
@@ -47,16 +50,20 @@ class _Run(NamedTuple):
 class Store:
     """An open store. Frames are numbered over all videos, from 0.
 
-    `url` is a path or fsspec URL. Remote stores are read with parallel range requests; with a
-    folder as `cache`, shards are downloaded whole on first use and kept there, up to `cache_bytes`.
+    `url` is the path or fsspec URL of a zarr folder, a zip of one, or an HDF5 file, under any name.
+    Remote stores are read with parallel range requests; with a folder as `cache`, shards are
+    downloaded whole on first use and kept there, up to `cache_bytes`.
     Raises DataError if it is not a store, damaged or incomplete.
     """
 
     def __init__(self, url: str, cache: Path | None = None, cache_bytes: int = CACHE_BYTES) -> None:
         self.url = url.rstrip("/")
-        self._files = Files(self.url, cache, cache_bytes)
-        load = hdf5_format.load if self.url.endswith(hdf5_format.SUFFIXES) else zarr_format.load
-        parts = load(self._files)
+        self.container = containers.detect_container(self.url) or "zarr"
+        """zarr, zip or hdf5."""
+        self._root = zarr_format.ROOT if self.container == "zarr" else ""
+        # before the metadata is read, so that a pack in between is noticed
+        self._identity = Files(self.url, None, 0).identify(self._root)
+        self._files, parts = containers.open_container(self.url, self.container, cache, cache_bytes)
         about, tables = parts.about, parts.tables
         self.attributes, self._pixels = about.model_dump(mode="json"), parts.pixels
         self.dataset = about.dataset
@@ -236,6 +243,46 @@ class Store:
                     f"got {out.dtype} {out.shape}"
                 )
             out[~self._has[key][frames]] = 0
+        self._read_checked(lambda: self._read_frames(frames, group, outs))
+
+    def _read_checked(self, read: Callable[[], T]) -> T:
+        """Return `read()`. Raises DataError if the store was packed anew since it was opened."""
+        while True:
+            identity = self._identity
+            try:
+                result = read()
+            except DataError as error:
+                if self._files.identify(self._root) != identity:
+                    self._check_fingerprint()
+                elif not self._files.local and isinstance(error, shards.CorruptError):
+                    self._check_fingerprint()
+                raise
+            latest = self._files.identify(self._root)
+            if latest == identity:
+                return result
+            # Metadata may be rewritten, or the store copied again, with the same frames.
+            self._check_fingerprint()
+            for checked in self._checked.values():
+                checked[:] = False
+            self._identity = latest
+
+    def _check_fingerprint(self) -> None:
+        """Raise DataError unless the store at the URL still has the content that was opened."""
+        try:
+            _, parts = containers.open_container(self._files.location, self.container, None, 0)
+        except DataError as error:
+            raise DataError(
+                f"{self.url}: was removed or damaged while it was open. {error}"
+            ) from error
+        if parts.about.fingerprint != self.fingerprint:
+            raise DataError(
+                f"{self.url}: was packed anew while it was open, and holds other data now. Run "
+                "the command again, or create the dataset again."
+            )
+
+    def _read_frames(
+        self, frames: NDArray[np.int64], group: int, outs: Mapping[str, NDArray[Any]]
+    ) -> None:
         coded = []
         for run in self._runs(outs, group, frames):
             if run.codec != "raw" or not self._files.direct:
@@ -293,6 +340,9 @@ class Store:
 
     def chunk(self, index: int, key: str) -> bytes | None:
         """Return an encoded frame, None without `key`. Raises DataError if it was damaged."""
+        return self._read_checked(lambda: self._read_chunk(index, key))
+
+    def _read_chunk(self, index: int, key: str) -> bytes | None:
         for run in self._runs([key], int(self._group[index]), np.array([index])):
             (data,) = self._files.ranges([(run.file, run.start, run.end)])
             self._checked[key][index] = False
@@ -321,8 +371,11 @@ class Store:
         return self._pixels[self.groups[group].path, key]
 
     def _confirm(self, run: _Run, index: int, chunk: shards.Data | NDArray[Any]) -> None:
-        """Verify the checksum of a frame when it is read for the first time."""
-        if not self._checked[run.key][index]:
+        """Verify the checksum of a frame when it is read for the first time.
+
+        Remote frames are always verified: nothing else tells that their store was replaced.
+        """
+        if not (self._files.local and self._checked[run.key][index]):
             if shards.crc32c(chunk) != self._crc[index, self.arrays.index(run.key)]:
                 reason = f"checksum mismatch in frame {self._names[index]}"
                 raise shards.corrupt(self._files.path(run.file), reason)

@@ -116,6 +116,10 @@ def parse_index(data: Data, where: str, size: int | None = None) -> NDArray[np.u
     return index
 
 
-def corrupt(where: str, reason: str) -> DataError:
+class CorruptError(DataError):
+    """A file of a store does not hold what the store's metadata says."""
+
+
+def corrupt(where: str, reason: str) -> CorruptError:
     """Return the error for a damaged file of a store."""
-    return DataError(f"{where}: corrupt: {reason}. Copy the store again or re-pack it.")
+    return CorruptError(f"{where}: corrupt: {reason}. Copy the store again or re-pack it.")

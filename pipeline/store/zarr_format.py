@@ -19,6 +19,9 @@ from vsodpipe.store.fetch import Files
 if TYPE_CHECKING:
     from zarr.core.buffer import Buffer
 
+ROOT = "zarr.json"
+"""The file with the attributes of a store."""
+
 
 def shard_file(array: str, number: int) -> str:
     """Return the file name of a shard; `array` includes the path of its group."""
@@ -87,11 +90,11 @@ def _codecs(codec: shards.Codec) -> dict[str, Any]:
 
 def load(files: Files) -> schema.Parts:
     """Open a zarr store. Raises DataError if it is incomplete, or not what `pack` writes."""
-    where = files.path("zarr.json")
+    where = files.path(ROOT)
     try:
-        (data,) = files.whole(["zarr.json"])
+        (data,) = files.whole([ROOT])
     except DataError as error:
-        if "://" not in files.url and not Path(files.url, "zarr.json").exists():
+        if "://" not in files.url and files.size(ROOT) is None:
             reason = "it has no zarr.json" if Path(files.url).exists() else "no such folder"
         else:
             reason = str(error).rstrip(".")

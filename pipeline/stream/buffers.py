@@ -18,12 +18,18 @@ from vsodpipe.runtime.devices import torch_thread_pool
 T = TypeVar("T")
 R = TypeVar("R")
 
+MAX_SHAPES = 16
+"""Shapes that are kept for reuse; a batch with references and all inputs has about 12."""
+MAX_ARRAYS = 64
+"""Arrays of one shape that are kept for reuse."""
+
 
 class Buffers:
     """Arrays for batches, reused when nothing else refers to them.
 
     New memory causes page faults, which take up to half of the time to fill a batch. `pinned`
-    memory comes from torch's own cache, which knows about pending copies to the GPU.
+    memory comes from torch's own cache, which knows about pending copies to the GPU. Only the
+    most recently used shapes are remembered, so samples of many sizes do not fill the memory.
     """
 
     def __init__(self) -> None:
@@ -39,10 +45,15 @@ class Buffers:
         if pinned:
             return _memory(shape, dtype, pinned)
         with self._lock:
-            arrays = self._held.setdefault((shape, dtype), [])
+            arrays = self._held.pop((shape, dtype), [])
+            self._held[shape, dtype] = arrays  # the most recently used shape comes last
+            if len(self._held) > MAX_SHAPES:
+                del self._held[next(iter(self._held))]
             for number in range(len(arrays)):
                 if _references(arrays, number) == _UNUSED:
                     return arrays[number]
+            if len(arrays) >= MAX_ARRAYS:  # the caller keeps its samples
+                del arrays[0]
             arrays.append(_memory(shape, dtype, pinned))
             return arrays[-1]
 
@@ -56,7 +67,10 @@ def _memory(shape: tuple[int, ...], dtype: np.dtype[Any], pinned: bool) -> NDArr
     size = max(1, math.prod(shape) * dtype.itemsize)
     if size > _HUGE:
         size = -(-size // _HUGE) * _HUGE
-    pages = mmap.mmap(-1, size, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS)
+    if hasattr(mmap, "MAP_PRIVATE"):  # not shared with forked workers
+        pages = mmap.mmap(-1, size, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS)
+    else:  # Windows
+        pages = mmap.mmap(-1, size)
     if hasattr(mmap, "MADV_HUGEPAGE"):
         with suppress(OSError):  # not supported by this kernel
             pages.madvise(mmap.MADV_HUGEPAGE)

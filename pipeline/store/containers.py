@@ -1,0 +1,61 @@
+"""Recognising and opening the container of a store: a zarr folder, a zip of one, or an HDF5 file."""
+
+import os
+from contextlib import suppress
+from pathlib import Path
+from typing import Literal
+
+from vsodpipe.errors import DataError
+from vsodpipe.store import hdf5_format, schema, zarr_format
+from vsodpipe.store.fetch import Files
+from vsodpipe.store.zip_files import ZipFiles
+
+Container = Literal["zarr", "zip", "hdf5"]
+
+SUFFIXES: dict[str, Container] = {
+    ".zarr": "zarr",
+    ".zip": "zip",
+    **dict.fromkeys(hdf5_format.SUFFIXES, "hdf5"),
+}
+SIGNATURES: dict[bytes, Container] = {b"PK\x03\x04": "zip", b"\x89HDF": "hdf5"}
+"""The first bytes of a store that is a single file."""
+SIGNATURE_BYTES = 4
+
+
+def detect_container(url: str) -> Container | None:
+    """Return the container at a path or URL, None if there is no store.
+
+    Local content decides before the name does. At a URL the name decides first, which saves
+    requests.
+    """
+    url = url.rstrip("/")
+    by_name = next((kind for end, kind in SUFFIXES.items() if url.lower().endswith(end)), None)
+    if "://" in url:
+        return by_name or _detect_remote(url)
+    if os.path.isfile(f"{url}/{zarr_format.ROOT}"):
+        return "zarr"
+    if os.path.isdir(url):
+        return by_name if by_name == "zarr" else None
+    if os.path.isfile(url):
+        with suppress(OSError), open(url, "rb") as file:
+            return SIGNATURES.get(file.read(SIGNATURE_BYTES), by_name)
+    return by_name
+
+
+def _detect_remote(url: str) -> Container | None:
+    files = Files(url, None, 0)
+    with suppress(DataError):
+        files.whole([zarr_format.ROOT])
+        return "zarr"
+    with suppress(DataError):
+        return SIGNATURES.get(bytes(files.ranges([("", 0, SIGNATURE_BYTES)])[0]))
+    return None
+
+
+def open_container(
+    url: str, container: Container, cache: Path | None, cache_bytes: int
+) -> tuple[Files, schema.Parts]:
+    """Return the files and the metadata of a store. Raises DataError if it is not a valid one."""
+    files = (ZipFiles if container == "zip" else Files)(url, cache, cache_bytes)
+    load = hdf5_format.load if container == "hdf5" else zarr_format.load
+    return files, load(files)
