@@ -6,8 +6,8 @@ DATA has the folders JPEGImages/480p, Annotations/480p and FLOW (colour pictures
 video. All variants return the same batches: img, gt and flow of random frames at training size,
 as normalised float32 or uint8. Each runs in its own process with one thread, and they take turns in
 random order. Ratios are of the median CPU time, relative to `files, PIL`, which loads files like
-published training code. The script also measures packing, several threads, the first epoch over
-HTTP and S3, and how long a training step waits for data.
+published training code. The script also measures packing, augmentation, several threads, the first
+epoch over HTTP and S3, and how long a training step waits for data.
 
 MosaicML Streaming, LitData, WebDataset and h5py are included if they are installed.
 
@@ -33,6 +33,7 @@ from multiprocessing import get_context
 from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import cv2
 import numpy as np
@@ -48,6 +49,7 @@ from vsodpipe.store import shards
 from vsodpipe.store.pack import job as pack_job
 from vsodpipe.store.pack.plan import PackOptions
 from vsodpipe.store.reader import Store
+from vsodpipe.stream import batch as stream_batch
 from vsodpipe.stream import loader as stream_loader
 from vsodpipe.stream import readers
 from vsodpipe.stream.dataset import VideoDataset
@@ -252,6 +254,37 @@ def augmented(source: Source, size: int, batch: int) -> dict[str, dict[str, floa
     return result
 
 
+def compare_augmentations(source: Source, size: int, clip: int, rounds: int) -> dict[str, Any]:
+    """Return the CPU time per float32 frame in ms with DBSNet's augmentations, reading included.
+
+    Ours and torchvision's take turns on the same batches, with the same random draws.
+    `mean_difference` is between their results, in grey levels.
+    """
+    import stream_augment
+
+    clips = clips_of(source, size, clip, max(1, 16 // clip), False, AUGMENTS["all, as DBSNet"])
+    variants = {"ours": stream_batch.augment, "torchvision": stream_augment.augment}
+    seconds: dict[str, list[float]] = {name: [] for name in variants}
+    differences: dict[str, list[float]] = {"img": [], "flow": [], "gt": []}
+    for epoch in range(rounds + 1):
+        items = next(clips.batches(epoch, 0))
+        batches = []
+        for name, variant in variants.items():
+            with mock.patch.object(stream_batch, "augment", variant):
+                start = time.process_time()
+                batches.append(clips.batch(items))
+                seconds[name].append((time.process_time() - start) / (len(items) * clip))
+        for key, values in differences.items():
+            levels = 255 * (statistics.mean(STD) if key == "img" else 1)
+            values.append(levels * float((batches[0][key] - batches[1][key]).abs().mean()))
+    ms = {name: 1e3 * statistics.mean(values[1:]) for name, values in seconds.items()}
+    return {
+        **{name: round(value, 2) for name, value in ms.items()},
+        "ratio": round(ms["torchvision"] / ms["ours"], 2),
+        "mean_difference": {k: round(statistics.mean(v), 2) for k, v in differences.items()},
+    }
+
+
 def rate(clips: stream_loader.Clips, workers: int, start: float, seconds: float) -> float:
     """Return the frames/s of a loader; measuring begins at time `start`, after a warm-up."""
     batches = (b for n in itertools.count() for b in stream_loader.loader(clips, n, 0, workers))
@@ -335,7 +368,9 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--clip", type=int, default=1)
     parser.add_argument("--batch", type=int, default=8, help="samples in a batch")
     parser.add_argument("--rounds", type=int, default=7, help="measured rounds, after a warm-up")
-    parser.add_argument("--only", choices=["batches", "rest"], help="only this part of the report")
+    parser.add_argument(
+        "--only", choices=["batches", "augment", "rest"], help="only this part of the report"
+    )
     return parser.parse_args()
 
 
@@ -361,14 +396,17 @@ def report(chosen: argparse.Namespace, scratch: Path) -> None:
         f", torch {torch.__version__}, {len(frames)} frames, {size} px, clips of {chosen.clip}, "
         f"batch {chosen.batch}: {' '.join(sys.argv)}"
     )
-    if chosen.only != "rest":
+    if chosen.only in (None, "augment"):
+        times = compare_augmentations(sources["raw"], size, chosen.clip, chosen.rounds)
+        print("augmentations of DBSNet, ms per frame:", json.dumps(times))
+    if chosen.only in (None, "batches"):
         for compression in ("jpeg", "small"):
             sources[compression] = packed(
                 data, scratch / compression, chosen.flow, size, compression
             )
         compare(chosen, scratch, sources, files)
         print(sizes(sources, files))
-    if chosen.only != "batches":
+    if chosen.only in (None, "rest"):
         import stream_remote
 
         print(f"packing: {len(frames) / packing:.0f} frames/s of CPU time")

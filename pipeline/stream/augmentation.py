@@ -1,67 +1,124 @@
-"""Change the clips of a training: crop, flip, rotation and colours, with torchvision.
+"""Augment the clips of a training: crop, flip, rotation and colours.
 
-All frames of a clip get the same change. Flow vectors are flipped, rotated and scaled with the
-frame. Flow colours are not adapted to flips and rotations, as in published training code, unless
-the recipe sets `turn_flow`. See `transforms` for the shapes.
+All frames of a clip get the same change. Flow vectors are flipped and rotated with the frame. Flow
+colours are not adapted to flips and rotations, as in published training code, unless the recipe
+sets `turn_flow`. See `transforms` for the shapes.
+
+The results are those of torchvision's functionals up to rounding. They are computed with OpenCV on
+uint8, frame by frame, so that a frame stays in the processor's cache.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Any
 
+import cv2
 import numpy as np
 import torch
-from torch import Tensor
-from torchvision.transforms.v2 import InterpolationMode
-from torchvision.transforms.v2 import functional as F
+from numpy.typing import NDArray
 
-from vsodpipe.flows.colour import turned
-from vsodpipe.stream.tensor_types import Flow
+from vsodpipe.stream.flow_changes import turn_colours, turn_vectors
 from vsodpipe.stream.transforms import Change, ClipTensors, is_vectors
+
+Image = NDArray[Any]
+"""(H, W, C) or (H, W)."""
+
+_WHITE = (255, 255, 255)
+"""No motion in a flow image."""
+_BLACK = (0, 0, 0)
+_LUMA = np.array([0.2989, 0.587, 0.114])
+"""Weights of red, green and blue in grey."""
+_BOX_SHARE = 9 / 13
+"""Share of a 3x3 box filter in the smoothing that a sharpness of 0 gives."""
+_TRUNCATE = -0.499
+"""Added to a value, it makes OpenCV round down, as torchvision does."""
 
 
 def augment(
-    clip: ClipTensors, change: Change, native: tuple[int, int], *, soft: bool = False
+    clip: ClipTensors,
+    change: Change,
+    native: tuple[int, int],
+    *,
+    soft: bool = False,
+    enlarge_to: tuple[int, int] | None = None,
 ) -> ClipTensors:
     """Return the clip after crop, flip, rotation and colour changes, in this order.
 
     The crop is given in pixels of the frame's `native` (H, W), as a store may hold it smaller.
-    Masks are rotated with nearest-neighbour interpolation, `soft` ones bilinearly.
+    Masks are rotated with nearest-neighbour interpolation, `soft` ones bilinearly. Images that end
+    up smaller than `enlarge_to` (H, W) are resized to it in the same way; shrinking needs the
+    antialiasing of `transforms.resize`.
     """
-    if change.cut != (0, 0):
-        sides = zip(clip["img"].shape[-2:], change.cut, native, strict=True)
-        size = [max(1, side - round(cut * side / whole)) for side, cut, whole in sides]
-        clip = {key: F.center_crop(value, size) for key, value in clip.items()}
+    rows, columns = map(_crop_centre, clip["img"].shape[-2:], change.cut, native)
+    result = {}
+    for key, value in clip.items():
+        cropped = value[..., rows, columns]
+        if is_vectors(value):
+            planes = [_warp(plane, change) for plane in cropped.flatten(0, 1).numpy()]
+            vectors = torch.from_numpy(np.stack(planes)).view(cropped.shape)
+            result[key] = turn_vectors(vectors, mirrored=change.flip, angle=change.angle)
+            continue
+        images = cropped.permute(0, 2, 3, 1).numpy()
+        frames, height, width, channels = images.shape
+        if enlarge_to and height <= enlarge_to[0] and width <= enlarge_to[1]:
+            height, width = enlarge_to
+        nearest = key == "gt" and not soft
+        interpolation = cv2.INTER_NEAREST_EXACT if nearest else cv2.INTER_LINEAR
+        out = np.empty((frames, height, width, channels), np.uint8)
+        for image, place in zip(images, out, strict=True):
+            changed = _augment_image(key, image, change, nearest)
+            cv2.resize(changed, (width, height), place, interpolation=interpolation)
+        result[key] = torch.from_numpy(out).permute(0, 3, 1, 2)
+    return result
+
+
+def _crop_centre(side: int, cut: int, native_side: int) -> slice:
+    length = max(1, side - round(cut * side / native_side))
+    start = round((side - length) / 2)
+    return slice(start, start + length)
+
+
+def _augment_image(key: str, image: Image, change: Change, nearest: bool) -> Image:
+    fill = _WHITE if key == "flow" else _BLACK
+    image = _warp(image, change, fill, nearest=nearest)
+    if key == "flow" and change.turn_flow:
+        return turn_colours(image, mirrored=change.flip, angle=change.angle)
+    return _adjust_colours(image, change.factors) if key == "img" else image
+
+
+def _warp(
+    image: Image, change: Change, fill: tuple[int, ...] = _BLACK, *, nearest: bool = False
+) -> Image:
+    """Flip an image and rotate it about its centre, in one pass."""
+    if not change.angle:
+        return cv2.flip(image, 1) if change.flip else image
+    height, width = image.shape[:2]
+    matrix = cv2.getRotationMatrix2D(((width - 1) / 2, (height - 1) / 2), change.angle, 1.0)
     if change.flip:
-        clip = {key: _moved(F.horizontal_flip, key, value) for key, value in clip.items()}
-    if change.angle:
-        clip = {key: _rotate(key, value, change.angle, soft) for key, value in clip.items()}
-    if change.turn_flow and "flow" in clip and not is_vectors(clip["flow"]):
-        pictures = clip["flow"].permute(0, 2, 3, 1).numpy()
-        recoloured = [
-            turned(picture, mirrored=change.flip, angle=change.angle) for picture in pictures
-        ]
-        clip["flow"] = torch.from_numpy(np.stack(recoloured)).permute(0, 3, 1, 2)
-    return {**clip, "img": _colour(clip["img"], change.factors)}
+        matrix = matrix @ np.array([[-1, 0, width - 1], [0, 1, 0], [0, 0, 1]])
+    interpolation = cv2.INTER_NEAREST if nearest else cv2.INTER_LINEAR
+    return cv2.warpAffine(image, matrix, (width, height), flags=interpolation, borderValue=fill)
 
 
-def _moved(
-    change: Callable[..., Tensor], key: str, value: Tensor, *how: Any, **more: Any
-) -> Tensor:
-    """Apply a geometric function of torchvision, which also adapts flow: see `tensor_types`."""
-    moved: Tensor = change(Flow(value) if key == "flow" else value, *how, **more)
-    return moved.as_subclass(Tensor)
+def _adjust_colours(image: Image, factors: Sequence[float]) -> Image:
+    """Change brightness, contrast, saturation and sharpness, each clipped to 0..255."""
+    brightness, contrast, saturation, sharpness = factors
+    if brightness != 1:
+        image = _scale_levels(image, brightness, 0.0)
+    if contrast != 1:
+        mean_grey = float(_LUMA @ cv2.mean(image)[:3]) + _TRUNCATE
+        image = _scale_levels(image, contrast, (1 - contrast) * mean_grey)
+    if saturation != 1:
+        mix = saturation * np.eye(3) + (1 - saturation) * _LUMA
+        offset = np.full((3, 1), (2 - saturation) * _TRUNCATE)  # of the grey and of the result
+        image = cv2.transform(image, np.hstack([mix, offset]))
+    if sharpness != 1 and min(image.shape[:2]) > 2:
+        blur = (1 - sharpness) * _BOX_SHARE
+        sharpened = cv2.addWeighted(image, 1 - blur, cv2.blur(image, (3, 3)), blur, _TRUNCATE)
+        sharpened[[0, -1]] = image[[0, -1]]  # the border stays as it is
+        sharpened[:, [0, -1]] = image[:, [0, -1]]
+        image = sharpened
+    return image
 
 
-def _rotate(key: str, value: Tensor, angle: float, soft: bool = False) -> Tensor:
-    if key == "gt" and not soft:
-        return F.rotate(value, angle, InterpolationMode.NEAREST)
-    black = [0.0] * value.shape[-3]
-    return _moved(F.rotate, key, value, angle, InterpolationMode.BILINEAR, fill=black)
-
-
-def _colour(img: Tensor, factors: Sequence[float]) -> Tensor:
-    steps = (F.adjust_brightness, F.adjust_contrast, F.adjust_saturation, F.adjust_sharpness)
-    for change, factor in zip(steps, factors, strict=True):
-        if factor != 1:
-            img = change(img, factor)
-    return img
+def _scale_levels(image: Image, factor: float, offset: float) -> Image:
+    return cv2.addWeighted(image, factor, image, 0.0, offset + _TRUNCATE)

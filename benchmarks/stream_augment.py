@@ -1,0 +1,54 @@
+"""The augmentations of a training, written with torchvision's functionals, for `stream.py`.
+
+This is how a training script would do them, and what `vsodpipe.stream.augmentation` must equal up
+to rounding and interpolation.
+"""
+
+from collections.abc import Callable
+from typing import Any
+
+import numpy as np
+import torch
+from torch import Tensor
+from torchvision.transforms.v2 import InterpolationMode
+from torchvision.transforms.v2 import functional as F
+
+from vsodpipe.flows.colour import turned
+from vsodpipe.stream.tensor_types import Flow
+from vsodpipe.stream.transforms import Change, ClipTensors, is_vectors
+
+
+def augment(
+    clip: ClipTensors, change: Change, native: tuple[int, int], *, soft: bool = False, **_: Any
+) -> ClipTensors:
+    """Return the clip after crop, flip, rotation and colour changes, in this order."""
+    if change.cut != (0, 0):
+        sides = zip(clip["img"].shape[-2:], change.cut, native, strict=True)
+        size = [max(1, side - round(cut * side / whole)) for side, cut, whole in sides]
+        clip = {key: F.center_crop(value, size) for key, value in clip.items()}
+    if change.flip:
+        clip = {key: _move(F.horizontal_flip, key, value) for key, value in clip.items()}
+    if change.angle:
+        clip = {key: _rotate(key, value, change.angle, soft) for key, value in clip.items()}
+    if change.turn_flow and "flow" in clip and not is_vectors(clip["flow"]):
+        images = clip["flow"].permute(0, 2, 3, 1).numpy()
+        recoloured = [turned(image, mirrored=change.flip, angle=change.angle) for image in images]
+        clip["flow"] = torch.from_numpy(np.stack(recoloured)).permute(0, 3, 1, 2)
+    img = clip["img"]
+    steps = (F.adjust_brightness, F.adjust_contrast, F.adjust_saturation, F.adjust_sharpness)
+    for adjust, factor in zip(steps, change.factors, strict=True):
+        if factor != 1:
+            img = adjust(img, factor)
+    return {**clip, "img": img}
+
+
+def _move(change: Callable[..., Tensor], key: str, value: Tensor, *how: Any, **more: Any) -> Tensor:
+    moved: Tensor = change(Flow(value) if key == "flow" else value, *how, **more)
+    return moved.as_subclass(Tensor)
+
+
+def _rotate(key: str, value: Tensor, angle: float, soft: bool) -> Tensor:
+    if key == "gt" and not soft:
+        return F.rotate(value, angle, InterpolationMode.NEAREST)
+    black = [0.0] * value.shape[-3]
+    return _move(F.rotate, key, value, angle, InterpolationMode.BILINEAR, fill=black)

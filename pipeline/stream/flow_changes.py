@@ -1,0 +1,97 @@
+"""Adapting flow to what is done to its clip: flips, rotations, and frames that are skipped.
+
+Shapes: T frames of a clip, H W rows and columns.
+"""
+
+import math
+from functools import cache, lru_cache
+from typing import Any
+
+import cv2
+import numpy as np
+import torch
+from numpy.typing import NDArray
+from torch import Tensor
+
+from vsodpipe.flows.colour import turned
+
+_LEVELS = 255
+_HUES = 6 * _LEVELS
+"""Fully saturated colours that uint8 RGB has."""
+
+
+def turn_vectors(flow: Tensor, *, mirrored: bool, angle: float = 0.0) -> Tensor:
+    """Return flow vectors (..., 2, H, W) that point as after a flip and a rotation.
+
+    Left and right are swapped if `mirrored`, then all directions turn counter-clockwise by `angle`
+    degrees. Pixels do not move.
+    """
+    u, v = flow.unbind(-3)
+    if mirrored:
+        u = -u
+    if angle:  # y points down
+        cos = math.cos(math.radians(angle))
+        sin = math.sin(math.radians(angle))
+        return torch.stack([u * cos + v * sin, v * cos - u * sin], -3)
+    return torch.stack([u, v], -3) if mirrored else flow
+
+
+def turn_colours(image: NDArray[Any], *, mirrored: bool, angle: float = 0.0) -> NDArray[Any]:
+    """Do what `turn_vectors` does to a flow image, uint8 (H, W, 3).
+
+    A colour is a grey plus a share of a saturated colour. `flows.colour.turned` is evaluated for
+    the saturated colours alone, and pixels look theirs up, which is several times as fast.
+    """
+    red, green, blue = (cv2.extractChannel(image, channel) for channel in range(3))
+    grey = cv2.min(cv2.min(red, green), blue)
+    chroma = cv2.max(cv2.max(red, green), blue) - grey
+    differences = cv2.merge(
+        [
+            cv2.subtract(red, green, dtype=cv2.CV_16S) + _LEVELS,
+            cv2.subtract(green, blue, dtype=cv2.CV_16S) + _LEVELS,
+        ]
+    )
+    saturated = _look_up(_turn_hues(mirrored, angle), _look_up(_tabulate_hues(), differences))
+    share = cv2.multiply(saturated, cv2.merge([chroma] * 3), scale=1 / _LEVELS)
+    return cv2.add(share, cv2.merge([grey] * 3))
+
+
+def _look_up(table: NDArray[Any], places: NDArray[Any]) -> NDArray[Any]:
+    """Return the entries of `table` at `places`, int16 (H, W, 2) of column and row."""
+    return cv2.remap(table, places, np.empty(0, np.uint16), cv2.INTER_NEAREST)
+
+
+@cache
+def _tabulate_hues() -> NDArray[np.int16]:
+    """Return the place in `_turn_hues` for the row green - blue and the column red - green."""
+    green, red_minus_green = np.mgrid[-_LEVELS : _LEVELS + 1, -_LEVELS : _LEVELS + 1]
+    colours = np.dstack([green + red_minus_green, green, np.zeros_like(green)]).astype(np.float32)
+    degrees = cv2.cvtColor(colours - colours.min(2, keepdims=True), cv2.COLOR_RGB2HSV)[..., 0]
+    columns = np.rint(degrees * _HUES / 360) % _HUES
+    return np.dstack([columns, np.zeros_like(columns)]).astype(np.int16)
+
+
+@lru_cache(16)
+def _turn_hues(mirrored: bool, angle: float) -> NDArray[np.uint8]:
+    """Return what each saturated colour becomes, (1, _HUES, 3)."""
+    hsv = np.full((1, _HUES, 3), (0, 1, _LEVELS), np.float32)
+    hsv[..., 0] = np.arange(_HUES) * 360 / _HUES
+    saturated = np.rint(cv2.cvtColor(hsv, cv2.COLOR_HSV2RGB)).astype(np.uint8)
+    return turned(saturated, mirrored=mirrored, angle=angle)
+
+
+def compose_vectors(steps: NDArray[np.float32]) -> NDArray[np.float32]:
+    """Return the flow (2, H, W) over consecutive flow fields, (T, 2, H, W).
+
+    Each pixel is tracked from field to field. Outside the image, the flow of the border applies.
+    """
+    height, width = steps.shape[-2:]
+    columns = np.arange(width, dtype=np.float32)
+    rows = np.arange(height, dtype=np.float32)[:, None]
+    total: NDArray[np.float32] = steps[0].copy()
+    for step in steps[1:]:
+        x = columns + total[0]
+        y = rows + total[1]
+        for component, plane in zip(total, step, strict=True):
+            component += cv2.remap(plane, x, y, cv2.INTER_LINEAR, borderMode=cv2.BORDER_REPLICATE)
+    return total
