@@ -40,6 +40,7 @@ from vsodpipe.store.pack import job as pack_job
 from vsodpipe.store.pack.plan import PackOptions
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import loader
+from vsodpipe.stream.dataset import Visit
 from vsodpipe.stream.readers import Files
 
 SIZES: dict[str, list[tuple[int, int, int]]] = {
@@ -107,7 +108,9 @@ def sized(videos: int, frames: int, longer: int) -> None:
         clips = step("samples", lambda: loader.Clips([Files(source, split)], STAGE))
         assert step("order", lambda: len(clips.epoch_order(0))) == total
         items = next(clips.batches(0, 0))
-        picks = step("200 picks", lambda: [clips._pick(*i) for i in items * 25])
+        picks = step(
+            "200 picks", lambda: [clips._pick_frames(Visit(i[2], i[:2])) for i in items * 25]
+        )
         assert len(picks) == 200
         if total <= MAPS:
             for video in split.videos:

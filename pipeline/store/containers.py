@@ -1,4 +1,4 @@
-"""Recognising and opening the container of a store: a zarr folder, a zip of one, or an HDF5 file."""
+"""The container of a store: a zarr folder, a zip of one, or an HDF5 file."""
 
 import os
 from contextlib import suppress

@@ -227,7 +227,7 @@ class Files:
 
 
 def make_temporary_folder(owner: object) -> Path:
-    """Return a new folder that is deleted with `owner`, but not with its copy in a forked worker."""
+    """Return a new folder that is deleted with `owner`, but not by a forked worker."""
     folder = Path(tempfile.mkdtemp(prefix="vsodpipe-"))
     process = os.getpid()
 

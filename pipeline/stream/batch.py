@@ -14,12 +14,14 @@ from torch.utils.data import get_worker_info
 from vsodpipe.models.recipe import Augment, Data
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import transforms
+from vsodpipe.stream.augmentation import augment
 from vsodpipe.stream.buffers import Buffers
 from vsodpipe.stream.readers import (
     Reader,
     Sample,
     Take,
     array_type,
+    compose_stored,
     is_zero,
     load_clip,
     read_stored,
@@ -65,12 +67,15 @@ class _Chosen(NamedTuple):
     frames: tuple[int, ...]
     drawn: list[transforms.Change]
     """One for all frames, or one per frame."""
+    step: int
+    """Distance between the frames of a clip; 1 for references."""
 
 
 class Samples:
     """Makes batches from `readers`; may be used by several threads.
 
     With `tell_flips`, a batch also has `flipped`, bool (B, T), for labels that are refined later.
+    With `compose_flow`, the flow vectors of a clip that skips frames lead to its next frame.
     """
 
     def __init__(
@@ -80,9 +85,11 @@ class Samples:
         augment: Augment = PLAIN,
         *,
         tell_flips: bool = False,
+        compose_flow: bool = True,
     ) -> None:
         self._readers, self._data, self._augment = list(readers), data, augment
         self._tell_flips = tell_flips
+        self._compose_flow = compose_flow and data.flow == "vectors"
         self._soft = data.masks == "soft"
         self._changes = transforms.changes(augment)
         keys = dict.fromkeys((*data.aux_inputs, "flow"))
@@ -184,7 +191,8 @@ class Samples:
         drawn = [transforms.NOTHING]
         if self._changes:
             drawn = [transforms.draw(self._augment, pick.draw()) for _ in range(count)]
-        return _Chosen(place, self._videos[pick.reader][pick.video], frames, drawn)
+        step = frames[1] - frames[0] if frames is pick.frames and len(frames) > 1 else 1
+        return _Chosen(place, self._videos[pick.reader][pick.video], frames, drawn, step)
 
     def _from_store(
         self, store: Store, fits: bool, chosen: list[_Chosen], out: dict[str, NDArray[Any]]
@@ -199,6 +207,10 @@ class Samples:
         rows = np.array([clip.video.start + frame for clip in chosen for frame in clip.frames])
         flat = {key: array.reshape(-1, *array.shape[2:]) for key, array in arrays.items()}
         read_stored(store, rows, flat, data.flow, soft=self._soft, take=take)
+        if self._compose_flow and "flow" in arrays:
+            for sample, flow in zip(chosen, arrays["flow"], strict=True):
+                if sample.step > 1:
+                    compose_stored(store, sample.video.number, sample.frames, sample.step, flow)
         if arrays is out and not self._changes:
             return
         for number, sample in enumerate(chosen):
@@ -224,10 +236,11 @@ class Samples:
         if rule == "bicubic":  # before flipping, as that shifts resized masks by a pixel
             parts = [transforms.resize(c, size, rule, soft=soft) for c in parts]
         if any(change != transforms.NOTHING for change in one.drawn):
-            from vsodpipe.stream.augmentation import augment  # torchvision takes seconds to import
-
+            # a flip alone is resized exactly like a sample without augmentation
+            exact = rule != "bilinear" or all(change.only_flips for change in one.drawn)
+            enlarge_to = None if exact else (size[0], size[1])
             parts = [
-                augment(part, change, one.video.native, soft=soft)
+                augment(part, change, one.video.native, soft=soft, enlarge_to=enlarge_to)
                 for part, change in zip(parts, one.drawn, strict=True)
             ]
         parts = [transforms.resize(c, size, rule, soft=soft) for c in parts]

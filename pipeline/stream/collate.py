@@ -59,13 +59,15 @@ def samples_of(batch: Batch) -> list[BatchSample]:
     return [BatchSample(batch, place) for place in range(len(batch["video"]))]
 
 
-def collate(samples: Sequence[BatchSample], *, collate_fn_map: Any = None) -> Batch:
+def collate(samples: Sequence[Fields], *, collate_fn_map: Any = None) -> Batch:
     """Return samples as one batch. Raises DataError for frames of different sizes."""
-    batch = samples[0]._batch
-    if len(batch["video"]) == len(samples) and all(
-        sample.is_part(batch, place) for place, sample in enumerate(samples)
-    ):
-        return Fields(batch)
+    if isinstance(samples[0], BatchSample):
+        batch = samples[0]._batch
+        if len(batch["video"]) == len(samples) and all(
+            isinstance(sample, BatchSample) and sample.is_part(batch, place)
+            for place, sample in enumerate(samples)
+        ):
+            return Fields(batch)
     for key, value in samples[0].items():
         if isinstance(value, Tensor) and len({sample[key].shape for sample in samples}) > 1:
             sizes = sorted({tuple(sample[key].shape[-2:]) for sample in samples})
@@ -79,3 +81,4 @@ def collate(samples: Sequence[BatchSample], *, collate_fn_map: Any = None) -> Ba
 
 
 default_collate_fn_map[BatchSample] = collate
+default_collate_fn_map[Fields] = collate

@@ -1,42 +1,62 @@
-"""Video data sets as a map-style torch data set of frames or clips.
+"""Video datasets as a map-style torch dataset of frames or clips.
 
     data = VideoDataset("manifests/davis.json", "train", frames_per_clip=4, size=(384, 384))
     for batch in DataLoader(data, batch_size=8, shuffle=True):
         batch["img"]  # (8, 4, 3, 384, 384) in 0..1, as batch["flow"]; batch["gt"] has one channel
 
+`vsodpipe train` reads through the same class.
+
 Shapes: B samples of a batch, T frames of a clip, H W rows and columns.
 """
 
 import hashlib
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from functools import cached_property
-from typing import Any, Literal
+import logging
+import operator
+from collections.abc import Container, Iterable, Sequence
+from contextlib import nullcontext
+from dataclasses import replace
+from typing import Any, Literal, NamedTuple, Self
 
 import numpy as np
 import torch
 from numpy.typing import NDArray
-from torch import Tensor
 from torch.utils.data import Dataset
 
-from vsodpipe.errors import DataError, UsageError, check_whole, few, names_of, shell, unknown
-from vsodpipe.manifest.schema import require_flow
-from vsodpipe.models.recipe import Data, is_size
+from vsodpipe import models
+from vsodpipe.errors import DataError, UsageError, check_whole, counted, few, unknown
+from vsodpipe.models.recipe import Data, Stage, is_size, override
 from vsodpipe.store.reader import Store
-from vsodpipe.stream import sampling
+from vsodpipe.stream import order as stream_order
+from vsodpipe.stream import sampling, selection, sources
 from vsodpipe.stream.batch import Pick, Samples
-from vsodpipe.stream.buffers import Buffers
-from vsodpipe.stream.collate import Batch, BatchSample, samples_of
-from vsodpipe.stream.readers import Files, Reader, array_of, usable
-from vsodpipe.stream.sources import Place, open_readers
+from vsodpipe.stream.collate import Batch, BatchSample, Fields, samples_of
+from vsodpipe.stream.prefetch import ShardWindow, is_remote
+from vsodpipe.stream.random_state import keep_random_state
+from vsodpipe.stream.readers import Reader, is_zero, usable
+from vsodpipe.stream.sources import Place
+from vsodpipe.stream.user_transform import Transform, TransformRunner
 
-KEYS = ("img", "flow", "gt", "depth", "thermal")
-FORMS = ("picture", "vectors")
+log = logging.getLogger(__name__)
 
-Transform = Callable[[dict[str, Any]], dict[str, Any]]
+
+class Visit(NamedTuple):
+    """One use of a sample in an epoch."""
+
+    anchor: int
+    """Row of `VideoDataset.anchors`."""
+    seed: tuple[int, ...]
+    """Seed of its random numbers: (seed, epoch, position in the epoch)."""
+
+
+class SampleIndex(int):
+    """An index with what a VideoLoader knows of it, which so passes through a `__getitem__`."""
+
+    visit: Visit
+    read_ahead: list[Batch] | None = None
 
 
 class VideoDataset(Dataset[dict[str, Any]]):
-    """Frames or clips of one or several data sets, with flow and masks.
+    """Frames or clips of one or several datasets, with flow and masks.
 
     A sample is a dict of tensors: `img`, `flow`, `depth` and `thermal` (T, 3, H, W) in 0..1, `gt`
     (T, 1, H, W) of 0 and 1, and `valid` (T,), which is False for frames without a mask and for
@@ -46,27 +66,38 @@ class VideoDataset(Dataset[dict[str, Any]]):
 
     Args:
         source: A manifest (.json, .txt or a URL), a store (a path, a URL, or open), a folder of
-            data, the name of a data set in the data root, or a list of these.
-        split: train, val, test or the name of a data set; required if a source has several.
-        frames_per_clip: Frames of a clip (T). Each annotated frame starts a clip; clips that would
-            pass the end of the video are shifted back.
-        step_between_clips: Start a clip only at every n-th annotated frame.
+            data, the name of a dataset in the data root, or a list of these.
+        split: train, val, test or the name of a dataset; required if a source has several.
+        frames_per_clip: Frames of a clip (T). Each annotated frame starts a clip, and each frame of
+            a dataset without masks; clips that would pass the end of the video are shifted back.
+        step_between_clips: Start a clip only at every n-th of these frames.
         frame_step: Distance between the frames of a clip, reduced for short videos.
         size: Height and width of the samples; by default, they are not resized.
-        keys: What to read, such as ("img", "gt"); by default everything that all data sets have.
+        keys: What to read, such as ("img", "gt"); by default everything that all datasets have, and
+            `gt` if one has it.
         flow: "picture" for the colour image, or "vectors" for (T, 2, H, W), (u, v) in pixels, which
             need a store.
         videos: Names of the videos to use. Hold out whole videos with it: `random_split` would put
             neighbouring frames into both parts.
         transform: A transform of `torchvision.transforms.v2`, or a function, that takes and returns
             a dict of uint8 tensors. Flow has the type `vsodpipe.Flow`. uint8 results become
-            `dtype`.
+            `dtype`. If it picks frames of a clip, `valid` follows.
         dtype: torch.float32, or torch.uint8 for images in 0..255.
+        turn_flow: Whether flips and rotations in `transform` adapt the colours of flow images to
+            the new directions. By default they do not, and a warning says so.
+        compose_flow: With a `frame_step` above 1, whether flow leads to the next frame of the clip.
+            By default, vectors are composed from the stored steps; images cannot be, and a warning
+            says so. False gives the stored flow.
+        weighted: Whether the weights of a manifest apply to a mixture of training datasets. Each
+            sample of a dataset with weight 3 then has three indices. The indices for a fraction,
+            as in 0.5, give random samples of that dataset.
 
     Tensors are channels-last in memory: use `reshape`, not `view`. Data is read in whole batches,
-    so it is fastest with a VideoLoader, or a DataLoader with `num_workers=0`.
+    so it is fastest with a VideoLoader, or a DataLoader with `num_workers=0`. A subclass may
+    override `__getitem__`.
 
-    Raises UsageError for invalid arguments and DataError for invalid files.
+    Raises UsageError for invalid arguments, and DataError for invalid files and for a manifest or
+    store that no longer matches its files.
     """
 
     def __init__(
@@ -83,6 +114,9 @@ class VideoDataset(Dataset[dict[str, Any]]):
         videos: Sequence[str] | None = None,
         transform: Transform | None = None,
         dtype: torch.dtype = torch.float32,
+        turn_flow: bool | None = None,
+        compose_flow: bool | None = None,
+        weighted: bool = True,
     ) -> None:
         check_whole("frames_per_clip", 1 if frames_per_clip is None else frames_per_clip, 1)
         check_whole("step_between_clips", step_between_clips, 1)
@@ -91,234 +125,339 @@ class VideoDataset(Dataset[dict[str, Any]]):
             raise UsageError(f"size: expected (height, width) in pixels, got {size!r}.")
         if transform is not None and not callable(transform):
             raise UsageError(f"transform: expected a function, got {transform!r}.")
-        if not isinstance(flow, str) or flow not in FORMS:
+        if not isinstance(flow, str) or flow not in selection.FORMS:
             raise UsageError(f"flow: expected 'picture' or 'vectors', got {flow!r}.")
         if not isinstance(dtype, torch.dtype) or dtype not in (torch.float32, torch.uint8):
             raise UsageError(f"dtype: expected torch.float32 or torch.uint8, got {dtype}.")
-        self._readers = open_readers(source, split)
-        self.keys = _keys(self._readers, keys, flow)
-        """The keys of img, flow, gt, depth and thermal that samples have."""
-        self.videos = _videos(self._readers, videos)
-        """Names of the videos, as DATASET/VIDEO."""
-        self.transform, self.dtype = transform, dtype
-        self._clip, self._step = frames_per_clip, frame_step
+        check_flag("turn_flow", False if turn_flow is None else turn_flow)
+        check_flag("compose_flow", False if compose_flow is None else compose_flow)
+        check_flag("weighted", weighted)
+        readers = sources.open_readers(source, split)
+        chosen_keys = selection.choose_keys(readers, keys, flow)
+        sources.check_current(readers, with_flow="flow" in chosen_keys)
+        if "flow" in chosen_keys and flow == "picture" and (frames_per_clip or 1) > 1:
+            _check_flow_images(frame_step, compose_flow)
+        names = [reader.dataset for reader in readers]
+        is_cached = any(isinstance(reader, Store) and reader.cache_bytes for reader in readers)
+        data = Data(
+            inputs=tuple(key for key in chosen_keys if key != "gt"),
+            labels="gt" in chosen_keys,
+            sample="frame" if frames_per_clip is None else "clip",
+            clip=frames_per_clip or 1,
+            flow=flow,
+            anchor_stride=dict.fromkeys(names, step_between_clips),
+            window=None if is_cached else 0,
+            uint8=dtype == torch.uint8,
+        )
+        self._set_up(
+            readers,
+            Stage(name="dataset", network=None, data=data),
+            sources.read_weights(readers) if weighted and len(readers) > 1 else None,
+            selection.exclude_videos(readers, videos),
+            frame_step=frame_step,
+            turn_flow=turn_flow,
+        )
+        self.keys = chosen_keys
+        self.transform = transform
         self._size = None if size is None else (size[0], size[1])
-        self._flow = flow
-        self._usable = [usable(reader, "gt" in self.keys) for reader in self._readers]
-        self._starts = self._find_starts(step_between_clips)
-        self._buffers = Buffers()
+        self._compose_flow = compose_flow is None or bool(compose_flow)
+        self._warn_of_unused_videos()
 
-    def _find_starts(self, stride: int) -> NDArray[np.int64]:
-        """Return (reader, video, first frame) of each sample."""
-        selected = set(self.videos)
-        rows = [
-            (number, video, frame)
-            for number, reader in enumerate(self._readers)
-            for video, name in enumerate(reader.videos)
-            if f"{reader.dataset}/{name}" in selected
-            for frame in sampling.anchors(self._usable[number][video], stride)
+    @classmethod
+    def from_recipe(
+        cls,
+        model: str,
+        source: Place | Store | Sequence[Any],
+        split: str | None = None,
+        *,
+        stage: str | None = None,
+        settings: Sequence[str] = (),
+        videos: Sequence[str] | None = None,
+    ) -> Self:
+        """Return the samples of `source` as `vsodpipe train` draws them for a network.
+
+        Size, clips, references, augmentation, normalisation and the weights of datasets are those
+        of the recipe. A VideoLoader with `shuffle=True` and the recipe's seed and batch size gives
+        the batches of a training on this data.
+
+        Args:
+            model: The name of a network, such as "dbsnet", or the file of your own.
+            source: The data, as for the constructor. All of it is used, whatever the recipe names.
+            split: As for the constructor.
+            stage: A stage of the recipe; by default the first.
+            settings: Changes of the recipe as for `--set`, such as ["data.size=[192,320]"].
+            videos: As for the constructor.
+        """
+        stages = models.stages(model)
+        if stage is not None and stage not in stages:
+            raise unknown("stage", stage, stages)
+        chosen = override(stages[stage or next(iter(stages))], settings)
+        chosen = replace(chosen, data=replace(chosen.data, features=False))
+        data = chosen.data
+        readers = sources.open_readers(source, split)
+        for reader in readers:
+            needed = [key for key in selection.KEYS if key in data.inputs or key == "img"]
+            needed = [key for key in needed if not is_zero(key, reader, data)]
+            selection.choose_keys([reader], needed, data.flow)
+        sources.check_current(readers, with_flow=True)
+        dataset = cls.__new__(cls)
+        held_out = selection.exclude_videos(readers, videos)
+        dataset._set_up(readers, chosen, sources.read_weights(readers), held_out)
+        dataset._warn_of_unused_videos()
+        return dataset
+
+    def _set_up(
+        self,
+        readers: Sequence[Reader],
+        stage: Stage,
+        weights: Sequence[float] | None,
+        held_out: Container[tuple[str, str]],
+        *,
+        frame_step: int | None = None,
+        turn_flow: bool | None = None,
+    ) -> None:
+        """Find the samples of `readers`, without the (dataset, video) in `held_out`.
+
+        With a `frame_step`, clips start at their anchor; without, they are drawn as in training.
+        """
+        data = stage.data
+        self.readers = tuple(readers)
+        self.keys = tuple(dict.fromkeys((*data.inputs, *(("gt",) if data.labels else ()))))
+        """The keys of img, flow, gt, depth and thermal that samples have."""
+        self.transform: Transform | None = None
+        self.dtype = torch.uint8 if data.uint8 else torch.float32
+        self._stage = stage
+        self._frame_step = frame_step
+        self._size: tuple[int, int] | None = (data.size[0], data.size[1])
+        self._compose_flow = True
+        self._held_out = held_out
+        self._valid = [usable(reader, data.labels) for reader in readers]
+        self.videos = [
+            f"{reader.dataset}/{video}"
+            for reader in readers
+            for video in reader.videos
+            if (reader.dataset, video) not in held_out
         ]
-        if not rows:
-            raise DataError(
-                f"{few(self.videos)}: no frame has a mask. To read frames without masks, pass keys "
-                'without gt, such as keys=("img", "flow").'
-            )
-        return np.array(rows, np.int64)
+        """Names of the videos, as DATASET/VIDEO."""
+        rows = [self._find_anchors(number) for number in range(len(readers))]
+        self.anchors: NDArray[np.int64] = np.array(sum(rows, []), np.int64).reshape(-1, 3)
+        """(reader, video, frame) of each sample."""
+        if not len(self.anchors):
+            raise self._explain_no_samples()
+        self._counts = [len(part) for part in rows]
+        names = [reader.dataset for reader in readers]
+        factors = weights or [1.0] * len(readers)
+        self._weights = stream_order.balanced(names, self._counts, factors, data.balanced)
+        self._length = stream_order.length(self._counts, self._weights)
+        window = stream_order.REMOTE_WINDOW if any(map(is_remote, readers)) else 0
+        window = window if data.window is None else data.window
+        self.window = ShardWindow(readers, self.anchors, data, window) if window else None
+        """The shards that are shuffled together; None if all samples are."""
+        if self.window is not None:
+            self.window.warn_of_small_cache()
+        self._makers: dict[bool, Samples] = {}
+        self._runner = TransformRunner(clips=data.sample != "frame", turn_flow=turn_flow)
+
+    def _find_anchors(self, number: int) -> list[tuple[int, int, int]]:
+        """Return (reader, video, first frame or anchor) of each sample of a dataset."""
+        data = self._stage.data
+        reader = self.readers[number]
+        candidates = self._valid[number]
+        if self._frame_step is not None and not any(map(any, candidates)):  # unlabelled data
+            candidates = usable(reader, labels=False)
+        stride = data.anchor_stride.get(reader.dataset, 1)
+        anchors = []
+        for video, (name, frames) in enumerate(zip(reader.videos, candidates, strict=True)):
+            if (reader.dataset, name) in self._held_out:
+                continue
+            if data.sample == "group":
+                starts = sampling.group_starts(frames, data.clip)[::stride]
+            else:
+                starts = sampling.anchors(frames, stride)
+            anchors += [(number, video, frame) for frame in starts]
+        return anchors
+
+    def _explain_no_samples(self) -> DataError:
+        if self._frame_step is None:
+            names = ", ".join(reader.dataset for reader in self.readers)
+            return DataError(f"{names}: no frame has ground truth to train on.")
+        return DataError(f"{few(self.videos)}: no frame has a mask. {_READ_WITHOUT_MASKS}")
+
+    def _warn_of_unused_videos(self) -> None:
+        names = [
+            [f"{reader.dataset}/{video}" for video in reader.videos] for reader in self.readers
+        ]
+        used = {names[number][video] for number, video, _ in self.anchors.tolist()}
+        if unused := [video for video in self.videos if video not in used]:
+            remedy = "" if self._frame_step is None else f" {_READ_WITHOUT_MASKS}"
+            videos = f"{counted(len(unused), 'video')} without masks"
+            log.warning(f"no samples from {videos}: {few(unused)}.{remedy}")
 
     def __len__(self) -> int:
-        return len(self._starts)
+        """Return the number of samples per epoch."""
+        return self._length
 
     def __getitem__(self, index: int) -> dict[str, Any]:
-        if not -len(self) <= index < len(self):
-            raise IndexError(f"sample {index} of {len(self)}")
-        return self.__getitems__([index])[0]
+        if isinstance(index, SampleIndex) and index.read_ahead is not None:
+            batches = index.read_ahead
+            index.read_ahead = None  # the caller may change it in place
+            return self.finish(batches)[0]
+        if not self.overrides("__getitem__"):
+            return self.__getitems__([index])[0]
+        return self.finish(self.read([index]))[0]
 
-    def __getitems__(self, indices: Sequence[int]) -> list[BatchSample]:
+    def __getitems__(self, indices: Sequence[int]) -> list[Any]:
         """Return several samples, read together; torch's DataLoader calls this for each batch."""
-        return self.finish(self.read(indices))
+        if not self.overrides("__getitem__"):
+            return self.finish(self.read(indices))
+        samples = [self[index] for index in indices]
+        return [Fields(sample) if type(sample) is dict else sample for sample in samples]
+
+    def overrides(self, method: str) -> bool:
+        """Return whether a subclass has its own version of a method."""
+        return getattr(type(self), method) is not getattr(VideoDataset, method)
 
     def read(self, indices: Sequence[int]) -> list[Batch]:
         """Return samples before the transform, as one batch, or one per sample if sizes differ.
 
         May be called by several threads.
         """
-        sizes = [self._size or self._read_size(index) for index in indices]
+        visits = [self._resolve_index(index) for index in indices]
+        sizes = [self._size or self._read_size(visit.anchor) for visit in visits]
         if len(set(sizes)) == 1:
-            return [self._batch(indices, sizes[0])]
-        return [self._batch([index], size) for index, size in zip(indices, sizes, strict=True)]
+            return [self._read_batch(visits, sizes[0])]
+        return [self._read_batch([visit], size) for visit, size in zip(visits, sizes, strict=True)]
 
     def finish(
         self, batches: Sequence[Batch], seeds: Iterable[Sequence[int]] | None = None
     ) -> list[BatchSample]:
         """Apply the transform to the result of `read`, and return the samples.
 
-        `seeds` (one per sample) make random transforms reproducible.
+        `seeds` (one per sample) make transforms reproducible that draw from the global generators
+        of torch, numpy or Python.
         """
-        if self.transform is None:
-            return [sample for batch in batches for sample in samples_of(batch)]
-        drawn = None if seeds is None else iter(seeds)
-        # v2 transforms draw from torch's own generator
-        with torch.random.fork_rng(devices=[], enabled=drawn is not None):
-            return [s for batch in batches for s in samples_of(self._transformed(batch, drawn))]
+        if self.transform is not None:
+            remaining = None if seeds is None else iter(seeds)
+            with nullcontext() if seeds is None else keep_random_state():
+                run = self._runner.run
+                batches = [run(self.transform, batch, self.dtype, remaining) for batch in batches]
+        return [sample for batch in batches for sample in samples_of(batch)]
 
     def digest(self) -> str:
-        """Return a hash of the frames in all samples, in order."""
-        text = repr((self.videos, self._clip, self._step))
-        return hashlib.sha256(text.encode() + self._starts.tobytes()).hexdigest()[:16]
+        """Return a hash of the frames in all samples, and of what else decides their order."""
+        data = self._stage.data
+        about: tuple[Any, ...] = (
+            self.videos,
+            None if data.sample == "frame" else data.clip,
+            self._frame_step,
+        )
+        if self.window is not None or any(weight != 1 for weight in self._weights):
+            about += (self._weights, self.window and self.window.size)
+        return hashlib.sha256(repr(about).encode() + self.anchors.tobytes()).hexdigest()[:16]
 
-    def _batch(self, indices: Sequence[int], size: tuple[int, int]) -> Batch:
-        batch = self._samples.batch([self._pick(int(index)) for index in indices], size)
+    def plan_epoch(self, seed: int, epoch: int, *, shuffle: bool = True) -> stream_order.EpochPlan:
+        """Return the indices of an epoch in order, and their rows of `anchors`."""
+        return stream_order.plan_epoch(
+            self._counts,
+            self._weights,
+            seed,
+            epoch,
+            shuffle=shuffle,
+            blocks=None if self.window is None else self.window.blocks,
+            window=0 if self.window is None else self.window.size,
+        )
+
+    def _resolve_index(self, index: int) -> Visit:
+        """Return the sample of an index; what is random comes from torch's global generator."""
+        if isinstance(index, SampleIndex):
+            return index.visit
+        index = operator.index(index)
+        if not -self._length <= index < self._length:
+            raise IndexError(f"sample {index} of {self._length}")
+        anchor = stream_order.find_sample(
+            self._counts, self._weights, index % self._length, lambda: float(torch.rand(()))
+        )
+        is_random = self._frame_step is None
+        return Visit(anchor, (int(torch.randint(2**62, ())) if is_random else 0,))
+
+    def _read_batch(self, visits: Sequence[Visit], size: tuple[int, int]) -> Batch:
+        batch = self._make_batch(visits, size)
+        names = batch.pop("key")
+        # img is read even if it is not asked for
+        tensors = {key: batch.pop(key) for key in self.keys}
+        batch.pop("img", None)
+        sizes = batch.pop("size")
         return {
-            **{key: batch[key] for key in self.keys},
-            "valid": batch["valid"],
-            "video": [f"{dataset}/{video}" for dataset, video, _ in batch["key"]],
-            "frame": [frame for _, _, frame in batch["key"]],
-            "size": batch["size"],
+            **tensors,
+            **batch,
+            "video": [f"{dataset}/{video}" for dataset, video, _ in names],
+            "frame": [frame for _, _, frame in names],
+            "size": sizes,
         }
 
-    def _read_size(self, index: int) -> tuple[int, int]:
+    def _make_batch(self, visits: Sequence[Visit], size: tuple[int, int] | None = None) -> Batch:
+        """Return the samples as one batch; see `Samples.batch`."""
+        uint8 = self.transform is not None or self.dtype == torch.uint8
+        if uint8 not in self._makers:
+            stage = self._stage
+            self._makers[uint8] = Samples(
+                self.readers,
+                replace(stage.data, uint8=uint8),
+                stage.augment,
+                tell_flips=stage.relabel_from is not None,
+                compose_flow=self._compose_flow,
+            )
+        return self._makers[uint8].batch([self._pick_frames(visit) for visit in visits], size)
+
+    def _read_size(self, anchor: int) -> tuple[int, int]:
         """Return the (height, width) of a sample as stored."""
-        number, video, _ = self._starts[index].tolist()
-        reader = self._readers[number]
+        number, video, _ = self.anchors[anchor].tolist()
+        reader = self.readers[number]
         if isinstance(reader, Store):
             return reader.stored_size(int(reader.offsets[video]))
         return reader.size(video)
 
-    @cached_property
-    def _samples(self) -> Samples:
-        data = Data(
-            inputs=tuple(key for key in self.keys if key != "gt"),
-            labels="gt" in self.keys,
-            sample="frame" if self._clip is None else "clip",
-            clip=self._clip or 1,
-            flow=self._flow,
-            uint8=self.transform is not None or self.dtype == torch.uint8,
-        )
-        return Samples(self._readers, data)
-
-    def _pick(self, index: int) -> Pick:
-        number, video, frame = self._starts[index].tolist()
-        usable = self._usable[number][video]
-        frames, valid = sampling.clip(usable, frame, self._clip or 1, self._step)
-        return Pick(number, video, frames[0], frames, valid, (), sampling.Draw(0, index))
-
-    def _transformed(self, batch: Batch, seeds: Iterator[Sequence[int]] | None) -> Batch:
-        """Apply the transform to each sample, reusing memory."""
-        assert self.transform is not None
-        from vsodpipe.stream.tensor_types import types_of  # torchvision takes seconds to import
-
-        types = types_of(clips=self._clip is not None)
-        count = len(batch["video"])
-        out: Batch = {key: value for key, value in batch.items() if key not in types}
-        for place in range(count):
-            if seeds is not None:
-                mixed = np.random.SeedSequence(next(seeds)).generate_state(1, np.uint64)
-                torch.manual_seed(int(mixed[0]))
-            changed = self.transform({key: types[key](batch[key][place]) for key in self.keys})
-            if not isinstance(changed, dict):
-                raise UsageError(
-                    f"transform: expected it to return a dict, got {type(changed).__name__}. "
-                    "Return the modified input."
-                )
-            for key, value in changed.items():
-                tensor = torch.as_tensor(value).as_subclass(Tensor)
-                if place == 0:
-                    out[key] = self._empty(count, tensor)
-                if out[key].shape[1:] != tensor.shape:
-                    raise DataError(
-                        f"transform: {key} has shape {tuple(tensor.shape)} in one sample and "
-                        f"{tuple(out[key].shape[1:])} in another. Add a Resize or crop to one size."
-                    )
-                _write(tensor, out[key][place], scale=key != "gt")
-        return out
-
-    def _empty(self, count: int, like: Tensor) -> Tensor:
-        """Return memory for `count` tensors, channels-last for images."""
-        dtype = self.dtype if like.dtype == torch.uint8 else like.dtype
-        if like.ndim < 3 or dtype not in (torch.float32, torch.uint8):
-            return torch.empty((count, *like.shape), dtype=dtype)
-        *first, channels, height, width = like.shape
-        kind = np.float32 if dtype == torch.float32 else np.uint8
-        array = self._buffers.take((count, *first, height, width, channels), kind)
-        return torch.from_numpy(array).movedim(-1, -3)
+    def _pick_frames(self, visit: Visit) -> Pick:
+        data = self._stage.data
+        draw = sampling.Draw(*visit.seed)
+        number, video, frame = self.anchors[visit.anchor].tolist()
+        valid = self._valid[number][video]
+        if self._frame_step is not None:
+            clip = sampling.clip(valid, frame, data.clip, self._frame_step)
+            frame = clip.frames[0]
+        elif data.sample == "group":
+            clip = sampling.clip(valid, frame, data.clip, 1)
+        else:
+            steps = data.frame_steps.get(self.readers[number].dataset, (1,))
+            clip = sampling.training_clip(valid, frame, data.clip, steps, draw)
+        references: tuple[int, ...] = ()
+        if data.references:
+            # a separate generator, so that references do not affect the augmentation
+            generator = np.random.default_rng([*visit.seed, 1])
+            references = sampling.random_references(len(valid), data.references, generator)
+        return Pick(number, video, frame, clip.frames, clip.valid, references, draw)
 
 
-def _write(value: Tensor, out: Tensor, *, scale: bool) -> None:
-    """Copy a transformed tensor to `out`; with `scale`, uint8 levels become 0..1."""
-    if value.ndim < 3:
-        out.copy_(value)
+_READ_WITHOUT_MASKS = (
+    'To read frames without masks, pass keys without gt, such as keys=("img", "flow").'
+)
+
+
+def check_flag(name: str, value: object) -> None:
+    """Raise UsageError unless `value` is True or False."""
+    if not isinstance(value, (bool, np.bool_)):
+        raise UsageError(f"{name}: expected True or False, got {value!r}.")
+
+
+def _check_flow_images(frame_step: int, compose_flow: bool | None) -> None:
+    """Say that flow images do not fit a clip that skips frames."""
+    if frame_step == 1:
         return
-    scale = scale and value.dtype == torch.uint8 != out.dtype
-    pictures = value.reshape(-1, *value.shape[-3:])
-    places = out[None] if out.ndim == 3 else out.flatten(0, -4)
-    for picture, place in zip(pictures, places, strict=True):
-        place.copy_(picture)  # frame by frame, to stay in the processor's cache
-        if scale:
-            place.div_(255)
-
-
-def _keys(readers: Sequence[Reader], keys: Sequence[str] | None, flow: str) -> tuple[str, ...]:
-    """Return the keys of the samples: `keys`, by default everything that all data sets have."""
-    if keys is not None:
-        keys = names_of("keys", keys, '("img", "gt")')
-    if keys is not None and not keys:
-        raise UsageError('keys: expected at least one, such as keys=("img", "gt").')
-    for key in keys or ():
-        if key not in KEYS:
-            raise unknown("key", key, KEYS)
-    keys_by_reader = [{key for key in KEYS if _holds(reader, key)} for reader in readers]
-    for reader, available in zip(readers, keys_by_reader, strict=True):
-        for key in keys or ():
-            if key not in available:
-                raise _missing(reader.dataset, key, available)
-    common = tuple(
-        keys or (key for key in KEYS if all(key in available for available in keys_by_reader))
-    )
-    if "flow" in common:
-        for reader in readers:
-            _check_flow(reader, flow)
-    return common
-
-
-def _check_flow(reader: Reader, flow: str) -> None:
-    """Raise an error unless all frames have flow of the requested kind."""
-    if isinstance(reader, Files):
-        require_flow(reader.split, reader.source.root)
-        forms = {"picture"}
-    elif isinstance(reader, Store):
-        forms = {form for form in FORMS if array_of("flow", form) in reader.arrays}
-    else:
-        return
-    if flow not in forms:
-        raise UsageError(
-            f"flow={flow!r}: {reader.dataset} only has flow as {' and '.join(forms)}. Use "
-            f"flow={forms.pop()!r}, or a store packed with "
-            f"{shell('vsodpipe', 'pack', reader.dataset, '--flow', 'both')}"
+    if compose_flow:
+        raise UsageError("compose_flow: flow images cannot be composed. Use flow='vectors'.")
+    if compose_flow is None:
+        log.warning(
+            f"frame_step={frame_step}: flow images show the motion to the next frame of the video, "
+            "not of the clip. flow='vectors' fits the clip; compose_flow=False keeps the images "
+            "without this warning."
         )
-
-
-def _holds(reader: Reader, key: str) -> bool:
-    if key == "gt":
-        return any(any(reader.annotated(video)) for video in range(len(reader.videos)))
-    return key == "img" or reader.holds(key)
-
-
-def _missing(dataset: str, key: str, here: set[str]) -> DataError:
-    remedy = f"Leave {key} out of keys."
-    if key == "flow":
-        remedy = f"Compute it with {shell('vsodpipe', 'flow', dataset)}, or leave flow out of keys."
-    return DataError(f"{dataset}: has no {key}, only {', '.join(sorted(here))}. {remedy}")
-
-
-def _videos(readers: Sequence[Reader], videos: Sequence[str] | None) -> list[str]:
-    """Return the chosen videos as DATASET/VIDEO; `videos` may omit the data set."""
-    names = {f"{r.dataset}/{video}": video for r in readers for video in r.videos}
-    if videos is None:
-        return list(names)
-    videos = names_of("videos", videos, f"[{next(iter(names))!r}]")
-    if not videos:
-        raise UsageError(f"videos: expected at least one name. Known: {few(list(names))}.")
-    for video in videos:
-        if video not in names and video not in names.values():
-            raise unknown("video", video, names.values())
-    return [full for full, video in names.items() if full in videos or video in videos]

@@ -5,7 +5,8 @@ number of ranks, threads or workers, and a position in the epoch is a single num
 """
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -39,6 +40,36 @@ def balanced(
     ]
 
 
+def find_sample(
+    counts: Sequence[int], weights: Sequence[float], index: int, draw: Callable[[], float]
+) -> int:
+    """Return the sample at an index of the weighted datasets, which lie one after another.
+
+    The indices for the fraction of a weight each stand for an equal part of the dataset, in which
+    `draw`, a random number in 0..1, chooses. So all samples are seen over the epochs.
+    """
+    start = 0
+    for count, weight in zip(counts, weights, strict=True):
+        if index < int(weight) * count:
+            return start + index % count
+        index -= int(weight) * count
+        share = _share(count, weight)
+        if index < share:
+            return start + min(count - 1, int((index + draw()) * count / share))
+        index -= share
+        start += count
+    raise IndexError(index)
+
+
+class EpochPlan(NamedTuple):
+    """What comes at each position of an epoch."""
+
+    indices: Indices
+    """Indices of the weighted datasets, each once."""
+    samples: Indices
+    """Numbers of the samples, counted over all datasets."""
+
+
 def epoch_order(
     counts: Sequence[int],
     weights: Sequence[float],
@@ -48,7 +79,21 @@ def epoch_order(
     blocks: Indices | None = None,
     window: int = 0,
 ) -> Indices:
-    """Return the sample numbers of an epoch in order, counted over all data sets.
+    """Return the sample numbers of a shuffled epoch; see `plan_epoch`."""
+    return plan_epoch(counts, weights, seed, epoch, blocks=blocks, window=window).samples
+
+
+def plan_epoch(
+    counts: Sequence[int],
+    weights: Sequence[float],
+    seed: int,
+    epoch: int,
+    *,
+    shuffle: bool = True,
+    blocks: Indices | None = None,
+    window: int = 0,
+) -> EpochPlan:
+    """Return the samples of an epoch in order.
 
     A data set of weight w gives each sample floor(w) times, and a random fraction w - floor(w) of
     them once more. Without a `window`, all samples are shuffled together. With one, blocks are
@@ -67,14 +112,18 @@ def epoch_order(
             parts += [np.arange(start, start + count)] * int(weight)
             parts.append(start + rng.permutation(count)[: _share(count, weight)])
         numbers = np.concatenate(parts)
+    if not shuffle:
+        return EpochPlan(np.arange(len(numbers)), numbers)
     if window == 0 or blocks is None:
-        return numbers[rng.permutation(len(numbers))]
+        indices = rng.permutation(len(numbers))
+        return EpochPlan(indices, numbers[indices])
     present, block = np.unique(blocks[numbers], return_inverse=True)
     place = rng.permutation(len(present))  # of each block
     # windows of equal size: samples of a small last one would be mixed less
     windows = max(1, len(present) // window)
     number = place * windows // max(1, len(present))
-    return numbers[np.lexsort((rng.random(len(numbers)), number[block]))]
+    indices = np.lexsort((rng.random(len(numbers)), number[block]))
+    return EpochPlan(indices, numbers[indices])
 
 
 def steps(samples: int, batch: int, cap: int = 0) -> int:

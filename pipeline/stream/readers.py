@@ -19,6 +19,7 @@ from vsodpipe.models.recipe import Data
 from vsodpipe.store.pack import fit
 from vsodpipe.store.reader import CACHE_BYTES, Store
 from vsodpipe.stream import transforms
+from vsodpipe.stream.flow_changes import compose_vectors
 
 Sample = dict[str, Any]
 
@@ -214,6 +215,28 @@ def read_stored(
             array[...] = stored[..., None]
         elif stored.dtype == np.int16:
             np.multiply(stored, np.float32(1 / STEPS), out=array)
+
+
+def compose_stored(
+    store: Store, video: int, frames: Sequence[int], step: int, flow: NDArray[np.float32]
+) -> None:
+    """Turn the stored `flow` vectors of `frames`, (T, 2, H, W), into those over `step` frames.
+
+    Where the video ends before, or `step` is no multiple of the flow's gap, the motion is taken as
+    uniform.
+    """
+    record = store.attributes["flow_vectors"]["record"] or {}
+    gap = record.get("gap", 1)
+    stride = -gap if record.get("direction") == "backward" else gap
+    length = len(store.frames(video))
+    for frame, out in zip(frames, flow, strict=True):
+        starts = (frame + stride * number for number in range(1, -(-step // gap)))
+        further = [start for start in starts if 0 <= start + stride < length]
+        fields = np.empty((1 + len(further), *out.shape), np.float32)
+        fields[0] = out
+        if further:
+            read_stored(store, store.rows(video, further), {"flow": fields[1:]}, "vectors")
+        out[...] = compose_vectors(fields) * np.float32(step / (len(fields) * gap))
 
 
 def tensors(arrays: Mapping[str, NDArray[Any]]) -> transforms.ClipTensors:

@@ -2,13 +2,15 @@
 
 import os
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any
 
 from vsodpipe.datasets import card, catalogue
 from vsodpipe.errors import UsageError
+from vsodpipe.manifest import current
 from vsodpipe.manifest.build import group_in
-from vsodpipe.manifest.open import open_manifest
-from vsodpipe.store.hdf5_format import SUFFIXES
+from vsodpipe.manifest.open import FILES, open_manifest
+from vsodpipe.store.containers import detect_container
 from vsodpipe.store.pack import fit
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.readers import Files, Reader
@@ -46,9 +48,36 @@ def open_readers(source: Place | Store | Sequence[Any], split: str | None = None
     return chosen
 
 
+def is_store(place: Place) -> bool:
+    """Return whether a path or URL is meant as a store: it has the content or the name of one."""
+    url = os.fspath(place)
+    if "://" in url and url.partition("?")[0].endswith(FILES):  # needs no request
+        return False
+    return detect_container(url) is not None
+
+
+def check_current(readers: Sequence[Reader], *, with_flow: bool) -> None:
+    """Raise DataError if a manifest is outdated; its flow only matters `with_flow`."""
+    for reader in readers:
+        if isinstance(reader, Files) and current.at_hand(reader.source, reader.split):
+            split = reader.split if with_flow else reader.split.model_copy(update={"flow": None})
+            manifest = reader.source.manifest.model_copy(update={"datasets": (split,)})
+            current.check(replace(reader.source, manifest=manifest))
+
+
+def read_weights(readers: Sequence[Reader]) -> list[float]:
+    """Return the weight of each dataset in its manifest; validation and test data have 1."""
+    return [
+        reader.split.weight or 1.0
+        if isinstance(reader, Files) and reader.split.split not in ("val", "test")
+        else 1.0
+        for reader in readers
+    ]
+
+
 def _readers(source: Place | Store) -> list[tuple[str | None, Reader]]:
     """Return the split and a reader of each data set."""
-    if isinstance(source, Store) or str(source).rstrip("/").endswith((".zarr", *SUFFIXES)):
+    if isinstance(source, Store) or is_store(source):
         store = source if isinstance(source, Store) else Store(str(source))
         fit.check_beside(store)
         return [(group_in(card.cards(catalogue.data_root(None)), store.dataset)[1], store)]

@@ -1,18 +1,25 @@
 """Tensor types that let torchvision's v2 transforms handle flow, depth and thermal images.
 
-Geometric transforms apply to them as to the frame, colour transforms do not.
+Geometric and temporal transforms apply to them as to the frame, colour transforms do not.
 """
 
-import math
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
+from dataclasses import dataclass
+from inspect import signature
 from typing import Any
 
+import numpy as np
 import torch
 from torch import Tensor
 from torchvision import tv_tensors
 from torchvision.transforms.v2 import functional as F
+from torchvision.transforms.v2.functional._utils import _register_kernel_internal
 
 from vsodpipe.errors import UsageError
+from vsodpipe.stream import flow_changes
+from vsodpipe.stream.transforms import is_vectors
 
 
 class SidePicture(tv_tensors.TVTensor):
@@ -23,8 +30,9 @@ class Flow(SidePicture):
     """Optical flow that is transformed with its frame by torchvision's v2 transforms.
 
     Either a colour image, uint8 (..., 3, H, W), or vectors (u, v) in pixels, float32 (..., 2, H,
-    W). Flips, resizing, crops and rotations also adapt the vectors. The colours of an image stay as
-    they are under a flip, as in published training code. Colour transforms have no effect.
+    W). Flips, resizing, crops, rotations and reflected padding also adapt the vectors. The colours
+    of an image are adapted in a `VideoDataset` with `turn_flow=True`; otherwise they stay as they
+    are, as in published training code. Colour transforms have no effect.
     """
 
 
@@ -35,71 +43,128 @@ def types_of(*, clips: bool) -> dict[str, type[tv_tensors.TVTensor]]:
     return {"img": picture, "gt": tv_tensors.Mask, "flow": Flow, **sides}
 
 
-Vectors = Callable[..., Tensor]
-"""Adapts vectors; called with the flow before and after a transform, and its arguments."""
+@dataclass
+class TransformNotes:
+    """What the kernels of one call of a transform are to do, and what they did."""
+
+    turn_colours: bool
+    kept_colours: bool = False
+    """Whether a flow image was flipped or rotated without a change of its colours."""
 
 
-def _scaled(before: Tensor, after: Tensor, *_: Any, **__: Any) -> Tensor:
-    return _times(after, after.shape[-1] / before.shape[-1], after.shape[-2] / before.shape[-2])
+_notes: ContextVar[TransformNotes | None] = ContextVar("transform_notes", default=None)
 
 
-def _cut_and_scaled(
-    before: Tensor, after: Tensor, top: int, left: int, height: int, width: int, *_: Any, **__: Any
-) -> Tensor:
-    return _times(after, after.shape[-1] / width, after.shape[-2] / height)
+@contextmanager
+def transforming(*, turn_colours: bool) -> Iterator[TransformNotes]:
+    """Mark the block as the transform of a dataset's sample."""
+    notes = TransformNotes(turn_colours)
+    token = _notes.set(notes)
+    try:
+        yield notes
+    finally:
+        _notes.reset(token)
 
 
-def _turned(before: Tensor, after: Tensor, angle: float, *_: Any, **__: Any) -> Tensor:
-    # the image turns counter-clockwise, y points down
-    cos, sin = math.cos(math.radians(angle)), math.sin(math.radians(angle))
-    u, v = after.unbind(-3)
-    return torch.stack([u * cos + v * sin, v * cos - u * sin], -3)
+Arguments = dict[str, Any]
+Adapt = Callable[[Tensor, Tensor, Arguments], Tensor]
+"""Adapts flow; called with the flow before and after a functional, and its arguments."""
 
 
-def _times(flow: Tensor, u: float, v: float) -> Tensor:
-    return flow * torch.tensor([u, v]).view(2, 1, 1)
+def _turn(flow: Tensor, *, mirrored: bool = False, angle: float = 0.0) -> Tensor:
+    """Change the directions of vectors or of a flow image; see `flow_changes.turn_vectors`."""
+    if is_vectors(flow):
+        return flow_changes.turn_vectors(flow, mirrored=mirrored, angle=angle)
+    notes = _notes.get()
+    if notes is None or not (mirrored or angle % 360) or not flow.numel():
+        return flow
+    if not notes.turn_colours:
+        notes.kept_colours = True
+        return flow
+    levels = flow if flow.dtype == torch.uint8 else (flow * 255).round().clamp(0, 255).byte()
+    images = levels.reshape(-1, *flow.shape[-3:]).permute(0, 2, 3, 1).contiguous().numpy()
+    colours = [flow_changes.turn_colours(image, mirrored=mirrored, angle=angle) for image in images]
+    result = torch.from_numpy(np.stack(colours)).permute(0, 3, 1, 2).reshape(flow.shape)
+    return result if flow.dtype == torch.uint8 else result.to(flow.dtype) / 255
 
 
-def _same(before: Tensor, after: Tensor, *_: Any, **__: Any) -> Tensor:
+def _mirror_vertically(flow: Tensor) -> Tensor:
+    return _scale(flow, 1, -1) if is_vectors(flow) else _turn(flow, mirrored=True, angle=180)
+
+
+def _scale(flow: Tensor, u: float, v: float) -> Tensor:
+    return flow * flow.new_tensor([u, v]).view(2, 1, 1) if is_vectors(flow) else flow
+
+
+def _adapt_to_resize(before: Tensor, after: Tensor, arguments: Arguments) -> Tensor:
+    height = arguments.get("height", before.shape[-2])  # of the crop, if there is one
+    width = arguments.get("width", before.shape[-1])
+    return _scale(after, after.shape[-1] / width, after.shape[-2] / height)
+
+
+def _adapt_to_padding(before: Tensor, after: Tensor, arguments: Arguments) -> Tensor:
+    """Mirror the motion where the padding mirrors the image."""
+    if arguments.get("padding_mode") not in ("reflect", "symmetric"):
+        return after
+    notes = _notes.get()
+    if not is_vectors(after) and not (notes and notes.turn_colours):
+        return after
+    padding = arguments["padding"]
+    sides = list(padding) if isinstance(padding, Sequence) else [padding]
+    left, top, right, bottom = (max(0, side) for side in (sides * 4)[:4])
+    height, width = after.shape[-2:]
+    after = after.clone()
+    for columns in (slice(left), slice(width - right, width)):
+        after[..., columns] = _turn(after[..., columns], mirrored=True)
+    for rows in (slice(top), slice(height - bottom, height)):
+        after[..., rows, :] = _mirror_vertically(after[..., rows, :])
     return after
 
 
-_CHANGES: dict[str, Vectors | None] = {
-    "horizontal_flip": lambda before, after: _times(after, -1, 1),
-    "vertical_flip": lambda before, after: _times(after, 1, -1),
-    "crop": _same,
-    "center_crop": _same,
-    "pad": _same,
-    "resize": _scaled,
-    "resized_crop": _cut_and_scaled,
-    "rotate": _turned,
-    "affine": None,
-    "perspective": None,
-    "elastic": None,
+def _keep(before: Tensor, after: Tensor, arguments: Arguments) -> Tensor:
+    return after
+
+
+_ADAPTERS: dict[str, Adapt] = {
+    "horizontal_flip": lambda before, after, arguments: _turn(after, mirrored=True),
+    "vertical_flip": lambda before, after, arguments: _mirror_vertically(after),
+    "crop": _keep,
+    "center_crop": _keep,
+    "pad": _adapt_to_padding,
+    "resize": _adapt_to_resize,
+    "resized_crop": _adapt_to_resize,
+    "rotate": lambda before, after, arguments: _turn(after, angle=arguments["angle"]),
+    # its angle is clockwise
+    "affine": lambda before, after, arguments: _turn(after, angle=-arguments["angle"]),
+    "perspective": _keep,
+    "elastic": _keep,
 }
-"""Functional of torchvision -> how to adapt vectors; None if that is not supported."""
-_FILLS = ("pad", "rotate", "affine", "perspective", "elastic")
+"""Functional of torchvision -> how to adapt flow."""
+_NOT_FOR_VECTORS = ("affine", "perspective", "elastic")
 
 
-def _register(name: str, vectors: Vectors | None) -> None:
+def _register(name: str, adapt: Adapt) -> None:
     """Make a torchvision functional support side pictures."""
     change = getattr(F, f"{name}_image")
+    parameters = list(signature(change).parameters)[1:]
 
     def kernel(value: SidePicture, *args: Any, **options: Any) -> SidePicture:
         original = value.as_subclass(Tensor)
-        if name in _FILLS:
-            options["fill"] = _fill(value)
-        after = change(original, *args, **options)
-        if original.shape[-3] == 2:
-            if vectors is None:
-                raise UsageError(f"transform {name}: cannot change vectors. Use flow='picture'.")
-            after = vectors(original, after, *args, **options)
+        if is_vectors(original) and name in _NOT_FOR_VECTORS:
+            raise UsageError(f"transform {name}: cannot change vectors. Use flow='picture'.")
+        arguments = {**dict(zip(parameters, args, strict=False)), **options}
+        if "fill" in parameters:
+            is_constant = arguments.get("padding_mode", "constant") == "constant"
+            arguments["fill"] = _choose_fill(value) if is_constant else None
+        after = change(original, **arguments)
+        if isinstance(value, Flow):
+            after = adapt(original, after, arguments)
         return tv_tensors.wrap(after, like=value)
 
     F.register_kernel(name, SidePicture)(kernel)
 
 
-def _fill(value: SidePicture) -> list[float] | None:
+def _choose_fill(value: SidePicture) -> list[float] | None:
     """Return the fill value outside the image: no flow (white in a colour image), else black."""
     channels = value.shape[-3]
     if channels == 2:
@@ -109,5 +174,20 @@ def _fill(value: SidePicture) -> list[float] | None:
     return [255.0 if value.dtype == torch.uint8 else 1.0] * channels
 
 
-for _name, _vectors in _CHANGES.items():
-    _register(_name, _vectors)
+def _subsample_frames(value: tv_tensors.TVTensor, num_samples: int) -> Tensor:
+    """Pick the frames of a clip that torchvision picks of its video."""
+    if value.ndim < 4 or (isinstance(value, tv_tensors.Mask) and _notes.get() is None):
+        return value  # masks outside of a VideoDataset stay torchvision's matter
+    frames = F.uniform_temporal_subsample_video(value.as_subclass(Tensor), num_samples)
+    return tv_tensors.wrap(frames, like=value)  # type: ignore[no-any-return]
+
+
+for _name, _adapt in _ADAPTERS.items():
+    _register(_name, _adapt)
+F.register_kernel(F.uniform_temporal_subsample, SidePicture)(_subsample_frames)
+# The public function refuses torchvision's own types, and a subclass of Mask would not get the
+# values of fill={Mask: ...}. ValueError: torchvision has a kernel of its own.
+with suppress(ValueError):
+    _register_kernel_internal(
+        F.uniform_temporal_subsample, tv_tensors.Mask, tv_tensor_wrapper=False
+    )(_subsample_frames)

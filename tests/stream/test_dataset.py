@@ -155,8 +155,6 @@ def test_ranks_share_a_batch(source: Source) -> None:
     parts = [VideoLoader(data, 4, drop_last=True, rank=rank, world_size=2) for rank in range(2)]
     frames = [[name for batch in part for name in batch["frame"]] for part in parts]
     assert [len(part) for part in frames] == [4, 4]
-    with pytest.raises(UsageError, match="drop_last=True"):
-        VideoLoader(data, 4, rank=0, world_size=2)
 
 
 def test_flow_moves_with_its_frame() -> None:

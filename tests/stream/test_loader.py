@@ -19,6 +19,7 @@ from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stream import augmentation, loader, transforms
 from vsodpipe.stream import buffers as stream_buffers
+from vsodpipe.stream.dataset import Visit
 from vsodpipe.stream.readers import load_clip
 from vsodpipe.train import data as train_data
 from vsodpipe.train.distributed import Distributed
@@ -98,7 +99,7 @@ def test_samples_equal_the_separate_steps() -> None:
         batch = found.batch(items)
         for number, (epoch, position, anchor) in enumerate(items):
             reader, video, _ = found.anchors[anchor]
-            pick = found._pick(epoch, position, anchor)
+            pick = found._pick_frames(Visit(anchor, (stage.seed, epoch, position)))
             clip = load_clip(READERS[reader], int(video), pick.frames, ("img", "flow", "gt"))
             change = transforms.draw(stage.augment, pick.draw())
             clip = augmentation.augment(clip, change, (12, 16))
@@ -311,11 +312,12 @@ def test_flow_vectors_move_with_the_picture() -> None:
 
 def test_vectors_turn_as_the_picture_turns() -> None:
     """After the rotation, the vector of a dot still points to its position in the other frame."""
-    picture = torch.zeros((1, 1, 81, 81))
-    picture[..., 40, 60] = 1.0
-    turned = augmentation._rotate("img", picture.repeat(1, 3, 1, 1), 30.0)
-    y, x = divmod(int(turned[0, 0].argmax()), 81)
+    picture = torch.zeros((1, 3, 81, 81), dtype=torch.uint8)
+    picture[..., 40, 60] = 255
     flow = torch.zeros((1, 2, 81, 81))
     flow[:, 0] = 20.0  # from the centre to the dot
-    u, v = augmentation._rotate("flow", flow, 30.0)[0, :, 40, 40].tolist()
+    change = transforms.NOTHING._replace(angle=30.0, flip=True)
+    turned = augmentation.augment({"img": picture, "flow": flow}, change, (81, 81))
+    y, x = divmod(int(turned["img"][0, 0].argmax()), 81)
+    u, v = turned["flow"][0, :, 40, 40].tolist()
     assert abs(40 + u - x) < 1 and abs(40 + v - y) < 1

@@ -19,6 +19,7 @@ from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import augmentation, loader, readers, transforms
+from vsodpipe.stream.dataset import Visit
 from vsodpipe.stream.readers import load_clip
 
 Size = tuple[int, int]
@@ -82,7 +83,7 @@ def test_a_batch_equals_the_separate_steps(
     for items in found.batches(0, 0):
         batch = found.batch(items)
         for number, item in enumerate(items):
-            pick = found._pick(*item)
+            pick = found._pick_frames(Visit(item[2], (stage.seed, *item[:2])))
             frames, *references = (
                 load_clip(reader, pick.video, part, keys, flow)
                 for part, keys in (
@@ -93,7 +94,9 @@ def test_a_batch_equals_the_separate_steps(
             changes = [transforms.draw(augment, pick.draw()) for _ in range(4)]
             flips += sum(change.flip for change in changes)
             frames, *references = (
-                transforms.resize(augmentation.augment(part, change, (48, 64)), size)
+                transforms.resize(
+                    augmentation.augment(part, change, (48, 64), enlarge_to=size), size
+                )
                 for part, change in zip((frames, *references), changes, strict=True)
             )
             for key, value in frames.items():
@@ -146,7 +149,7 @@ def test_memory_is_kept_for_whole_batches_only(source: Source) -> None:
         for number in range(1, 6):
             kept = found.batch([(0, 0, n) for n in range(number)])
             del kept
-        shapes = {shape[:1] + shape[2:4] for shape, _ in found._samples._buffers._held}
+        shapes = {shape[:1] + shape[2:4] for shape, _ in found._makers[True]._buffers._held}
         assert shapes == {(number, *size) for number in range(1, 6)}, (
             "expected memory for whole batches only"
         )

@@ -1,0 +1,86 @@
+"""Choosing the keys and videos of a VideoDataset from what its datasets have."""
+
+from collections.abc import Sequence
+
+from vsodpipe.errors import DataError, UsageError, few, names_of, shell, unknown
+from vsodpipe.manifest.schema import require_flow
+from vsodpipe.store.reader import Store
+from vsodpipe.stream.readers import Files, Reader, array_of
+
+KEYS = ("img", "flow", "gt", "depth", "thermal")
+FORMS = ("picture", "vectors")
+
+
+def choose_keys(
+    readers: Sequence[Reader], keys: Sequence[str] | None, flow: str
+) -> tuple[str, ...]:
+    """Return the keys of the samples: `keys`, by default everything that all datasets have.
+
+    Labelled and unlabelled datasets mix, so one dataset with `gt` is enough.
+    """
+    if keys is not None:
+        keys = names_of("keys", keys, '("img", "gt")')
+    if keys is not None and not keys:
+        raise UsageError('keys: expected at least one, such as keys=("img", "gt").')
+    for key in keys or ():
+        if key not in KEYS:
+            raise unknown("key", key, KEYS)
+    keys_by_reader = [{key for key in KEYS if holds(reader, key)} for reader in readers]
+    if any("gt" in available for available in keys_by_reader):
+        keys_by_reader = [available | {"gt"} for available in keys_by_reader]
+    for reader, available in zip(readers, keys_by_reader, strict=True):
+        for key in keys or ():
+            if key not in available:
+                raise _missing(reader.dataset, key, available)
+    common = tuple(
+        keys or (key for key in KEYS if all(key in available for available in keys_by_reader))
+    )
+    if "flow" in common:
+        for reader in readers:
+            _check_flow(reader, flow)
+    return common
+
+
+def _check_flow(reader: Reader, flow: str) -> None:
+    """Raise an error unless all frames have flow of the requested kind."""
+    if isinstance(reader, Files):
+        require_flow(reader.split, reader.source.root)
+        forms = {"picture"}
+    elif isinstance(reader, Store):
+        forms = {form for form in FORMS if array_of("flow", form) in reader.arrays}
+    else:
+        return
+    if flow not in forms:
+        raise UsageError(
+            f"flow={flow!r}: {reader.dataset} only has flow as {' and '.join(forms)}. Use "
+            f"flow={forms.pop()!r}, or a store packed with "
+            f"{shell('vsodpipe', 'pack', reader.dataset, '--flow', 'both')}"
+        )
+
+
+def holds(reader: Reader, key: str) -> bool:
+    if key == "gt":
+        return any(any(reader.annotated(video)) for video in range(len(reader.videos)))
+    return key == "img" or reader.holds(key)
+
+
+def _missing(dataset: str, key: str, available: set[str]) -> DataError:
+    remedy = f"Leave {key} out of keys."
+    if key == "flow":
+        remedy = f"Compute it with {shell('vsodpipe', 'flow', dataset)}, or leave flow out of keys."
+    return DataError(f"{dataset}: has no {key}, only {', '.join(sorted(available))}. {remedy}")
+
+
+def exclude_videos(readers: Sequence[Reader], videos: Sequence[str] | None) -> set[tuple[str, str]]:
+    """Return (dataset, video) of all but `videos`, which are DATASET/VIDEO or omit the dataset."""
+    if videos is None:
+        return set()
+    places = {f"{r.dataset}/{video}": (r.dataset, video) for r in readers for video in r.videos}
+    chosen = set(names := names_of("videos", videos, f"[{next(iter(places))!r}]"))
+    if not chosen:
+        raise UsageError(f"videos: expected at least one name. Known: {few(list(places))}.")
+    short_names = dict.fromkeys(video for _, video in places.values())
+    for name in names:
+        if name not in places and name not in short_names:
+            raise unknown("video", name, short_names)
+    return {place for name, place in places.items() if not {name, place[1]} & chosen}

@@ -1,0 +1,202 @@
+"""Applying the user's transform to the samples of a batch.
+
+Shapes: T frames of a clip, H W rows and columns.
+"""
+
+import ctypes
+import logging
+from collections.abc import Callable, Iterator, Sequence
+from multiprocessing import context, sharedctypes
+from typing import Any
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from vsodpipe.errors import DataError, UsageError
+from vsodpipe.stream.buffers import Buffers
+from vsodpipe.stream.collate import Batch
+from vsodpipe.stream.random_state import RandomState, keep_random_state, seed_generators
+from vsodpipe.stream.selection import KEYS
+
+log = logging.getLogger(__name__)
+
+Transform = Callable[[dict[str, Any]], dict[str, Any]]
+
+
+class WarnOnce:
+    """A warning that is logged once, also if a DataLoader starts new workers in every epoch."""
+
+    def __init__(self, message: str, logged: bool = False) -> None:
+        self._message = message
+        self._logged = sharedctypes.RawValue(ctypes.c_bool, logged)
+
+    def __reduce_ex__(self, protocol: Any) -> Any:
+        if context.get_spawning_popen() is None:  # shared memory only goes to a new process
+            return type(self), (self._message, self._logged.value)
+        return super().__reduce_ex__(protocol)
+
+    def __call__(self) -> None:
+        if not self._logged.value:
+            self._logged.value = True
+            log.warning(self._message)
+
+
+class TransformRunner:
+    """Runs transforms on samples, and keeps flow, masks and `valid` in step with the frames."""
+
+    def __init__(self, *, clips: bool, turn_flow: bool | None) -> None:
+        self._clips = clips
+        self._turn_flow = turn_flow
+        self._buffers = Buffers()
+        self._warn_of_colours = WarnOnce(
+            "transform: flips or rotates flow images, but their colours still show the old "
+            "directions, as in published training code. Pass VideoDataset(turn_flow=True) to adapt "
+            "the colours, or turn_flow=False to keep them without this warning."
+        )
+        self._warn_of_steps = WarnOnce(
+            "transform: changes the number of frames, but flow vectors still lead to the next "
+            "frame of the original clip. With VideoDataset(frame_step=N) they fit the clip."
+        )
+
+    def run(
+        self,
+        transform: Transform,
+        batch: Batch,
+        dtype: torch.dtype,
+        seeds: Iterator[Sequence[int]] | None,
+    ) -> Batch:
+        """Return the batch with `transform` applied to each sample; uint8 becomes `dtype`."""
+        count = len(batch["video"])
+        out: Batch = {key: value for key, value in batch.items() if key not in KEYS}
+        for place in range(count):
+            if seeds is not None:
+                seed_generators(next(seeds))
+            sample = {key: value[place] for key, value in batch.items() if key in KEYS}
+            for key, tensor in self._run_on_sample(
+                transform, sample, batch["valid"][place]
+            ).items():
+                if place == 0:
+                    out[key] = self._allocate(count, tensor, dtype)
+                if out[key].shape[1:] != tensor.shape:
+                    raise DataError(
+                        f"transform: {key} has shape {tuple(tensor.shape)} in one sample and "
+                        f"{tuple(out[key].shape[1:])} in another. Add a Resize or crop to one size."
+                    )
+                _write(tensor, out[key][place], scale=key != "gt")
+        return out
+
+    def _run_on_sample(
+        self, transform: Transform, sample: dict[str, Tensor], valid: Tensor
+    ) -> dict[str, Tensor]:
+        if not self._clips:
+            return self._call(transform, sample)
+        before = None if valid.all() or not valid.any() else RandomState.capture()
+        has_object = None if before is None or "gt" not in sample else _find_objects(sample["gt"])
+        channels = {key: value.shape[1] for key, value in sample.items()}
+        result = self._call(transform, sample)
+        frames = _count_frames(result, channels)
+        if frames is None:
+            return {"valid": valid, **result}
+        if frames != len(valid) and channels.get("flow") == 2:
+            self._warn_of_steps()
+        if "valid" in result:
+            return result
+        if before is None:
+            return {**result, "valid": valid[:1].expand(frames)}
+        if frames == len(valid) and not _may_be_reordered(result, valid, has_object):
+            return {**result, "valid": valid}
+        with keep_random_state():
+            before.restore()
+            return {**result, "valid": self._trace_valid(transform, sample, valid, frames)}
+
+    def _trace_valid(
+        self, transform: Transform, sample: dict[str, Tensor], valid: Tensor, frames: int
+    ) -> Tensor:
+        """Return `valid` for the frames that a transform picks.
+
+        Functions that treat all values as images could not take `valid` itself. So the transform
+        runs once more, with the same random numbers, on masks that are 1 in valid frames.
+        """
+        height, width = next(iter(sample.values())).shape[-2:]
+        flags = valid.to(torch.uint8).view(-1, 1, 1, 1).repeat(1, 1, height, width)
+        traced = self._call(transform, {**sample, "gt": flags}).get("gt")
+        if traced is None or traced.ndim < 3 or len(traced) != frames:
+            raise UsageError(
+                "transform: picks frames of a clip but does not return their gt, so it is unknown "
+                "which are valid. Return gt, or valid."
+            )
+        is_one = traced == 1  # padding may have another label
+        return _find_objects(is_one if is_one.any() else traced)
+
+    def _call(self, transform: Transform, sample: dict[str, Tensor]) -> dict[str, Tensor]:
+        from vsodpipe.stream import tensor_types  # torchvision takes seconds to import
+
+        types = tensor_types.types_of(clips=self._clips)
+        with tensor_types.transforming(turn_colours=bool(self._turn_flow)) as notes:
+            result = transform({key: types[key](value) for key, value in sample.items()})
+        if notes.kept_colours and self._turn_flow is None:
+            self._warn_of_colours()
+        if not isinstance(result, dict):
+            raise UsageError(
+                f"transform: expected it to return a dict, got {type(result).__name__}. "
+                "Return the modified input."
+            )
+        return {key: torch.as_tensor(value).as_subclass(Tensor) for key, value in result.items()}
+
+    def _allocate(self, count: int, like: Tensor, dtype: torch.dtype) -> Tensor:
+        """Return memory for `count` tensors, channels-last for images."""
+        dtype = dtype if like.dtype == torch.uint8 else like.dtype
+        if like.ndim < 3 or dtype not in (torch.float32, torch.uint8):
+            return torch.empty((count, *like.shape), dtype=dtype)
+        *first, channels, height, width = like.shape
+        kind = np.float32 if dtype == torch.float32 else np.uint8
+        array = self._buffers.take((count, *first, height, width, channels), kind)
+        return torch.from_numpy(array).movedim(-1, -3)
+
+
+def _count_frames(result: dict[str, Tensor], channels: dict[str, int]) -> int | None:
+    """Return T of a transformed clip; None if it has another layout, such as (C, T, H, W).
+
+    Raises UsageError if its keys have different numbers of frames.
+    """
+    counts = {
+        key: len(value)
+        for key, value in result.items()
+        if key in channels and value.ndim == 4 and value.shape[1] == channels[key]
+    }
+    if "gt" in channels and "gt" in result and "gt" not in counts and result["gt"].ndim == 4:
+        return None  # a clip of three RGB frames has the same shape in both layouts
+    if len(set(counts.values())) > 1:
+        listed = ", ".join(f"{count} of {key}" for key, count in counts.items())
+        raise UsageError(
+            f"transform: returns different numbers of frames: {listed}. Pick the same frames of "
+            "every key; to keep a single frame of one, drop its time axis."
+        )
+    return next(iter(counts.values()), None)
+
+
+def _find_objects(masks: Tensor) -> Tensor:
+    """Return which masks of a clip are not empty, (T,)."""
+    return masks.flatten(1).ne(0).any(1)
+
+
+def _may_be_reordered(result: dict[str, Tensor], valid: Tensor, has_object: Tensor | None) -> bool:
+    """Return False if the masks show that the valid frames have not moved, or without masks."""
+    if has_object is None or "gt" not in result or result["gt"].shape[:1] != valid.shape:
+        return False
+    return not (has_object.equal(valid) and _find_objects(result["gt"]).equal(valid))
+
+
+def _write(value: Tensor, out: Tensor, *, scale: bool) -> None:
+    """Copy a transformed tensor to `out`; with `scale`, uint8 levels become 0..1."""
+    if value.ndim < 3:
+        out.copy_(value)
+        return
+    scale = scale and value.dtype == torch.uint8 != out.dtype
+    images = value.reshape(-1, *value.shape[-3:])
+    places = out[None] if out.ndim == 3 else out.flatten(0, -4)
+    for image, place in zip(images, places, strict=True):
+        place.copy_(image)  # frame by frame, to stay in the processor's cache
+        if scale:
+            place.div_(255)
