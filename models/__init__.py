@@ -180,8 +180,9 @@ def create_model(name: str, checkpoint_path: str | Path | None = None, **options
     """Return a network, optionally with the weights of a run, checkpoint or published file.
 
     `name` is a network such as `dbsnet`, or your own `my_network.py` or `my_network.py:CLASS`.
-    `options` are constructor options; they cannot be combined with weights, which come with their
-    own. Raises UsageError for an unknown name or option, and WeightsError for wrong weights.
+    `options` are constructor options; they can be combined with a plain state dict of your own
+    network, but not with other weights, which come with their own. Raises UsageError for an unknown
+    name or option, and WeightsError for wrong weights.
 
     Example: `create_model("dbsnet", "runs/first")`.
     """
@@ -194,13 +195,21 @@ def create_model(name: str, checkpoint_path: str | Path | None = None, **options
     if checkpoint_path is None:
         return create(own_file.find_one(name), **options)
     check_path("checkpoint_path", checkpoint_path, "a run or a checkpoint")
-    if options:
-        raise UsageError(
-            f"create_model: {', '.join(options)} cannot be combined with weights, which have their "
-            "own. Remove them."
-        )
     first, *further = own_file.find(name)
-    return checkpoint.build(checkpoint.read(Path(checkpoint_path), first, further))
+    has_own_options = UsageError(
+        f"create_model: {', '.join(options)} cannot be combined with weights, which have their "
+        "own. Remove them."
+    )
+    if options and not is_own(first):
+        raise has_own_options
+    saved = checkpoint.read(Path(checkpoint_path), first, further)
+    if not options:
+        return checkpoint.build(saved, say_defaults=False)
+    if not saved.is_plain:
+        raise has_own_options
+    network = create(saved.model, **options)
+    checkpoint.load_into(network, saved)
+    return network.eval()
 
 
 def stages(name: str) -> dict[str, Stage]:

@@ -1,7 +1,9 @@
 """Save, load and identify checkpoints. Loading never runs code from the file."""
 
+import logging
 import re
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
@@ -16,6 +18,8 @@ from vsodpipe.io import torch_file
 from vsodpipe.io.files import read_json, replacing
 from vsodpipe.io.torch_file import bare, plain_state
 from vsodpipe.models import recipe
+
+log = logging.getLogger(__name__)
 
 FORMAT = "vsodpipe-checkpoint"
 VERSION = 1
@@ -37,6 +41,8 @@ class Checkpoint:
     """State for resuming: position, optimiser, scaler; and `progress`, see `trained`."""
     provenance: dict[str, Any]
     """Fingerprints of manifest, flow and initial weights, the training videos and the version."""
+    is_plain: bool = False
+    """Whether this is only a state dict of the user's own network; `stage` then has defaults."""
 
 
 def save(
@@ -131,7 +137,7 @@ def load(file: Path) -> Any:
             raise WeightsError(f"{file}: {error}.") from error
         raise WeightsError(
             f"{file}: not a checkpoint of plain tensors, or corrupt. Expected a run folder or a "
-            "file from torch.save."
+            "file from torch.save or safetensors."
         ) from error
 
 
@@ -140,7 +146,8 @@ def read(path: Path, model: str | None, others: Sequence[str] = ()) -> Checkpoin
 
     Without `model`, any network is accepted.
 
-    Published weights get the recipe of the last stage. Only tensors and plain values are loaded.
+    Published weights, and a plain state dict of the user's own network, get the recipe of the last
+    stage. Only tensors and plain values are loaded.
     Raises WeightsError for other files and other networks.
     """
     file = locate(path)
@@ -153,13 +160,16 @@ def read(path: Path, model: str | None, others: Sequence[str] = ()) -> Checkpoin
             f"--network, such as {shell('--network', _network_file(content))}"
         )
     state = None if own else plain_state(content)
+    if state is not None and (plain := _read_plain(file, state, model, others)) is not None:
+        return plain
     if model is None or others:
         report = examine_published(state) if state else None
         owner = str(trained) if own else report.model if report else ""
         if model is None and owner not in models.names():
             raise WeightsError(
                 f"{file}: {what(content)}, expected a checkpoint of vsodpipe train or published "
-                f"weights. For details: {shell('vsodpipe', 'inspect', file)}"
+                "weights. For your own network, add --network FILE.py. For details: "
+                f"{shell('vsodpipe', 'inspect', file)}"
             )
         model = owner if model is None or owner in others else model
     module = models.load(model)
@@ -190,6 +200,43 @@ def read(path: Path, model: str | None, others: Sequence[str] = ()) -> Checkpoin
         ) from error
 
 
+def _read_plain(
+    file: Path, state: dict[str, torch.Tensor], model: str | None, others: Sequence[str]
+) -> Checkpoint | None:
+    """Return a state dict as the checkpoint of one of the user's own networks, if it is meant so.
+
+    Of several networks, it is that which it fits. Raises WeightsError if that is not exactly one.
+    """
+    names = models.names() if model is None else (model, *others)
+    names = [name for name in names if models.is_own(name) and published_names(name) is None]
+    if not names:
+        return None
+    fitting = names
+    if len(names) > 1 or model is None:
+        fitting = [name for name in names if _fits_plain(file, state, name)]
+    if not fitting and model is None and examine_published(state) is not None:
+        return None
+    if len(fitting) != 1 and len(names) > 1:
+        raise WeightsError(
+            f"{file}: is a plain state dict that fits {' and '.join(fitting) or 'none'} of the "
+            f"networks {', '.join(names)}. Name the class, as in FILE.py:{(fitting or names)[-1]}."
+        )
+    return _wrap_plain(file, state, (fitting or names)[0])
+
+
+def _wrap_plain(file: Path, state: dict[str, torch.Tensor], model: str) -> Checkpoint:
+    stage = models.stages(model)[models.load(model).CHAIN[-1]]
+    stage = replace(stage, network=recipe.without_backbone_weights(stage.network))
+    return Checkpoint(file, model, stage, state, {}, {}, is_plain=True)
+
+
+def _fits_plain(file: Path, state: dict[str, torch.Tensor], model: str) -> bool:
+    with suppress(UsageError, WeightsError):  # a file also defines the parts of its network
+        build(_wrap_plain(file, state, model), say_defaults=False)
+        return True
+    return False
+
+
 def _network_file(content: Mapping[str, Any]) -> str:
     """Return the file name of a user's network from its checkpoint, for an error message."""
     try:
@@ -200,19 +247,25 @@ def _network_file(content: Mapping[str, Any]) -> str:
 
 def load_into(network: nn.Module, checkpoint: Checkpoint) -> None:
     """Load the weights of `checkpoint` into `network` strictly. Raises WeightsError."""
-    torch_file.fill(network, checkpoint.state_dict, *_fitting(checkpoint))
+    state = checkpoint.state_dict
+    if checkpoint.is_plain:
+        state = torch_file.align_keys(state, network)
+    torch_file.fill(network, state, *_fitting(checkpoint))
 
 
 def _fitting(checkpoint: Checkpoint) -> tuple[str, str]:
     """Return start and end of the error for weights that do not fit their recipe."""
     what = f"{checkpoint.file}: does not fit {checkpoint.model}"
+    if checkpoint.is_plain:
+        return what, "A state dict has no settings: make them the defaults of __init__."
     return what, "Use the recipe of the checkpoint."
 
 
-def build(checkpoint: Checkpoint) -> nn.Module:
+def build(checkpoint: Checkpoint, *, say_defaults: bool = True) -> nn.Module:
     """Return the network of `checkpoint` with its weights, ready for inference.
 
-    Raises WeightsError if the weights do not fit its recipe.
+    With `say_defaults`, a warning names the input that is assumed for a plain state dict. Raises
+    WeightsError if the weights do not fit the recipe.
     """
     make = models.load(checkpoint.model).build
     if not models.is_own(checkpoint.model):  # whose __init__ may need real tensors
@@ -221,6 +274,15 @@ def build(checkpoint: Checkpoint) -> nn.Module:
             torch_file.check(empty, checkpoint.state_dict, *_fitting(checkpoint))
     network = make(checkpoint.stage.network)
     load_into(network, checkpoint)
+    if checkpoint.is_plain and say_defaults:
+        data = checkpoint.stage.data
+        is_normalised = any(data.mean) or any(value != 1 for value in data.std)
+        levels = "normalised as in its recipe" if is_normalised else "in 0..1, not normalised"
+        log.warning(
+            f"{checkpoint.file}: a plain state dict has no recipe, so {checkpoint.model} gets RGB "
+            f"frames of {data.size[1]}x{data.size[0]} px, {levels}. If it was trained otherwise, "
+            "resize and normalise in its forward."
+        )
     return network.eval()
 
 

@@ -9,13 +9,14 @@
 
 import hashlib
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import torch
 from torch import Tensor
 
-from vsodpipe.errors import WeightsError
+from vsodpipe.errors import DataError, WeightsError
 from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models import checkpoint
@@ -24,6 +25,8 @@ Videos = dict[str, str | None]
 """Video -> fingerprint of its frames; None if unknown."""
 BEFORE = "initial weights"
 """Stage name for the training data of weights from `--init`."""
+SHARED_FRAMES = 0.1
+"""Share of a video's frames above which it counts as trained on; less may be black frames."""
 
 
 def weights_sha256(state: Mapping[str, Tensor]) -> str:
@@ -59,6 +62,7 @@ def before(files: Sequence[Path]) -> dict[str, Videos]:
 def seen(saved: checkpoint.Checkpoint, source: Source, split: Split) -> list[str]:
     """Return the videos of a data set that `saved` was trained on, including copies.
 
+    Copies of parts are found if the training videos are in the manifest, too.
     For published weights, the data sets of their recipe count. Raises WeightsError for bad records.
     """
     noted = saved.provenance.get("trained_on")
@@ -72,7 +76,13 @@ def seen(saved: checkpoint.Checkpoint, source: Source, split: Split) -> list[str
                 by_dataset.setdefault(dataset, {}).update(own)
             if stage == saved.stage.name:
                 break
-        return common(by_dataset, source, split)
+        whole = common(by_dataset, source, split)
+        shared = count_shared_frames(source, _find_unchanged(by_dataset, source), split)
+        return [
+            video.name
+            for video in split.videos
+            if video.name in whole or shared[video.name] > SHARED_FRAMES * len(video.frames)
+        ]
     except (AttributeError, TypeError, ValueError) as error:
         raise WeightsError(f"{saved.file}: corrupt record of its training data.") from error
 
@@ -82,6 +92,35 @@ def common(known: Mapping[str, Videos], source: Source, split: Split) -> list[st
     names = known.get(split.dataset, {})
     frames = {digest for own in known.values() for digest in own.values() if digest}
     return [n for n, digest in videos(source, split).items() if n in names or digest in frames]
+
+
+def count_shared_frames(source: Source, training: Sequence[Split], split: Split) -> dict[str, int]:
+    """Return video of `split` -> its number of frames that are also files of `training`.
+
+    Files are compared by content. Datasets whose files are not here have none in common.
+    """
+    digests: set[str] = set()
+    for part in training:
+        with suppress(DataError):
+            digests.update(*(video.values() for video in current.frames(source, part).values()))
+    counts = dict.fromkeys((video.name for video in split.videos), 0)
+    if digests and current.at_hand(source, split):
+        for name, frames in current.frames(source, split).items():
+            counts[name] = sum(digest in digests for digest in frames.values())
+    return counts
+
+
+def _find_unchanged(known: Mapping[str, Videos], source: Source) -> list[Split]:
+    """Return the videos in `known` that the manifest has with the same frames."""
+    splits = []
+    for split in source.manifest.datasets:
+        if split.dataset in known:
+            with suppress(DataError):  # its files are not needed for inference
+                latest = videos(source, split).items() & known[split.dataset].items()
+                names = {name for name, _ in latest}
+                unchanged = tuple(video for video in split.videos if video.name in names)
+                splits.append(split.model_copy(update={"videos": unchanged}))
+    return splits
 
 
 def progress(epoch: float, epochs: int, following: Sequence[str], *, ended: bool) -> dict[str, Any]:

@@ -81,12 +81,15 @@ def train(
     task: TaskOption = None,
     init: Annotated[
         list[Path] | None,
-        Option(help="Run or checkpoint to start from; repeat it for a stage that joins several."),
+        Option(help="Run, checkpoint or state dict to start from; repeat it to join several."),
     ] = None,
     strict_data: Annotated[
         bool, Option("--strict-data", help="Fail if the manifest lacks a data set of the recipe.")
     ] = False,
-    run: Annotated[Path | None, Option(help="Output folder (default: runs/MODEL-TIME).")] = None,
+    run: Annotated[
+        Path | None,
+        Option(help="Run folder; the same command continues it (default: runs/MODEL-TIME)."),
+    ] = None,
     resume: Annotated[
         Path | None, Option(help="Run folder to continue, with its saved recipe.")
     ] = None,

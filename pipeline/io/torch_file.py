@@ -3,7 +3,7 @@
 import os
 import warnings
 import zipfile
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from io import BufferedReader
 from pathlib import Path
@@ -31,11 +31,15 @@ class PackedError(ValueError):
 
 
 def load(file: Path) -> Any:
-    """Load a file written by `torch.save` to the CPU: tensors and plain values only.
+    """Load a file written by `torch.save` or safetensors to the CPU: tensors and plain values only.
 
     Raises PackedError for compressed entries: torch never writes them but would unpack them, so a
     small file could fill the memory. Other errors of torch have no common type.
     """
+    if _is_safetensors(file):
+        from safetensors.torch import load as load_safetensors
+
+        return load_safetensors(file.read_bytes())  # not mapped: the file may be replaced later
     with warnings.catch_warnings():
         warnings.simplefilter("ignore")  # about unusual pickles; callers check the content
         if not zipfile.is_zipfile(file):
@@ -45,6 +49,13 @@ def load(file: Path) -> Any:
             if any(part.compress_type != zipfile.ZIP_STORED for part in archive.infolist()):
                 raise PackedError("it has compressed entries, which torch.save never writes")
         return torch.load(file, map_location="cpu", weights_only=True)
+
+
+def _is_safetensors(file: Path) -> bool:
+    """Return whether a file begins with the length of a JSON header, and that header."""
+    with file.open("rb") as stream:
+        start = stream.read(9)
+    return start[8:] == b"{" and int.from_bytes(start[:8], "little") < file.stat().st_size
 
 
 def plain_state(content: object) -> dict[str, Tensor] | None:
@@ -67,6 +78,30 @@ def bare(key: str) -> str:
     while prefix := next((p for p in PREFIXES if key.startswith(p)), None):
         key = key.removeprefix(prefix)
     return key
+
+
+def align_keys(state: Mapping[str, Tensor], network: nn.Module) -> dict[str, Tensor]:
+    """Return a state dict from `plain_state` with the keys of `network`, if only prefixes differ.
+
+    The file may be that of a wrapper, such as a LightningModule, and the network's own keys may
+    begin with what `plain_state` removes. Tied weights, which safetensors saves once, are repeated.
+    """
+    expected = network.state_dict(keep_vars=True)
+    for prefix in _list_common_prefixes(state):
+        for own_prefix in _list_common_prefixes(map(bare, expected)):
+            own_keys = {bare(key).removeprefix(own_prefix): key for key in expected}
+            if all(key.removeprefix(prefix) in own_keys for key in state):
+                aligned = {own_keys[key.removeprefix(prefix)]: state[key] for key in state}
+                by_tensor = {id(expected[key]): value for key, value in aligned.items()}
+                tied = {k: by_tensor[id(v)] for k, v in expected.items() if id(v) in by_tensor}
+                return {**tied, **aligned}
+    return dict(state)
+
+
+def _list_common_prefixes(keys: Iterable[str]) -> list[str]:
+    """Return the module paths that all keys begin with: "", "model.", "model.net." and so on."""
+    common = os.path.commonprefix(list(keys))
+    return ["", *(common[: end + 1] for end, letter in enumerate(common) if letter == ".")]
 
 
 @dataclass(frozen=True, kw_only=True)

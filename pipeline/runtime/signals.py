@@ -1,4 +1,4 @@
-"""Stopping cleanly on Ctrl-C and SIGTERM."""
+"""Stopping cleanly on Ctrl-C, SIGTERM and SIGUSR1."""
 
 import math
 import multiprocessing
@@ -6,12 +6,14 @@ import os
 import signal
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from types import FrameType
 
-SIGNALS = (signal.SIGINT, signal.SIGTERM)
+NOTICES = (signal.SIGUSR1,) if hasattr(signal, "SIGUSR1") else ()
+"""Signals with which schedulers announce the end of a job; Windows has none."""
+SIGNALS = (signal.SIGINT, signal.SIGTERM, *NOTICES)
 ECHO = 0.5
 """Seconds within which a second Ctrl-C belongs to the first: a double tap, or a launcher that
 passes on what the terminal has sent already."""
@@ -47,20 +49,26 @@ class Stop:
 
 @contextmanager
 def stopping(say: Callable[[str], None]) -> Iterator[Stop]:
-    """Yield a Stop that the first signal sets; a second signal interrupts at once."""
+    """Yield a Stop that the first signal sets; a second Ctrl-C or SIGTERM interrupts at once.
+
+    A scheduler's notice may come twice, or be followed by its SIGTERM, without preventing the save.
+    """
     stop = Stop()
     if threading.current_thread() is not threading.main_thread():
         yield stop  # only the main thread may handle signals
         return
     handlers = {number: signal.getsignal(number) for number in SIGNALS}
 
-    def restore() -> None:
-        for number, handler in handlers.items():
-            signal.signal(number, handler)
+    def restore(numbers: Iterable[signal.Signals] = SIGNALS) -> None:
+        for number in numbers:
+            signal.signal(number, handlers[number])
 
     def request(number: int, frame: FrameType | None) -> None:
+        is_repeated = stop.requested
         stop.requested = True
-        restore()
+        restore([signal.SIGINT] if number in NOTICES else [signal.SIGINT, signal.SIGTERM])
+        if is_repeated:
+            return
         if isinstance(ctrl_c := handlers[signal.SIGINT], CtrlC):
             ctrl_c.pressed = time.monotonic()  # so that a double tap does not prevent the saving
         say("stopping after this step; everything is saved (press Ctrl-C again to stop at once)")

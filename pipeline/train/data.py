@@ -228,10 +228,21 @@ def _spoilt(stage: Stage, data: StageData) -> str:
     """Return a warning in brackets if the validation data is unsuitable."""
     source, faults = data.training, []
     videos = {name: trained.videos(source, source.split(name)) for name in data.datasets}
-    if count := sum(len(trained.common(videos, source, split)) for split in data.validation):
-        total = sum(len(split.videos) for split in data.validation)
-        both = f"{count} of {total} videos are also training data"
-        faults.append(f"{both}, so its scores mean little")
+    training = [source.split(name) for name in data.datasets]
+    copies = 0
+    shared_frames = 0
+    for split in data.validation:
+        whole = trained.common(videos, source, split)
+        counts = trained.count_shared_frames(source, training, split)
+        copies += len(whole)
+        shared_frames += sum(count for name, count in counts.items() if name not in whole)
+    validation = [video for split in data.validation for video in split.videos]
+    frames = sum(len(video.frames) for video in validation)
+    shared = [f"{copies} of {len(validation)} videos"] if copies else []
+    if shared_frames:
+        shared.append(f"{shared_frames} {'more' if copies else f'of {frames}'} frames")
+    if shared:
+        faults.append(f"{' and '.join(shared)} are also training data, so its scores mean little")
     if stage.validate.split != "train" and any(split.split == "test" for split in data.validation):
         faults.append("this is test data, so its test scores will be biased")
     return f" ({'; '.join(faults)})" if faults else ""

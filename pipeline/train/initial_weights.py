@@ -49,6 +49,7 @@ def begin(job: run_folder.Job, number: int, before: State | None) -> nn.Module:
     """
     stage, transfer = job.stages[number], job.stages[number].transfer
     states: list[State] = []
+    is_plain = False
     if stage.init_from and {item.name for item in job.stages[:number]}.issuperset(stage.init_from):
         files = [job.last.with_name(f"{name}.pt") for name in stage.init_from]
         states = [checkpoint.read(file, job.model).state_dict for file in files]
@@ -57,6 +58,7 @@ def begin(job: run_folder.Job, number: int, before: State | None) -> nn.Module:
         saved = [checkpoint.read(f, job.model, others) for f in run_folder.initial_files(job)]
         _check_joined(stage, saved)
         states = [item.state_dict for item in saved]
+        is_plain = saved[0].is_plain
         if [(item.model, item.stage.name) for item in saved] == [(job.model, stage.name)]:
             transfer = ""  # weights of this stage itself
     elif before is not None and not stage.from_scratch:
@@ -70,6 +72,9 @@ def begin(job: run_folder.Job, number: int, before: State | None) -> nn.Module:
     network = _build(job.model, stage, initial=not states)
     if states:
         state = states[0]
+        if is_plain:
+            state = torch_file.align_keys(state, network)
+            remedy = "Give the network their settings, as in --set network.width=16."
         if transfer:
             state = _transfer(job.model, stage)(states, network.state_dict())
         what = f"the weights for stage {stage.name} do not fit the network"

@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from vsodpipe import models
@@ -17,7 +17,7 @@ from vsodpipe.runtime.cores import loader_threads
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.pack.add_features import Compute
-from vsodpipe.train import distributed, loop, next_step, run_folder
+from vsodpipe.train import continuing, distributed, loop, next_step, run_folder
 from vsodpipe.train.run_folder import Job
 
 A2S_V2 = "a2s-v2"
@@ -40,9 +40,10 @@ class TrainOptions:
     init: Sequence[Path] = ()
     strict_data: bool = False
     run: Path | None = None
+    """The run folder; if the same options have started a run there, it continues."""
     resume: Path | None = None
-    continues: bool = False
-    """Continue the run in `run` if it was started with this `recipe`."""
+    from_python: bool = False
+    """Whether the caller is `fit` or another job, so that remedies name no command."""
     log: Sequence[str] = ()
     compiled: bool = False
     workers: int | None = None
@@ -69,7 +70,7 @@ class TrainOptions:
         """Return the run folder; a new one is called `name` and the time, `-2` if that is taken."""
         if chosen := self.resume or self.run:
             return chosen
-        new = first = Path("runs") / f"{name}-{time.strftime('%Y%m%d-%H%M%S')}"
+        new = first = continuing.RUNS / f"{name}-{time.strftime('%Y%m%d-%H%M%S')}"
         number = 1
         while new.exists():
             number += 1
@@ -83,10 +84,20 @@ class TrainOptions:
 
     def interrupted(self, folder: Path) -> Interrupted:
         """Return the error for Ctrl-C, which says how to continue the run in `folder`."""
-        if self.continues:
-            return Interrupted(f"interrupted. Call fit with run={str(folder)!r} to continue.")
-        again = f"{self.command('train', self.model)} {shell('--resume', folder)}"
-        return Interrupted(f"interrupted. Continue with: {again}")
+        return Interrupted(f"interrupted. {self.explain_resuming(folder)}")
+
+    def explain_resuming(self, folder: Path) -> str:
+        """Return a sentence that says how to continue the run in `folder`."""
+        if self.from_python:
+            return f"Call fit with run={str(folder)!r} to continue."
+        return f"Continue with: {self.command('train', self.model)} {shell('--resume', folder)}"
+
+    def name_interrupted(self, folder: Path, reporter: Reporter) -> None:
+        """Say that a new run starts although the one in `folder` could be continued."""
+        reporter.warn(
+            f"starting a new run, but {folder} is an interrupted run of the same recipe and data. "
+            f"{self.explain_resuming(folder)}"
+        )
 
 
 def run(options: TrainOptions, reporter: Reporter) -> Outcome:
@@ -115,14 +126,27 @@ def run(options: TrainOptions, reporter: Reporter) -> Outcome:
             if not (job.run / "run.json").is_file():
                 raise
             raise options.interrupted(job.run) from None
-        except RuntimeError as error:
-            if not distributed.lost(error):
+        except (RuntimeError, MemoryError) as error:
+            if devices.is_out_of_memory(error):
+                raise _explain_out_of_memory(job) from error
+            if not (isinstance(error, RuntimeError) and distributed.lost(error)):
                 raise
-            again = str(options.interrupted(job.run)).partition(". ")[2]
+            again = options.explain_resuming(job.run)
             raise VsodpipeError(f"another process died. {again}") from error
     following = next_step.propose_test(options.model, job.stages[-1], job.source, job.run)
     value = {"run": str(job.run), "weights": str(weights)}
     return Outcome(value, (f"weights: {weights}",), following)
+
+
+def _explain_out_of_memory(job: Job) -> VsodpipeError:
+    """Return the error for a lack of memory that the training could not adapt to."""
+    remedy = "Free the device, or use one with more memory."
+    if job.ranks.world > 1:
+        keep = f" and --init {shell(job.run)}" if job.last.is_file() else ""
+        remedy = f"Start a new run with smaller micro-batches, such as --set accumulate=2{keep}."
+    elif job.last.is_file():
+        remedy += f" The run in {job.run} can be continued."
+    return VsodpipeError(f"out of memory on {job.device}. {remedy}")
 
 
 def _prepare(
@@ -133,14 +157,11 @@ def _prepare(
     if isinstance(source, str):
         source = open_manifest(source, reporter)
     folder = options.folder(name)
-    is_started = bool(options.resume) or (options.continues and (folder / "run.json").is_file())
+    is_started = bool(options.resume) or (folder / "run.json").is_file()
     folder, is_started = ranks.shared((folder, is_started))
-    if is_started:
-        stages = run_folder.resumed(folder, name, source)
-        if options.recipe and stages != options.recipe:
-            raise UsageError(f"run: {folder} has other settings. Choose another folder.")
-    else:
-        names = _choose_stage_names(options, name, device, reporter)
+    stages = saved = run_folder.resumed(folder, name, source) if is_started else ()
+    if not options.resume:
+        names = _choose_stage_names(options, name, device, saved, reporter)
         choice = (names, options.assignments, options.backbone_weights, options.file)
         stages = options.recipe or choose_stages(name, *choice)
     job = Job(
@@ -160,16 +181,40 @@ def _prepare(
         cache=options.cache_dir,
         cache_bytes=int(options.cache_size * 2**30),
     )
+    if is_started and not options.resume:
+        _check_same_command(options, job, saved)
+        job = replace(job, stages=saved)
+    elif ranks.is_main and not (options.resume or options.run):
+        if (interrupted := continuing.find_interrupted(job)) is not None:
+            options.name_interrupted(interrupted, reporter)
     return job, is_started
 
 
+def _check_same_command(options: TrainOptions, job: Job, saved: Sequence[Stage]) -> None:
+    """Raise UsageError unless the run in the folder was started with the same options."""
+    difference = continuing.compare_recipes(saved, job.stages)
+    if difference := difference or continuing.compare_initial_weights(job, job.run):
+        resume = f", or continue it as it was with --resume {shell(job.run)}"
+        raise UsageError(
+            f"{job.run}: already exists and has other settings ({difference}). Choose another "
+            f"folder{'' if options.from_python else f' with --run{resume}'}."
+        )
+
+
 def _choose_stage_names(
-    options: TrainOptions, model: str, device: str, reporter: Reporter
+    options: TrainOptions, model: str, device: str, saved: Sequence[Stage], reporter: Reporter
 ) -> Sequence[str]:
-    """Return the stages of `--stage`, or the model's own for a CPU if no option says otherwise."""
+    """Return the stages of `--stage`, or the model's own for a CPU if no option says otherwise.
+
+    A run with `saved` stages keeps its choice, also on another device.
+    """
     names = name_cpu_stages(model)
-    if device != "cpu" or options.changes_recipe or not names:
+    if options.changes_recipe or not names:
         return options.stage
+    if saved and tuple(stage.name for stage in saved) != names:
+        return options.stage
+    if device != "cpu":
+        return names if saved else options.stage
     stages = [word for stage in models.load(model).CHAIN for word in ("--stage", stage)]
     reporter.say(
         f"No GPU in use, so {model} trains its stage {', '.join(names)}. The paper's recipe takes "

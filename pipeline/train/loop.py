@@ -9,10 +9,11 @@ seed, epoch and step, so a resumed run gives the same result, with any number of
 import json
 import math
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack, nullcontext
 from copy import deepcopy
 from dataclasses import asdict, dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import IO, Any
 
@@ -21,7 +22,7 @@ import torch
 from torch import Tensor, nn
 
 from vsodpipe import models
-from vsodpipe.errors import VsodpipeError, shell
+from vsodpipe.errors import VsodpipeError, few, shell
 from vsodpipe.io.files import write_bytes
 from vsodpipe.models import checkpoint, outputs, recipe, trained
 from vsodpipe.models.recipe import Stage
@@ -34,6 +35,7 @@ from vsodpipe.train import (
     distributed,
     initial_weights,
     loggers,
+    micro_batches,
     multiscale,
     optimisers,
     run_folder,
@@ -47,6 +49,9 @@ from vsodpipe.train.throughput import Throughput
 
 SAVE_SECONDS = 300.0
 """Maximum time between two saves of last.pt."""
+TRIAL_STEPS = 3
+"""Steps of a stage within which memory peaks, as the optimiser allocates its state. If one of them
+runs out of memory, the statistics of batch norm are restored before it is made again."""
 
 
 def train(job: Job, reporter: Reporter, *, resume: bool = False) -> Path:
@@ -68,7 +73,9 @@ def train(job: Job, reporter: Reporter, *, resume: bool = False) -> Path:
     if saved is not None:
         run_folder.check_recipe(job, saved, reporter)
         if position.stage >= len(job.stages):
-            reporter.say(f"{job.run} is finished.")
+            if changed := run_folder.find_changed_data(job, feeds, saved.provenance):
+                reporter.warn(f"frames or masks of {few(changed)} have changed since this run.")
+            reporter.say(f"{job.run} is finished. To train again, choose another run folder.")
             return job.last
     clips = [
         _open_clips(job, number, stage, data, saved, reporter)
@@ -76,6 +83,10 @@ def train(job: Job, reporter: Reporter, *, resume: bool = False) -> Path:
     ]
     if saved is not None:
         run_folder.check_unchanged(job, feeds, clips, saved.provenance)
+        reporter.say(
+            f"{job.run}: continuing stage {job.stages[position.stage].name} at epoch "
+            f"{position.epoch + 1}, step {position.step + 1}"
+        )
     # before anything is written, so that missing weights leave no files
     state = _begin(job, position, saved)
     if saved is not None and "stream" in saved.training:  # raises if the sample order differs
@@ -216,11 +227,19 @@ def _run_stage(run: _Run, position: Position, state: TrainState) -> None:
                 at, place = epoch * steps + step, Position(position.stage, epoch, step)
                 rate = optimisers.rate_of(stage.optim, at, total, epoch)
                 optimisers.set_rate(state.optimiser, rate, epoch)
-                if epoch == position.epoch and step == start:
+                accumulate = state.accumulate
+                if at == start_at:
                     _examine(run, state, batch)
+                    _rehearse(job, state, batch, place)
                 loss = _step(job, state, batch, place)
                 settle()  # of the previous step, while the GPU computes this one
-                unsettled.append((place, batch, loss, {"lr": rate, **throughput.step()}))
+                if state.accumulate != accumulate:
+                    run.reporter.warn(micro_batches.describe(state, len(batch["key"])))
+                    run_folder.note_accumulate(job, stage, state.accumulate)
+                figures = {"lr": rate, **throughput.step()}
+                if state.accumulate != stage.accumulate:
+                    figures["accumulate"] = state.accumulate
+                unsettled.append((place, batch, loss, figures))
                 saved_below = step + 1 == steps and not _due(run, epoch)
                 late = time.monotonic() - saved_at > SAVE_SECONDS and not saved_below
                 # all processes must agree
@@ -241,6 +260,9 @@ def _run_stage(run: _Run, position: Position, state: TrainState) -> None:
                     log.picture(at, name, picture)
             _save(run, _next_epoch(stage, position.stage, epoch), state, events)
             saved_at = time.monotonic()
+            is_over = epoch + 1 == stage.epochs and not run.later_steps
+            if not is_over and job.ranks.mean([stop.requested])[0] > 0:  # during the validation
+                raise KeyboardInterrupt
 
 
 def _step(job: Job, state: TrainState, batch: Sample, place: Position) -> Tensor:
@@ -249,23 +271,75 @@ def _step(job: Job, state: TrainState, batch: Sample, place: Position) -> Tensor
     Reading the loss waits for the GPU. Check it before saving the weights, which a NaN ruins.
     """
     _seed(job, state.stage, place)
-    sizes, losses = multiscale.of_step(state.stage, place.epoch, place.step), []
+    sizes = multiscale.of_step(state.stage, place.epoch, place.step)
+    losses = []
     for size in sizes:
-        parts = train_data.parts(batch, state.stage.accumulate)
-        state.optimiser.zero_grad(set_to_none=True)
-        for number, (share, part) in enumerate(parts, 1):
-            sample = train_data.on_device(part, state.device, job.model, state.stage.data)
-            sample = multiscale.resized(sample, size, state.stage)
-            if state.labels is not None:
-                sample = state.labels.put(sample)
-            with state.alone(last=number == len(parts)):
-                loss = share * _loss(job.model, state, sample, place.epoch)
-                state.scaler.scale(loss).backward()
-            losses.append(loss.detach())
+        attempt = partial(_compute_gradients, job, state, batch, size, place.epoch)
+        if job.ranks.world == 1:
+            undo = _prepare_undo(job, state, place)
+            losses += micro_batches.run_fitting(state, len(batch["key"]), attempt, undo)
+        else:  # the other ranks wait for these gradients, so the step cannot be made again
+            losses += attempt()
         state.finish()
+    state.steps_here += 1
     if state.labels is not None:
         state.labels.keep(job.ranks)
     return torch.stack(losses).sum() / len(sizes)
+
+
+def _compute_gradients(
+    job: Job, state: TrainState, batch: Sample, size: tuple[int, int], epoch: int
+) -> list[Tensor]:
+    """Compute the gradients of `batch` at `size`; return each micro-batch's share of the loss."""
+    parts = train_data.parts(batch, state.accumulate)
+    state.optimiser.zero_grad(set_to_none=True)
+    losses = []
+    for number, (share, part) in enumerate(parts, 1):
+        sample = train_data.on_device(part, state.device, job.model, state.stage.data)
+        sample = multiscale.resized(sample, size, state.stage)
+        if state.labels is not None:
+            sample = state.labels.put(sample)
+        with state.alone(last=number == len(parts)):
+            loss = share * _loss(job.model, state, sample, epoch)
+            state.scaler.scale(loss).backward()
+        losses.append(loss.detach())
+    return losses
+
+
+def _prepare_undo(job: Job, state: TrainState, place: Position) -> Callable[[], None]:
+    """Return a function that takes back what `_compute_gradients` does from now on."""
+    is_trial = state.steps_here < TRIAL_STEPS
+    buffers = [(buffer, buffer.clone()) for buffer in state.network.buffers()] if is_trial else []
+
+    def undo() -> None:
+        state.optimiser.zero_grad(set_to_none=True)
+        for buffer, before in buffers:
+            buffer.detach().copy_(before)
+        if state.labels is not None:
+            state.labels.discard()
+        _seed(job, state.stage, place)
+
+    return undo
+
+
+def _rehearse(job: Job, state: TrainState, batch: Sample, place: Position) -> None:
+    """Let the ranks agree on micro-batches that fit, by a step that each tries alone and undoes."""
+    stage = state.stage
+    if job.ranks.world == 1:
+        return
+    if not stage.sync_bn:  # with it, no rank can run the network alone
+        size = multiscale.scaled(stage.data.size, max(stage.scales))
+        alone = replace(state, forward=state.network)
+        undo = _prepare_undo(job, state, place)
+        # as much as the optimiser will allocate in its first step
+        weights = [] if state.optimiser.state else list(state.network.parameters())
+        reserved = [torch.empty_like(weight) for weight in 2 * weights if weight.requires_grad]
+        attempt = partial(_compute_gradients, job, alone, batch, size, place.epoch)
+        micro_batches.run_fitting(alone, len(batch["key"]), attempt, undo)
+        del reserved
+        undo()
+        state.accumulate = alone.accumulate
+    state.accumulate = max(job.ranks.gather(state.accumulate))
 
 
 def _loss(model: str, state: TrainState, sample: Sample, epoch: int) -> Tensor:
@@ -292,12 +366,17 @@ def _examine(run: _Run, state: TrainState, batch: Sample) -> None:
     if not models.is_own(model) or hasattr(models.load(model), "objective"):
         return
     network = deepcopy(state.network)  # batch norm counts every call
-    state.probabilities = outputs.are_probabilities(
-        network,
-        lambda sample: network(*(sample[key] for key in stage.data.inputs)),
-        train_data.on_device(batch, state.device, model, stage.data),
-        run.reporter.say,
-    )
+
+    def probe() -> bool:
+        _, part = train_data.parts(batch, state.accumulate)[0]
+        return outputs.are_probabilities(
+            network,
+            lambda sample: network(*(sample[key] for key in stage.data.inputs)),
+            train_data.on_device(part, state.device, model, stage.data),
+            run.reporter.say,
+        )
+
+    state.probabilities = micro_batches.run_fitting(state, len(batch["key"]), probe, lambda: None)
 
 
 def _seed(job: Job, stage: Stage, place: Position) -> None:

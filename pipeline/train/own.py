@@ -12,10 +12,10 @@ from torch import Tensor, nn
 
 from vsodpipe import models
 from vsodpipe.errors import Interrupted, UsageError, check_path, check_whole, names_of, shell
-from vsodpipe.manifest.open import STORES
 from vsodpipe.models import contract, own_file, recipe
 from vsodpipe.runtime.progress import Reporter, is_first_process
 from vsodpipe.store.reader import Store
+from vsodpipe.stream.sources import is_store
 from vsodpipe.train import job
 
 
@@ -68,7 +68,7 @@ def fit(
     name = _register(network, loss)
     own = [f"data.size=[{size[0]}, {size[1]}]", f"optim.lr={float(lr)}"]
     own += [f"epochs={epochs}", f"batch={batch_size}"]
-    if os.fspath(source).rstrip("/").endswith(STORES):
+    if is_store(source):
         source, dataset = _beside(os.fspath(source))
         own += [f"data.datasets={json.dumps([dataset])}", "data.source=store"]
     stage = recipe.override(models.stages(name)["train"], [*own, *settings])
@@ -77,7 +77,7 @@ def fit(
         manifest=os.fspath(source),
         recipe=(stage,),
         run=None if run is None else Path(run),
-        continues=True,
+        from_python=True,
         workers=threads,
         device=device,
     )

@@ -64,6 +64,10 @@ class Labels:
         labels = ((levels - low) / (high - low + 1e-5) > 0.5)[:, 0]
         self._taken.append((_names(sample), sample["flipped"], labels))
 
+    def discard(self) -> None:
+        """Forget the labels collected in this step, which is made again."""
+        self._taken = []
+
     def keep(self, ranks: Distributed) -> None:
         """Use the collected labels of all processes from now on. Waits for the GPU."""
         own: dict[str, Label] = {}

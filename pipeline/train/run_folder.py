@@ -93,6 +93,7 @@ def check_new(run: Path) -> None:
         raise UsageError(f"{run}: already exists. Choose another folder with --run.{again}")
 
 
+_NEW_RUN = "For a new run, choose another folder with --run."
 _BEGINNING = ("checkpoints", "checkpoints/last.pt", "recipe.toml")
 """Files that `train` writes before run.json."""
 
@@ -197,13 +198,18 @@ def _stores(clips: Sequence[Clips]) -> dict[str, str]:
     return packed
 
 
+def find_changed_data(job: Job, feeds: Sequence[StageData], origin: Mapping[str, Any]) -> list[str]:
+    """Return the datasets whose frames or masks have changed since the run started."""
+    old = origin.get("frames_and_masks", {})
+    new = _frames_and_masks(job.source, feeds)
+    return [name for name, digest in new.items() if old.get(name, digest) != digest]
+
+
 def check_unchanged(
     job: Job, feeds: Sequence[StageData], clips: Sequence[Clips], origin: Mapping[str, Any]
 ) -> None:
     """Raise DataError if frames, masks or stores have changed since the run started."""
-    old = origin.get("frames_and_masks", {})
-    new = _frames_and_masks(job.source, feeds)
-    if changed := [name for name, digest in new.items() if old.get(name, digest) != digest]:
+    if changed := find_changed_data(job, feeds, origin):
         raise DataError(
             f"{job.run}: frames or masks of {few(changed)} have changed since the run started. "
             f"Start a new run; to keep the weights, add --init {shell(job.run)}."
@@ -254,6 +260,14 @@ def start(job: Job, origin: dict[str, Any]) -> None:
     write_bytes(job.run / "run.json", json.dumps(note, indent=1).encode() + b"\n")
 
 
+def note_accumulate(job: Job, stage: recipe.Stage, accumulate: int) -> None:
+    """Record in `run.json` that a stage ran out of memory and now has more micro-batches."""
+    if job.ranks.is_main:
+        note = read_json(job.run / "run.json")
+        note.setdefault("accumulate_after_out_of_memory", {})[stage.name] = accumulate
+        write_bytes(job.run / "run.json", json.dumps(note, indent=1).encode() + b"\n")
+
+
 def resumed(run: Path, model: str, source: Source) -> tuple[recipe.Stage, ...]:
     """Return the saved stages of a run folder.
 
@@ -269,9 +283,11 @@ def resumed(run: Path, model: str, source: Source) -> tuple[recipe.Stage, ...]:
     except (TypeError, KeyError) as error:
         raise DataError(f"{run}: run.json or recipe.toml is corrupt. Start a new run.") from error
     if trained_model != model:
-        raise DataError(f"{run} is a run of {trained_model}, not {model}.")
+        raise DataError(f"{run} is a run of {trained_model}, not {model}. {_NEW_RUN}")
     if digest != source.sha256():
-        raise DataError(f"{source.file} is not the manifest that {run} was started with.")
+        raise DataError(
+            f"{source.file} is not the manifest that {run} was started with. {_NEW_RUN}"
+        )
     return tuple(recipe.stage_from_dict(s, models.load(model).Options) for s in chosen)
 
 

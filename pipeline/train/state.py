@@ -40,6 +40,10 @@ class TrainState:
     """Number of updates of the averaged weights."""
     probabilities: bool = False
     """Whether the user's own network returns these instead of logits."""
+    accumulate: int = 1
+    """Micro-batches per step: those of the recipe, or more after running out of memory."""
+    steps_here: int = 0
+    """Steps of this stage that this process has made."""
 
     @property
     def delivered(self) -> nn.Module:
@@ -80,6 +84,7 @@ class TrainState:
             "labels": None if self.labels is None else self.labels.state(),
             "best": self.best,
             "moves": self.moves,
+            "accumulate": self.accumulate,
         }
 
     def restore(self, state: dict[str, Any]) -> None:
@@ -95,6 +100,7 @@ class TrainState:
         if state["scaler"]:  # empty unless the run used fp16 so far
             self.scaler.load_state_dict(state["scaler"])
         self.best, self.moves = state["best"], state["moves"]
+        self.accumulate = state.get("accumulate", self.accumulate)
         if state["raw"] is not None:
             self.network.load_state_dict(state["raw"])
         if self.labels is not None:
@@ -126,7 +132,8 @@ def start(
             find_unused_parameters=stage.find_unused_parameters,
         )
     labels = None if stage.relabel_from is None else Labels(stage.relabel_from)
-    return TrainState(network, forward, optimiser, scaler, autocast, where, average, stage, labels)
+    parts = (network, forward, optimiser, scaler, autocast, where, average, stage, labels)
+    return TrainState(*parts, accumulate=stage.accumulate)
 
 
 @torch.no_grad()

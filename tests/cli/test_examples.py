@@ -3,7 +3,10 @@
 import json
 import runpy
 import shlex
+import socket
+import subprocess
 import sys
+from importlib.util import find_spec
 from pathlib import Path
 
 import numpy as np
@@ -24,6 +27,15 @@ PROGRAMS = {
     "draw_a_frame": "",
 }
 """Program -> a part of its output."""
+LAUNCHED = {
+    "train_with_lightning": ("lightning", (), "trained for 39 steps"),
+    "train_with_accelerate": (
+        "accelerate",
+        ("-m", "torch.distributed.run", "--nproc-per-node=2"),
+        "trained for 3 epochs",
+    ),
+}
+"""Program of two processes -> its library, the arguments of Python, and a part of its output."""
 SMALLER = {"(96, 144)": "(24, 36)", "[96,144]": "[24,36]", "epochs=3": "epochs=1"}
 """Sizes and epochs in programs -> those in the tests."""
 
@@ -36,7 +48,7 @@ def smaller(text: str) -> str:
 
 def test_every_program_is_listed() -> None:
     files = {file.stem for file in (ROOT / "examples").glob("*.py")}
-    assert files == {*PROGRAMS, "ptlflow_engine"}
+    assert files == {*PROGRAMS, *LAUNCHED, "ptlflow_engine"}
     table = (ROOT / "examples/README.md").read_text(encoding="utf-8")
     assert all(f"({name}.py)" in table for name in files)
 
@@ -55,6 +67,25 @@ def test_a_program_runs(
     (tmp_path / f"{name}.py").write_text(smaller(text), encoding="utf-8")
     runpy.run_path(f"{name}.py", run_name="__main__")
     assert PROGRAMS[name] in capsys.readouterr().out
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", LAUNCHED)
+def test_a_program_of_two_processes_runs_and_continues(name, made, tmp_path):
+    library, launcher, words = LAUNCHED[name]
+    if find_spec(library) is None:
+        pytest.skip(f"{library} is not installed")
+    (tmp_path / "demo").symlink_to(made / "demo")
+    text = (ROOT / "examples" / f"{name}.py").read_text(encoding="utf-8")
+    (tmp_path / f"{name}.py").write_text(smaller(text), encoding="utf-8")
+    for is_continued in (False, True):
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            port = free.getsockname()[1]
+        address = ("--master-addr=127.0.0.1", f"--master-port={port}") if launcher else ()
+        call = [sys.executable, *launcher, *address, f"{name}.py"]
+        ended = subprocess.run(call, cwd=tmp_path, capture_output=True, text=True)
+        assert ended.returncode == 0 and words in ended.stdout, ended.stdout + ended.stderr
+        assert is_continued or "each of the 2 ranks" in ended.stderr
 
 
 def test_an_estimator_of_ptlflow(tmp_path: Path) -> None:

@@ -35,7 +35,7 @@ from vsodpipe.store.pack import job as pack_job
 from vsodpipe.store.pack.plan import PackOptions
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.readers import open_reader
-from vsodpipe.train import job, run_folder
+from vsodpipe.train import continuing, job, run_folder
 from vsodpipe.train.a2s import pseudo_labels
 
 NAME = "a2s-v2"
@@ -93,6 +93,8 @@ def run(options: job.TrainOptions, reporter: Reporter) -> Outcome:
     if isinstance(source, str):
         source = open_manifest(source, reporter)
     chain = Chain(settings, source, folder, device, options.workers, tuple(options.log))
+    if not (options.resume or options.run) and (interrupted := _find_interrupted(chain)):
+        options.name_interrupted(interrupted, reporter)
     try:
         scores = execute(chain, reporter)
     except (KeyboardInterrupt, Interrupted):
@@ -238,12 +240,22 @@ def _check_second(chain: Chain, letter: str) -> None:
             )
 
 
+def _describe_run(chain: Chain) -> derived.Record:
+    inputs = {"manifest": chain.source.sha256()}
+    return derived.Record("vsodpipe train a2s-v2", asdict(chain.options), inputs)
+
+
+def _find_interrupted(chain: Chain) -> Path | None:
+    """Return the latest unfinished run with the same options and manifest."""
+    record = _describe_run(chain).dump()
+    runs = (run for run in continuing.list_idle_runs(RECORD) if not (run / SCORES).exists())
+    return next((run for run in runs if read_bytes(run / RECORD) == record), None)
+
+
 def _open(chain: Chain) -> bool:
     """Save the options of a new run, or check those of an old one; return whether it is new."""
     note = chain.run / RECORD
-    record = derived.Record(
-        "vsodpipe train a2s-v2", asdict(chain.options), {"manifest": chain.source.sha256()}
-    )
+    record = _describe_run(chain)
     if note.is_file():
         if read_bytes(note) != record.dump():
             raise UsageError(
@@ -266,7 +278,7 @@ def _trained(
         manifest=source,
         recipe=(stage,),
         run=run,
-        continues=True,
+        from_python=True,
         log=chain.logs,
         workers=chain.workers,
         device=chain.device,

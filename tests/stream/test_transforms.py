@@ -1,0 +1,204 @@
+"""Transforms and augmentations change frames, flow, masks and `valid` together."""
+
+import pickle
+import runpy
+
+import numpy as np
+import pytest
+import torch
+from torch.utils.data import DataLoader
+from torchvision import tv_tensors
+from torchvision.transforms import v2
+from torchvision.transforms.v2 import functional as F
+
+from helpers import ROOT
+from helpers.slow import slow_except
+from helpers.stores import add_vectors, pack_train
+from vsodpipe import models
+from vsodpipe.errors import UsageError
+from vsodpipe.flows.colour import flow_to_picture, turned
+from vsodpipe.stream import augmentation, flow_changes, readers, tensor_types, transforms
+from vsodpipe.stream.dataset import VideoDataset
+from vsodpipe.stream.tensor_types import Flow
+
+
+def train(source, **options):
+    return VideoDataset(source.file, "train", **options)
+
+
+def pick(frames):
+    return lambda sample: {key: value[frames] for key, value in sample.items()}
+
+
+def pick_at_random(sample):
+    return pick(torch.from_numpy(np.random.permutation(6)[:4]))(sample)
+
+
+PADS = v2.Pad(2, fill={tv_tensors.Mask: 255, "others": 0})
+
+
+@pytest.mark.parametrize(
+    "transform",
+    [
+        v2.UniformTemporalSubsample(3),
+        v2.UniformTemporalSubsample(8),
+        v2.Compose([v2.UniformTemporalSubsample(4), PADS, v2.CenterCrop((50, 66))]),
+        pick(slice(None, None, 2)),
+        pick([5, 4, 3, 2, 1, 0]),
+        pick_at_random,
+    ],
+)
+@pytest.mark.parametrize("video, index", [("ball", 0), ("cube", 0)])
+def test_a_transform_over_time_changes_all_keys(source, transform, video, index):
+    for frame in ("00001", "00002"):
+        (source.file.parent.parent / f"datasets/TINY_train/ball/GT/{frame}.png").unlink()
+    options = {"frames_per_clip": 6, "videos": [video], "dtype": torch.uint8}
+    whole = VideoDataset(f"{source.root}/TINY_train", **options)[index]
+    clip = VideoDataset(f"{source.root}/TINY_train", transform=transform, **options)[index]
+    assert len({len(clip[key]) for key in ("img", "flow", "gt", "valid")}) == 1
+    assert not whole["valid"].all()
+    for number in range(len(clip["valid"])):
+        frame = {key: F.center_crop(clip[key][number], [48, 64]) for key in ("img", "flow", "gt")}
+        assert any(
+            all(value.equal(whole[key][original]) for key, value in frame.items())
+            and clip["valid"][number] == whole["valid"][original]
+            for original in range(6)
+        )
+    if len(clip["valid"]) == 6:
+        assert clip["valid"].equal(whole["valid"].flip(0))
+
+
+def test_frames_of_one_key_alone_are_refused_but_other_layouts_are_not(source):
+    data = train(source, frames_per_clip=4, transform=lambda s: {**s, "img": s["img"][::2]})
+    with pytest.raises(UsageError, match="2 of img, 4 of flow, 4 of gt"):
+        data[0]
+    for frames in (3, 4):
+        data = train(source, frames_per_clip=frames)
+        data.transform = lambda s: {key: value.transpose(0, 1) for key, value in s.items()}
+        assert data[0]["gt"].shape[:2] == (1, frames) and data[0]["valid"].shape == (frames,)
+        data.transform = lambda s: {**s, "gt": s["gt"][-1]}
+        assert data[0]["gt"].shape == (1, 48, 64)
+    mask = tv_tensors.Mask(torch.zeros(4, 1, 2, 2))
+    assert len(v2.UniformTemporalSubsample(2)(mask)) == 4, "masks of other programs were changed"
+
+
+def render(vectors):
+    image = flow_to_picture(vectors.permute(1, 2, 0).numpy(), radius=6)
+    return torch.from_numpy(image).permute(2, 0, 1)
+
+
+@pytest.mark.parametrize(
+    "transform",
+    [
+        v2.RandomHorizontalFlip(1),
+        v2.RandomVerticalFlip(1),
+        v2.RandomRotation((40, 40)),
+        v2.Pad([1, 2, 3, 4], padding_mode="reflect"),
+        v2.Pad(3, padding_mode="symmetric"),
+        v2.Pad([2, 0], padding_mode="edge"),
+        v2.Compose([v2.RandomVerticalFlip(1), v2.RandomRotation((-90, -90))]),
+    ],
+)
+@pytest.mark.parametrize("dtype", [torch.uint8, torch.float32])
+def test_turned_colours_are_those_of_the_turned_vectors(transform, dtype):
+    vectors = torch.tensor([3.0, 4.0]).view(2, 1, 1).repeat(1, 12, 12)
+    scale = 1 if dtype == torch.uint8 else 255
+    with tensor_types.transforming(turn_colours=True):
+        image = transform(Flow(render(vectors).div(scale).to(dtype)))
+    expected = render(transform(Flow(vectors)).as_subclass(torch.Tensor))
+    assert image.dtype == dtype and (image.float() * scale - expected).abs().max() <= 4
+
+
+def test_affine_turns_colours_and_reflection_mirrors_vectors():
+    vectors = torch.tensor([3.0, 4.0]).view(2, 1, 1).repeat(1, 8, 8)
+    with tensor_types.transforming(turn_colours=True):
+        affine = F.affine(Flow(render(vectors)), 90.0, [0, 0], 1.0, [0.0])
+        assert affine.equal(v2.RandomRotation((-90, -90))(Flow(render(vectors))))
+    padded = v2.Pad(2, padding_mode="reflect")(Flow(vectors))
+    corners = [padded[:, y, x].tolist() for y, x in ((5, 5), (5, 0), (11, 5), (0, 11))]
+    assert corners == [[3, 4], [-3, 4], [3, -4], [-3, -4]]
+
+
+@pytest.mark.parametrize("method", slow_except(["fork"], ["fork", "spawn"]))
+def test_open_flow_colours_are_told_once(source, method, caplog):
+    flip = v2.RandomHorizontalFlip(1)
+    mirrored = train(source)[0]["flow"].flip(-1)
+    assert train(source, transform=flip, turn_flow=False)[0]["flow"].equal(mirrored)
+    assert not train(source, transform=flip, turn_flow=True)[0]["flow"].equal(mirrored)
+    train(source, transform=v2.Resize(20))[0]
+    assert not caplog.text
+    data = train(source, transform=flip)
+    assert data[0]["flow"].equal(mirrored) and pickle.loads(pickle.dumps(data))[1]
+    assert caplog.text.count("turn_flow=True") == 1
+    data = train(source, transform=v2.RandomRotation((10, 20)))
+    list(DataLoader(data, 9, num_workers=1, multiprocessing_context=method))
+    data[0]
+    assert caplog.text.count("turn_flow=True") == 1, "the worker has told it already"
+
+
+def test_vectors_are_tracked_from_field_to_field():
+    steps = np.zeros((3, 2, 8, 20), np.float32)
+    for number, field in enumerate(steps):
+        field[0, 2:4, 3 * number : 3 * number + 2] = 3
+    expected = np.zeros((2, 8, 20), np.float32)
+    expected[0, 2:4, :2] = 9
+    total = flow_changes.compose_vectors(steps)
+    np.testing.assert_array_equal(total[..., :3], expected[..., :3])
+
+
+@pytest.mark.parametrize("size", [None, (24, 32)])
+def test_flow_fits_a_clip_that_skips_frames(source, tmp_path, size, caplog):
+    add_vectors(source.file.parent.parent / "datasets")
+    store = tmp_path / "t.zarr"
+    pack_train(source, store, flow="both", size=None)
+    options = {"flow": "vectors", "videos": ["ball"]}
+    steps = VideoDataset(store, frames_per_clip=5, **options)[0]["flow"].numpy()
+    compose = flow_changes.compose_vectors
+    cases = [
+        (
+            {"frames_per_clip": 3, "frame_step": 2},
+            [compose(steps[:2]), compose(steps[2:4]), 2 * steps[4]],
+        ),
+        ({"frames_per_clip": 2, "frame_step": 3}, [compose(steps[:3]), 3 * steps[3]]),
+        ({"frames_per_clip": 2, "frame_step": 9}, [compose(steps[:4]), 4 * steps[4]]),
+        ({"frames_per_clip": 2, "frame_step": 3, "compose_flow": False}, steps[[0, 3]]),
+    ]
+    for clip, fields in cases:
+        expected = transforms.resize({"flow": torch.from_numpy(np.stack(fields))}, size or (48, 64))
+        flow = VideoDataset(store, size=size, **options, **clip)[0]["flow"]
+        torch.testing.assert_close(flow, expected["flow"])
+    VideoDataset(store, frames_per_clip=2, frame_step=2, compose_flow=False)
+    assert not caplog.text
+    VideoDataset(store, frames_per_clip=2, frame_step=2)
+    assert "frame_step=2: flow images show" in caplog.text
+    with pytest.raises(UsageError, match="cannot be composed"):
+        VideoDataset(store, frames_per_clip=2, frame_step=2, compose_flow=True)
+    VideoDataset(store, frames_per_clip=4, transform=pick([0, 2]), **options)[0]
+    assert "flow vectors still lead to the next frame of the original" in caplog.text
+
+
+@pytest.mark.parametrize("mirrored, angle", [(True, 0), (False, 7.5), (True, -130)])
+def test_looked_up_colours_equal_the_formula(mirrored, angle):
+    image = np.random.default_rng(0).integers(0, 256, (60, 80, 3), np.uint8)
+    image[0, :3] = [[255] * 3, [0] * 3, [9] * 3]
+    result = flow_changes.turn_colours(image, mirrored=mirrored, angle=angle).astype(int)
+    errors = np.abs(result - turned(image, mirrored=mirrored, angle=angle))
+    assert np.quantile(errors, 0.999) <= 3 and not errors[0, :3].any()
+
+
+@pytest.mark.parametrize("size", [(48, 64), (30, 40), (64, 96)])
+@pytest.mark.parametrize("soft", [False, True])
+def test_augmentations_equal_those_of_torchvision(source, size, soft):
+    reference = runpy.run_path(str(ROOT / "benchmarks/stream_augment.py"))["augment"]
+    files = readers.Files(source, source.split("TINY_train"))
+    clip = readers.load_clip(files, 0, [0, 1], ("img", "flow", "gt"), soft=soft)
+    options = models.stages("dbsnet")["finetune"].augment
+    for seed in range(12):
+        change = transforms.draw(options, np.random.default_rng(seed))
+        ours = augmentation.augment(clip, change, (480, 640), soft=soft, enlarge_to=size)
+        theirs = reference(clip, change, (480, 640), soft=soft)
+        ours, theirs = (transforms.resize(part, size, soft=soft) for part in (ours, theirs))
+        for key, limit in (("img", 1.5), ("flow", 1.5), ("gt", 1 if soft else 0.005)):
+            errors = (ours[key].float() - theirs[key]).abs()
+            assert errors[..., 6:-6, 6:-6].mean() <= limit, (key, change)
+            assert errors.mean() <= 3 * limit, "the borders differ"
