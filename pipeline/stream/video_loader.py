@@ -41,6 +41,9 @@ class VideoLoader:
             process gets all samples.
     """
 
+    batch_sampler = None
+    """As in a DataLoader without one; Lightning looks for it beside `sampler`."""
+
     def __init__(
         self,
         dataset: VideoDataset,

@@ -28,7 +28,7 @@ PROGRAMS = {
 }
 """Program -> a part of its output."""
 LAUNCHED = {
-    "train_with_lightning": ("lightning", (), "trained for 39 steps"),
+    "train_with_lightning": ("lightning", (), "trained for 13 steps"),
     "train_with_accelerate": (
         "accelerate",
         ("-m", "torch.distributed.run", "--nproc-per-node=2"),

@@ -147,6 +147,17 @@ def test_out_of_memory_equals_a_run_with_accumulate(train, monkeypatch, fails, f
     assert [row["accumulate"] for row in rows] == [accumulate] * 4
 
 
+def test_ranks_agree_on_micro_batches_if_one_runs_out_of_memory(train, source, tmp_path, forks):
+    limit = "import os; os.environ.update(FITS='1' if os.environ['RANK'] == '1' else '9', FAILS='')"
+    (tmp_path / "small.py").write_text(f"{limit}\n{NETWORK}")
+    command = ("train", "small.py", "--manifest", str(source.file), *SMALL, "--run")
+    for words in (("run",), ("asked", "--set", "accumulate=2")):
+        ranks = forks.at(tmp_path).ranks(2, *command, *words)
+        assert [rank.code for rank in ranks] == [0, 0], ranks[0].err + ranks[1].err
+        assert ("out of memory" in ranks[0].err) == (words == ("run",))
+    assert_same_weights("run", "asked")
+
+
 def test_what_never_fits_gets_a_remedy(train, monkeypatch):
     monkeypatch.setenv("FITS", "0")
     monkeypatch.setenv("FAILS", "cuda")
