@@ -207,8 +207,8 @@ def _read_plain(
 
     Of several networks, it is that which it fits. Raises WeightsError if that is not exactly one.
     """
-    names = models.names() if model is None else (model, *others)
-    names = [name for name in names if models.is_own(name) and published_names(name) is None]
+    candidates = models.names() if model is None else (model, *others)
+    names = [name for name in candidates if models.is_own(name) and published_names(name) is None]
     if not names:
         return None
     fitting = names

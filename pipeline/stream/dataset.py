@@ -100,6 +100,9 @@ class VideoDataset(Dataset[dict[str, Any]]):
     store that no longer matches its files.
     """
 
+    transform: Transform | None
+    _size: tuple[int, int] | None
+
     def __init__(
         self,
         source: Place | Store | Sequence[Any],
@@ -224,11 +227,11 @@ class VideoDataset(Dataset[dict[str, Any]]):
         self.readers = tuple(readers)
         self.keys = tuple(dict.fromkeys((*data.inputs, *(("gt",) if data.labels else ()))))
         """The keys of img, flow, gt, depth and thermal that samples have."""
-        self.transform: Transform | None = None
+        self.transform = None
         self.dtype = torch.uint8 if data.uint8 else torch.float32
         self._stage = stage
         self._frame_step = frame_step
-        self._size: tuple[int, int] | None = (data.size[0], data.size[1])
+        self._size = (data.size[0], data.size[1])
         self._compose_flow = True
         self._held_out = held_out
         self._valid = [usable(reader, data.labels) for reader in readers]
@@ -251,10 +254,10 @@ class VideoDataset(Dataset[dict[str, Any]]):
         self._length = stream_order.length(self._counts, self._weights)
         window = stream_order.REMOTE_WINDOW if any(map(is_remote, readers)) else 0
         window = window if data.window is None else data.window
-        self.window = ShardWindow(readers, self.anchors, data, window) if window else None
+        self.shard_window = ShardWindow(readers, self.anchors, data, window) if window else None
         """The shards that are shuffled together; None if all samples are."""
-        if self.window is not None:
-            self.window.warn_of_small_cache()
+        if self.shard_window is not None:
+            self.shard_window.warn_of_small_cache()
         self._makers: dict[bool, Samples] = {}
         self._runner = TransformRunner(clips=data.sample != "frame", turn_flow=turn_flow)
 
@@ -351,8 +354,8 @@ class VideoDataset(Dataset[dict[str, Any]]):
             None if data.sample == "frame" else data.clip,
             self._frame_step,
         )
-        if self.window is not None or any(weight != 1 for weight in self._weights):
-            about += (self._weights, self.window and self.window.size)
+        if self.shard_window is not None or any(weight != 1 for weight in self._weights):
+            about += (self._weights, self.shard_window and self.shard_window.size)
         return hashlib.sha256(repr(about).encode() + self.anchors.tobytes()).hexdigest()[:16]
 
     def plan_epoch(self, seed: int, epoch: int, *, shuffle: bool = True) -> stream_order.EpochPlan:
@@ -363,8 +366,8 @@ class VideoDataset(Dataset[dict[str, Any]]):
             seed,
             epoch,
             shuffle=shuffle,
-            blocks=None if self.window is None else self.window.blocks,
-            window=0 if self.window is None else self.window.size,
+            blocks=None if self.shard_window is None else self.shard_window.blocks,
+            window=0 if self.shard_window is None else self.shard_window.size,
         )
 
     def _resolve_index(self, index: int) -> Visit:

@@ -110,15 +110,15 @@ class Clips(VideoDataset):
 
     def _digest(self) -> str:
         names = [(r.dataset, r.videos) for r in self.readers]
-        window = 0 if self.window is None else self.window.size
+        window = 0 if self.shard_window is None else self.shard_window.size
         text = repr((names, self._weights, window, self._stage.batch))
         return hashlib.sha256(text.encode() + self.anchors.tobytes()).hexdigest()[:16]
 
     def ahead(self, items: Iterator[list[Item]]) -> Iterator[list[Item]]:
         """Yield `items` while remote shards are downloaded to the cache, one window ahead."""
-        if self.window is None:
+        if self.shard_window is None:
             return items
-        return self.window.download_ahead(items, lambda item: item[2])
+        return self.shard_window.download_ahead(items, lambda item: item[2])
 
     def sample(self, item: Item) -> Sample:
         """Return a single sample. Raises DataError for a file that does not decode."""

@@ -179,7 +179,7 @@ def _subsample_frames(value: tv_tensors.TVTensor, num_samples: int) -> Tensor:
     if value.ndim < 4 or (isinstance(value, tv_tensors.Mask) and _notes.get() is None):
         return value  # masks outside of a VideoDataset stay torchvision's matter
     frames = F.uniform_temporal_subsample_video(value.as_subclass(Tensor), num_samples)
-    return tv_tensors.wrap(frames, like=value)  # type: ignore[no-any-return]
+    return tv_tensors.wrap(frames, like=value)
 
 
 for _name, _adapt in _ADAPTERS.items():

@@ -213,9 +213,9 @@ class VideoLoader:
             return index
 
         batches: Iterable[list[Any]] = ([*map(make_index, part)] for part in places)
-        if dataset.window is None:
+        if dataset.shard_window is None:
             return batches
-        return dataset.window.download_ahead(batches, lambda index: index.visit.anchor)
+        return dataset.shard_window.download_ahead(batches, lambda index: index.visit.anchor)
 
     def _read(self, indices: list[int]) -> tuple[list[int], list[Batch] | None]:
         """Return the indices and their frames; those for a subclass's `__getitem__` are in them."""

@@ -196,7 +196,7 @@ def _check_same_command(options: TrainOptions, job: Job, saved: Sequence[Stage])
     if difference := difference or continuing.compare_initial_weights(job, job.run):
         resume = f", or continue it as it was with --resume {shell(job.run)}"
         raise UsageError(
-            f"{job.run}: already exists and has other settings ({difference}). Choose another "
+            f"{job.run} has other settings ({difference}). Choose another "
             f"folder{'' if options.from_python else f' with --run{resume}'}."
         )
 

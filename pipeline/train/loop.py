@@ -293,13 +293,17 @@ def _compute_gradients(
     """Compute the gradients of `batch` at `size`; return each micro-batch's share of the loss."""
     parts = train_data.parts(batch, state.accumulate)
     state.optimiser.zero_grad(set_to_none=True)
+    is_mixed = not isinstance(state.autocast, nullcontext)  # fp32 means exact, not TF32
     losses = []
     for number, (share, part) in enumerate(parts, 1):
         sample = train_data.on_device(part, state.device, job.model, state.stage.data)
         sample = multiscale.resized(sample, size, state.stage)
         if state.labels is not None:
             sample = state.labels.put(sample)
-        with state.alone(last=number == len(parts)):
+        with (
+            state.alone(last=number == len(parts)),
+            devices.convolution_precision(state.device, tf32=is_mixed),
+        ):
             loss = share * _loss(job.model, state, sample, epoch)
             state.scaler.scale(loss).backward()
         losses.append(loss.detach())

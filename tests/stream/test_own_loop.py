@@ -256,7 +256,7 @@ def test_a_cached_remote_store_is_read_shard_by_shard(source, tmp_path, monkeypa
         data = VideoDataset(Store(f"{url}/t.zarr", tmp_path / "cache"))
         assert len(set(name_samples(VideoLoader(data, 2, shuffle=True)))) == 9
     shards = Counter(path for path, _ in requests if "/img/" in path)
-    assert data.window is not None and list(shards.values()) == [1] * 3
+    assert data.shard_window is not None and list(shards.values()) == [1] * 3
 
 
 def test_memory_is_kept_for_few_shapes_and_arrays():

@@ -4,6 +4,7 @@ import json
 import shutil
 import signal
 import sys
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -156,6 +157,19 @@ def test_ranks_agree_on_micro_batches_if_one_runs_out_of_memory(train, source, t
         assert [rank.code for rank in ranks] == [0, 0], ranks[0].err + ranks[1].err
         assert ("out of memory" in ranks[0].err) == (words == ("run",))
     assert_same_weights("run", "asked")
+
+
+@pytest.mark.parametrize("precision, tf32", [("fp32", False), ("bf16", True)])
+def test_fp32_asks_for_exact_convolutions(train, monkeypatch, precision, tf32):
+    asked = set()
+
+    def note(device, tf32=False):
+        asked.add(tf32)
+        return nullcontext()
+
+    monkeypatch.setattr(train_loop.devices, "convolution_precision", note)
+    train("--run", "run", "--set", f"precision={precision}", "--set", "epochs=1")
+    assert asked == {tf32}
 
 
 def test_what_never_fits_gets_a_remedy(train, monkeypatch):

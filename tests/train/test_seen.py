@@ -4,6 +4,7 @@ import json
 import shutil
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -122,7 +123,8 @@ def test_flow_records_are_those_of_the_videos_that_are_trained_on(source: Source
     given = replace(source, manifest=manifest)
     (stage,) = stages('data.datasets=["DUTS_train", "TINY_train"]', "data.clip=1")
     feeds = [train_data.stage_data(stage, given)]
-    origin = run_folder.provenance(replace(job(given, Path("r")), stages=(stage,)), feeds, [])
+    clips = [SimpleNamespace(readers=())]
+    origin = run_folder.provenance(replace(job(given, Path("r")), stages=(stage,)), feeds, clips)
     assert origin["flow_records"] == {"TINY_train": first.flow}
 
 
