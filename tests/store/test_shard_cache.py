@@ -134,4 +134,4 @@ def test_a_remote_store_gives_the_samples_of_the_local_one(
     finally:
         system.rm("memory://far", recursive=True)
     unset = loader.Clips([reader], replace(stage, data=replace(data, window=None)))
-    assert unset._window == 8 and near._window == 1
+    assert unset.shard_window.size == 8 and near.shard_window.size == 1
