@@ -161,7 +161,7 @@ def _prepare(
     folder, is_started = ranks.shared((folder, is_started))
     stages = saved = run_folder.resumed(folder, name, source) if is_started else ()
     if not options.resume:
-        names = _choose_stage_names(options, name, device, saved, reporter)
+        names = _choose_stage_names(options, name, device, reporter, saved)
         choice = (names, options.assignments, options.backbone_weights, options.file)
         stages = options.recipe or choose_stages(name, *choice)
     job = Job(
@@ -202,7 +202,7 @@ def _check_same_command(options: TrainOptions, job: Job, saved: Sequence[Stage])
 
 
 def _choose_stage_names(
-    options: TrainOptions, model: str, device: str, saved: Sequence[Stage], reporter: Reporter
+    options: TrainOptions, model: str, device: str, reporter: Reporter, saved: Sequence[Stage] = ()
 ) -> Sequence[str]:
     """Return the stages of `--stage`, or the model's own for a CPU if no option says otherwise.
 
