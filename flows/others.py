@@ -110,10 +110,10 @@ def nearest(names: Sequence[str], flows: Mapping[str, T]) -> dict[str, T]:
 def _files(folder: Path) -> list[Path]:
     """Return the flow files of a folder without a flow.json: vectors if any, else pictures."""
     files = sorted(folders.entries(folder))
-    return [file for file in files if _kind(file)] or sorted(folders.pictures(folder))
+    return [file for file in files if vector_format(file)] or sorted(folders.pictures(folder))
 
 
-def _kind(file: Path) -> str:
+def vector_format(file: Path) -> str:
     """Return the format name of a vector file; empty for other files."""
     if file.suffix.lower() != ".png":
         return VECTORS.get(file.suffix.lower(), "")
@@ -126,7 +126,7 @@ def _match_files(video: VideoFiles, files: Sequence[Path]) -> alignment.VideoFlo
     """Return the frames of a video with its flow files, matched by number."""
     frames = {frame.name: frame.img for frame in video.frames}
     return alignment.VideoFlow(
-        frames, _by_frame([*frames], files), read if _kind(files[0]) else None
+        frames, _by_frame([*frames], files), read if vector_format(files[0]) else None
     )
 
 
@@ -152,7 +152,7 @@ def _pictures(
     video: VideoFiles, flows: dict[str, Path], counter: Counter, say: Callable[[str], None]
 ) -> tuple[dict[str, Path], dict[str, Any]]:
     """Return the colour pictures of a video and their record; converts vectors once."""
-    kind = _kind(next(iter(flows.values())))
+    kind = vector_format(next(iter(flows.values())))
     if not kind:
         counter.advance(len(flows))
         return flows, PICTURES
@@ -203,11 +203,16 @@ def read(file: Path) -> Flow:
     `.npy` and `.npz` hold (H, W, 2) or (2, H, W), `.pfm` u and v as its first two channels. Raises
     DataError for a file that does not hold flow.
     """
+    return read_with_validity(file)[0]
+
+
+def read_with_validity(file: Path) -> tuple[Flow, NDArray[np.bool_]]:
+    """Return the flow as `read` does, and where it is known, bool (H, W)."""
     kind = file.suffix.lower()
+    if kind == ".png":
+        return read_kitti(file)
     if kind == ".flo":
         flow = read_flo(file)
-    elif kind == ".png":
-        flow, _ = read_kitti(file)
     else:
         values = _array(file)
         if values.ndim == 3 and values.shape[0] == 2 != values.shape[2]:
@@ -216,7 +221,8 @@ def read(file: Path) -> Flow:
             raise DataError(f"{file}: expected flow (H, W, 2), got {values.dtype} {values.shape}.")
         flow = np.ascontiguousarray(values, np.float32)
     unknown = ~(np.abs(flow) < _UNKNOWN)  # NaN too
-    return np.where(unknown, np.float32(0), flow) if unknown.any() else flow
+    valid = ~(unknown[..., 0] | unknown[..., 1])
+    return (flow if valid.all() else np.where(unknown, np.float32(0), flow)), valid
 
 
 def _array(file: Path) -> NDArray[Any]:

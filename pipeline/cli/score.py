@@ -76,10 +76,17 @@ def eval_(
     folders: Annotated[
         list[Path],
         Argument(
-            metavar="MAPS", help="Folders or zip files of maps: one per method, dataset or video."
+            metavar="MAPS",
+            help="Folders or zip files of maps: one per method, dataset or video. "
+            "With --truth: folders of flow.",
         ),
     ],
-    manifest: Annotated[list[str], Option(help="Manifest with the masks; repeatable.")],
+    manifest: Annotated[
+        list[str] | None, Option(help="Manifest with the masks; repeatable. Needed for maps.")
+    ] = None,
+    truth: Annotated[
+        Path | None, Option(help="Evaluate flow against this ground truth: .flo or KITTI PNG.")
+    ] = None,
     protocol: app.ProtocolOption = None,
     frames: app.FramesOption = None,
     resize: app.ResizeOption = False,
@@ -104,7 +111,7 @@ def eval_(
         bool, Option("--compare", help="Significance test of the first method against the others.")
     ] = False,
 ) -> None:
-    """Score the saliency maps of one or more methods, per video and in total."""
+    """Score saliency maps or optical flow of one or more methods, per video and in total."""
 
 
 @app.command(

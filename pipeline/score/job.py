@@ -1,4 +1,4 @@
-"""What `vsodpipe eval` does: scores of saliency maps, with curves and comparisons."""
+"""What `vsodpipe eval` does: scores of saliency maps, or errors of optical flow."""
 
 import json
 from collections.abc import Sequence
@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from vsodpipe.datasets.folders import run_of
 from vsodpipe.errors import UsageError, shell
 from vsodpipe.manifest.open import open_manifest
 from vsodpipe.runtime.outcome import Outcome
@@ -14,6 +15,8 @@ from vsodpipe.score import (
     attributes,
     curves,
     evaluate,
+    flow,
+    flow_tables,
     match_maps,
     protocols,
     saved,
@@ -23,6 +26,17 @@ from vsodpipe.score import (
 from vsodpipe.score.evaluate import EvalOptions
 from vsodpipe.score.protocols import Metric
 
+_ONLY_FOR_MAPS = (
+    "manifest",
+    "protocol",
+    "frames",
+    "resize",
+    "masks_as",
+    "curves",
+    "attributes",
+    "compare",
+)
+
 
 @dataclass(frozen=True, kw_only=True)
 class ScoreOptions(EvalOptions):
@@ -30,7 +44,9 @@ class ScoreOptions(EvalOptions):
 
     folders: Sequence[Path]
     """Folders or archives of maps: one per method, dataset or video."""
-    manifest: Sequence[str]
+    manifest: Sequence[str] = ()
+    truth: Path | None = None
+    """Folder of ground-truth flow; `folders` then hold flow, not maps."""
     masks_as: str | None = None
     """What counts as foreground in the masks; by default it is detected."""
     metric: Sequence[str] = ()
@@ -47,7 +63,17 @@ class ScoreOptions(EvalOptions):
 
 
 def run(options: ScoreOptions, reporter: Reporter) -> Outcome:
-    """Score maps against the masks of manifests; the value is that of `evaluate`."""
+    """Score maps against the masks of manifests; the value is that of `evaluate`.
+
+    With `truth`, the value is that of `evaluate_flow`.
+    """
+    if options.truth is not None:
+        return _run_on_flow(options, options.truth, reporter)
+    if not options.manifest:
+        raise UsageError(
+            "missing option --manifest, which has the masks for saliency maps. "
+            "For optical flow, use --truth FOLDER."
+        )
     if options.curves is not None:
         curves.check(options.curves)
     metrics = [protocols.metric(name) for name in options.metric]
@@ -73,13 +99,35 @@ def run(options: ScoreOptions, reporter: Reporter) -> Outcome:
         curves.draw(result, options.curves)
         files.append(options.curves)
     manifests = [word for place in options.manifest for word in ("--manifest", place)]
-    report = shell("vsodpipe", "report", *options.folders, *manifests, *options.words)
+    places = [run_of(folder) or folder for folder in options.folders]
+    report = shell("vsodpipe", "report", *places, *manifests, *options.words)
     return Outcome(
         result,
         tuple(f"wrote {file}" for file in files),
         "" if options.masks_as else report,  # which would read the masks in another way
         shown=_shown(result, options.form, metrics),
     )
+
+
+def _run_on_flow(options: ScoreOptions, truth: Path, reporter: Reporter) -> Outcome:
+    for name in _ONLY_FOR_MAPS:
+        if getattr(options, name):
+            option = f"--{name.replace('_', '-')}"
+            raise UsageError(f"{option} is for saliency maps, and --truth for flow. Remove one.")
+    metrics = flow_tables.choose_metrics(options.metric)
+    result = flow.evaluate_flow(
+        options.folders, truth, reporter, partial=options.partial, threads=options.workers
+    )
+    texts = {
+        "csv": flow_tables.as_csv,
+        "markdown": flow_tables.as_markdown,
+        "latex": flow_tables.as_latex,
+    }
+    if options.form in texts:
+        return Outcome(result, shown=(texts[options.form](result, metrics).rstrip("\n"),))
+    if options.form == "json":
+        return Outcome(result, shown=(json.dumps(result, indent=1),))
+    return Outcome(result, shown=tuple(flow_tables.terminal(result, metrics)))
 
 
 def _shown(result: dict[str, Any], form: str, metrics: Sequence[Metric]) -> tuple[Any, ...]:

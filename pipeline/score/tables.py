@@ -81,7 +81,7 @@ def table(
         result.add_row(escape(printable(name)), *texts)
     if total is not None:
         result.add_section()
-        result.add_row("total", *(number(total.get(metric.key)) for metric in metrics))
+        result.add_row("total", *_numbers(total, metrics))
     return result
 
 
@@ -115,53 +115,82 @@ def as_csv(result: Row, chosen: Sequence[Metric] = ()) -> str:
     writer = csv.writer(out, lineterminator="\n")
     writer.writerow(["method", "dataset", "protocol", "video", "frames", *keys, *remarks])
     for dataset, method, scored in sets:
-        start = [*map(_csv_text, (method, dataset)), scored["protocol"]["name"]]
+        start = [*map(csv_text, (method, dataset)), scored["protocol"]["name"]]
         total = "total" if "total" not in scored["videos"] else "total of all videos"
         for video, row in [*scored["videos"].items(), (total, scored["total"])]:
             numbers = ["" if row.get(key) is None else f"{row[key]:.6f}" for key in keys]
             texts = [of(scored) if row is scored["total"] else "" for of in remarks.values()]
-            writer.writerow([*start, _csv_text(video), row["frames"], *numbers, *texts])
+            writer.writerow([*start, csv_text(video), row["frames"], *numbers, *texts])
     return out.getvalue()
 
 
 def as_markdown(result: Row, chosen: Sequence[Metric] = ()) -> str:
     """Return one Markdown table per data set, with the best values in bold."""
-    blocks = []
-    for dataset, methods in datasets(result).items():
-        metrics = columns(next(iter(methods.values())), chosen)
-        lines = [
-            f"**{_markdown_text(_title(dataset, methods))}**",
-            "",
-            "| " + " | ".join(["method", *(metric.heading for metric in metrics)]) + " |",
-            "| --- |" + " ---: |" * len(metrics),
-        ]
-        for method, cells in _cells(_totals(methods), metrics):
-            texts = [f"**{text}**" if rank == 1 else text for text, rank in cells]
-            lines.append("| " + " | ".join([_markdown_text(method), *texts]) + " |")
-        blocks.append("\n".join(lines) + "\n")
-    return "\n".join(blocks)
+    return "\n".join(markdown_table(*content) for content in _list_totals(result, chosen))
 
 
 def as_latex(result: Row, chosen: Sequence[Metric] = ()) -> str:
     """Return one `booktabs` table per data set: best values bold, second best underlined."""
-    blocks = []
-    styles = {0: "{}", 1: "\\textbf{{{}}}", 2: "\\underline{{{}}}"}
+    return "\n".join(latex_table(*content) for content in _list_totals(result, chosen))
+
+
+def _list_totals(result: Row, chosen: Sequence[Metric]) -> Iterator[tuple[str, Rows, list[Metric]]]:
+    """Yield the title, the totals of all methods, and the columns of each data set."""
     for dataset, methods in datasets(result).items():
         metrics = columns(next(iter(methods.values())), chosen)
-        arrows = (r"$\downarrow$" if metric.less else r"$\uparrow$" for metric in metrics)
-        headings = (f"{m.latex or m.heading}~{a}" for m, a in zip(metrics, arrows, strict=True))
-        lines = [
-            f"% {_title(dataset, methods)}; \\usepackage{{booktabs}}",
-            f"\\begin{{tabular}}{{l{'c' * len(metrics)}}}",
-            "\\toprule",
-            " & ".join(["Method", *headings]) + r" \\",
-            "\\midrule",
-        ]
-        for method, cells in _cells(_totals(methods), metrics):
-            texts = [styles[rank].format(text) for text, rank in cells]
-            lines.append(" & ".join([_latex_text(method), *texts]) + r" \\")
-        blocks.append("\n".join([*lines, "\\bottomrule", "\\end{tabular}"]) + "\n")
-    return "\n".join(blocks)
+        yield _title(dataset, methods), _totals(methods), metrics
+
+
+def markdown_table(
+    title: str,
+    rows: Rows,
+    metrics: Sequence[Metric],
+    first: str = "method",
+    total: Row | None = None,
+) -> str:
+    """Return a Markdown table that ends with the `total`, or else has its best values in bold."""
+    lines = [
+        f"**{_markdown_text(title)}**",
+        "",
+        "| " + " | ".join([first, *(metric.heading for metric in metrics)]) + " |",
+        "| --- |" + " ---: |" * len(metrics),
+    ]
+    for name, cells in _cells(rows, metrics):
+        texts = [f"**{text}**" if rank == 1 and total is None else text for text, rank in cells]
+        lines.append("| " + " | ".join([_markdown_text(name), *texts]) + " |")
+    if total is not None:
+        lines.append("| " + " | ".join(["**total**", *_numbers(total, metrics)]) + " |")
+    return "\n".join(lines) + "\n"
+
+
+def latex_table(
+    title: str,
+    rows: Rows,
+    metrics: Sequence[Metric],
+    first: str = "method",
+    total: Row | None = None,
+) -> str:
+    """Return a `booktabs` table that ends with the `total`, or else marks its best values."""
+    styles = {0: "{}", 1: "\\textbf{{{}}}", 2: "\\underline{{{}}}"}
+    arrows = (r"$\downarrow$" if metric.less else r"$\uparrow$" for metric in metrics)
+    headings = (f"{m.latex or m.heading}~{a}" for m, a in zip(metrics, arrows, strict=True))
+    lines = [
+        f"% {printable(title)}; \\usepackage{{booktabs}}",
+        f"\\begin{{tabular}}{{l{'c' * len(metrics)}}}",
+        "\\toprule",
+        " & ".join([first.capitalize(), *headings]) + r" \\",
+        "\\midrule",
+    ]
+    for name, cells in _cells(rows, metrics):
+        texts = [styles[rank if total is None else 0].format(text) for text, rank in cells]
+        lines.append(" & ".join([_latex_text(name), *texts]) + r" \\")
+    if total is not None:
+        lines += ["\\midrule", " & ".join(["total", *_numbers(total, metrics)]) + r" \\"]
+    return "\n".join([*lines, "\\bottomrule", "\\end{tabular}"]) + "\n"
+
+
+def _numbers(row: Row, metrics: Sequence[Metric]) -> list[str]:
+    return [number(row.get(metric.key)) for metric in metrics]
 
 
 def printable(name: str) -> str:
@@ -228,7 +257,7 @@ def _cells(rows: Rows, metrics: Sequence[Metric]) -> Iterator[tuple[str, list[tu
         yield name, [(text, rank.get(text, 0)) for text, rank in zip(texts, ranks, strict=True)]
 
 
-def _csv_text(name: str) -> str:
+def csv_text(name: str) -> str:
     """Return a name that a spreadsheet does not take for a formula."""
     text = progress.printable(name)
     return f"'{text}" if text.startswith(("=", "+", "-", "@")) else text

@@ -32,6 +32,13 @@ def made(tmp_path: Path) -> Source:
     return source
 
 
+def test_the_proposed_report_names_the_run(vsodpipe: Run, made: Source, tmp_path: Path) -> None:
+    write_maps(tmp_path / "first" / "maps" / "DAVIS", GOOD)
+    write_bytes(tmp_path / "first" / "run.json", b"{}")
+    code, _, err = vsodpipe("eval", "first/maps", "all/bad", "--manifest", made.file)
+    assert code == 0 and "vsodpipe report first all/bad --manifest" in " ".join(err.split())
+
+
 def test_two_methods_in_every_format(vsodpipe: Run, made: Source) -> None:
     call = ("eval", "all", "--manifest", made.file, "-q")
     code, out, _ = vsodpipe(*call, "--json")

@@ -1,11 +1,28 @@
-"""End-point error of optical flow."""
+"""End-point error (EPE) and outliers of optical flow."""
 
 import math
+from dataclasses import dataclass
 
 import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.errors import DataError
+
+OUTLIER_PIXELS = 3.0
+"""KITTI's rule: an outlier has an error above this many pixels, and above `OUTLIER_SHARE`."""
+OUTLIER_SHARE = 0.05
+"""The error of an outlier is above this share of the true motion."""
+
+
+@dataclass(frozen=True)
+class FlowError:
+    """The error of one flow field."""
+
+    epe: float
+    """Mean end-point error in pixels; NaN without `pixels`."""
+    outliers: int
+    pixels: int
+    """Pixels with ground truth."""
 
 
 def end_point_error(
@@ -15,6 +32,13 @@ def end_point_error(
 
     `valid` is bool (H, W); by default, all pixels count.
     """
+    return measure_flow_error(flow, truth, valid).epe
+
+
+def measure_flow_error(
+    flow: NDArray[np.floating], truth: NDArray[np.floating], valid: NDArray[np.bool_] | None = None
+) -> FlowError:
+    """Return the end-point error and the outliers; arguments as for `end_point_error`."""
     if flow.shape != truth.shape or flow.ndim != 3 or flow.shape[2] != 2:
         raise DataError(
             f"end-point error: expected two flows of the same size (H, W, 2), "
@@ -26,5 +50,9 @@ def end_point_error(
             f"got {valid.dtype} {valid.shape}."
         )
     pixels = np.s_[:] if valid is None else valid
-    distance = np.hypot(*np.moveaxis(flow[pixels].astype(np.float64) - truth[pixels], -1, 0))
-    return float(distance.mean()) if distance.size else math.nan
+    known = truth[pixels].astype(np.float64)
+    distance = np.hypot(*np.moveaxis(flow[pixels] - known, -1, 0))
+    motion = np.hypot(*np.moveaxis(known, -1, 0))
+    outliers = (distance > OUTLIER_PIXELS) & (distance > OUTLIER_SHARE * motion)
+    epe = float(distance.mean()) if distance.size else math.nan
+    return FlowError(epe, int(outliers.sum()), distance.size)

@@ -1,0 +1,92 @@
+"""The errors of optical flow as tables: for the terminal, CSV, Markdown and LaTeX.
+
+Each method has a table of its videos and their total. Several methods also get one of their totals.
+"""
+
+import csv
+import io
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from rich.table import Table
+
+from vsodpipe.errors import counted, unknown
+from vsodpipe.score import tables
+from vsodpipe.score.protocols import Metric
+
+METRICS = (
+    Metric("epe", "EPE", less=True),
+    Metric("outlier_percent", "outliers %", less=True, latex=r"outliers (\%)"),
+)
+
+
+@dataclass(frozen=True)
+class FlowTable:
+    """The content of a table, in any format."""
+
+    title: str
+    first: str
+    """Heading of the column of names."""
+    rows: tables.Rows
+    total: tables.Row | None = None
+    """The total of a table of videos; a table without it compares methods."""
+
+
+def choose_metrics(names: Sequence[str]) -> Sequence[Metric]:
+    """Return the metrics with these keys; all without any. Raises UsageError."""
+    by_key = {metric.key: metric for metric in METRICS}
+    for name in names:
+        if name.lower() not in by_key:
+            raise unknown("metric of flow", name, by_key)
+    return [by_key[name.lower()] for name in names] or METRICS
+
+
+def terminal(result: tables.Row, metrics: Sequence[Metric]) -> list[Table]:
+    """Return the tables for the terminal."""
+    return [
+        tables.table(t.title, t.rows, metrics, t.first, best=t.total is None, total=t.total)
+        for t in _list_tables(result)
+    ]
+
+
+def as_markdown(result: tables.Row, metrics: Sequence[Metric]) -> str:
+    """Return the tables in Markdown."""
+    return "\n".join(
+        tables.markdown_table(t.title, t.rows, metrics, t.first, t.total)
+        for t in _list_tables(result)
+    )
+
+
+def as_latex(result: tables.Row, metrics: Sequence[Metric]) -> str:
+    """Return the tables for `booktabs`."""
+    return "\n".join(
+        tables.latex_table(t.title, t.rows, metrics, t.first, t.total) for t in _list_tables(result)
+    )
+
+
+def as_csv(result: tables.Row, metrics: Sequence[Metric]) -> str:
+    """Return a row per method and video; the last row of a method is its total."""
+    out = io.StringIO()
+    writer = csv.writer(out, lineterminator="\n")
+    keys = [metric.key for metric in metrics]
+    writer.writerow(["method", "video", "frames", *keys, "missing_frames"])
+    for method, scored in result["methods"].items():
+        total = "total" if "total" not in scored["videos"] else "total of all videos"
+        for video, row in [*scored["videos"].items(), (total, scored["total"])]:
+            names = map(tables.csv_text, (method, video))
+            numbers = [f"{row[key]:.6f}" for key in keys]
+            writer.writerow([*names, row["frames"], *numbers, row.get("missing_frames", "")])
+    return out.getvalue()
+
+
+def _list_tables(result: tables.Row) -> Iterator[FlowTable]:
+    totals = []
+    for method, scored in result["methods"].items():
+        total = scored["total"]
+        frames = counted(total["frames"] + total["missing_frames"], "frame")
+        if total["missing_frames"]:
+            frames = f"{total['frames']} of {frames}"
+        totals.append((f"{method} ({frames})" if total["missing_frames"] else method, total))
+        yield FlowTable(f"{method}, {frames}", "video", list(scored["videos"].items()), total)
+    if len(totals) > 1:
+        yield FlowTable("all videos", "method", totals)
