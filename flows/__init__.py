@@ -60,7 +60,11 @@ def silent(message: str) -> None:
 
 @runtime_checkable
 class Engine(Protocol):
-    """Interface of all flow engines."""
+    """Interface of all flow engines.
+
+    An engine whose flow of a pair depends on earlier pairs, as with a warm start, also sets
+    `stateful = True`. An interrupted video then starts again instead of continuing.
+    """
 
     fingerprint: dict[str, object]
     """Everything that affects the result, as plain JSON."""

@@ -22,6 +22,7 @@ PIXEL_BYTES = {
     "kitti": 420e3 / (480 * 854),
     "flo": 8.0,
     "raw": 4.0,
+    "occlusion": 4e3 / (480 * 854),
 }
 """Bytes per pixel: measured at 480p; exact for flo, an upper limit for raw, which is compressed."""
 FLO_HEADER = 12
@@ -79,7 +80,7 @@ def estimate(
             header = FLO_HEADER if output.form == "flo" else 0
             form.files += work.entries if output.form != "raw" else 1
             form.bytes += work.entries * round(height * width * PIXEL_BYTES[output.form] + header)
-    direction, gap = options.direction, options.gap
+    direction, gap = _engine_direction(options), options.gap
     plans = [engine.plan(*size, direction, gap) for size in set(pixels.values())]
     largest = max(plans, key=lambda plan: plan.bytes, default=None)
     seconds, measured = None, 0
@@ -123,6 +124,11 @@ def _complete(fingerprint: dict[str, Any], dataset: Dataset, options: FlowOption
                 return
 
 
+def _engine_direction(options: FlowOptions) -> str:
+    """Return the direction that the engine computes; occlusion masks need both."""
+    return "both" if options.occlusion else options.direction
+
+
 def _size(video: VideoFiles) -> tuple[int, int]:
     return video_files.size(video.file) if video.file else images.image_size(video.frames[0].img)
 
@@ -131,7 +137,7 @@ def _time(video: VideoFiles, engine: Engine, options: FlowOptions, batch: int) -
     """Return seconds per pair and the number of timed pairs, after a warm-up batch if possible."""
     frames = list(itertools.islice(video.images(video_files.ignore), 2 * batch + options.gap))
     started, warm, count = time.perf_counter(), 0, 0
-    for count, _ in enumerate(engine.clip(frames, options.direction, options.gap), 1):
+    for count, _ in enumerate(engine.clip(frames, _engine_direction(options), options.gap), 1):
         if count == batch and len(frames) > batch + options.gap:
             started, warm = time.perf_counter(), batch
     timed = count - warm

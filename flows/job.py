@@ -1,6 +1,6 @@
 """Compute the flow of a data set, with one folder per video and format.
 
-Folders appear only when complete, so an interrupted run continues with the next video.
+Folders appear only when complete, and an interrupted run continues inside the video at work.
 """
 
 import time
@@ -16,7 +16,7 @@ from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.errors import UsageError, counted, few, shell
 from vsodpipe.flows import Engine
 from vsodpipe.flows import video as flow_video
-from vsodpipe.flows.formats import FORMS
+from vsodpipe.flows.formats import FORMS, OUTPUT_FORMS
 from vsodpipe.flows.video import FlowOptions, FlowTask, WrittenFlow, survey
 from vsodpipe.flows.workers import EngineSpec, require_engine
 from vsodpipe.runtime import cluster as clusters
@@ -92,7 +92,7 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
         root, out = root.absolute(), out and out.absolute()
     dataset = select.find(options.names, root, reporter)
     if out is not None:
-        several = len(options.formats) * len(options.ways) > 1
+        several = len(options.output_forms) * len(options.ways) > 1
         dataset = flow_video.with_flow_in(dataset, out, several)
     if options.video:  # after --out, so that output paths do not depend on --video
         dataset = select.only(dataset, options.video)
@@ -129,17 +129,12 @@ def _match_engine_to_weights(options: JobOptions, reporter: Reporter) -> JobOpti
     if options.engine != JobOptions.engine or "weights" not in options.engine_files:
         return options
     from vsodpipe.flows.engines.raft import weights  # imports torch
-    from vsodpipe.io import torch_file
 
-    try:
-        state = torch_file.plain_state(torch_file.load(Path(options.engine_files["weights"])))
-    except Exception:  # torch.load raises anything for a bad file, which the engine then reports
+    engine = weights.engine_of(Path(options.engine_files["weights"]))
+    if engine is None or engine == options.engine:
         return options
-    report = None if state is None else weights.examine(state)
-    if report is None or report.engine == options.engine:
-        return options
-    reporter.say(f"note: {options.weights} has weights of {report.engine}, so that engine is used")
-    return replace(options, engine=report.engine)
+    reporter.say(f"note: {options.weights} has weights of {engine}, so that engine is used")
+    return replace(options, engine=engine)
 
 
 def create_engine(options: JobOptions, reporter: Reporter) -> tuple[Engine, EngineSpec | None]:
@@ -205,7 +200,8 @@ def compute(
     for damage in filter(None, (video.damage for video in written)):
         reporter.warn(damage)
     mine = [video for video in written if not video.kept]
-    computed, still = sum(video.entries for video in mine), sum(video.still for video in mine)
+    computed = sum(video.entries - video.resumed for video in mine)
+    still = sum(video.still for video in mine)
     if still and options.colour == "frame" and any(FORMS[f].is_picture for f in options.formats):
         reporter.warn(
             f"{still} of {computed} frames have less than 1 px of motion, so their pictures "
@@ -247,7 +243,8 @@ def pictures(
     folders_by_video = []
     for video in dataset.videos:
         outputs = flow_video.outputs(video, engine.fingerprint, options)
-        folders_by_video += [(video, o.folder) for o in outputs if FORMS[o.form].is_picture][:1]
+        coloured = [output for output in outputs if OUTPUT_FORMS[output.form].is_picture]
+        folders_by_video += [(video, output.folder) for output in coloured[:1]]
     return folders_by_video
 
 

@@ -6,9 +6,10 @@
 One frame is one inner chunk. Both arrays end with the last entry.
 """
 
+import json
 import math
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +21,7 @@ from zarr.codecs import BloscCodec
 from vsodpipe.errors import DataError
 from vsodpipe.flows.files import STEPS, to_steps
 from vsodpipe.flows.formats import Entry, FlowWriter
+from vsodpipe.flows.journal import Journal
 from vsodpipe.io.images import MAX_PIXELS
 
 STORE = "flow.zarr"
@@ -30,10 +32,15 @@ SHARD_BYTES = 64 * 2**20
 class RawFlowWriter(FlowWriter):
     """Writes all frames of a video to one store; only unfinished shards stay in memory.
 
-    `relation` describes the frame pairs, such as `t -> t+1`.
+    `relation` describes the frame pairs, such as `t -> t+1`. At a checkpoint, the entries of
+    unfinished shards are saved as `.npy` files beside the store, until their shard is written.
     """
 
-    def __init__(self, folder: Path, relation: str, tail: str) -> None:
+    def __init__(
+        self, folder: Path, relation: str, tail: str, journal: Journal | None = None
+    ) -> None:
+        self._folder = folder
+        self._journal = journal or Journal(folder)
         self._path = folder / STORE
         self._attributes: dict[str, Any] = {
             "scale_factor": 1 / STEPS,
@@ -47,6 +54,8 @@ class RawFlowWriter(FlowWriter):
         self._shard = 1
         self._blocks: dict[int, tuple[NDArray[np.int16], list[int]]] = {}
         self._names: dict[int, str] = {}
+        self._saved: set[int] = set()  # entries in `.npy` files
+        self._unsaved_names: dict[int, str] = {}
 
     def put(self, entry: Entry) -> None:
         """Write an entry, or keep it. Raises DataError for flow beyond ±512 px."""
@@ -55,11 +64,10 @@ class RawFlowWriter(FlowWriter):
             if self._array is None:
                 self._create(*steps.shape[1:])
             number, row = divmod(entry.number, self._shard)
-            if number not in self._blocks:
-                self._blocks[number] = np.empty((self._shard, *steps.shape), np.int16), []
-            block, rows = self._blocks[number]
+            block, rows = self._open_block(number, steps.shape)
             rows.append(row)
             self._names[entry.number] = entry.name
+            self._unsaved_names[entry.number] = entry.name
         block[row] = steps
         with self._lock:
             rows.append(-1)  # the thread that completes a shard writes it
@@ -87,15 +95,64 @@ class RawFlowWriter(FlowWriter):
             dimension_names=("frame", "character"),
             config={"write_empty_chunks": True},
         )
+        shards = self._path / "flow" / "c"
+        for file in self._path.rglob("*"):
+            if file.is_file() and not file.is_relative_to(shards):
+                self._journal.add(file)
+        for file in (*self._folder.glob("*.npy"), *self._folder.glob("*.names")):
+            self._journal.discard(file)
+
+    def save_state(self) -> dict[str, Any]:
+        """Save the entries of unfinished shards, and the names of new entries."""
+        assert self._array is not None
+        waiting = {
+            number * self._shard + row: block[row]
+            for number, (block, rows) in self._blocks.items()
+            for row in rows
+            if row >= 0
+        }
+        for number in waiting.keys() - self._saved:
+            np.save(self._folder / f"{number}.npy", waiting[number])
+            self._journal.add(self._folder / f"{number}.npy")
+        for number in self._saved - waiting.keys():
+            self._journal.discard(self._folder / f"{number}.npy")
+        self._saved = set(waiting)
+        names = self._folder / f"{len(self._names)}.names"
+        names.write_text(json.dumps(self._unsaved_names), "ascii")
+        self._journal.add(names)
+        self._unsaved_names = {}
+        return {"size": self._array.shape[2:]}
+
+    def load_state(self, state: Mapping[str, Any]) -> None:
+        """Create the metadata around the finished shards, and load the other entries."""
+        self._create(*state["size"], overwrite=False)
+        for file in self._folder.glob("*.names"):
+            self._names |= {int(n): name for n, name in json.loads(file.read_bytes()).items()}
+        self._grow(max(self._names) + 1)
+        for file in self._folder.glob("*.npy"):
+            steps = np.load(file)
+            number, row = divmod(int(file.stem), self._shard)
+            block, rows = self._open_block(number, steps.shape)
+            block[row] = steps
+            rows += [row, -1]
+            self._saved.add(int(file.stem))
 
     def count(self) -> int:
         """Return the number of entries; 0 if any is missing."""
         return len(self._names) if set(self._names) == set(range(len(self._names))) else 0
 
-    def _create(self, height: int, width: int) -> None:
+    def _open_block(
+        self, number: int, shape: tuple[int, ...]
+    ) -> tuple[NDArray[np.int16], list[int]]:
+        """Return an unfinished shard and its rows, with a -1 for each row that is filled."""
+        if number not in self._blocks:
+            self._blocks[number] = np.empty((self._shard, *shape), np.int16), []
+        return self._blocks[number]
+
+    def _create(self, height: int, width: int, overwrite: bool = True) -> None:
         # a power of two of frames, near 64 MB, as in packed stores
         self._shard = 2 ** max(0, round(math.log2(SHARD_BYTES / (4 * height * width))))
-        group = zarr.create_group(self._path, zarr_format=3, overwrite=True)
+        group = zarr.create_group(self._path, zarr_format=3, overwrite=overwrite)
         self._array = group.create_array(
             "flow",
             shape=(self._shard, 2, height, width),
@@ -117,6 +174,7 @@ class RawFlowWriter(FlowWriter):
         assert self._array is not None
         start = number * self._shard
         self._array[start : start + len(block)] = block
+        self._journal.add(self._path / "flow" / "c" / str(number) / "0" / "0" / "0")
 
 
 def _damaged(folder: Path, problem: str) -> DataError:

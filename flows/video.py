@@ -1,26 +1,31 @@
 """Compute and write the flow of one video. Folders appear only when complete.
 
+An interrupted run continues at the last checkpoint in their journals.
+
 Flow forward leads from frame t to t+gap, flow backward from t to t-gap. The frames without such a
 partner, the last ones forward and the first ones backward, follow the tail rule.
 """
 
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
+from itertools import groupby
 from pathlib import Path
 from typing import Any, get_args
 
 from vsodpipe.datasets import flow_hints, folders
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.errors import DataError, UsageError, VsodpipeError, unknown
-from vsodpipe.flows import DIRECTIONS, Engine, Flow
+from vsodpipe.flows import DIRECTIONS, Engine
 from vsodpipe.flows import pairs as flow_pairs
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.colour import longest_motion
-from vsodpipe.flows.formats import FORMS, Entry, FlowWriter, writer
+from vsodpipe.flows.formats import FORMS, OCCLUSION, OUTPUT_FORMS, Entry, FlowWriter, writer
+from vsodpipe.flows.journal import Checkpoint, Journal
 from vsodpipe.io import derived
 from vsodpipe.io import video as video_files
+from vsodpipe.io.files import remove
 from vsodpipe.io.fingerprints import digests
 from vsodpipe.runtime.background import read_ahead, run_behind
 
@@ -29,6 +34,9 @@ THREADS = 2
 IN_FLIGHT = 8
 DECODED = 4
 """Frames decoded in advance."""
+CHECKPOINT_PAIRS = 24
+"""Frame pairs between checkpoints. Usual batch sizes divide it, so that an engine that starts at a
+checkpoint forms the same batches, and rounds alike."""
 
 
 @dataclass(frozen=True)
@@ -46,6 +54,8 @@ class FlowOptions:
     """`forward` (t to t+gap), `backward` (t to t-gap) or `both`."""
     gap: int = 1
     """Distance between the two frames of a pair."""
+    occlusion: bool = False
+    """Whether to write occlusion masks, too."""
 
     def __post_init__(self) -> None:
         for kind, name, known in (
@@ -90,6 +100,12 @@ class FlowOptions:
         return FORMS[self.formats[0]].is_picture
 
     @property
+    def output_forms(self) -> tuple[str, ...]:
+        """What is written per direction: colour pictures, vectors, occlusion masks."""
+        forms = sorted(self.formats, key=lambda form: not FORMS[form].is_picture)
+        return (*forms, OCCLUSION) if self.occlusion else tuple(forms)
+
+    @property
     def ways(self) -> tuple[flow_pairs.Way, ...]:
         """The directions to compute."""
         ways: tuple[flow_pairs.Way, ...] = get_args(flow_pairs.Way)
@@ -131,16 +147,34 @@ class WrittenFlow:
     """Description of corrupt parts of the video file."""
     kept: bool = False
     """Whether another process had already written them."""
+    resumed: int = 0
+    """Entries that an interrupted run had computed."""
+
+
+@dataclass(frozen=True)
+class _OpenOutput:
+    """An output folder that this process writes."""
+
+    output: Output
+    record: derived.Record
+    journal: Journal
+    writer: FlowWriter
+    start: Checkpoint
+    """What the folder had from an interrupted run."""
+
+    def lacks(self, result: flow_pairs.FrameFlow) -> bool:
+        """Return whether `result` has to be written to this folder."""
+        is_new = result.pair is None or result.pair >= self.start.pairs
+        return is_new and result.way == self.output.way
 
 
 def outputs(
     video: VideoFiles, engine_fingerprint: Mapping[str, Any], options: FlowOptions
 ) -> tuple[Output, ...]:
     """Return the output folders for `options`, colour pictures first."""
-    forms = sorted(options.formats, key=lambda form: not FORMS[form].is_picture)
     folders_to_write = []
     for way in options.ways:
-        for form in forms:
+        for form in options.output_forms:
             settings = {
                 "version": 1,
                 "engine": dict(engine_fingerprint),
@@ -148,11 +182,11 @@ def outputs(
                 "gap": options.gap,
                 "tail": options.tail,
                 "colour": options.colour,
-                "format": FORMS[form].words,
+                "format": OUTPUT_FORMS[form].words,
             }
-            if not FORMS[form].is_picture:
+            if not OUTPUT_FORMS[form].is_picture:
                 del settings["colour"]
-            suffix = ("_BACKWARD" if way == "backward" else "") + FORMS[form].folder
+            suffix = ("_BACKWARD" if way == "backward" else "") + OUTPUT_FORMS[form].folder
             record = flow_record.make(settings)
             folders_to_write.append(Output(form, way, video.flow_beside(suffix), record))
     return tuple(folders_to_write)
@@ -261,7 +295,7 @@ def _is_whole(video: VideoFiles, output: Output, found: derived.Record) -> bool:
         from vsodpipe.flows import raw  # for its zarr, which takes half a second to import
 
         return raw.is_whole(output.folder)
-    stems = {file.stem for file in output.folder.glob(f"*{FORMS[output.form].suffix}")}
+    stems = {file.stem for file in output.folder.glob(f"*{OUTPUT_FORMS[output.form].suffix}")}
     if video.file:
         return len(stems) >= found.made.get("entries", 0)
     first, last = flow_pairs.window(
@@ -284,76 +318,130 @@ def write(
     in separate threads. Under colour rule `video`, the flow waits in a temporary file (8 bytes per
     pixel) until the largest motion is known. Raises DataError for corrupt frames, videos too short
     for the tail rule and motion outside the range of a format; VsodpipeError if some are missing.
+    A DataError deletes the unfinished folders; after others, the next call continues.
     """
-    video, longest = task.video, dict[int, float]()
-    length = 0
+    with ExitStack() as stack:
+        opened = _open_outputs(task.video, options, task.todo, stack, say)
+        if not opened:
+            return WrittenFlow(task.entries, 0.0, 0, kept=True)
+        if unfinished := [folder for folder in opened if folder.start.entries is None]:
+            written = _fill_outputs(engine, options, task.video, unfinished, say, advance)
+        else:
+            count = opened[0].start.entries or 0
+            written = WrittenFlow(count, 0.0, 0, opened[0].start.damage, resumed=count)
+            for _ in range(count):
+                advance()
+        for folder in opened:
+            folder.record.made.update({"entries": written.entries} if written.entries else {})
+    return written
+
+
+def _fill_outputs(
+    engine: Engine,
+    options: FlowOptions,
+    video: VideoFiles,
+    opened: Sequence[_OpenOutput],
+    say: Callable[[str], None],
+    advance: Callable[[], None],
+) -> WrittenFlow:
+    """Compute and write what the `opened` folders lack, with a checkpoint now and then."""
+    ways = tuple(way for way in options.ways if any(way == o.output.way for o in opened))
+    has_checkpoints = not _is_stateful(engine)
+    first_pair = min(folder.start.pairs for folder in opened)
+    motions: dict[int, float] = {}
     damage: list[str] = []
+    length = 0
 
     def check(frames: int) -> None:
         nonlocal length
         length = frames
         check_length(video, frames, options)
 
-    def put(way: flow_pairs.Way, frame: int, flow: Flow) -> None:
+    def put(result: flow_pairs.FrameFlow) -> None:
+        frame = result.frame
         name = video.frames[frame].name if video.frames else f"{frame:05d}"
-        motion = longest_motion(flow)
-        if way == ways[0]:
-            longest[frame] = max(motion, longest.get(frame, 0.0))
-        number = frame - (options.gap if way == "backward" and options.tail == "none" else 0)
-        entry = Entry(number, name, flow, motion, f"video {video.name}, frame {name}")
-        for output, _, target in writers:
-            if output.way == way:
-                target.put(entry)
+        motion = longest_motion(result.flow)
+        if result.way == ways[0]:
+            motions[frame] = motion
+        number = frame - (options.gap if result.way == "backward" and options.tail == "none" else 0)
+        where = f"video {video.name}, frame {name}"
+        entry = Entry(number, name, result.flow, motion, where, result.reverse)
+        for folder in opened:
+            if folder.lacks(result):
+                folder.writer.put(entry)
 
-    with ExitStack() as stack:
-        writers = _writers(video, options, task.todo, stack, say)
-        ways = tuple(way for way in options.ways if any(way == out.way for out, *_ in writers))
-        if not ways:
-            return WrittenFlow(task.entries, 0.0, 0, kept=True)
-        with (
-            run_behind(THREADS, IN_FLIGHT) as run,
-            read_ahead(video.images(damage.append), DECODED) as images,
-        ):
-            flows = flow_pairs.flows(engine, images, ways, options.gap, options.tail, check)
-            for way, frame, flow in flows:
-                run(partial(put, way, frame, flow))
-                if way == ways[0]:
-                    advance()
-        with run_behind(THREADS, IN_FLIGHT) as run:
-            for _, _, target in writers:
-                target.finish(run)
-        expected = entries(length, options)
-        _check_counts(writers, expected)
+    if first_pair:
+        say(f"video {video.name}: continuing after {first_pair} frames of an interrupted run")
+        for _ in range(first_pair):
+            advance()
+    with read_ahead(video.images(damage.append), DECODED) as images:
+        results = flow_pairs.compute_frame_flows(
+            *(engine, images, ways, options.gap, options.tail, check),
+            with_reverse=any(folder.output.form == OCCLUSION for folder in opened),
+            first_pair=first_pair,
+        )
+        for pairs_done, section in groupby(results, _find_last_checkpoint):
+            # before a further pair only, as tail `repeat` needs the flow of the last one
+            if has_checkpoints and pairs_done is not None:
+                _save_checkpoints(opened, pairs_done)
+            with run_behind(THREADS, IN_FLIGHT) as run:
+                for result in section:
+                    run(partial(put, result))
+                    if result.way == ways[0]:
+                        advance()
+    expected = entries(length, options)
+    _finish_outputs(opened, expected, "".join(damage))
+    resumed = expected - len(motions)
     if options.tail == "zero":  # not a measured motion
         first, last = flow_pairs.window(length, ways[0], options.gap, "none")
-        longest = {frame: motion for frame, motion in longest.items() if first <= frame < last}
-    still = sum(motion < 1 for motion in longest.values())
-    return WrittenFlow(expected, max(longest.values(), default=0.0), still, "".join(damage))
+        motions = {frame: motion for frame, motion in motions.items() if first <= frame < last}
+    still = sum(motion < 1 for motion in motions.values())
+    largest = max(motions.values(), default=0.0)
+    return WrittenFlow(expected, largest, still, "".join(damage), resumed=resumed)
 
 
-def _check_counts(
-    writers: Sequence[tuple[Output, derived.Record, FlowWriter]], expected: int
-) -> None:
-    """Note the number of written entries. Raises VsodpipeError if any are missing."""
-    for output, record, target in writers:
-        if (count := target.count()) != expected:
+def _is_stateful(engine: Engine) -> bool:
+    """Return whether the flow of a pair depends on earlier pairs, so that no run can continue."""
+    inner = getattr(engine, "engine", None)  # of `Resized`
+    return any(getattr(candidate, "stateful", False) for candidate in (engine, inner))
+
+
+def _find_last_checkpoint(result: flow_pairs.FrameFlow) -> int | None:
+    """Return the number of pairs at the checkpoint before `result`; None for the tail."""
+    return None if result.pair is None else result.pair - result.pair % CHECKPOINT_PAIRS
+
+
+def _save_checkpoints(opened: Sequence[_OpenOutput], pairs: int) -> None:
+    for folder in opened:
+        if pairs > folder.start.pairs:
+            folder.journal.commit(Checkpoint(pairs, folder.writer.save_state()))
+
+
+def _finish_outputs(opened: Sequence[_OpenOutput], expected: int, damage: str) -> None:
+    """Write the rest and note the folders as complete. Raises VsodpipeError if entries lack."""
+    with run_behind(THREADS, IN_FLIGHT) as run:
+        for folder in opened:
+            folder.writer.finish(run)
+    for folder in opened:
+        if (count := folder.writer.count()) != expected:
             raise VsodpipeError(
-                f"{output.folder}: expected {expected} entries of flow, got {count}. "
+                f"{folder.output.folder}: expected {expected} entries of flow, got {count}. "
                 "Run vsodpipe flow again."
             )
-        record.made.update({"entries": count} if count else {})
+    for folder in opened:
+        folder.journal.commit(Checkpoint(entries=expected, damage=damage))
 
 
-def _writers(
+def _open_outputs(
     video: VideoFiles,
     options: FlowOptions,
     todo: Sequence[Output],
     stack: ExitStack,
     say: Callable[[str], None],
-) -> list[tuple[Output, derived.Record, FlowWriter]]:
+) -> list[_OpenOutput]:
     """Open the folders that are still to be written; `stack` closes and seals them."""
     made_from = source(video)
-    writers = []
+    opened = []
     # in the same order in all processes, which would else wait for each other forever
     for output in sorted(todo, key=lambda output: output.folder):
         record = flow_record.note({**output.record, "source": made_from})
@@ -364,14 +452,35 @@ def _writers(
             record,
             partial(source, video),
             force=True,  # `survey` has asked before
+            resume=True,
             is_whole=partial(_is_whole, video, output),
             say=say,
         )
-        if (folder := stack.enter_context(draft)) is not None:
-            relation = f"t -> t{'+' if output.way == 'forward' else '-'}{options.gap}"
-            target = writer(
-                output.form, folder, options.colour, options.radius(), relation, options.tail
-            )
-            stack.callback(target.close)
-            writers.append((output, record, target))
-    return writers
+        if (folder := stack.enter_context(draft)) is None:
+            continue
+        stack.enter_context(_remove_unless_resumable(folder))
+        journal = Journal(folder)
+        if damaged := journal.restore():
+            say(f"{output.folder}: starting again, as {damaged} of the interrupted run is damaged.")
+        relation = f"t -> t{'+' if output.way == 'forward' else '-'}{options.gap}"
+        target = writer(
+            output.form, folder, options.colour, options.radius(), relation, options.tail, journal
+        )
+        if journal.last.pairs:
+            target.load_state(journal.last.state)
+        opened.append(_OpenOutput(output, record, journal, target, journal.last))
+    return opened
+
+
+@contextmanager
+def _remove_unless_resumable(folder: Path) -> Iterator[None]:
+    """Delete an unfinished folder after an error before its first checkpoint."""
+    try:
+        yield
+    except DataError:  # `derived.draft` deletes it
+        raise
+    except BaseException:
+        with suppress(OSError):  # after two Ctrl-C, threads may still write
+            if not (folder / derived.JOURNAL).exists():
+                remove(folder)
+        raise

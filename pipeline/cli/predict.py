@@ -84,6 +84,9 @@ def flow(
     ] = "backward",
     formats: FormatsOption = None,
     colour: ColourOption = "frame",
+    occlusion: Annotated[
+        bool, Option("--occlusion", help="Also write occlusion masks as PNG (255: occluded).")
+    ] = False,
     out: Annotated[Path | None, Option(help="Output folder (default: next to the frames).")] = None,
     video: Annotated[list[str] | None, Option(help="Only this video; repeatable.")] = None,
     preview: Annotated[

@@ -27,6 +27,8 @@ from vsodpipe.io.files import beside, is_free, locked, partial_of, put, read_jso
 
 PLAN = ".plan"
 """File in an unfinished folder: the record of the result that it will be."""
+JOURNAL = ".journal"
+"""File in an unfinished folder in which a command may note its progress; removed with `PLAN`."""
 
 
 @dataclass(frozen=True)
@@ -143,6 +145,7 @@ def making(
             yield partial
             check_unchanged(path, record, inputs)
             note.unlink()
+            (partial / JOURNAL).unlink(missing_ok=True)
             put(partial / part, path)
             if part:  # else the name may belong to the next process already
                 remove(partial)

@@ -1,0 +1,108 @@
+"""The journal of an unfinished flow folder, from which an interrupted run continues.
+
+Each line is a checkpoint in JSON: the number of frame pairs that are done, the state of the writer,
+and the checksums of the files that were written or given up since the line before. A line is
+appended only when its files are complete. Files that no line lists are never reused.
+"""
+
+import json
+import os
+import zlib
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+from typing import Any
+
+from vsodpipe.io import derived
+from vsodpipe.io.files import remove
+
+
+@dataclass(frozen=True)
+class Checkpoint:
+    """How far a flow folder is written."""
+
+    pairs: int = 0
+    """Frame pairs whose entries are written."""
+    state: dict[str, Any] = field(default_factory=dict)
+    """What the writer needs to continue."""
+    entries: int | None = None
+    """The number of entries of a complete folder; None before that."""
+    damage: str = ""
+    """Description of corrupt parts of the video file, known when the folder is complete."""
+
+
+class Journal:
+    """Notes the files of one folder. `add` and `discard` may be called from several threads."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self._file = folder / derived.JOURNAL
+        self._changes: dict[str, int | None] = {}
+        self.last = Checkpoint()
+
+    def add(self, file: Path) -> None:
+        """Note a file that is completely written."""
+        self._changes[file.relative_to(self._folder).as_posix()] = _checksum(file)
+
+    def discard(self, file: Path) -> None:
+        """Delete a file as soon as the last checkpoint no longer needs it."""
+        self._changes[file.relative_to(self._folder).as_posix()] = None
+
+    def commit(self, checkpoint: Checkpoint) -> None:
+        """Append a checkpoint. No thread may write meanwhile."""
+        with open(self._file, "a", encoding="ascii") as journal:
+            journal.write(json.dumps({**asdict(checkpoint), "files": self._changes}) + "\n")
+        self.last = checkpoint
+        for name, checksum in self._changes.items():
+            if checksum is None:
+                (self._folder / name).unlink(missing_ok=True)
+        self._changes = {}
+
+    def restore(self) -> str | None:
+        """Return the folder to its last checkpoint, which becomes `last`.
+
+        If a file differs from what was written, as after a power failure, the folder is emptied and
+        the name of that file is returned.
+        """
+        text = self._file.read_bytes() if self._file.is_file() else b""
+        lines = text.split(b"\n")[:-1]  # a kill may have cut the last one
+        checkpoint = Checkpoint()
+        listed: dict[str, int | None] = {}
+        try:
+            for line in lines:
+                fields = json.loads(line)
+                listed.update(fields.pop("files"))
+                checkpoint = Checkpoint(**fields)
+        except (ValueError, TypeError, KeyError, AttributeError):
+            return self._clear(derived.JOURNAL)
+        checksums = {name: checksum for name, checksum in listed.items() if checksum is not None}
+        present = self._keep_only({derived.JOURNAL, *checksums})
+        for name, checksum in checksums.items():
+            if name not in present or _checksum(self._folder / name) != checksum:
+                return self._clear(name)
+        if text:
+            os.truncate(self._file, text.rfind(b"\n") + 1)
+        self.last = checkpoint
+        return None
+
+    def _clear(self, damaged: str) -> str:
+        remove(self._file)
+        self._keep_only(set())
+        return damaged
+
+    def _keep_only(self, names: set[str]) -> set[str]:
+        """Delete all other files and empty folders, and return the names of the files left."""
+        present = set()
+        for path in sorted(self._folder.rglob("*"), reverse=True):  # files before their folders
+            name = path.relative_to(self._folder).as_posix()
+            if path.is_dir():
+                if not any(path.iterdir()):
+                    remove(path)
+            elif name in names or name == derived.PLAN:
+                present.add(name)
+            else:
+                remove(path)
+        return present
+
+
+def _checksum(file: Path) -> int:
+    return zlib.crc32(file.read_bytes())
