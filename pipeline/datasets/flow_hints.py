@@ -28,6 +28,7 @@ OPTIONS = {
 """Options of `vsodpipe flow` that are in a record, with their defaults."""
 FILES = "files"
 """Key in a record's `made`: the paths that `--engine` and `--weights` had, if they were files."""
+_WHOLE_NUMBERS = ("updates", "max_side", "gap")
 _FORMAT_FOLDERS = ("", "_RAW", "_FLO", "_KITTI")
 
 
@@ -47,6 +48,19 @@ def propose_options(dataset: str, root: Path) -> tuple[str, ...]:
             for record in _read_records(root / name):
                 return reproduce_options(record.settings, record.made.get(FILES))
     return hints.options("flow")
+
+
+def propose_arguments(dataset: str, root: Path) -> dict[str, Any]:
+    """Return `propose_options` as the arguments of a job over HTTP."""
+    words = propose_options(dataset, root)
+    arguments: dict[str, Any] = {"names": [dataset]}
+    for flag, value in zip(words[::2], words[1::2], strict=True):
+        name = flag.removeprefix("--").replace("-", "_")
+        if name == "format":
+            arguments[name] = [value]
+        else:
+            arguments[name] = int(value) if name in _WHOLE_NUMBERS else value
+    return arguments
 
 
 def reproduce_options(

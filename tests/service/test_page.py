@@ -113,6 +113,16 @@ def test_data_sets_runs_and_jobs_are_listed(page: Any) -> None:
     expect(page.get_by_label("names")).to_have_value("TINY_train")
 
 
+def test_the_flow_button_fills_in_the_engine_of_the_data_root(page: Any) -> None:
+    listed = {"name": "TINY_test", "videos": 1, "frames": 5, "masks": 5, "bytes": 1}
+    without_flow = {**listed, "flow": [], "manifests": [], "stores": [], "problem": None}
+    page.route("**/api/data", lambda route: route.fulfill(json={"datasets": [without_flow]}))
+    page.reload()
+    page.get_by_role("button", name="next for TINY_test: flow").click()
+    expect(page.get_by_label("names")).to_have_value("TINY_test")
+    expect(page.get_by_label("engine")).to_have_value("dis")
+
+
 def test_viewer(page: Any) -> None:
     page.get_by_role("combobox", name="Data set").select_option("TINY_train")
     video = page.get_by_role("combobox", name="Video")

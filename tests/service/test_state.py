@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -22,6 +23,7 @@ from vsodpipe.flows import record as flow_record
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.schema import Source
 from vsodpipe.service.data import state as data_state
+from vsodpipe.service.jobs import requests as job_requests
 from vsodpipe.service.server import guard
 from vsodpipe.service.server.settings import Settings
 
@@ -108,6 +110,17 @@ def test_unchanged_folders_are_not_read_again(
     assert [path for path in listed if "TINY" in path] == [
         str(settings.data / "TINY_train" / "ball" / "GT")
     ]
+
+
+def test_proposed_flow_fits_the_data_root(client: TestClient, settings: Settings) -> None:
+    shutil.rmtree(settings.data / "TINY_test" / "dice" / "FLOW")
+    engine = {"engine": "raft_small", "updates": 6, "max_side": 320}
+    record = flow_record.make({"engine": engine, "gap": 2, "format": "png"})
+    for file in settings.data.glob(f"TINY_train/*/FLOW/{dataset_folders.FLOW_RECORD}"):
+        write_bytes(file, flow_record.note(record).dump())
+    arguments = client.get("/api/data/TINY_test").json()["flow_arguments"]
+    assert arguments == {"names": ["TINY_test"], **engine, "gap": 2, "format": ["png"]}
+    assert job_requests.check("flow", arguments, settings).arguments == arguments
 
 
 def test_videos_and_their_frames(client: TestClient, settings: Settings) -> None:

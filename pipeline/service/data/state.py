@@ -24,7 +24,7 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse
 from starlette.routing import BaseRoute, Route
 
-from vsodpipe.datasets import catalogue, folders
+from vsodpipe.datasets import catalogue, flow_hints, folders
 from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io import images
@@ -224,13 +224,14 @@ def routes(settings: Settings) -> list[BaseRoute]:
         return JSONResponse({"datasets": shelf.datasets()})
 
     def dataset(request: Request) -> JSONResponse:
-        """List the videos of a data set with their numbers of frames and masks."""
+        """List the videos of a data set, and the arguments of a `flow` job that fit the others."""
         folder = _folder(settings, request)
         videos = [
             {"name": v.name, "frames": shelf.count(v.img)[0], "masks": shelf.count(v.gt)[0]}
             for v in places(folder)
         ]
-        return JSONResponse({"name": folder.name, "videos": videos})
+        arguments = flow_hints.propose_arguments(folder.name, settings.data)
+        return JSONResponse({"name": folder.name, "videos": videos, "flow_arguments": arguments})
 
     def video(request: Request) -> JSONResponse:
         """List the frames of a video: URLs of img, gt, flow, and of the maps from runs."""

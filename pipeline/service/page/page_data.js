@@ -21,13 +21,23 @@ const flowCell = (set) => {
   });
 };
 
+// New flow gets the settings of the flow that the data root already has.
+const propose = async (kind, values) => {
+  try {
+    fillIn(kind, kind === "flow" ? (await ask(`/api/data/${encodeURIComponent(values.names[0])}`)).flow_arguments : values);
+  } catch (fault) {
+    fillIn(kind, values);
+    at("job").querySelector(".fault").textContent = fault.message;
+  }
+};
+
 // The next step for a data set, as a button that fills in the form.
 const next = (set) => {
   const step = set.problem || !set.frames ? null
     : !set.flow.length ? ["flow", { names: [set.name] }]
       : !set.manifests.length ? ["manifest", { names: [set.name] }]
         : !set.stores.length ? ["pack", { name: set.name }] : null;
-  return step && by(`${step[0]} …`, `next-${set.name}`, () => fillIn(...step), { "aria-label": `next for ${set.name}: ${step[0]}` });
+  return step && by(`${step[0]} …`, `next-${set.name}`, () => propose(...step), { "aria-label": `next for ${set.name}: ${step[0]}` });
 };
 
 const drawSets = () => {
