@@ -125,7 +125,8 @@ class RawFlowWriter(FlowWriter):
 
     def load_state(self, state: Mapping[str, Any]) -> None:
         """Create the metadata around the finished shards, and load the other entries."""
-        self._create(*state["size"], overwrite=False)
+        height, width = state["size"]
+        self._create(height, width, overwrite=False)
         for file in self._folder.glob("*.names"):
             self._names |= {int(n): name for n, name in json.loads(file.read_bytes()).items()}
         self._grow(max(self._names) + 1)

@@ -107,19 +107,19 @@ def _match_flow(
     paired = flow_folders.pair_videos(predicted, videos)
     if not paired and len(predicted) == len(videos) == 1:
         (only,) = predicted.values()
-        ((name, known),) = videos.items()
-        if only.folder == folder or known.folder == truth:  # the user has named the video
+        ((name, reference),) = videos.items()
+        if only.folder == folder or reference.folder == truth:  # the user has named the video
             paired = {name: only}
-            reporter.say(f"note: {only.folder} and {known.folder} are taken as the same video")
+            reporter.say(f"note: {only.folder} and {reference.folder} are taken as the same video")
     pairs: list[FieldPair] = []
     missing: list[str] = []
     filled = 0
-    for name, known in videos.items():
+    for name, reference in videos.items():
         flow = paired.get(name)
-        frames = flow_folders.pair_frames(flow, known) if flow else {}
+        frames = flow_folders.pair_frames(flow, reference) if flow else {}
         tail = flow.find_tail() if flow else set()
-        truth_tail = known.find_tail()
-        for frame, field in known.fields.items():
+        truth_tail = reference.find_tail()
+        for frame, field in reference.fields.items():
             if frame in truth_tail or frames.get(frame) in tail:
                 filled += 1
             elif flow and frame in frames:

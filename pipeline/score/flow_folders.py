@@ -81,10 +81,10 @@ def find_videos(root: Path, reporter: Reporter) -> dict[str, FlowFolder]:
         elif picture is None:
             picture = min(folders.pictures(folder), default=None)
     if not candidates:
-        found = f"images such as {picture}, which have no vectors" if picture else "none"
+        content = f"images such as {picture}, which have no vectors" if picture else "none"
         raise DataError(
             f"{root}: expected flow vectors (.flo, KITTI PNG, raw, .npy, .npz or .pfm), got "
-            f"{found}. Use vsodpipe flow with --format flo."
+            f"{content}. Use vsodpipe flow with --format flo."
         )
     videos = {
         name: _choose_folder(name, candidates[name])
@@ -176,12 +176,12 @@ def pair_videos(
     paired: dict[str, FlowFolder] = {}
     for name in truth:
         key = name_key(name)
-        matches = [key] if key in by_key else [other for other in spare if _end_alike(key, other)]
+        matches = [key] if key in by_key else [path for path in spare if _end_alike(key, path)]
         if len(matches) > 1:
             raise DataError(f"video {name} has flow in {few(matches)}. Name one of their folders.")
         if matches:
             flow = by_key[matches[0]]
-            if key not in by_key and any(flow is other for other in paired.values()):
+            if key not in by_key and any(flow is earlier for earlier in paired.values()):
                 raise DataError(
                     f"{flow.folder}: fits several videos of the ground truth, such as {name}. "
                     "Name the folder of one with --truth."
@@ -192,7 +192,7 @@ def pair_videos(
 
 def _end_alike(first: str, second: str) -> bool:
     parts = (reversed(PurePosixPath(name).parts) for name in (first, second))
-    return all(one == other for one, other in zip(*parts, strict=False))
+    return all(left_part == right_part for left_part, right_part in zip(*parts, strict=False))
 
 
 def pair_frames(predicted: FlowFolder, truth: FlowFolder) -> dict[str, str]:
@@ -227,8 +227,8 @@ def pair_frames(predicted: FlowFolder, truth: FlowFolder) -> dict[str, str]:
 
 def _agree(first: str, second: str) -> bool:
     """Return False for names of one form with other numbers, as `000003_10` and `000004_10`."""
-    one, other = ([int(digits) for digits in re.findall("[0-9]+", n)] for n in (first, second))
-    return len(one) != len(other) or one == other
+    numbers = [[int(digits) for digits in re.findall("[0-9]+", name)] for name in (first, second)]
+    return len(numbers[0]) != len(numbers[1]) or numbers[0] == numbers[1]
 
 
 def describe_pairing(flow: FlowFolder) -> str:

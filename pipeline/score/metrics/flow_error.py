@@ -50,9 +50,9 @@ def measure_flow_error(
             f"got {valid.dtype} {valid.shape}."
         )
     pixels = np.s_[:] if valid is None else valid
-    known = truth[pixels].astype(np.float64)
-    distance = np.hypot(*np.moveaxis(flow[pixels] - known, -1, 0))
-    motion = np.hypot(*np.moveaxis(known, -1, 0))
+    true_flow = truth[pixels].astype(np.float64)
+    distance = np.hypot(*np.moveaxis(flow[pixels] - true_flow, -1, 0))
+    motion = np.hypot(*np.moveaxis(true_flow, -1, 0))
     outliers = (distance > OUTLIER_PIXELS) & (distance > OUTLIER_SHARE * motion)
     epe = float(distance.mean()) if distance.size else math.nan
     return FlowError(epe, int(outliers.sum()), distance.size)
