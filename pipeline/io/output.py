@@ -55,6 +55,22 @@ class OutputFolder:
                         f"{self.url}/{min(remaining)}: cannot be deleted. Check the permissions."
                     )
 
+    def remove_empty_folders(self) -> None:
+        """Delete the empty folders below a local one, which zarr would take for broken arrays."""
+        for folder, _, _ in os.walk(self.url, topdown=False) if "://" not in self.url else ():
+            if folder != self.url and not os.listdir(folder):
+                os.rmdir(folder)
+
+    def move(self, name: str, target: str) -> None:
+        """Let a file replace another one."""
+        if "://" not in self.url:
+            Path(self.url, target).parent.mkdir(parents=True, exist_ok=True)
+            os.replace(Path(self.url, name), Path(self.url, target))
+            return
+        with self._opened() as (system, base):
+            system.cp_file(f"{base}/{name}", f"{base}/{target}")
+            system.rm_file(f"{base}/{name}")
+
     @contextmanager
     def _opened(self) -> Iterator[tuple[Any, str]]:
         """Yield the file system of the URL and the path in it; report remote errors on one line."""

@@ -8,6 +8,10 @@ import fsspec
 
 from vsodpipe.errors import DataError, UsageError
 
+STORE_SCHEME = "vsodpipe-store"
+"""Scheme of the file system that shows the frames of a store as image files."""
+fsspec.register_implementation(STORE_SCHEME, "vsodpipe.store.filesystem.StoreFiles", clobber=True)
+
 _systems: dict[int, Any] = {}
 """All file systems in use. A forked process must not drop those of its parent: it would close
 connections that the parent waits for."""
@@ -38,6 +42,8 @@ def filesystem(url: str) -> tuple[Any, str]:
 
     Raises DataError if there is none, or if its package is missing.
     """
+    if url.startswith(f"{STORE_SCHEME}://"):  # fsspec would split names at `::`
+        return fsspec.filesystem(STORE_SCHEME), url.partition("://")[2]
     try:
         system, path = fsspec.core.url_to_fs(url, **options(url))
     except ImportError as error:

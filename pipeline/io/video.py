@@ -7,10 +7,12 @@ pixels, interlacing and transparency are left as they are. `stacks` reads files 
 
 import functools
 import itertools
-from collections.abc import Callable, Container, Iterator
-from contextlib import contextmanager, suppress
+import os
+from collections.abc import Callable, Container, Generator, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from fractions import Fraction
 from pathlib import Path
+from typing import BinaryIO
 
 import av
 import numpy as np
@@ -25,9 +27,15 @@ from vsodpipe.io import images, stacks
 from vsodpipe.io.bit_depth import Levels
 from vsodpipe.io.files import one_line
 from vsodpipe.io.memory import Image
+from vsodpipe.io.remote_file import RemoteFile
 from vsodpipe.io.video_colour import Converter, deep_grey
 
 Warn = Callable[[str], None]
+Location = str | Path | RemoteFile
+"""A video file on a disk, or at a URL."""
+LazyImage = Callable[[], Image]
+"""Converts a decoded frame to RGB, which frames that are skipped do not need."""
+NumberedFrames = Generator[tuple[int, LazyImage], None, None]
 
 
 def ignore(_: str) -> None:
@@ -44,7 +52,7 @@ _BROADCAST = frozenset({"mpeg", "mpegts"})
 
 
 def frames(
-    path: str | Path, wanted: Container[int] | None = None, warn: Warn | None = None
+    path: Location, wanted: Container[int] | None = None, warn: Warn | None = None
 ) -> Iterator[Image]:
     """Yield the frames of a video file as uint8 RGB (H, W, 3), all of the same size.
 
@@ -52,7 +60,7 @@ def frames(
     the file is missing, holds no video, or ends well before the length in its header. After the
     last frame, damaged frames are reported to `warn`; without it they raise DataError.
     """
-    for number, (_, image) in enumerate(_timed(path, warn)):
+    for number, (_, image) in enumerate(decode_lazily(path, warn)):
         if wanted is None or number in wanted:
             yield image()
 
@@ -62,33 +70,42 @@ def times(path: str | Path, warn: Warn | None = None) -> Iterator[float]:
 
     All frames are decoded, as headers may give a wrong count. Errors and `warn` as in `frames`.
     """
-    return (time for time, _ in _timed(path, warn))
+    return (time for time, _ in decode_lazily(path, warn))
 
 
 def timed_frames(path: str | Path, warn: Warn | None = None) -> Iterator[tuple[float, Image]]:
     """Yield time and image of each frame, as `times` and `frames` do, in one pass."""
-    return ((time, image()) for time, image in _timed(path, warn))
+    return ((time, image()) for time, image in decode_lazily(path, warn))
 
 
-def _timed(path: str | Path, warn: Warn | None) -> Iterator[tuple[float, Callable[[], Image]]]:
+def decode_lazily(
+    path: Location, warn: Warn | None
+) -> Generator[tuple[float, LazyImage], None, None]:
     """Yield the time of each frame, and a function that converts it to RGB."""
-    if _is_picture(path):
-        yield from stacks.frames(Path(path))
+    if is_stack(path):
+        yield from stacks.frames(Path(str(path)))
         return
     convert: Converter | None = None
-    for frame in _decoded(path, warn):
+    for frame in decode(path, warn):
         if convert is None:
-            is_deep = deep_grey(frame) is not None
-            levels = _levels(Path(path), Path(path).stat().st_mtime_ns) if is_deep else None
-            convert = Converter(path, frame, levels)
+            convert = make_converter(path, frame)
         yield frame.time if frame.time is not None else np.nan, functools.partial(convert, frame)
 
 
+def make_converter(path: Location, first: VideoFrame) -> Converter:
+    """Return the converter to RGB for a video, given its first frame."""
+    if deep_grey(first) is None:
+        return Converter(str(path), first)
+    if isinstance(path, RemoteFile):  # a copy without the bytes, which the cache would keep
+        return Converter(path.url, first, _levels(RemoteFile(path.url, path.size), 0))
+    return Converter(path, first, _levels(Path(path), Path(path).stat().st_mtime_ns))
+
+
 @functools.lru_cache(maxsize=256)
-def _levels(path: Path, _changed: int) -> Levels:
+def _levels(path: Path | RemoteFile, _changed: int) -> Levels:
     """Return the range of a grey video of more than 8 bits, from several of its frames."""
     step = max(1, -(-length(path) // images.SAMPLED))
-    sample = map(deep_grey, itertools.islice(_decoded(path, ignore), 0, None, step))
+    sample = map(deep_grey, itertools.islice(decode(path, ignore), 0, None, step))
     return Levels.of(levels for levels in sample if levels is not None)
 
 
@@ -97,9 +114,9 @@ def check_end(path: str | Path) -> int:
 
     Raises DataError if the file ends well before the length in its header.
     """
-    if _is_picture(path):
+    if is_stack(path):
         return stacks.length(Path(path))
-    with _opened(path) as (container, stream):
+    with open_stream(path) as (container, stream):
         end, count = 0.0, 0
         for packet in _packets(container, stream):
             end = max(end, _end(packet, stream))
@@ -108,8 +125,10 @@ def check_end(path: str | Path) -> int:
     return count
 
 
-def _is_picture(path: str | Path) -> bool:
+def is_stack(path: Location) -> bool:
     """Return whether Pillow reads a file. Many WebP files from the web are called `.gif`."""
+    if isinstance(path, RemoteFile):
+        return False
     if Path(path).suffix.lower() in images.IMAGE_SUFFIXES:
         return True
     with suppress(OSError), open(path, "rb") as file:
@@ -117,37 +136,40 @@ def _is_picture(path: str | Path) -> bool:
     return False
 
 
-def length(path: str | Path) -> int:
+def length(path: Location) -> int:
     """Return the number of frames estimated from the header, 0 if it does not say."""
-    if _is_picture(path):
-        return stacks.length(Path(path))
-    with _opened(path) as (container, stream):
-        seconds = _seconds(container, stream)
-        estimate = round(seconds * _rate(stream))
-        count = min(stream.frames, estimate) if estimate > 0 else stream.frames
-        return count if 0 < (count := count or estimate) < 2**31 else 0
+    if is_stack(path):
+        return stacks.length(Path(str(path)))
+    with open_stream(path) as (container, stream):
+        return _estimate_length(container, stream)
 
 
-def size(path: str | Path) -> tuple[int, int]:
+def _estimate_length(container: InputContainer, stream: VideoStream) -> int:
+    estimate = round(_seconds(container, stream) * _rate(stream))
+    count = min(stream.frames, estimate) if estimate > 0 else stream.frames
+    return count if 0 < (count := count or estimate) < 2**31 else 0
+
+
+def size(path: Location) -> tuple[int, int]:
     """Return the (height, width) of the first frame, upright. Errors as in `frames`."""
     height, width = next(frames(path)).shape[:2]
     return height, width
 
 
-def rate(path: str | Path) -> float:
+def rate(path: Location) -> float:
     """Return the frames per second in the header, 24 if it has none or that of a clock."""
-    if _is_picture(path):
+    if is_stack(path):
         return 24.0
-    with _opened(path) as (_, stream):
+    with open_stream(path) as (_, stream):
         per_second = _rate(stream)
         return per_second if 1 <= per_second <= 240 else 24.0
 
 
 def pixel(path: str | Path) -> Fraction:
     """Return how wide a player shows a pixel of the upright frames, relative to its height."""
-    if _is_picture(path):
+    if is_stack(path):
         return Fraction(1)
-    with _opened(path) as (_, stream):
+    with open_stream(path) as (_, stream):
         shape = stream.sample_aspect_ratio or Fraction(1)
         is_turned = shape != 1 and size(path) != (stream.height, stream.width)
         return 1 / shape if is_turned else shape
@@ -167,23 +189,27 @@ def _seconds(container: InputContainer, stream: VideoStream) -> float:
 
 
 @contextmanager
-def _opened(path: str | Path) -> Iterator[tuple[InputContainer, VideoStream]]:
+def open_stream(path: Location) -> Iterator[tuple[InputContainer, VideoStream]]:
     """Open a file and its video stream. Raises DataError if there is none."""
-    if not Path(path).is_file():
+    if not isinstance(path, RemoteFile) and not Path(path).is_file():
         raise DataError(f"{path}: no such video file.")
     # older versions of torchvision turn FFmpeg's messages on, which can also make PyAV hang
     av.logging.set_level(None)
-    # absolute, as FFmpeg takes text before a colon for a protocol
     options = {"format_whitelist": _FORMATS, "protocol_whitelist": "file"}
-    try:
-        container = av.open(str(Path(path).absolute()), container_options=options)
-    except (av.FFmpegError, ValueError) as error:
-        raise DataError(
-            f"{path}: not a video that FFmpeg can read, or an incomplete one "
-            f"({one_line(error)}). Download it again, or convert it to H.264 mp4."
-        ) from error
-    with container:
-        yield container, shown(path, container)
+    with ExitStack() as stack:
+        source: str | BinaryIO
+        if isinstance(path, RemoteFile):
+            source = stack.enter_context(path.open())
+        else:  # absolute, as FFmpeg takes text before a colon for a protocol
+            source = str(Path(path).absolute())
+        try:
+            container = stack.enter_context(av.open(source, "r", container_options=options))
+        except (av.FFmpegError, ValueError) as error:
+            raise DataError(
+                f"{path}: not a video that FFmpeg can read, or an incomplete one "
+                f"({one_line(error)}). Download it again, or convert it to H.264 mp4."
+            ) from error
+        yield container, shown(str(path), container)
 
 
 def shown(path: str | Path, container: InputContainer) -> VideoStream:
@@ -201,15 +227,17 @@ def shown(path: str | Path, container: InputContainer) -> VideoStream:
     return stream
 
 
-def _decoded(path: str | Path, warn: Warn | None) -> Iterator[VideoFrame]:
+def decode(path: Location, warn: Warn | None, limit: int | None = None) -> Iterator[VideoFrame]:
     """Yield the decoded frames, not yet converted to RGB.
 
-    Corruption spreads to all frames predicted from a corrupt one, up to the next key frame.
+    Corruption spreads to all frames predicted from a corrupt one, up to the next key frame. Raises
+    DataError for more than `limit` frames, at once if the header tells.
     """
     count, end, spreads = 0, 0.0, False
     damaged: list[int] = []  # numbers of corrupt and missing frames
     waiting: set[int] = set()  # times of packets that gave no frame yet
-    with _opened(path) as (container, stream):
+    with open_stream(path) as (container, stream):
+        _check_limit(path, _estimate_length(container, stream), limit)
         is_broadcast = container.format.name in _BROADCAST
         stream.thread_type = "AUTO"
         stream.codec_context.options = {"max_pixels": str(images.MAX_PIXELS)}
@@ -234,6 +262,7 @@ def _decoded(path: str | Path, warn: Warn | None) -> Iterator[VideoFrame]:
                 if spreads:
                     damaged.append(count)
                 count += 1
+                _check_limit(path, count, limit)
                 if frame.pts is not None:
                     waiting = {pts for pts in waiting if pts > frame.pts}
                 yield frame
@@ -251,6 +280,11 @@ def _decoded(path: str | Path, warn: Warn | None) -> Iterator[VideoFrame]:
         warn(message)
 
 
+def _check_limit(path: Location, frames: int, limit: int | None) -> None:
+    if limit is not None and frames > limit:
+        raise DataError(f"{path}: has more than {limit} frames, the limit of a video. Split it.")
+
+
 def _end(packet: Packet, stream: VideoStream) -> float:
     """Return the time in seconds at which a packet ends, 0 if it does not count."""
     if packet.pts is None or not packet.time_base:
@@ -261,7 +295,7 @@ def _end(packet: Packet, stream: VideoStream) -> float:
 
 
 def _check_end(
-    path: str | Path, container: InputContainer, stream: VideoStream, end: float, frames: int
+    path: Location, container: InputContainer, stream: VideoStream, end: float, frames: int
 ) -> None:
     """Raise DataError if a file with this many `frames` ends too early, at `end` seconds."""
     expected, per_second = _seconds(container, stream), _rate(stream) or 24.0
@@ -269,7 +303,7 @@ def _check_end(
     slack = max(0.01 * expected, 2 / per_second, 2 * end / max(frames, 1))
     is_cut = end < expected - slack
     if "matroska" in container.format.name:  # its header may count a longer last frame
-        is_cut = _lacks_bytes(Path(path))
+        is_cut = _lacks_bytes(path)
     if is_cut:
         raise DataError(
             f"{path}: expected {round(expected * per_second)} frames, only {frames} could "
@@ -284,14 +318,15 @@ def _packets(container: InputContainer, stream: VideoStream) -> Iterator[Packet]
         yield from container.demux([stream, *container.streams.audio])
 
 
-def _lacks_bytes(path: Path) -> bool:
+def _lacks_bytes(path: Location) -> bool:
     """Return whether a Matroska or WebM file is shorter than its header says."""
-    with open(path, "rb") as file:
+    with path.open() if isinstance(path, RemoteFile) else open(path, "rb") as file:
         head = file.read(4096)
+        file_size = file.seek(0, os.SEEK_END)
     start = head.find(b"\x18\x53\x80\x67") + 4  # the segment, which holds everything else
     if not 4 <= start < len(head) - 8 or not head[start]:
         return False
     width = 9 - head[start].bit_length()
     unknown = (1 << 7 * width) - 1  # live recordings
     size = int.from_bytes(head[start : start + width], "big") & unknown
-    return size != unknown and start + width + size > path.stat().st_size
+    return size != unknown and start + width + size > file_size

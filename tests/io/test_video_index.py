@@ -1,0 +1,68 @@
+"""Any part of a video decodes to the frames that reading it from the start gives."""
+
+import fsspec
+import numpy as np
+import pytest
+
+from helpers.videos import render_shot, write_file
+from vsodpipe.errors import DataError
+from vsodpipe.io import remote_file, video, video_index
+
+THUMBNAIL = (18, 32)
+FORMATS = [
+    ("a.mp4", "libx264", {}),
+    ("open.mp4", "libx264", {"x264-params": "open-gop=1"}),
+    ("refresh.mkv", "libx264", {"x264-params": "intra-refresh=1", "bf": "0"}),
+    ("a.ts", "libx264", {}),
+    ("a.avi", "mpeg4", {}),
+    ("a.h264", "libx264", {}),
+]
+
+
+@pytest.fixture(autouse=True)
+def near_seek_points(monkeypatch):
+    monkeypatch.setattr(video_index, "MIN_SEEK_DISTANCE", 4)
+
+
+@pytest.mark.parametrize(("name", "codec", "options"), FORMATS)
+def test_frames_after_a_seek_are_the_same(tmp_path, name, codec, options):
+    file = write_file(tmp_path / name, render_shot(0, 30), codec=codec, **options)
+    frames, index = list(video.frames(file)), video_index.index_video(file, THUMBNAIL, 100)
+    assert len(index.times) == len(frames) == 30 and index.size == (48, 64)
+    assert index.seek_points or name != "a.mp4"
+    for point in (None, *index.seek_points):
+        numbers = range(point.frame if point else 0, 30, 3)
+        read = list(video_index.read_frames(file, numbers, point))
+        np.testing.assert_array_equal(read, [frames[number] for number in numbers])
+
+
+def test_a_seek_point_spares_the_frames_before_it_unless_it_is_wrong(tmp_path, monkeypatch):
+    file = write_file(tmp_path / "a.mp4", render_shot(0, 30))
+    last = list(video.frames(file))[-1]
+    first, *_, point = video_index.index_video(file, THUMBNAIL, 100).seek_points
+    wrong = point._replace(pts=first.pts)
+    np.testing.assert_array_equal(*video_index.read_frames(file, [29], wrong), last)
+    monkeypatch.delattr(video, "decode_lazily")
+    np.testing.assert_array_equal(*video_index.read_frames(file, [29], point), last)
+
+
+@pytest.mark.parametrize("whole_bytes", [0, 2**20])
+@pytest.mark.parametrize("name", ["a.mp4", "a.mkv"])
+def test_a_video_at_a_url_reads_as_the_file(tmp_path, monkeypatch, whole_bytes, name):
+    monkeypatch.setattr(remote_file, "WHOLE_BYTES", whole_bytes)
+    file = write_file(tmp_path / name, render_shot(0, 20))
+    url = f"memory://{tmp_path.name}/{name}"
+    fsspec.filesystem("memory").pipe_file(url, file.read_bytes())
+    remote = remote_file.RemoteFile(url, file.stat().st_size)
+    index = video_index.index_video(remote, THUMBNAIL, 100)
+    assert index == video_index.index_video(file, THUMBNAIL, 100)
+    (last,) = video_index.read_frames(remote, [19], index.seek_points[-1])
+    np.testing.assert_array_equal(last, list(video.frames(file))[-1])
+
+
+def test_too_many_and_too_few_frames_are_refused(tmp_path):
+    file = write_file(tmp_path / "a.mp4", render_shot(0, 12))
+    with pytest.raises(DataError, match="more than 11 frames"):
+        video_index.index_video(file, THUMBNAIL, 11)
+    with pytest.raises(DataError, match="has no frame 12"):
+        list(video_index.read_frames(file, [11, 12], None))
