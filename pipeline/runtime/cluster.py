@@ -11,8 +11,8 @@ import re
 import secrets
 import time
 from asyncio import CancelledError
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Generator, Iterable, Iterator
+from contextlib import ExitStack, contextmanager
 from functools import partial
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -51,29 +51,59 @@ def map_unordered(
     waiting tasks, and running ones at their next `advance`. Raises UsageError for an invalid
     `cluster`.
     """
-    if cluster is None:
-        for item in items:
-            yield function(item) if advance is None else function(item, advance)
-        return
+    with Cluster(cluster, say) as workers:
+        yield from workers.map_unordered(function, items, advance=advance)
+
+
+class Cluster(ExitStack):
+    """Runs several rounds of tasks on the same workers, which start with the first task.
+
+    `where` and `say` are `cluster` and `say` of `map_unordered`.
+    """
+
+    def __init__(self, where: str | None, say: Callable[[str], None]) -> None:
+        super().__init__()
+        self._where = where
+        self._say = say
+        self._client: Client | None = None
+
+    def map_unordered(
+        self, function: Callable[..., R], items: Iterable[T], *, advance: Advance | None = None
+    ) -> Generator[R, None, None]:
+        """Yield `function(item)` for each item; see the function `map_unordered`."""
+        if self._where is None:
+            for item in items:
+                yield function(item) if advance is None else function(item, advance)
+            return
+        if not (tasks := list(items)):
+            return
+        if self._client is None:
+            self._client = self.enter_context(_client(self._where, self._say))
+        with _explained(self._client, self._where):
+            yield from _run_tasks(self._client, function, tasks, advance)
+
+
+def _run_tasks(
+    client: Client, function: Callable[..., R], items: list[T], advance: Advance | None
+) -> Iterator[R]:
     from dask.distributed import as_completed
 
-    with _client(cluster, say) as client, _explained(client, cluster):
-        inputs: list[Any] = [list(items)]
-        task = function
-        if advance is not None:
-            task = partial(_reporting, function, _follow(client, advance))
-            inputs.insert(0, range(len(inputs[0])))  # tells whose progress is reported
-        futures = client.map(task, *inputs, key="vsodpipe", pure=False)
-        try:
-            for future in as_completed(futures):
-                yield future.result()
-        except BaseException:
-            if client.status == "running":
-                client.cancel(futures, force=True)
-                until = time.monotonic() + 3  # for cancelled tasks to remove their partial files
-                while time.monotonic() < until and any(client.processing().values()):
-                    time.sleep(0.1)
-            raise
+    inputs: list[Any] = [items]
+    task = function
+    if advance is not None:
+        task = partial(_reporting, function, _follow(client, advance))
+        inputs.insert(0, range(len(items)))  # tells whose progress is reported
+    futures = client.map(task, *inputs, key="vsodpipe", pure=False)
+    try:
+        for future in as_completed(futures):
+            yield future.result()
+    except BaseException:
+        if client.status == "running":
+            client.cancel(futures, force=True)
+            until = time.monotonic() + 3  # for cancelled tasks to remove their partial files
+            while time.monotonic() < until and any(client.processing().values()):
+                time.sleep(0.1)
+        raise
 
 
 @contextmanager
