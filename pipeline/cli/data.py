@@ -1,5 +1,4 @@
-"""The commands that prepare data: `datasets`, `import`, `synthetic`, `manifest`, `export`, `pack`,
-`store` and `unpack`."""
+"""The commands that prepare data: `datasets`, `import`, `synthetic`, `manifest` and `export`."""
 
 from dataclasses import asdict
 from pathlib import Path
@@ -8,18 +7,9 @@ from typing import Annotated
 from typer import Argument, Option
 
 from vsodpipe.cli import app, choices, completion
-from vsodpipe.errors import check_suffix, counted, shell
+from vsodpipe.errors import counted, shell
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter, printable
-
-StoreArgument = Annotated[
-    str,
-    Argument(
-        metavar="STORE",
-        help="Path or URL of a .zarr or .h5 store.",
-        autocompletion=completion.stores,
-    ),
-]
 
 
 @app.command(epilog="Example: vsodpipe datasets davsod")
@@ -228,114 +218,3 @@ def export(
     exported = layouts_export.run(names, layout, out, catalogue.data_root(data), reporter)
     step = f"train the published code on {out}, and score its maps with vsodpipe eval"
     return Outcome(asdict(exported), tuple(layouts_export.lines(exported, out)), step)
-
-
-@app.command(job="store.pack.job:run", epilog="Example: vsodpipe pack DAVIS_train --for dbsnet")
-def pack(
-    name: Annotated[
-        str,
-        Argument(
-            help="Data set, or a manifest to pack all its data sets.",
-            autocompletion=completion.present,
-        ),
-    ],
-    container: Annotated[choices.Container, Option("--format", help="Store format.")] = "zarr",
-    size: Annotated[
-        str | None,
-        Option(help="Stored size in pixels: N, HEIGHTxWIDTH, 480p or native (default: 384)."),
-    ] = None,
-    compression: Annotated[
-        choices.Compression, Option(help="raw loads fastest; small is jpeg at a lower quality.")
-    ] = "raw",
-    flow: Annotated[
-        choices.StoredFlow | None,
-        Option(help="Flow images (default), or vectors from `vsodpipe flow --format raw`."),
-    ] = None,
-    network: Annotated[
-        str | None,
-        Option(
-            "--for",
-            help="Take size and arrays from the recipe of this network, cached features included.",
-            autocompletion=completion.trainable,
-        ),
-    ] = None,
-    stage: Annotated[
-        str | None, Option(help="With --for: the stage (default: the last that train runs here).")
-    ] = None,
-    device: Annotated[
-        str, Option(help="With --for: where the features are computed: auto, cpu, cuda, ...")
-    ] = "auto",
-    out: Annotated[
-        str | None,
-        Option(help="Path or URL to write (default: DATA/NAME.zarr, where train finds it)."),
-    ] = None,
-    masks_as: app.MasksAsOption = None,
-    dry_run: Annotated[bool, Option("--dry-run", help="Only estimate size and time.")] = False,
-    cluster: app.ClusterOption = None,
-    data: app.DataOption = None,
-    force: app.ForceOption = False,
-) -> None:
-    """Pack frames, masks and flow into a zarr or HDF5 store for fast training."""
-
-
-@app.command(epilog="Example: vsodpipe store datasets/DAVIS_train.zarr --check")
-def store(
-    url: StoreArgument,
-    check: Annotated[
-        bool, Option("--check", help="Verify all checksums, also those of the source files.")
-    ] = False,
-    preview: Annotated[
-        Path | None, Option(help="Write a contact sheet of its frames: .jpg or .png.")
-    ] = None,
-    data: app.DataOption = None,
-    *,
-    reporter: Reporter,
-) -> Outcome:
-    """Show the contents of a store, or verify its checksums."""
-    from vsodpipe.datasets import catalogue
-    from vsodpipe.store import inspect as store_inspect
-    from vsodpipe.store import reader
-
-    if preview is not None:
-        check_suffix("--preview", preview, store_inspect.SUFFIXES)
-    opened = reader.Store(url)
-    about = store_inspect.describe(opened)
-    for line in store_inspect.lines(about):
-        reporter.say(line)
-    if preview is not None:
-        frames = store_inspect.write_preview(preview, opened)
-        about["preview"] = str(preview)
-        reporter.say(f"wrote {preview}: {frames} stored frames")
-    fault = ""
-    if check:
-        checked = store_inspect.check(opened, catalogue.data_root(data), reporter)
-        about["check"] = asdict(checked)
-        outcome = f"{len(checked.faults)} faults" if checked.faults else "all intact"
-        reporter.say(f"checked {checked.chunks} chunks and {checked.sources} files: {outcome}")
-        for problem in checked.faults[:10]:
-            reporter.warn(problem)
-        if checked.faults:
-            fault = f"{url}: {outcome}. Re-pack it with --force."
-    return Outcome(about, fault=fault)
-
-
-@app.command(epilog="Example: vsodpipe unpack datasets/DAVIS_train.zarr --out datasets_384")
-def unpack(
-    url: StoreArgument,
-    out: Annotated[Path, Option(help="Data root to write to.")],
-    force: app.ForceOption = False,
-    *,
-    reporter: Reporter,
-) -> Outcome:
-    """Turn a store back into image files."""
-    from vsodpipe.store import reader
-    from vsodpipe.store import unpack as store_unpack
-
-    store = reader.Store(url)
-    folder = store_unpack.unpack(store, out, reporter, force=force)
-    videos, frames = len(store.videos), len(store)
-    return Outcome(
-        {"folder": folder, "videos": videos, "frames": frames},
-        (f"{folder}: {counted(videos, 'video')}, {counted(frames, 'frame')}",),
-        shell("vsodpipe", "manifest", "--data", out),
-    )

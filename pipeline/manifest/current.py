@@ -59,6 +59,12 @@ def at_hand(source: Source, split: Split) -> bool:
 
 def frames(source: Source, split: Split) -> dict[str, dict[str, str]]:
     """Return video -> frame -> digest of its picture (for files at a URL, their paths)."""
+    if source.store is not None:  # whose paths change whenever a video is added
+        images = contents(source, split, ("img",))
+        return {
+            video.name: {f.name: f"{images[video.name]['img']}/{f.name}" for f in video.frames}
+            for video in split.videos
+        }
     paths = {(v.name, f.name): source.path(f.img) for v in split.videos for f in v.frames}
     keys = [*paths.values()]
     if "://" not in source.root:

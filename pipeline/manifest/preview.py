@@ -17,7 +17,16 @@ HEIGHT = 120
 LABEL = 24
 """Maximum length of a name on the sheet."""
 TINT = (255, 40, 40)
-TITLES = ("frame", "mask", "mask on the frame", "flow", "flow u, v", "depth", "thermal")
+TITLES = (
+    "frame",
+    "mask",
+    "mask on the frame",
+    "flow",
+    "flow u, v",
+    "occlusion",
+    "depth",
+    "thermal",
+)
 
 Row = tuple[str, list[contact_sheet.Cell]]
 

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, Any, Literal, Self
-from urllib.parse import quote
+from urllib.parse import quote, unquote
 
 from pydantic import (
     AfterValidator,
@@ -21,6 +21,7 @@ from pydantic import (
     Field,
     TypeAdapter,
     ValidationError,
+    model_validator,
 )
 from pydantic.dataclasses import dataclass as pydantic_dataclass
 
@@ -29,6 +30,7 @@ from vsodpipe.errors import DataError, unknown
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
+from vsodpipe.io.remote import STORE_SCHEME
 from vsodpipe.io.text import name_key, read_text
 
 KINDS = ("img", "gt", "flow", "depth", "thermal")
@@ -162,7 +164,17 @@ class Video(_Strict):
     size: tuple[Pixels, Pixels]
     contents: dict[str, Text] | None = None
     """Fingerprints of the files by kind (`img`, `gt`, `flow`), when the manifest was written."""
+    cuts: tuple[Annotated[int, Field(gt=0)], ...] | None = None
+    """Positions of the frames that begin a new shot; absent if nobody looked for them."""
     frames: Annotated[tuple[Frame, ...], FailFast(), Field(min_length=1), _unique("name")]
+
+    @model_validator(mode="after")
+    def _check_cuts(self) -> Self:
+        if self.cuts and (
+            self.cuts[-1] >= len(self.frames) or [*self.cuts] != sorted({*self.cuts})
+        ):
+            raise ValueError("cuts: expected ascending positions of frames")
+        return self
 
 
 class Split(_Strict):
@@ -197,6 +209,8 @@ class Manifest(_Strict):
     version: Literal[1] = 1
     name: Name
     root: Text
+    store: Annotated[str, Field(pattern=r"^[0-9a-f]{16}$")] | None = None
+    """If `root` is a store, its fingerprint. Paths then name its frames: VIDEO/KIND/FRAME.png."""
     made_by: Text | None = None
     """The command that made a selection or mixture; absent for complete data sets."""
     datasets: Annotated[tuple[Split, ...], FailFast(), Field(min_length=1), _unique("dataset")]
@@ -215,6 +229,14 @@ class Source:
     file: Path | str
     """The file or URL of the manifest, or the folder it was built from."""
     root: str
+
+    @property
+    def store(self) -> tuple[str, str] | None:
+        """Path or URL and fingerprint of the store that is its root; None for a root of files."""
+        if not self.root.startswith(f"{STORE_SCHEME}://"):
+            return None
+        fingerprint, _, url = self.root.partition("://")[2].partition("@")
+        return unquote(url), fingerprint
 
     def path(self, relative: str) -> str:
         """Return the full path or URL of a file of the manifest."""
@@ -271,7 +293,10 @@ def read_manifest(file: Path | str) -> Source:
         raise DataError(f"{file}: not a JSON file ({words}). Run vsodpipe manifest.") from error
     with valid(f"{file}: not a valid manifest", "Rewrite it with vsodpipe manifest."):
         manifest = Manifest.model_validate(values)
-    return Source(manifest=manifest, file=file, root=resolve_root(manifest.root, file))
+    root = resolve_root(manifest.root, file)
+    if manifest.store is not None:  # see `store.filesystem`
+        root = f"{STORE_SCHEME}://{manifest.store}@{quote(root, safe='')}"
+    return Source(manifest=manifest, file=file, root=root)
 
 
 def resolve_root(root: str, file: Path | str) -> str:
@@ -281,7 +306,7 @@ def resolve_root(root: str, file: Path | str) -> str:
     """
     scheme, remote, place = str(file).partition("://") if isinstance(file, str) else ("", "", "")
     if "://" in root:
-        if remote and root.startswith(("file:", "local:")):
+        if remote and root.startswith(("file:", "local:", STORE_SCHEME)):
             raise DataError(f"{file}: its root {shown(root)} is a local path. Use a relative root.")
         return root
     if not remote:

@@ -219,10 +219,11 @@ def _newer_weights(folder: Folder, by_video: Mapping[str, Record]) -> Path | Non
 
 def _changed(folder: Folder, by_video: Mapping[str, Record]) -> list[str]:
     """Return the videos whose frames have changed since the maps were made."""
-    if "://" in folder.source.root:
+    is_store = folder.source.store is not None
+    if "://" in folder.source.root and not is_store:
         return []
     videos = tuple(video for video in folder.split.videos if video.name in by_video)
-    present = [v for v in videos if Path(folder.source.path(v.frames[0].img)).is_file()]
+    present = [v for v in videos if is_store or Path(folder.source.path(v.frames[0].img)).is_file()]
     if not present:  # masks are enough for scoring
         return []
     part = folder.split.model_copy(update={"videos": tuple(present)})

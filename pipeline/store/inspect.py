@@ -47,6 +47,8 @@ def describe(store: Store) -> dict[str, Any]:
         "bytes": store.nbytes,
         "fingerprint": store.fingerprint,
         "flow": store.attributes.get("flow"),
+        "cuts": sum(len(store.cuts(video)) for video in range(len(store.videos))),
+        "skipped": [dict(bad) for bad in store.attributes.get("skipped", ())],
         "features": {
             name: {"shape": array.get("shape", [])[1:], "provenance": array["provenance"]}
             for name, array in feature_index.list_arrays(OutputFolder(store.url)).items()
@@ -68,6 +70,9 @@ def lines(about: dict[str, Any]) -> list[str]:
     for name, array in about["features"].items():
         origin = ", ".join(f"{key} {value}" for key, value in array["provenance"].items())
         text.append(f"  {name}: float16 {'x'.join(map(str, array['shape']))} ({origin})")
+    if about["cuts"]:
+        text.append(f"{counted(about['cuts'], 'cut')} between shots")
+    text += [f"skipped: {bad.get('reason')}" for bad in about["skipped"]]
     per_frame = about["bytes"] / about["frames"] / 1000
     size = f"{about['bytes'] / 1e6:.0f} MB, {per_frame:.0f} kB per frame"
     text.append(f"{size}, {about['shards']} shards per array, fingerprint {about['fingerprint']}")
@@ -104,6 +109,8 @@ def check(store: Store, root: Path, reporter: Reporter) -> Checked:
 
 def _plan(store: Store, root: Path, reporter: Reporter) -> pack_plan.PackPlan | None:
     """Return the source files of the store, None if they are not in the data root."""
+    if "skipped" in store.attributes:  # packed from videos: `pack` compares these itself
+        return None
     vectors, pictures = "flow" in store.arrays, "flow_picture" in store.arrays
     flow: pack_plan.Flow = "picture" if not vectors else "both" if pictures else "raw"
     try:
@@ -152,6 +159,8 @@ def _row(store: Store, video: int, frame: int) -> manifest_preview.Row:
     arrays = {k: store.read(video, frame, k) for k in store.arrays if store.has(k)[index]}
     others = {"flow": arrays.get("flow_picture")}
     others |= {key: arrays.get(key) for key in ("depth", "thermal")}
+    if "occlusion" in arrays:
+        others["occlusion"] = arrays["occlusion"] == 1
     if "flow" in arrays:  # int16 (2, H, W) -> pixels (H, W, 2)
         flow = np.moveaxis(arrays["flow"], 0, -1).astype(np.float32) / np.float32(STEPS)
         others["flow u, v"] = flow_to_picture(flow)

@@ -3,10 +3,10 @@
     store = Store("datasets/DAVIS_train.zarr")    # or .h5, .zip, s3://bucket/DAVIS_train.zarr
     store.read_into([5, 17, 18], "img", batch)    # batch: uint8 (3, H, W, 3)
 
-The arrays are img, gt, flow (int16 u, v), flow_picture (RGB), depth and thermal. Missing, truncated
-or changed data raises an error: the checksum of each frame is verified on first read, for a remote
-store on every read, and a store that was packed anew since it was opened is refused. Stores can be
-pickled, and used after a fork.
+The arrays are img, gt, flow (int16 u, v), flow_picture (RGB), occlusion, depth and thermal.
+Missing, truncated or changed data raises an error: the checksum of each frame is verified on first
+read, for a remote store on every read, and a store that was packed anew since it was opened is
+refused. Stores can be pickled, and used after a fork.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -81,6 +81,7 @@ class Store:
         edges = [self.offsets[0], self.offsets[-1]]
         if edges != [0, about.frames] or (np.diff(self.offsets) <= 0).any():
             raise schema.corrupt(self.url, "invalid offsets of videos")
+        self._cut = tables.get("cut")
         self._sizes = tables["video_size"]
         self._numbers, self._crc = tables["source_frame"], tables["stored_crc32c"]
         self.source_crc32c: NDArray[np.uint32] = tables["source_crc32c"]
@@ -163,6 +164,13 @@ class Store:
     def annotated(self, video: int) -> list[bool]:
         """Return whether each frame of a video has ground truth."""
         return self.has("gt")[self.offsets[video] : self.offsets[video + 1]].tolist()
+
+    def cuts(self, video: int) -> list[int]:
+        """Return the frames of a video that begin a new shot."""
+        if self._cut is None:
+            return []
+        later = self._cut[self.offsets[video] + 1 : self.offsets[video + 1]]
+        return [int(frame) + 1 for frame in np.flatnonzero(later)]
 
     def masked(self) -> list[tuple[int, int]]:
         """Return the numbers of video and frame of all frames with ground truth."""

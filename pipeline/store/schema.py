@@ -112,6 +112,8 @@ class Attributes(_Loose):
     fingerprint: str
     flow: dict[str, Any] | None = None
     flow_vectors: Vectors
+    has_cuts: bool = False
+    """Whether shot boundaries were looked for, and are in the table `cut`."""
 
     @property
     def frames(self) -> int:
@@ -208,7 +210,8 @@ def table_kind(name: str) -> tuple[str, list[str]]:
 def table_names(about: Attributes) -> list[str]:
     """Return the names of the tables."""
     has = [f"has_{array}" for array in about.arrays if array != "img"]
-    return [*TABLES, *has, *(group.named("order") for group in about.groups if group.path)]
+    usual = [name for name in TABLES if name != "cut" or about.has_cuts]
+    return [*usual, *has, *(group.named("order") for group in about.groups if group.path)]
 
 
 def array_attributes(array: str, attributes: dict[str, Any]) -> dict[str, Any]:

@@ -70,7 +70,7 @@ def _write(store: Store, video: int, key: str, folder: Path) -> None:
             flow = array.transpose(1, 2, 0) / np.float32(STEPS)
             write_flo(Path(f"{file}.flo"), flow.astype(np.float32))
         else:
-            picture = array * np.uint8(255) if key == "gt" else array
+            picture = array * np.uint8(255) if key in ("gt", "occlusion") else array
             Path(f"{file}.png").write_bytes(images.encode_png(picture))
     vectors, pictures = store.attributes["flow_vectors"]["record"], store.attributes.get("flow")
     record = {"flow": vectors, "flow_picture": pictures}.get(key)

@@ -17,7 +17,7 @@ import torch
 from numpy.typing import NDArray
 
 from vsodpipe.stream.flow_changes import turn_colours, turn_vectors
-from vsodpipe.stream.transforms import Change, ClipTensors, is_vectors
+from vsodpipe.stream.transforms import Change, ClipTensors, is_binary, is_vectors
 
 Image = NDArray[Any]
 """(H, W, C) or (H, W)."""
@@ -61,7 +61,7 @@ def augment(
         frames, height, width, channels = images.shape
         if enlarge_to and height <= enlarge_to[0] and width <= enlarge_to[1]:
             height, width = enlarge_to
-        nearest = key == "gt" and not soft
+        nearest = is_binary(key, soft)
         interpolation = cv2.INTER_NEAREST_EXACT if nearest else cv2.INTER_LINEAR
         out = np.empty((frames, height, width, channels), np.uint8)
         for image, place in zip(images, out, strict=True):

@@ -32,7 +32,7 @@ from vsodpipe.stream.batch import Pick, Samples
 from vsodpipe.stream.collate import Batch, BatchSample, Fields, samples_of
 from vsodpipe.stream.prefetch import ShardWindow, is_remote
 from vsodpipe.stream.random_state import keep_random_state
-from vsodpipe.stream.readers import Reader, is_zero, usable
+from vsodpipe.stream.readers import Reader, is_zero, list_cuts, usable
 from vsodpipe.stream.sources import Place
 from vsodpipe.stream.user_transform import Transform, TransformRunner
 
@@ -62,7 +62,8 @@ class VideoDataset(Dataset[dict[str, Any]]):
     (T, 1, H, W) of 0 and 1, and `valid` (T,), which is False for frames without a mask and for
     frames repeated to fill a short video. `video` (DATASET/VIDEO), `frame` (name of the first
     frame) and `size` (original height and width) tell where it comes from. Without
-    `frames_per_clip`, there is no T.
+    `frames_per_clip`, there is no T. A store packed with `--occlusion` also gives `occlusion`
+    (T, 1, H, W), 1 where the stored flow cannot be trusted. Clips never span a stored cut.
 
     Args:
         source: A manifest (.json, .txt or a URL), a store (a path, a URL, or open), a folder of
@@ -235,6 +236,7 @@ class VideoDataset(Dataset[dict[str, Any]]):
         self._compose_flow = True
         self._held_out = held_out
         self._valid = [usable(reader, data.labels) for reader in readers]
+        self._cuts = [list_cuts(reader) for reader in readers]
         self.videos = [
             f"{reader.dataset}/{video}"
             for reader in readers
@@ -274,7 +276,9 @@ class VideoDataset(Dataset[dict[str, Any]]):
             if (reader.dataset, name) in self._held_out:
                 continue
             if data.sample == "group":
-                starts = sampling.group_starts(frames, data.clip)[::stride]
+                starts = sampling.group_starts(frames, data.clip, self._cuts[number][video])[
+                    ::stride
+                ]
             else:
                 starts = sampling.anchors(frames, stride)
             anchors += [(number, video, frame) for frame in starts]
@@ -425,20 +429,26 @@ class VideoDataset(Dataset[dict[str, Any]]):
         draw = sampling.Draw(*visit.seed)
         number, video, frame = self.anchors[visit.anchor].tolist()
         valid = self._valid[number][video]
+        shot = range(len(valid))
+        if cuts := self._cuts[number][video]:  # a shot is sampled as if it were the whole video
+            shot = sampling.find_shot(cuts, frame, len(valid))
+            valid = valid[shot.start : shot.stop]
+        anchor = frame - shot.start
         if self._frame_step is not None:
-            clip = sampling.clip(valid, frame, data.clip, self._frame_step)
-            frame = clip.frames[0]
+            clip = sampling.clip(valid, anchor, data.clip, self._frame_step)
+            frame = shot[clip.frames[0]]
         elif data.sample == "group":
-            clip = sampling.clip(valid, frame, data.clip, 1)
+            clip = sampling.clip(valid, anchor, data.clip, 1)
         else:
             steps = data.frame_steps.get(self.readers[number].dataset, (1,))
-            clip = sampling.training_clip(valid, frame, data.clip, steps, draw)
+            clip = sampling.training_clip(valid, anchor, data.clip, steps, draw)
         references: tuple[int, ...] = ()
         if data.references:
             # a separate generator, so that references do not affect the augmentation
             generator = np.random.default_rng([*visit.seed, 1])
             references = sampling.random_references(len(valid), data.references, generator)
-        return Pick(number, video, frame, clip.frames, clip.valid, references, draw)
+        frames, references = (tuple(shot[n] for n in part) for part in (clip.frames, references))
+        return Pick(number, video, frame, frames, clip.valid, references, draw)
 
 
 _READ_WITHOUT_MASKS = (

@@ -20,6 +20,7 @@ from vsodpipe.store.pack import fit
 from vsodpipe.store.reader import CACHE_BYTES, Store
 from vsodpipe.stream import transforms
 from vsodpipe.stream.flow_changes import compose_vectors
+from vsodpipe.stream.sampling import find_shot
 
 Sample = dict[str, Any]
 
@@ -74,7 +75,7 @@ class Files:
         """Return whether the data set has `flow`, `depth` or `thermal`."""
         if key == "flow":
             return self.split.flow is not None
-        return any(getattr(f, key) is not None for v in self.split.videos for f in v.frames)
+        return any(getattr(f, key, None) is not None for v in self.split.videos for f in v.frames)
 
     def frames(self, video: int) -> list[str]:
         """Return the names of a video's frames."""
@@ -114,6 +115,14 @@ def usable(reader: Reader, labels: bool) -> list[list[bool]]:
     """Return which frames of each video can be used: those with a mask, or all without `labels`."""
     videos = range(len(reader.videos))
     return [reader.annotated(v) if labels else [True] * len(reader.frames(v)) for v in videos]
+
+
+def list_cuts(reader: Reader) -> list[Sequence[int]]:
+    """Return the frames of each video that begin a new shot, as far as they are known."""
+    if isinstance(reader, Files):
+        return [video.cuts or () for video in reader.split.videos]
+    videos = range(len(reader.videos))
+    return [reader.cuts(video) if isinstance(reader, Store) else () for video in videos]
 
 
 def is_zero(key: str, reader: Reader | Split, data: Data) -> bool:
@@ -175,7 +184,7 @@ def array_type(
     """Return the shape and dtype for `frames`, (..., H, W), of images, masks or flow vectors."""
     if key == "flow" and flow == "vectors":
         return (*frames[:-2], 2, *frames[-2:]), np.float32
-    return (*frames, 1 if key == "gt" else 3), np.uint8
+    return (*frames, 1 if key in transforms.MASKS else 3), np.uint8
 
 
 def read_stored(
@@ -202,7 +211,9 @@ def read_stored(
             into[name] = array[..., 0]
             continue
         store.require(rows, name)
-        if key == "depth":  # one channel in the store
+        if key == "occlusion":
+            into[name] = array[..., 0]
+        elif key == "depth":  # one channel in the store
             into[name] = take(array.shape[:-1], np.uint8)
         else:
             into[name] = take(array.shape, np.int16) if name == "flow" else array
@@ -222,16 +233,16 @@ def compose_stored(
 ) -> None:
     """Turn the stored `flow` vectors of `frames`, (T, 2, H, W), into those over `step` frames.
 
-    Where the video ends before, or `step` is no multiple of the flow's gap, the motion is taken as
+    Where the shot ends before, or `step` is no multiple of the flow's gap, the motion is taken as
     uniform.
     """
     record = store.attributes["flow_vectors"]["record"] or {}
     gap = record.get("gap", 1)
     stride = -gap if record.get("direction") == "backward" else gap
-    length = len(store.frames(video))
+    shot = find_shot(store.cuts(video), frames[0], len(store.frames(video)))
     for frame, out in zip(frames, flow, strict=True):
         starts = (frame + stride * number for number in range(1, -(-step // gap)))
-        further = [start for start in starts if 0 <= start + stride < length]
+        further = [start for start in starts if start + stride in shot]
         fields = np.empty((1 + len(further), *out.shape), np.float32)
         fields[0] = out
         if further:

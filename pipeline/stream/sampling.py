@@ -1,6 +1,8 @@
 """Choosing the frames of a sample, as indices in one video; a picture is a video of one frame."""
 
+from bisect import bisect_right
 from collections.abc import Sequence
+from itertools import pairwise
 from typing import NamedTuple
 
 import numpy as np
@@ -28,6 +30,12 @@ class Draw:
     def below(self, limit: int) -> int:
         """Return a random number from 0 to `limit` - 1; for 1, nothing is drawn."""
         return int(self().integers(limit)) if limit > 1 else 0
+
+
+def find_shot(cuts: Sequence[int], frame: int, count: int) -> range:
+    """Return the frames of the shot that `frame` is in, in a video of `count` frames."""
+    after = bisect_right(cuts, frame)
+    return range(cuts[after - 1] if after else 0, cuts[after] if after < len(cuts) else count)
 
 
 def anchors(annotated: Sequence[bool], stride: int) -> list[int]:
@@ -63,9 +71,14 @@ def clip(annotated: Sequence[bool], start: int, length: int, step: int) -> ClipF
     return ClipFrames(tuple(min(f, count - 1) for f in numbers), valid)
 
 
-def group_starts(annotated: Sequence[bool], length: int) -> list[int]:
-    """Return the first frames of the `windows` of a video that have any ground truth."""
-    return [w.start for w in windows(len(annotated), length) if any(annotated[f] for f in w)]
+def group_starts(annotated: Sequence[bool], length: int, cuts: Sequence[int] = ()) -> list[int]:
+    """Return the first frames of the `windows` of each shot that have any ground truth."""
+    return [
+        first + window.start
+        for first, end in pairwise((0, *cuts, len(annotated)))
+        for window in windows(end - first, length)
+        if any(annotated[first + frame] for frame in window)
+    ]
 
 
 def random_references(count: int, number: int, rng: np.random.Generator) -> tuple[int, ...]:

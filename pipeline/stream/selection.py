@@ -7,7 +7,7 @@ from vsodpipe.manifest.schema import require_flow
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.readers import Files, Reader, array_of
 
-KEYS = ("img", "flow", "gt", "depth", "thermal")
+KEYS = ("img", "flow", "gt", "occlusion", "depth", "thermal")
 FORMS = ("picture", "vectors")
 
 
@@ -68,6 +68,8 @@ def _missing(dataset: str, key: str, available: set[str]) -> DataError:
     remedy = f"Leave {key} out of keys."
     if key == "flow":
         remedy = f"Compute it with {shell('vsodpipe', 'flow', dataset)}, or leave flow out of keys."
+    if key == "occlusion":
+        remedy = "Pack it with --engine and --occlusion, or leave occlusion out of keys."
     return DataError(f"{dataset}: has no {key}, only {', '.join(sorted(available))}. {remedy}")
 
 

@@ -11,7 +11,7 @@ from vsodpipe.manifest import current
 from vsodpipe.manifest.build import group_in
 from vsodpipe.manifest.open import FILES, open_manifest
 from vsodpipe.store.containers import detect_container
-from vsodpipe.store.pack import fit
+from vsodpipe.store.pack import fit, for_stage
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.readers import Files, Reader
 
@@ -82,4 +82,8 @@ def _readers(source: Place | Store) -> list[tuple[str | None, Reader]]:
         fit.check_beside(store)
         return [(group_in(card.cards(catalogue.data_root(None)), store.dataset)[1], store)]
     opened = open_manifest(os.fspath(source))
-    return [(split.split, Files(opened, split)) for split in opened.manifest.datasets]
+    splits = opened.manifest.datasets
+    store = for_stage.open_root_store(opened)
+    if store is not None and store.videos == [video.name for video in splits[0].videos]:
+        return [(splits[0].split, store)]
+    return [(split.split, Files(opened, split)) for split in splits]

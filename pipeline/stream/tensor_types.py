@@ -40,7 +40,8 @@ def types_of(*, clips: bool) -> dict[str, type[tv_tensors.TVTensor]]:
     """Return the type of each key of a sample."""
     picture = tv_tensors.Video if clips else tv_tensors.Image
     sides = dict.fromkeys(("depth", "thermal"), SidePicture)
-    return {"img": picture, "gt": tv_tensors.Mask, "flow": Flow, **sides}
+    masks = dict.fromkeys(("gt", "occlusion"), tv_tensors.Mask)
+    return {"img": picture, "flow": Flow, **masks, **sides}
 
 
 @dataclass

@@ -21,6 +21,15 @@ ClipTensors = dict[str, Tensor]
 flow: colour images uint8 (T, 3, H, W), or float32 (T, 2, H, W), x then y in pixels of that size."""
 
 
+MASKS = ("gt", "occlusion")
+"""Keys with one channel of 0 and 1."""
+
+
+def is_binary(key: str, soft: bool) -> bool:
+    """Return whether `key` is a mask of 0 and 1; `soft` ground truth has grey levels."""
+    return key in MASKS and not (soft and key == "gt")
+
+
 def changes(options: Augment) -> bool:
     """Return whether these options change anything."""
     turns = options.rotate and options.rotate_probability
@@ -92,7 +101,7 @@ def _resize(key: str, value: Tensor, size: tuple[int, int], rule: str, soft: boo
     height, width = value.shape[-2:]
     if (height, width) == size:
         return value
-    if key == "gt" and not soft:
+    if is_binary(key, soft):
         return F.interpolate(value, size, mode="nearest-exact")
     if rule == "bicubic" and key != "gt" and not is_vectors(value):
         return torch.stack([_bicubic(picture, size) for picture in value])
@@ -132,7 +141,7 @@ def _normalised(key: str, data: Data) -> bool:
 def _to_float(key: str, value: Tensor, data: Data) -> Tensor:
     if value.dtype != torch.uint8:
         return value
-    if key == "gt" and data.masks == "binary":
+    if is_binary(key, data.masks == "soft"):
         return value.float()
     if not _normalised(key, data):
         # a tensor, as CUDA would replace division by a number with a multiplication
@@ -162,7 +171,7 @@ def write_floats(key: str, picture: Tensor, out: Tensor, data: Data) -> None:
     """
     rows = out.view(len(out), -1)
     rows.copy_(picture.view(len(out), -1))
-    if key == "gt" and data.masks == "binary":
+    if is_binary(key, data.masks == "soft"):
         return
     if _normalised(key, data):
         scale, shift = _affine(data.mean, data.std, out.shape[1], out.device)

@@ -18,6 +18,7 @@ from vsodpipe.stream.buffers import Buffers
 from vsodpipe.stream.collate import Batch
 from vsodpipe.stream.random_state import RandomState, keep_random_state, seed_generators
 from vsodpipe.stream.selection import KEYS
+from vsodpipe.stream.transforms import MASKS
 
 log = logging.getLogger(__name__)
 
@@ -83,7 +84,7 @@ class TransformRunner:
                         f"transform: {key} has shape {tuple(tensor.shape)} in one sample and "
                         f"{tuple(out[key].shape[1:])} in another. Add a Resize or crop to one size."
                     )
-                _write(tensor, out[key][place], scale=key != "gt")
+                _write(tensor, out[key][place], scale=key not in MASKS)
         return out
 
     def _run_on_sample(

@@ -272,9 +272,17 @@ def clips(
         Files(data.training, data.training.split(r.dataset)) if isinstance(r, Files) else r
         for r in readers
     ]
+    # the store that is a manifest's root may hold more videos than the manifest lists
+    listed = {(s.dataset, video.name) for s in data.source.manifest.datasets for video in s.videos}
+    unlisted = {(reader.dataset, video) for reader in readers for video in reader.videos} - listed
     weights = [data.training.split(name).weight or 1.0 for name in data.datasets]
     return Clips(
-        readers, stage, weights, rank=ranks.rank, world=ranks.world, held_out=data.held_out
+        readers,
+        stage,
+        weights,
+        rank=ranks.rank,
+        world=ranks.world,
+        held_out=data.held_out | unlisted,
     )
 
 

@@ -43,7 +43,7 @@ def open_readers(
         return [
             _open_with_features(job, stage, source, split, encoder, reporter) for split in splits
         ]
-    if stage.data.source == "store":
+    if stage.data.source == "store" or (source.store and stage.data.source == "auto"):
         required = [_require_store(job, stage, source, split) for split in splits]
         for store in required:
             _warn_of_losses(store, stage, reporter)
@@ -83,7 +83,8 @@ def _require_store(job: Job, stage: Stage, source: Source, split: Split) -> Stor
     if Path(for_stage.name_sized_store(source, split, stage.data)).exists():
         if (store := _find_store(job, stage, source, split)) is not None:
             return store
-    return fit.choose(source, split, job.cache, job.cache_bytes)
+    root = for_stage.open_root_store(source, job.cache, job.cache_bytes)
+    return root or fit.choose(source, split, job.cache, job.cache_bytes)
 
 
 def _warn_of_losses(store: Store, stage: Stage, reporter: Reporter) -> None:
@@ -105,7 +106,7 @@ def _open_with_features(
     job: Job, stage: Stage, source: Source, split: Split, encoder: nn.Module, reporter: Reporter
 ) -> Store:
     # On a disk, the other ranks wait at locks, which unlike a barrier have no time limit.
-    takes_turns = "://" in source.root
+    takes_turns = "://" in for_stage.locate_stores(source)
     if takes_turns and not job.ranks.is_main:
         job.ranks.wait()
     store = _find_store(job, stage, source, split) or _pack_store(

@@ -219,6 +219,7 @@ def test_flag_list() -> None:
         "flow": common
         | {"--engine", "--weights", "--updates", "--preset", "--tail", "--colour", "--out"}
         | {"--device", "--precision", "--batch", "--compile", "--memory", "--max-side"}
+        | {"--occlusion"}
         | {"--direction", "--gap", "--format", "--video", "--preview", "--dry-run", "--cluster"},
         "export": {"--layout", "--out", "--data", "--json", "--quiet", "-q"},
         "manifest": {"--check", "--quick", "--root"}
@@ -228,6 +229,9 @@ def test_flag_list() -> None:
         | {"--out", "--data", "--json", "--quiet", "-q"},
         "pack": common
         | {"--masks-as", "--for", "--stage", "--device"}
+        | {"--engine", "--weights", "--updates", "--preset", "--precision", "--max-side"}
+        | {"--batch", "--compile", "--memory", "--occlusion"}
+        | {"--masks", "--stride", "--fps", "--skip-bad"}
         | {"--format", "--size", "--compression", "--flow", "--out", "--dry-run", "--cluster"},
         "store": {"--preview"} | {"--check", "--data", "--json", "--quiet", "-q"},
         "unpack": {"--out", "--force", "--json", "--quiet", "-q"},
@@ -252,6 +256,7 @@ def test_flag_list() -> None:
         | {"--engine", "--weights", "--updates", "--preset", "--precision", "--max-side"}
         | {"--colour", "--tail", "--batch", "--device"},
         "eval": {"--manifest", "--protocol", "--frames", "--resize", "--workers", "--format"}
+        | {"--truth"}
         | {"--metric", "--curves", "--attributes", "--compare", "--partial", "--masks-as"}
         | {"--json", "--quiet", "-q"},
         "inspect": {"--network", "--json"},

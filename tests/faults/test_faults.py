@@ -21,7 +21,7 @@ from helpers.slow import slow_except
 from helpers.zygote import Ended, Fault, Zygote
 from vsodpipe.io.files import write_bytes
 
-KILLED = ("import", "flow-force", "pack-force", "train", "test")
+KILLED = ("import", "flow-force", "pack-force", "pack-videos-grow", "train", "test")
 DISTURBED = ("import", "import-archive", "flow", "manifest", "pack", "pack-hdf5", "train", "test")
 SOME = slow_except(("flow", "pack", "train"), DISTURBED)
 ONLY_READ = ("eval", "report")

@@ -38,6 +38,8 @@ FLOW = ("flow", "TINY_train", "TINY_test", "--data", "data", "--engine", "dis")
 FAST = (*FLOW, "--preset", "ultrafast", "--format", "jpg", "--format", "raw")
 MANIFEST = ("manifest", "--data", "data", "--out", "manifests")
 PACK = ("pack", "manifests/tiny.json", "--size", "32x40", "--compression", "lossless")
+VIDEOS = ("pack", "downloads/film.avi", "data/TINY_test/dice", "--out", "clips.zarr")
+VIDEOS = (*VIDEOS, "--size", "32x40", "--engine", "dis", "--preset", "ultrafast", "--occlusion")
 TRAIN = ("train", "plainnet", "--manifest", "manifests/tiny.json", "--device", "cpu")
 NEW_RUN = (*TRAIN, "--set", "validate.split=TINY_test", "--set", "ema=0.5", "--run", "runs/r")
 TEST = ("test", "plainnet", "--checkpoint", "runs/r", "--manifest", "manifests/tiny.json")
@@ -103,6 +105,9 @@ COMMANDS: dict[str, Command] = {
     "pack": Command(PACK, _LISTED),
     "pack-force": Command((*PACK, "--flow", "both", "--force"), (*_LISTED, PACK)),
     "pack-hdf5": Command((*PACK, "--format", "hdf5"), _LISTED),
+    "pack-videos": Command(VIDEOS),
+    "pack-videos-grow": Command((*VIDEOS, "data/TINY_train/cube"), (VIDEOS,)),
+    "pack-videos-force": Command((*VIDEOS, "--stride", "2", "--force"), (VIDEOS,)),
     "unpack": Command(("unpack", "data/TINY_train.zarr", "--out", "out"), (*_LISTED, PACK)),
     "train": Command(NEW_RUN, _LISTED, again=_resumed),
     "train-chain": Command(CHAIN, (STILLS,)),

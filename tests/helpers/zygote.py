@@ -99,6 +99,8 @@ def arm(fault: Fault, counted: str) -> None:
         root = "\0"  # later events are the test's own
         if fault.act == "kill":
             half = name if event == "os.rename" else written
+            if "/.pack/staged/" in half and not half.endswith(".partial"):
+                half = ""  # an earlier rename has completed it
             if fault.seed and os.path.isfile(half) and not os.path.islink(half):
                 share, start = random.Random(fault.seed).random(), kept if half == written else 0
                 os.truncate(half, start + int(share * (os.path.getsize(half) - start)))

@@ -53,7 +53,7 @@ def find_fault(store: Store, source: Source, split: Split) -> str | None:
         or any(store.frames(n) != frames for n, frames in enumerate(names.values()))
     ):
         return f"holds other frames or another flow than {source.file}"
-    if "://" in source.root or not current.at_hand(source, split):
+    if ("://" in source.root and source.store is None) or not current.at_hand(source, split):
         return None
     record = _record(store)
     options, gone = _options(record), tuple[str, ...]()
@@ -93,8 +93,10 @@ def check_beside(store: Store) -> None:
     packed = {name: files for name, files in groups.items() if files and name in record.inputs}
     current_contents = dict(zip(packed, fingerprints(list(packed.values())), strict=True))
     if changed := derived.differences({n: record.inputs[n] for n in packed}, current_contents):
-        again = _command(record, str(root), store.dataset)
-        raise DataError(f"{store.url}: packed before these changed: {few(changed)}. Run: {again}")
+        again = f"Run: {_command(record, str(root), store.dataset)}"
+        if "engine" in record.settings:  # only the user knows all options of that command
+            again = "Run the vsodpipe pack command that made it again."
+        raise DataError(f"{store.url}: packed before these changed: {few(changed)}. {again}")
 
 
 def read_options(store: Store) -> PackOptions:

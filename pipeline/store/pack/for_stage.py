@@ -9,6 +9,7 @@ from pathlib import Path
 from vsodpipe.errors import DataError
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Data
+from vsodpipe.store import filesystem
 from vsodpipe.store.pack import fit
 from vsodpipe.store.pack.plan import PackOptions
 from vsodpipe.store.reader import CACHE_BYTES, Store
@@ -25,9 +26,26 @@ def select_training_splits(splits: tuple[Split, ...]) -> tuple[Split, ...]:
     return tuple(split for split in splits if split.split in ("train", None)) or splits
 
 
+def locate_stores(source: Source) -> str:
+    """Return the folder or URL of the stores of a manifest: its root, or where its store lies."""
+    return source.root if source.store is None else source.store[0].rpartition("/")[0]
+
+
+def open_root_store(
+    source: Source, cache: Path | None = None, cache_bytes: int = CACHE_BYTES
+) -> Store | None:
+    """Open the store that is the root of a manifest, if any. Raises DataError if it has changed."""
+    if source.store is None:
+        return None
+    url, fingerprint = source.store
+    store = Store(url, cache, cache_bytes)
+    filesystem.check_fingerprint(store, fingerprint)
+    return store
+
+
 def name_sized_store(source: Source, split: Split, data: Data) -> str:
     """Return the place of a stage's store if the usual one is taken."""
-    return f"{source.root}/{split.dataset}.{data.size[0]}x{data.size[1]}.zarr"
+    return f"{locate_stores(source)}/{split.dataset}.{data.size[0]}x{data.size[1]}.zarr"
 
 
 def choose_target(source: Source, split: Split, data: Data, options: PackOptions) -> str:
@@ -59,9 +77,13 @@ def find_store(
 
     `cache` and `cache_bytes` are as in `Store`. Raises DataError for a damaged local store.
     """
-    urls = [f"{source.root}/{split.dataset}.zarr", name_sized_store(source, split, data)]
-    if not data.features:
-        urls.append(f"{source.root}/{split.dataset}.h5")
+    urls = [name_sized_store(source, split, data)]
+    if (root := open_root_store(source, cache, cache_bytes)) is not None:
+        if _has_inputs(root, split, data):
+            return root
+    else:
+        urls.insert(0, f"{source.root}/{split.dataset}.zarr")
+        urls += [] if data.features else [f"{source.root}/{split.dataset}.h5"]
     for url in urls:
         if "://" not in url and not Path(url).exists():
             continue

@@ -10,7 +10,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError, VsodpipeError, counted, shell
+from vsodpipe.flows import job as flow_job
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io import derived
 from vsodpipe.io.derived import PLAN
@@ -25,7 +27,10 @@ from vsodpipe.runtime.progress import Reporter, duration
 from vsodpipe.store import hdf5_format, reader, schema, shards, zarr_format
 from vsodpipe.store.pack import feature_index, for_stage, metadata, next_step, shard
 from vsodpipe.store.pack import plan as pack_plan
+from vsodpipe.store.pack.options import JobOptions as JobOptions
 from vsodpipe.store.pack.plan import PackOptions, PackPlan
+from vsodpipe.store.videos import job as video_job
+from vsodpipe.store.videos import sources as video_sources
 
 ROOT = "zarr.json"
 """File that completes a zarr store."""
@@ -33,26 +38,6 @@ BUILT = "store.h5"
 """Name of an HDF5 store beside the shards that it is made from."""
 MEASURED = 4
 """Frames that `estimate` encodes."""
-
-
-@dataclass(frozen=True)
-class JobOptions:
-    """The options of `vsodpipe pack`, which explains them with --help."""
-
-    name: str
-    container: pack_plan.Container = "zarr"
-    size: str | None = None
-    compression: str = "raw"
-    flow: pack_plan.Flow | None = None
-    network: str | None = None
-    stage: str | None = None
-    device: str = "auto"
-    out: str | None = None
-    masks_as: str | None = None
-    dry_run: bool = False
-    cluster: str | None = None
-    data: Path | None = None
-    force: bool = False
 
 
 @dataclass(frozen=True)
@@ -81,18 +66,61 @@ class PackEstimate:
 
 
 def run(options: JobOptions, reporter: Reporter) -> Outcome:
-    """Pack the named dataset, or all of a manifest, or estimate it. See `pack` for the errors."""
+    """Pack a dataset, all of a manifest, or videos; or estimate it. See `pack` for the errors."""
     cluster.check(options.cluster)
     stage = _choose_stage(options)
-    source = open_manifest(options.name, reporter, data=options.data, masks_as=options.masks_as)
-    splits = source.manifest.datasets
     size = pack_plan.parse_size(options.size or "384")
     how = PackOptions(size, options.compression, options.container, options.flow or "picture")
     if stage is not None:
-        splits = for_stage.select_training_splits(splits)
         recipe = for_stage.choose_options(stage.data)
         how = replace(how, size=recipe.size, flow=recipe.flow)
         reporter.say(f"packing for stage {stage.name} of {options.network}")
+    if not _reads_videos(options, how, reporter):
+        return _pack_files(options, how, stage, reporter)
+    if (
+        options.flow is None and stage is None and options.engine is not None
+    ):  # vectors cost no more once they are computed
+        how = replace(how, flow="both")
+    outcome = video_job.run(options, how, reporter)
+    if stage is not None and stage.data.features and not options.dry_run:
+        outcome.value["features"] = _pack_features(options, outcome.value["path"], stage, reporter)
+    return outcome
+
+
+def _reads_videos(options: JobOptions, how: PackOptions, reporter: Reporter) -> bool:
+    """Return whether videos have to be decoded or flow computed, as no files have all of it."""
+    is_dataset = (catalogue.data_root(options.data) / options.name).is_dir() and catalogue.is_bare(
+        options.name
+    )
+    if options.needs_decoding or (not is_dataset and video_sources.names_videos(options.name)):
+        return True
+    if options.engine is None:
+        return options.needs_engine
+    if not is_dataset or how.flow != "picture":
+        return True
+    try:
+        (split,) = open_manifest(
+            options.name, data=options.data, masks_as=options.masks_as
+        ).manifest.datasets
+    except DataError:  # only some videos have flow
+        return True
+    if split.flow is None:
+        return True
+    engine, _ = flow_job.create_engine(options.flow_options(), Reporter(quiet=True))
+    if split.flow.get("engine") == engine.fingerprint:
+        return False
+    reporter.say(f"note: the flow files of {split.dataset} are of another engine, and not used")
+    return True
+
+
+def _pack_files(
+    options: JobOptions, how: PackOptions, stage: Stage | None, reporter: Reporter
+) -> Outcome:
+    """Pack the frames, masks and flow that a manifest lists."""
+    source = open_manifest(options.name, reporter, data=options.data, masks_as=options.masks_as)
+    splits = source.manifest.datasets
+    if stage is not None:
+        splits = for_stage.select_training_splits(splits)
     if options.out is not None and len(splits) > 1:
         raise UsageError(f"--out: {options.name} has {len(splits)} datasets. Pack one by one.")
     lines, values = [], {}
@@ -121,8 +149,10 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
 def _choose_stage(options: JobOptions) -> Stage | None:
     """Return the stage of `--for`, None without that option."""
     if options.network is None:
-        if options.stage is not None or options.device != "auto":
-            raise UsageError("--stage and --device need --for NETWORK. Add it, or remove them.")
+        if options.stage is not None:
+            raise UsageError("--stage is that of a network. Add --for NETWORK.")
+        if options.device != "auto" and options.engine is None:
+            raise UsageError("--device is for --engine or --for. Add one, or remove --device.")
         return None
     if options.size is not None or options.flow is not None:
         raise UsageError("--for takes size and flow from the recipe. Remove --size and --flow.")
@@ -139,7 +169,9 @@ def _choose_target(
     if options.out is not None:
         return options.out
     if options.container == "hdf5":
-        return f"{source.root}/{split.dataset}.h5"
+        return f"{for_stage.locate_stores(source)}/{split.dataset}.h5"
+    if stage is None and source.store is not None:
+        raise UsageError(f"{source.file}: is the manifest of a store. Name the new one with --out.")
     if stage is None:
         return f"{source.root}/{split.dataset}.zarr"
     return for_stage.choose_target(source, split, stage.data, how)

@@ -1,6 +1,7 @@
 """Packing one shard: decode, resize, encode, write. Runs on a worker."""
 
 import json
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from pathlib import Path
@@ -23,6 +24,11 @@ from vsodpipe.store import schema, shards, zarr_format
 
 Size = tuple[int, int]
 """(height, width) in pixels."""
+Chunk = tuple[bytes | None, int]
+"""An encoded frame, None if the frame lacks the array, and the CRC-32C of its source file."""
+Note = dict[str, Any]
+"""What a finished shard tells the metadata. By array, `bytes` is its size; `stored` and `source`
+list the CRC-32C of each frame as stored and of its source file."""
 
 
 @dataclass(frozen=True)
@@ -58,24 +64,31 @@ class ShardTask:
 
 
 def write(task: ShardTask) -> tuple[int, str, dict[str, Any]]:
-    """Write a shard of each array; return its number of frames, the name of its note, and the note.
-
-    The note holds, for each array, the size of the shard in bytes and the CRC-32C of each frame as
-    stored and of its source file.
-    """
-    note: dict[str, Any] = {"bytes": {}, "stored": {}, "source": {}}
-    for array in task.codecs:
-        encoded = [encode(task, entry, array) for entry in task.entries]
-        data = shards.build([chunk for chunk, _ in encoded], task.group.shard)
-        task.output.write(zarr_format.shard_file(task.group.named(array), task.number), data)
-        note["bytes"][array] = len(data)
-        note["stored"][array] = [shards.crc32c(c) if c is not None else 0 for c, _ in encoded]
-        note["source"][array] = [crc for _, crc in encoded]
+    """Write a shard of each array; return its number of frames, and its note's name and content."""
+    arrays = ((a, [encode(task, entry, a) for entry in task.entries]) for a in task.codecs)
+    note = write_chunks(task.output, task.group, task.number, arrays)
     task.output.write(task.note, json.dumps(note).encode())
     return len(task.entries), task.note, note
 
 
-def encode(task: ShardTask, entry: Entry, array: str) -> tuple[bytes | None, int]:
+def write_chunks(
+    output: OutputFolder,
+    group: schema.SizeGroup,
+    number: int,
+    arrays: Iterable[tuple[str, Sequence[Chunk]]],
+) -> Note:
+    """Write shard `number` of each array from its encoded frames; return the shard's note."""
+    note: Note = {"bytes": {}, "stored": {}, "source": {}}
+    for array, encoded in arrays:
+        data = shards.build([chunk for chunk, _ in encoded], group.shard)
+        output.write(zarr_format.shard_file(group.named(array), number), data)
+        note["bytes"][array] = len(data)
+        note["stored"][array] = [shards.crc32c(c) if c is not None else 0 for c, _ in encoded]
+        note["source"][array] = [crc for _, crc in encoded]
+    return note
+
+
+def encode(task: ShardTask, entry: Entry, array: str) -> Chunk:
     """Return the encoded frame (None if it lacks `array`) and the CRC-32C of its source."""
     file = entry.files.get(array)
     if file is None:
@@ -84,15 +97,22 @@ def encode(task: ShardTask, entry: Entry, array: str) -> tuple[bytes | None, int
     if array == "flow":
         steps, crc = _flow(task, entry, file)
         return shards.encode(steps, codec), crc
+    return encode_file(file, array, entry.native, task.group.size, codec, task.masks)
+
+
+def encode_file(
+    file: str, array: str, native: Size, size: Size, codec: shards.Codec, reading: Reading
+) -> Chunk:
+    """Return an image file of the size `native` as a frame of `array`, stored at `size`."""
     data = read_bytes(file)
     crc = shards.crc32c(data)
-    if codec == "jpeg" and task.group.size == entry.native == images.jpeg_size(data):
+    if codec == "jpeg" and size == native == images.jpeg_size(data):
         images.decode_image(file, data)  # raises DataError for a damaged file
         return data, crc
-    picture = decode(array, data, file, task.masks)
+    picture = decode(array, data, file, reading)
     remedy = "Update the manifest: vsodpipe manifest."
-    images.check_size(file, picture.shape[:2], entry.native, "as in the manifest", remedy)
-    return shards.encode(_resized(picture, task.group.size, array == "gt"), codec), crc
+    images.check_size(file, picture.shape[:2], native, "as in the manifest", remedy)
+    return shards.encode(resize_frame(picture, size, array == "gt"), codec), crc
 
 
 def source_crc(entry: Entry, array: str) -> int:
@@ -112,7 +132,8 @@ def decode(array: str, data: bytes, file: str, reading: Reading) -> NDArray[np.u
     return (images.decode_depth if array == "depth" else images.decode_image)(file, data)
 
 
-def _resized(picture: NDArray[Any], size: Size, is_mask: bool = False) -> NDArray[Any]:
+def resize_frame(picture: NDArray[Any], size: Size, is_mask: bool = False) -> NDArray[Any]:
+    """Return an image, a mask or flow (H, W, ...) at `size`; flow keeps its units."""
     if picture.shape[:2] == size:
         return picture
     smaller = size[0] <= picture.shape[0] and size[1] <= picture.shape[1]
@@ -136,9 +157,17 @@ def _flow(task: ShardTask, entry: Entry, file: str) -> tuple[NDArray[np.int16], 
         flow = read_flo(file) if file.endswith(".flo") else read_kitti(file)[0]
     remedy = "Run vsodpipe flow with --force."
     images.check_size(entry.where, flow.shape[:2], entry.native, "flow like its frame", remedy)
-    scale = np.divide(task.group.size, entry.native, dtype=np.float64)[::-1].astype(np.float32)
-    resized = _resized(flow, task.group.size) * scale
-    return to_steps(resized, entry.where).transpose(2, 0, 1), crc
+    return quantize_flow(resize_frame(flow, task.group.size), entry.native, entry.where), crc
+
+
+def quantize_flow(resized: Flow, native: Size, where: str) -> NDArray[np.int16]:
+    """Return flow (H, W, 2) in pixels of frames of the size `native` as it is stored, (2, H, W)."""
+    scale = np.divide(resized.shape[:2], native, dtype=np.float64)[::-1].astype(np.float32)
+    # a row at a time: broadcasting over the last axis of two is several times slower
+    scaled = (resized.reshape(len(resized), -1) * np.tile(scale, resized.shape[1])).reshape(
+        resized.shape
+    )
+    return to_steps(scaled, where).transpose(2, 0, 1)
 
 
 def _raw_entry(folder: str, entry: Entry) -> NDArray[np.int16]:

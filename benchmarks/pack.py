@@ -1,0 +1,173 @@
+"""Packing from video files: against a bare loop, on two workers, and with many tiny videos.
+
+    python benchmarks/pack.py speed 'clips/*.mp4' [--engine raft_small --weights FILE]
+    python benchmarks/pack.py workers 'clips/*.mp4'
+    python benchmarks/pack.py videos 2000 20000
+    python benchmarks/pack.py requests 200
+
+Each variant is a whole process, its start included. `requests` needs moto, and talks to its own S3
+server on loopback.
+"""
+
+import argparse
+import logging
+import os
+import re
+import shutil
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections import Counter
+from pathlib import Path
+
+import av
+import numpy as np
+
+BARE_LOOP = """
+import glob, sys, av, cv2
+from vsodpipe import flows
+cv2.setNumThreads(1)
+pattern, name, *weights = sys.argv[1:]
+engine = flows.create(name, **({"weights": weights[0]} if weights else {}))
+def decode(file):
+    with av.open(file) as container:
+        for frame in container.decode(video=0):
+            image = frame.to_ndarray(format="rgb24")
+            cv2.resize(image, (384, 384), interpolation=cv2.INTER_AREA)
+            yield image
+for file in glob.glob(pattern):
+    for flow in engine.clip(decode(file)):
+        cv2.resize(flow, (384, 384), interpolation=cv2.INTER_AREA)
+"""
+"""Decodes, computes flow and resizes; it keeps nothing."""
+PACK = [sys.executable, "-m", "vsodpipe", "pack", "--quiet"]
+ONE_THREAD = {"OMP_NUM_THREADS": "1", "OPENCV_FOR_THREADS_NUM": "1"}
+
+
+def measure_process(words: list[str], folder: Path) -> tuple[float, float, float]:
+    """Run a command in `folder`; return seconds, CPU seconds and its largest process in MB."""
+    started = time.perf_counter()
+    process = subprocess.Popen(words, cwd=folder, env={**os.environ, **ONE_THREAD})
+    _, status, usage = os.wait4(process.pid, 0)
+    process.returncode = os.waitstatus_to_exitcode(status)
+    assert process.returncode == 0, words
+    return time.perf_counter() - started, usage.ru_utime + usage.ru_stime, usage.ru_maxrss / 1e3
+
+
+def compare_variants(variants: dict[str, list[str]], rounds: int, column: int) -> None:
+    """Print the median of a column of `measure_process` for each variant, which take turns."""
+    figures: dict[str, list[float]] = {name: [] for name in variants}
+    for _ in range(rounds):
+        for name, words in variants.items():
+            with tempfile.TemporaryDirectory() as folder:
+                figures[name].append(measure_process(words, Path(folder))[column])
+    medians = {name: statistics.median(values) for name, values in figures.items()}
+    first = next(iter(medians.values()))
+    for name, median in medians.items():
+        print(f"{name:12} {median:7.1f} {'CPU s' if column else 's'}  x {median / first:.2f}")
+
+
+def write_tiny_videos(folder: Path, count: int) -> None:
+    """Write `count` copies of a video of four frames at 64x48."""
+    folder.mkdir()
+    with av.open(str(folder / "0.mp4"), "w") as container:
+        stream = container.add_stream("libx264", rate=24)
+        stream.height, stream.width = 48, 64
+        texture = np.random.default_rng(0).integers(0, 255, (48, 64, 3), np.uint8)
+        for shift in range(4):
+            frame = av.VideoFrame.from_ndarray(np.roll(texture, shift, 1), "rgb24")
+            container.mux(stream.encode(frame))
+        container.mux(stream.encode())
+    for number in range(1, count):
+        shutil.copy(folder / "0.mp4", folder / f"{number}.mp4")
+
+
+def pack_tiny_videos(pattern: str, out: str) -> list[str]:
+    """Return the command that packs tiny videos."""
+    return [
+        *PACK,
+        pattern,
+        "--engine",
+        "dis",
+        "--preset",
+        "ultrafast",
+        "--size",
+        "32",
+        "--out",
+        out,
+    ]
+
+
+def measure_videos(counts: list[int]) -> None:
+    """Print time and memory of packing many videos in one process, and of running it again."""
+    for count in counts:
+        with tempfile.TemporaryDirectory() as name:
+            folder = Path(name)
+            write_tiny_videos(folder / "clips", count)
+            words = pack_tiny_videos("clips/*.mp4", "s.zarr")
+            (_, first, memory), (_, again, _) = (measure_process(words, folder) for _ in range(2))
+            print(f"{count} videos: {first:.1f} CPU s, {memory:.0f} MB; again {again:.1f} CPU s")
+
+
+def count_requests(count: int) -> None:
+    """Print the requests to S3 for packing tiny videos, by where they go and by method."""
+    import s3fs
+    from moto.server import ThreadedMotoServer
+
+    server = ThreadedMotoServer("127.0.0.1", port=0, verbose=False)
+    server.start()
+    os.environ |= {
+        "AWS_ENDPOINT_URL": f"http://127.0.0.1:{server.get_host_and_port()[1]}",
+        "AWS_ACCESS_KEY_ID": "test",
+        "AWS_SECRET_ACCESS_KEY": "test",
+        "AWS_DEFAULT_REGION": "us-east-1",
+    }
+    requests: Counter[str] = Counter()
+
+    class Count(logging.Handler):
+        def emit(self, record: logging.LogRecord) -> None:
+            if match := re.search(r"(GET|HEAD|PUT|POST|DELETE) (\S+)", record.getMessage()):
+                requests[f"{match[1]} {'videos' if '/raw/' in match[2] else 'other'}"] += 1
+
+    with tempfile.TemporaryDirectory() as name:
+        write_tiny_videos(Path(name, "raw"), count)
+        log = logging.getLogger("werkzeug")
+        log.setLevel(logging.ERROR)
+        s3fs.S3FileSystem().mkdir("bucket")
+        s3fs.S3FileSystem().put(f"{name}/raw", "bucket/raw", recursive=True)
+        log.handlers, log.propagate = [Count()], False
+        log.setLevel(logging.INFO)
+        measure_process(pack_tiny_videos("s3://bucket/raw/*.mp4", "s3://bucket/s.zarr"), Path(name))
+    server.stop()
+    print(f"{count} videos: {dict(requests)}, {requests.total() / count:.2f} a video")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawTextHelpFormatter
+    )
+    parser.add_argument("what", choices=("speed", "workers", "videos", "requests"))
+    parser.add_argument("values", nargs="+", help="a quoted glob of videos, or numbers of videos")
+    parser.add_argument("--engine", default="dis")
+    parser.add_argument("--weights")
+    parser.add_argument("--rounds", type=int, default=3)
+    options = parser.parse_args()
+    if options.what == "videos":
+        return measure_videos(list(map(int, options.values)))
+    if options.what == "requests":
+        return count_requests(int(options.values[0]))
+    pattern = os.path.abspath(options.values[0])
+    weights = [os.path.abspath(options.weights)] if options.weights else []
+    pack = [*PACK, pattern, "--engine", options.engine, "--out", "s.zarr"]
+    pack += ["--weights", *weights] if weights else []
+    if options.what == "speed":
+        bare = [sys.executable, "-c", BARE_LOOP, pattern, options.engine, *weights]
+        return compare_variants({"bare loop": bare, "pack": pack}, options.rounds, column=1)
+    variants = {f"local:{n}": [*pack, "--cluster", f"local:{n}"] for n in (2, 1)}
+    return compare_variants(variants, options.rounds, column=0)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,95 @@
+"""A store as a read-only file system of PNG files, so that a manifest can have it as its root.
+
+    vsodpipe-store://FINGERPRINT@QUOTED_URL/VIDEO/KIND/FRAME.png
+
+KIND is img, gt, flow, depth or thermal. With this, every command that reads the files of a manifest
+reads a store too. Training does not come this way: it opens the store.
+"""
+
+import io
+from functools import lru_cache
+from typing import Any
+from urllib.parse import unquote
+
+import cv2
+import numpy as np
+from fsspec import AbstractFileSystem
+from numpy.typing import NDArray
+
+from vsodpipe.errors import DataError
+from vsodpipe.flows.colour import flow_to_picture
+from vsodpipe.flows.files import STEPS
+from vsodpipe.io.remote import STORE_SCHEME
+from vsodpipe.store.reader import Store
+
+
+@lru_cache(maxsize=8)
+def open_store(url: str, fingerprint: str) -> Store:
+    """Open the store of a manifest. Raises DataError if it has changed since that was written."""
+    store = Store(url)
+    check_fingerprint(store, fingerprint)
+    return store
+
+
+def check_fingerprint(store: Store, fingerprint: str) -> None:
+    """Raise DataError unless `store` is the one that a manifest was written for."""
+    if store.fingerprint != fingerprint:
+        raise DataError(
+            f"{store.url}: has changed since its manifest was written. Run the same vsodpipe pack "
+            "command in this folder: it writes the manifest again."
+        )
+
+
+class StoreFiles(AbstractFileSystem):  # type: ignore[misc]
+    """The frames of stores as PNG files."""
+
+    protocol = STORE_SCHEME
+
+    def cat_file(
+        self, path: str, start: int | None = None, end: int | None = None, **_: Any
+    ) -> bytes:
+        """Return a frame as PNG. Raises FileNotFoundError if the store does not have it."""
+        pixels = _read_frame(self._strip_protocol(path))
+        bgr = pixels[..., ::-1] if pixels.ndim == 3 else pixels
+        data = cv2.imencode(".png", bgr, [cv2.IMWRITE_PNG_COMPRESSION, 0])[1]
+        return data.tobytes()[start:end]
+
+    def info(self, path: str, **_: Any) -> dict[str, Any]:
+        """Return name, size and type of a frame's file."""
+        return {"name": path, "size": len(self.cat_file(path)), "type": "file"}
+
+    def _open(self, path: str, mode: str = "rb", **_: Any) -> io.BytesIO:
+        if mode != "rb":
+            raise PermissionError("a store is read-only")
+        return io.BytesIO(self.cat_file(path))
+
+
+@lru_cache(maxsize=8)
+def _number_videos(store: Store) -> dict[str, int]:
+    return {name: number for number, name in enumerate(store.videos)}
+
+
+@lru_cache(maxsize=8)
+def _number_frames(store: Store, video: int) -> dict[str, int]:
+    return {name: number for number, name in enumerate(store.frames(video))}
+
+
+def _read_frame(path: str) -> NDArray[np.uint8]:
+    try:
+        root, video_name, kind, file = path.split("/")
+        fingerprint, _, url = root.partition("@")
+        store = open_store(unquote(url), fingerprint)
+        video = _number_videos(store)[video_name]
+        frame = _number_frames(store, video)[file.removesuffix(".png")]
+    except (ValueError, KeyError) as error:
+        raise FileNotFoundError(path) from error
+    if kind == "gt":
+        return np.asarray(store.read(video, frame, kind) * np.uint8(255))
+    if kind != "flow":
+        return store.read(video, frame, kind)
+    if "flow_picture" in store.arrays:
+        return store.read(video, frame, "flow_picture")
+    # directions as in the video, whose aspect ratio the store may have changed
+    stored = store.read(video, frame, "flow")
+    scale = np.divide(store.size(video), stored.shape[1:])[::-1] / STEPS
+    return flow_to_picture((np.moveaxis(stored, 0, -1) * scale).astype(np.float32))

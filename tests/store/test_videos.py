@@ -1,0 +1,434 @@
+"""`vsodpipe pack` from video files: flow on the way, cuts, masks, growth and bad videos."""
+
+import json
+import shutil
+import zipfile
+from pathlib import Path
+
+import fsspec
+import numpy as np
+import pytest
+import xarray
+import zarr
+from torchvision.transforms import v2
+
+import vsodpipe as vp
+from helpers import backbone
+from helpers.videos import SIZE, SPEED, read_store, render_shot, write_file, write_masks
+from vsodpipe import flows
+from vsodpipe.errors import DataError
+from vsodpipe.flows.files import STEPS
+from vsodpipe.io import video, video_index
+from vsodpipe.store.reader import Store
+from vsodpipe.store.videos import commit, encode, layout, scan, sources
+
+ENGINE = ("--engine", "dis", "--preset", "fast")
+NATIVE = ("--size", "x".join(map(str, SIZE)))
+
+
+@pytest.fixture(autouse=True)
+def clips(tmp_path, monkeypatch):
+    """`a` has 11 frames; `b` has shots of 7 and 5. Shards have 4 frames."""
+    monkeypatch.setattr(layout, "MAX_SHARD_FRAMES", 4)
+    monkeypatch.setattr(video_index, "MIN_SEEK_DISTANCE", 4)
+    write_file(tmp_path / "clips/a.mp4", render_shot(0, 11))
+    write_file(tmp_path / "clips/b.mp4", [*render_shot(2, 7), *render_shot(3, 5)])
+
+
+@pytest.fixture
+def pack(vsodpipe):
+    def run(*words, names=("clips/*.mp4",), out="s.zarr", code=0):
+        ended, printed, err = vsodpipe(
+            "pack", *names, *ENGINE, *NATIVE, "--out", out, "--json", *words
+        )
+        assert ended == code, err
+        return json.loads(printed) if code == 0 else " ".join(err.split())
+
+    return run
+
+
+@pytest.fixture
+def computed(monkeypatch):
+    """The videos of all frames that are decoded for the store, in order."""
+    names, encode_frame = [], encode.ShardWriter._encode_frame
+
+    def count(self, url, *rest):
+        names.append(Path(url).stem)
+        encode_frame(self, url, *rest)
+
+    monkeypatch.setattr(encode.ShardWriter, "_encode_frame", count)
+    return names
+
+
+def read_flow(store, video):
+    return store.read_clip(video, range(len(store.frames(video))), "flow") / STEPS
+
+
+def test_the_store_has_the_frames_and_the_flow_of_the_engine(pack, tmp_path):
+    summary = pack()
+    assert (summary["videos"], summary["frames"], summary["cuts"]) == (2, 23, 1)
+    assert {path.name for path in tmp_path.iterdir()} == {"clips", "manifests", "s.zarr"}
+    assert len(list((tmp_path / "clips").iterdir())) == 2 and not Path("s.zarr/.pack").exists()
+    store, frames = Store("s.zarr"), list(video.frames("clips/a.mp4"))
+    np.testing.assert_array_equal(store.read_clip(0, range(11), "img"), frames)
+    expected = list(flows.create("dis", preset="fast").clip([*frames, frames[-2]]))
+    np.testing.assert_allclose(read_flow(store, 0), np.moveaxis(expected, 3, 1), atol=0.5 / STEPS)
+    group = zarr.open_group("s.zarr", mode="r")
+    np.testing.assert_array_equal(group["img"][:11], frames)
+    assert xarray.open_zarr("s.zarr")["flow"].shape == (23, 2, *SIZE)
+    assert np.flatnonzero(group["cut"][:]).tolist() == [18]
+
+
+def test_vectors_are_in_pixels_of_the_stored_size(vsodpipe):
+    assert vsodpipe("pack", "clips/a.mp4", *ENGINE, "--size", "48x32")[0] == 0
+    sample = vp.VideoDataset("datasets/a.zarr", frames_per_clip=4, flow="vectors", size=(48, 32))[0]
+    assert float(sample["flow"][:, 0].median()) == pytest.approx(SPEED / 2, abs=0.1)
+
+
+@pytest.mark.parametrize("room", [1, 2, 3, 6, 7, 64])
+def test_flow_never_crosses_a_cut_wherever_shards_end(pack, monkeypatch, room):
+    monkeypatch.setattr(layout, "MAX_SHARD_FRAMES", room)
+    pack("--occlusion", names=["clips/b.mp4"])
+    store = Store("s.zarr")
+    speeds = np.median(read_flow(store, 0)[:, 0], (1, 2))
+    np.testing.assert_allclose(speeds / SPEED, [1] * 6 + [-1] + [1] * 4 + [-1], atol=0.1)
+    occluded = store.read_clip(0, range(12), "occlusion")
+    assert occluded[:6, :, -1].mean() > 0.9, "what leaves the frame"
+    assert occluded[6, :, 0].mean() > 0.9 and occluded[:, 8:-8, 8:-8].mean() < 0.05
+
+
+def test_a_single_frame_has_zero_flow(pack):
+    write_file("one.mp4", render_shot(0, 1))
+    pack("--occlusion", names=["one.mp4"])
+    assert not read_flow(Store("s.zarr"), 0).any()
+
+
+@pytest.mark.parametrize("words", [("--stride", "3"), ("--fps", "8")])
+def test_frames_are_selected_before_the_flow(pack, words):
+    pack(*words)
+    store = Store("s.zarr")
+    assert store.numbers(0) == [0, 3, 6, 9] and store.cuts(1) == [3]
+    assert np.median(read_flow(store, 0)[0, 0]) == pytest.approx(3 * SPEED, abs=0.3)
+
+
+def test_fps_follows_the_timestamps_and_repeats_nothing():
+    settings = scan.Settings(size=None, compression="raw", flow="both", engine=None, fps=2)
+    assert scan.select_frames([5, 5.1, 5.4999, 5.6, 8, 8.1, 8.5], settings, "") == [0, 2, 4, 6]
+
+
+def test_only_new_videos_are_computed(pack, computed):
+    pack()
+    before = Path("s.zarr/img/c/0/0/0/0").stat().st_ino
+    computed.clear()
+    assert pack()["computed"] == 0
+    Path("clips/a.mp4").touch()
+    write_file("clips/0.mp4", render_shot(4, 6))
+    assert pack()["computed"] == 1 and computed == ["0"] * 6
+    assert Path("s.zarr/img/c/0/0/0/0").stat().st_ino == before
+    pack(out="whole.zarr")
+    assert Store("s.zarr").videos == ["a", "b", "0"] and read_store("s.zarr") == read_store(
+        "whole.zarr"
+    )
+
+
+def test_a_changed_video_is_replaced_and_the_others_are_moved(pack, computed):
+    pack()
+    computed.clear()
+    write_file("clips/a.mp4", render_shot(6, 2))
+    pack()
+    assert computed == ["a"] * 2
+    pack(out="whole/s.zarr")
+    assert Store("s.zarr").fingerprint == Store("whole/s.zarr").fingerprint
+    files = [
+        {p.relative_to(root) for p in Path(root).rglob("*")} for root in ("s.zarr", "whole/s.zarr")
+    ]
+    assert files[0] == files[1], "nothing of the longer store is left"
+
+
+def test_videos_that_are_gone_stay_and_moved_ones_are_recognised(pack, computed):
+    pack()
+    expected = read_store("s.zarr")
+    computed.clear()
+    Path("clips/a.mp4").unlink()
+    shutil.move("clips", "moved")
+    write_file("other/b.mp4", render_shot(8, 3))
+    pack(names=["moved/b.mp4"])
+    pack(names=["other/b.mp4"])
+    content = read_store("s.zarr")
+    assert computed == ["b"] * 3 and list(content) == ["a", "b", "other-b"]
+    assert {name: content[name] for name in "ab"} == expected
+
+
+def test_a_second_native_size_regroups_the_store(vsodpipe):
+    words = ("pack", "clips", *ENGINE, "--size", "native", "--compression", "jpeg", "--out")
+    assert vsodpipe(*words, "s.zarr")[0] == 0
+    write_file("clips/c.mp4", render_shot(4, 3, (36, 48)))
+    assert vsodpipe(*words, "s.zarr")[0] == vsodpipe(*words, "whole.zarr")[0] == 0
+    assert read_store("s.zarr") == read_store("whole.zarr") and not Path("s.zarr/img").exists()
+
+
+def test_an_open_reader_reads_on_or_is_told(pack):
+    pack()
+    store = Store("s.zarr")
+    expected = store.read(1, 11, "img")
+    write_file("clips/c.mp4", render_shot(4, 6))
+    pack()
+    with pytest.raises(DataError, match="packed anew while it was open"):
+        store.read(1, 11, "img")
+    np.testing.assert_array_equal(Store("s.zarr").read(1, 11, "img"), expected)
+
+
+def test_an_interrupted_job_keeps_the_store_and_its_shards(pack, computed, monkeypatch):
+    pack()
+    expected = read_store("s.zarr")
+    write_file("clips/d.mp4", render_shot(4, 9))
+    with monkeypatch.context() as patch:
+        patch.setattr(commit, "commit_store", interrupt)
+        pack(code=130)
+    assert read_store("s.zarr") == expected
+    write_file("clips/c.mp4", render_shot(6, 2))
+    computed.clear()
+    pack()
+    assert computed == ["c"] * 2 and Store("s.zarr").videos == ["a", "b", "d", "c"]
+
+
+def interrupt(*_):
+    raise KeyboardInterrupt
+
+
+def test_other_settings_need_force(pack):
+    pack()
+    assert "stride null instead of 2. Use --force" in pack("--stride", "2", code=2)
+    assert pack("--stride", "2", "--force")["frames"] == 12
+    pack("--stride", "2", out="whole.zarr")
+    assert read_store("s.zarr") == read_store("whole.zarr")
+
+
+def test_masks_can_come_later_without_new_flow(pack, computed):
+    pack("--stride", "2")
+    computed.clear()
+    write_masks("masks/b", [0, 1, 4])
+    pack("--stride", "2", "--masks", "masks")
+    pack("--stride", "2")
+    store = Store("s.zarr")
+    assert not computed and store.masked() == [(1, 0), (1, 2)]
+    assert store.read(1, 2, "gt").sum() == 18 * 12
+
+
+def test_masks_numbered_from_1_are_paired_in_order(vsodpipe):
+    write_masks("masks", range(1, 12))
+    code, _, err = vsodpipe("pack", "clips/a.mp4", *NATIVE, "--masks", "masks", "--out", "s.zarr")
+    assert code == 0 and "numbered from 1" in err and "gets no flow" in err
+    assert Store("s.zarr").read(0, 0, "gt").sum() == 18 * 9
+
+
+def break_videos():
+    Path("clips/empty.mp4").touch()
+    data = write_file("whole.mkv", render_shot(4, 30)).read_bytes()
+    Path("clips/short.mp4").write_bytes(data[: len(data) // 2])
+
+
+def test_a_bad_video_stops_the_job_before_any_flow(pack, computed):
+    break_videos()
+    assert "empty.mp4: not a video" in (said := pack(code=2)) and "--skip-bad" in said
+    assert not computed
+
+
+def test_skipped_videos_are_listed_with_their_reasons(pack, vsodpipe):
+    break_videos()
+    write_masks("masks/a", [0])
+    write_masks("masks/b", [0], size=(10, 10))
+    summary = pack("--skip-bad", "--masks", "masks")
+    assert [Path(bad["video"]).stem for bad in summary["skipped"]] == ["b", "empty", "short"]
+    assert (
+        Store("s.zarr").videos == ["a"]
+        and Store("s.zarr").attributes["skipped"] == summary["skipped"]
+    )
+    assert vsodpipe("store", "s.zarr", "--check")[2].count("skipped:") == 3
+    write_file("clips/short.mp4", render_shot(4, 3))
+    assert len(pack("--skip-bad", "--masks", "masks")["skipped"]) == 2
+
+
+def test_a_lost_connection_is_no_bad_video(pack, monkeypatch):
+    def fail(_):
+        raise ConnectionError("reset by peer")
+
+    monkeypatch.setattr(sources, "read_stamp", fail)
+    monkeypatch.setattr("vsodpipe.store.cache.FIRST_WAIT", 0)
+    assert "Check the connection" in pack("--skip-bad", names=["memory://nowhere/a.mp4"], code=1)
+
+
+def test_all_ways_to_name_videos_give_the_same_store(pack, tmp_path):
+    memory, bucket = fsspec.filesystem("memory"), f"memory://{tmp_path.name}"
+    memory.put("clips", f"{bucket}/raw", recursive=True)
+    Path("list.txt").write_text(f"# mine\nclips/a.mp4\n\n{bucket}/raw/b.mp4\n")
+    with zipfile.ZipFile("clips.zip", "w") as archive:
+        for name in "ab":
+            archive.write(f"clips/{name}.mp4")
+    pack()
+    ways = ["clips"], ["clips/a.mp4", "clips/b.mp4"], ["list.txt"], ["clips.zip"]
+    for number, names in enumerate((*ways, [f"{bucket}/raw/*.mp4"], [f"{bucket}/raw/"])):
+        pack(names=names, out=f"{bucket}/{number}.zarr")
+        assert read_store(f"{bucket}/{number}.zarr") == read_store("s.zarr"), names
+
+
+def test_a_dataset_gets_its_missing_flow_on_the_way(vsodpipe, data_root):
+    code, _, err = vsodpipe("pack", "TINY_train", *ENGINE, "--size", "native")
+    assert code == 0 and "Next: vsodpipe train dbsnet --manifest manifests/TINY_train.json" in err
+    assert not list(data_root.glob("*/*/FLOW*"))
+    computed = read_store("datasets/TINY_train.zarr")
+    assert vsodpipe("flow", "TINY_train", *ENGINE, "--format", "raw")[0] == 0
+    assert (
+        vsodpipe("pack", "TINY_train", "--size", "native", "--flow", "raw", "--out", "s.zarr")[0]
+        == 0
+    )
+    for name, arrays in read_store("s.zarr").items():
+        assert all(computed[name][key] == arrays[key] for key in ("frames", "img", "gt", "flow"))
+
+
+def test_a_dataset_with_that_flow_is_packed_from_its_files(vsodpipe, with_flow, computed):
+    record = json.loads(next(with_flow.glob("TINY_train/*/FLOW/flow.json")).read_text())
+    preset = record["settings"]["engine"]["preset"]
+    assert vsodpipe("pack", "TINY_train", "--engine", "dis", "--preset", preset, *NATIVE)[0] == 0
+    assert not computed and "flow_picture" in Store("datasets/TINY_train.zarr").arrays
+
+
+def test_train_test_eval_and_report_take_the_manifest(pack, vsodpipe):
+    write_masks("masks/a", range(11))
+    write_masks("masks/b", range(12))
+    manifest = ("--manifest", pack("--masks", "masks")["manifest"])
+    small = (
+        "--set",
+        "data.datasets=[]",
+        "--set",
+        "steps_per_epoch=1",
+        "--set",
+        "data.size=[32,64]",
+    )
+    code, _, err = vsodpipe(
+        "train", "dbsnet", "--stage", "debug", *small, *manifest, "--run", "run"
+    )
+    assert code == 0 and "streams from s.zarr" in err, err
+    for words in (
+        ("test", "dbsnet", "--checkpoint", "run"),
+        ("eval", "run/maps"),
+        ("report", "run"),
+    ):
+        code, _, err = vsodpipe(*words, *manifest)
+        assert code == 0, err
+    assert len(list(Path("run/maps").glob("s/*/*.png"))) == 23
+    assert vsodpipe("manifest", manifest[1], "--check")[0] == 0
+    pack("--force", "--stride", "2", "--masks", "masks", out=str(Path("s.zarr").absolute()))
+    assert vsodpipe("eval", "run/maps", *manifest)[0] == 2, "the maps are of other frames now"
+
+
+def test_a_manifest_notices_that_its_store_has_changed(pack):
+    old = shutil.copy(pack()["manifest"], "manifests/old.json")
+    pack("--force", "--stride", "2")
+    with pytest.raises(DataError, match="has changed since its manifest was written"):
+        vp.VideoDataset(old)[0]
+
+
+def test_the_manifest_of_other_data_stays(pack):
+    Path("manifests").mkdir()
+    Path("manifests/s.json").write_text("{}")
+    assert pack()["manifest"] == "manifests/s.zarr.json"
+
+
+def test_a_dry_run_writes_nothing(pack):
+    assert pack("--dry-run")["frames"] == 23 and not Path("s.zarr").exists()
+
+
+@pytest.mark.parametrize(
+    ("words", "message"),
+    [
+        (("clips/*.mp4", "--occlusion"), "Add --engine"),
+        (("clips/*.mp4", "--stride", "2", "--fps", "3"), "Remove one"),
+        (("clips/*.mp4", "--format", "hdf5"), "zarr stores only"),
+        (("clips/*.avi",), "nothing matches"),
+        (("clips/*.mp4", "--out", "clips"), "already exists and is not a store"),
+        (("clips/*.mp4", "--masks", "clips"), "has no folder of images named like a video"),
+        (("clips/*.mp4", "--masks", "clips/a.mp4"), "expected a folder"),
+        (("memory://nowhere/all.zip", "--engine", "dis"), "Download it first"),
+    ],
+)
+def test_wrong_usage_gets_one_line(vsodpipe, words, message):
+    code, _, err = vsodpipe("pack", *words)
+    assert code == 2 and message in " ".join(err.split())
+    assert len(list(Path("clips").iterdir())) == 2
+
+
+def test_limits_are_refused_before_any_work(pack, monkeypatch, computed):
+    with monkeypatch.context() as patch:
+        patch.setattr(sources, "MAX_VIDEOS", 1)
+        assert "a store holds 1 at most" in pack(code=2) and not Path("s.zarr").exists()
+    with monkeypatch.context() as patch:
+        patch.setattr(scan, "MAX_VIDEO_FRAMES", 11)
+        assert "b.mp4: has more than 11 frames" in pack(code=2)
+    monkeypatch.setattr(layout, "MAX_STORE_FRAMES", 22)
+    assert "a store holds 22 at most" in pack(code=2) and not computed
+
+
+@pytest.mark.parametrize("source", ["s.zarr", "manifests/s.json"])
+@pytest.mark.parametrize(("length", "step"), [(4, 1), (3, 2), (6, 1)])
+def test_clips_stay_within_their_shot(pack, source, length, step):
+    pack(names=["clips/b.mp4"])
+    data = vp.VideoDataset(source, frames_per_clip=length, frame_step=step, flow="vectors")
+    assert len(data) == 12
+    for number in range(12):
+        sample = data[number]
+        is_bright = sample["img"].mean((1, 2, 3)) > 0.5
+        assert is_bright.tolist() == [number >= 7] * length
+        speeds = sample["flow"][:, 0].flatten(1).median(1).values.abs()
+        np.testing.assert_allclose(speeds, SPEED * step, atol=0.3)
+
+
+def test_the_samples_of_a_recipe_stay_within_their_shot(pack):
+    write_masks("masks/b", range(12))
+    pack("--masks", "masks", names=["clips/b.mp4"])
+    for sample_kind in ("clip", "group"):
+        settings = [f"data.sample={sample_kind}", "data.size=[32, 32]"]
+        data = vp.VideoDataset.from_recipe("dbsnet", "s.zarr", stage="debug", settings=settings)
+        for number in range(len(data)):
+            assert len((data[number]["img"].mean((1, 2, 3)) > 0.5).unique()) == 1
+
+
+def test_occlusion_is_transformed_with_the_frame(pack):
+    pack("--occlusion")
+    plain = vp.VideoDataset("s.zarr", frames_per_clip=2, size=(96, 128))[0]["occlusion"]
+    assert plain.shape == (2, 1, 96, 128) and plain.unique().tolist() == [0, 1]
+    flip = v2.RandomHorizontalFlip(1)
+    data = vp.VideoDataset(
+        "s.zarr", frames_per_clip=2, size=(96, 128), transform=flip, turn_flow=True
+    )
+    assert data[0]["occlusion"].equal(plain.flip(-1))
+
+
+def test_a_part_of_the_manifest_trains_behind_a_frozen_encoder(pack, vsodpipe, monkeypatch):
+    backbone.use(monkeypatch)
+    write_masks("masks/a", range(11))
+    write_masks("masks/b", range(12))
+    whole = pack("--masks", "masks")["manifest"]
+    assert vsodpipe("manifest", whole, "--video", "b", "--name", "part")[0] == 0
+    small = (
+        "--set",
+        "data.size=[32, 64]",
+        "--set",
+        "epochs=1",
+        "--manifest",
+        "manifests/part.json",
+    )
+    code, _, err = vsodpipe("train", "dbsnet", "--stage", "cpu", *small)
+    assert code == 0 and "streams from s.32x64.zarr" in err, err
+    assert Store("s.32x64.zarr").videos == ["b"] and Store("s.32x64.zarr").cuts(0) == [7]
+
+
+def test_changed_frames_of_a_dataset_are_noticed(vsodpipe, data_root):
+    assert vsodpipe("pack", "TINY_train", *ENGINE, *NATIVE)[0] == 0
+    assert len(vp.VideoDataset("datasets/TINY_train.zarr")) == 9
+    first, second = sorted(data_root.glob("TINY_train/cube/GT/*"))[:2]
+    first.write_bytes(second.read_bytes())
+    with pytest.raises(DataError, match="changed: cube/gt. Run the vsodpipe pack command"):
+        vp.VideoDataset("datasets/TINY_train.zarr")
+    assert vsodpipe("pack", "TINY_train", *ENGINE, *NATIVE)[0] == 0
+    assert len(vp.VideoDataset("datasets/TINY_train.zarr")) == 9
