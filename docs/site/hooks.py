@@ -16,8 +16,8 @@ PACKAGE = tempfile.TemporaryDirectory()
 """Holds the import package as it will be installed: docstrings are read from files."""
 MENU = {
     "Guides": (
-        *("get_started", "predict", "flow", "your_data", "training", "dbsnet_cpu", "own_network"),
-        *("a2s", "evaluation", "clusters", "service"),
+        *("get_started", "predict", "flow", "videos", "your_data", "training", "dbsnet_cpu"),
+        *("own_network", "a2s", "evaluation", "clusters", "service"),
     ),
     "Reference": (
         *("datasets", "data", "layouts", "stores", "models", "recipes", "testing", "protocols"),

@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 from vsodpipe.datasets.masks import PLAIN, Reading
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Engine, Flow, Image
-from vsodpipe.flows.colour import flow_to_picture, longest_motion
+from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.occlusion import find_occlusion
 from vsodpipe.io import images, video_index
 from vsodpipe.runtime.background import read_ahead, run_behind
@@ -109,8 +109,8 @@ class ShardWriter:
             resized = shard.resize_frame(flow, size)
             if "flow" in self.arrays:
                 arrays["flow"] = shard.quantize_flow(resized, flow.shape[:2], url)
-            if "flow_picture" in self.arrays:  # normalised as at the native size
-                arrays["flow_picture"] = flow_to_picture(resized, longest=longest_motion(flow))
+            if "flow_picture" in self.arrays:  # before scaling, which would change directions
+                arrays["flow_picture"] = flow_to_picture(resized)
             if reverse is not None:
                 occluded = find_occlusion(flow, reverse).view(np.uint8)
                 arrays["occlusion"] = shard.resize_frame(occluded, size, is_mask=True)
