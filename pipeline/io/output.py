@@ -41,6 +41,8 @@ class OutputFolder:
                 paths = system.find(base)
             except FileNotFoundError:
                 return []
+            finally:  # s3fs would take this listing for the truth, also after others have written
+                system.invalidate_cache()
             start = len(base.strip("/")) + 1
             return sorted(path.strip("/")[start:] for path in paths)
 

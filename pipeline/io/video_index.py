@@ -9,6 +9,7 @@ import zlib
 from collections.abc import Iterator, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass
+from functools import partial
 from itertools import chain
 from pathlib import Path
 from typing import NamedTuple
@@ -114,13 +115,13 @@ def read_frames(
 
     Raises DataError if the video has fewer frames.
     """
-    wanted = iter(numbers)
-    following = next(wanted)
+    remaining = iter(numbers)
+    following = next(remaining)
     with closing(_decode_from(location, seek_point)) as frames:
         for number, load in frames:
             if number == following:
                 yield load()
-                if (following := next(wanted, -1)) < 0:
+                if (following := next(remaining, -1)) < 0:
                     return
     raise DataError(f"{location}: has no frame {following}: it has changed. Run again.")
 
@@ -129,7 +130,8 @@ def _decode_from(location: Location, point: SeekPoint | None) -> video.NumberedF
     if point is not None:
         with video.open_stream(location) as (container, stream):
             stream.thread_type = "AUTO"
-            first, frames = None, iter(())
+            first = None
+            frames: Iterator[VideoFrame] = iter(())
             with suppress(av.FFmpegError):  # not every container can seek
                 container.seek(point.pts, stream=stream)
                 frames = (f for f in container.decode(stream) if (f.pts or 0) >= point.pts)
@@ -137,7 +139,7 @@ def _decode_from(location: Location, point: SeekPoint | None) -> video.NumberedF
             if first and first.pts == point.pts and _compute_checksum(first) == point.checksum:
                 convert = video.make_converter(location, first)
                 for number, frame in enumerate(chain([first], frames), point.frame):
-                    yield number, lambda frame=frame: convert(frame)  # type: ignore[misc]
+                    yield number, partial(convert, frame)
                 return
     with closing(video.decode_lazily(location, video.ignore)) as timed:
         yield from ((number, load) for number, (_, load) in enumerate(timed))

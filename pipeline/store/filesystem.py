@@ -40,7 +40,7 @@ def check_fingerprint(store: Store, fingerprint: str) -> None:
         )
 
 
-class StoreFiles(AbstractFileSystem):  # type: ignore[misc]
+class StoreFiles(AbstractFileSystem):
     """The frames of stores as PNG files."""
 
     protocol = STORE_SCHEME

@@ -83,7 +83,7 @@ def _readers(source: Place | Store) -> list[tuple[str | None, Reader]]:
         return [(group_in(card.cards(catalogue.data_root(None)), store.dataset)[1], store)]
     opened = open_manifest(os.fspath(source))
     splits = opened.manifest.datasets
-    store = for_stage.open_root_store(opened)
-    if store is not None and store.videos == [video.name for video in splits[0].videos]:
-        return [(splits[0].split, store)]
+    root = for_stage.open_root_store(opened)
+    if root is not None and root.videos == [video.name for video in splits[0].videos]:
+        return [(splits[0].split, root)]
     return [(split.split, Files(opened, split)) for split in splits]

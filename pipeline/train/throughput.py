@@ -61,13 +61,13 @@ class Throughput:
         if steps and len(seconds) < FORECAST_STEPS and sum(seconds) < FORECAST_SECONDS:
             return None
         self._first_steps = None
-        each = statistics.median(seconds[1:] or seconds)
+        step_seconds = statistics.median(seconds[1:] or seconds)
         text = (
             f"runs on {self._name_device()}, needs about {self._memory():.1f} GB of memory and "
-            f"{duration(each * steps)} for {counted(steps, 'more step')}"
+            f"{duration(step_seconds * steps)} for {counted(steps, 'more step')}"
         )
         if later_steps:
-            text += f"; the later stages about {duration(each * later_steps)} at this rate"
+            text += f"; the later stages about {duration(step_seconds * later_steps)} at this rate"
         return text
 
     def _name_device(self) -> str:

@@ -229,7 +229,7 @@ def test_an_interrupted_result_is_continued(kind: Kind, tmp_path: Path) -> None:
 def test_changed_inputs_make_it_again(kind: Kind, tmp_path: Path) -> None:
     kind.make(tmp_path, Observer(), 1, False)
     before = bytes_of(tmp_path / kind.result)
-    with pytest.raises(DataError, match="changed while it was made"):
+    with pytest.raises(DataError, match="changed while it was made|packed anew while it was open"):
         (tmp_path / kind.result).rename(tmp_path / "aside")
         kind.make(tmp_path, Observer(lambda: kind.change(tmp_path)), 1, False)
     assert not (tmp_path / kind.result).exists()

@@ -337,14 +337,14 @@ def test_a_video_file_is_decoded_once(
     clip: Path, tmp_path: Path, vsodpipe: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     decoded: list[int] = []
-    real = video._decoded
+    real = video.decode
 
     def counted(*given: Any) -> Any:
         for frame in real(*given):
             decoded.append(1)
             yield frame
 
-    monkeypatch.setattr(video, "_decoded", counted)
+    monkeypatch.setattr(video, "decode", counted)
     assert vsodpipe("predict", clip)[0] == 0
     assert len(decoded) == 6
 

@@ -180,7 +180,7 @@ def test_pack_for_a_network_leaves_nothing_to_do(vsodpipe, source, tmp_path):
     [
         (("--for", "probe.py", "--size", "64"), "Remove --size"),
         (("--for", "probe.py", "--format", "hdf5"), "only zarr stores hold"),
-        (("--stage", "cpu"), "need --for"),
+        (("--stage", "cpu"), "Add --for"),
     ],
 )
 def test_pack_refuses_options_that_contradict(vsodpipe, source, words, message):

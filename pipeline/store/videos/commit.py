@@ -71,17 +71,22 @@ def commit_store(commit: Commit) -> None:
     files[SOURCES] = json.dumps(group).encode()
     for name, data in files.items():
         journal.staging.write(name, data)
-    kept = {*files, *(name for shard in layout.shards for name in name_files(shard, layout.arrays))}
+    current = {
+        *files,
+        *(name for shard in layout.shards for name in name_files(shard, layout.arrays)),
+    }
     checksums = tables["stored_crc32c"][:, 0]
     has_same_images = old is not None and np.array_equal(old.checksums("img"), checksums)
     obsolete = [
         name
         for name in output.names()
-        if name not in kept
+        if name not in current
         and _is_own(name)
         and not (has_same_images and name.startswith(features.PREFIX))
     ]
-    output.write(journal_files.COMMIT, json.dumps({"keep": [*kept], "delete": obsolete}).encode())
+    output.write(
+        journal_files.COMMIT, json.dumps({"keep": [*current], "delete": obsolete}).encode()
+    )
     finish_commit(journal)
 
 

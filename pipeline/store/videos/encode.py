@@ -184,12 +184,12 @@ def _decode_segments(segments: Iterable[Segment]) -> Generator[Image, None, None
     for segment in segments:
         if segment.decoding is None:
             continue
-        wanted = decompress(segment.decoding.frames)
-        if isinstance(wanted[0], str):
-            yield from map(images.read_image, wanted)
+        to_decode = decompress(segment.decoding.frames)
+        if isinstance(to_decode[0], str):
+            yield from map(images.read_image, to_decode)
             continue
         stamp = segment.decoding.stamp
         if "://" not in segment.url and sources.read_stamp(segment.url) != stamp:
             raise DataError(f"{segment.url}: has changed while it was packed. Run again.")
         location = scan.locate_file(segment.url, stamp)
-        yield from video_index.read_frames(location, wanted, segment.decoding.seek_point)
+        yield from video_index.read_frames(location, to_decode, segment.decoding.seek_point)

@@ -36,11 +36,11 @@ def run(options: JobOptions, how: PackOptions, reporter: Reporter) -> Outcome:
     """Pack the named videos with their flow, or estimate it. See `pack_videos` for the errors."""
     _check_options(options)
     root = catalogue.data_root(options.data)
-    found = sources.find_sources(options.names, root, reporter)
+    videos = sources.find_sources(options.names, root, reporter)
     is_dataset = (
         not options.more and catalogue.is_bare(options.name) and (root / options.name).is_dir()
     )
-    url = (options.out or f"{root}/{_name_store(options, found, is_dataset)}.zarr").rstrip("/")
+    url = (options.out or f"{root}/{_name_store(options, videos, is_dataset)}.zarr").rstrip("/")
     dataset = options.name if is_dataset else naming.clean_name(PurePosixPath(url).stem)
     fingerprint, get_engine = _create_engine(options, reporter)
     settings = Settings(
@@ -53,16 +53,16 @@ def run(options: JobOptions, how: PackOptions, reporter: Reporter) -> Outcome:
         fps=options.fps,
     )
     if options.dry_run:
-        return _estimate(url, found, settings)
+        return _estimate(url, videos, settings)
     is_official = is_dataset and card.card_of(dataset, root) is not None
     job = VideoPack(
         url=url,
         dataset=dataset,
         split=group_in(card.cards(root), dataset)[1],
-        sources=found,
+        sources=videos,
         settings=settings,
         masks=MaskSource(
-            _locate_masks(options, reporter), len(found) == 1, options.masks_as, is_official
+            _locate_masks(options, reporter), len(videos) == 1, options.masks_as, is_official
         ),
         get_engine=get_engine,
         keep_unlisted=not is_dataset,
@@ -86,15 +86,15 @@ def _check_options(options: JobOptions) -> None:
         raise UsageError("these options are about flow. Add --engine, such as dis or raft_large.")
 
 
-def _name_store(options: JobOptions, found: Sequence[VideoSource], is_dataset: bool) -> str:
+def _name_store(options: JobOptions, videos: Sequence[VideoSource], is_dataset: bool) -> str:
     """Return the name of the dataset, the archive, list or only video, or else of their folder."""
     if is_dataset:
         return options.name
     if not options.more and not any(sign in options.name for sign in "*?["):
         name = options.name.rstrip("/")
         return naming.clean_name(Path(name if "://" in name else os.path.abspath(name)).stem)
-    folders = [PurePosixPath(source.url).parent.parts for source in found]
-    shared = os.path.commonprefix([min(folders), max(folders)])  # type: ignore[type-var]
+    folders = [PurePosixPath(source.url).parent.parts for source in videos]
+    shared = os.path.commonprefix([min(folders), max(folders)])
     return naming.clean_name(shared[-1] if len(shared) > 1 else "videos")
 
 
@@ -131,21 +131,21 @@ def _locate_masks(options: JobOptions, reporter: Reporter) -> str | None:
     return str(path)
 
 
-def _estimate(url: str, found: Sequence[VideoSource], settings: Settings) -> Outcome:
+def _estimate(url: str, videos: Sequence[VideoSource], settings: Settings) -> Outcome:
     """Return the frames and bytes of a new store, from the headers of a few videos."""
-    sample = found[:: -(-len(found) // MEASURED_VIDEOS)]
+    sample = videos[:: -(-len(videos) // MEASURED_VIDEOS)]
     frames = size = 0.0
     for source in sample:
         count, native = _measure_video(source, settings)
         kinds = (schema.KINDS[array] for array in settings.computed_arrays)
-        frames += count * len(found) / len(sample)
+        frames += count * len(videos) / len(sample)
         frame_bytes = sum(kind.frame_bytes(settings.size or native) for kind in kinds)
-        size += count * frame_bytes * len(found) / len(sample)
+        size += count * frame_bytes * len(videos) / len(sample)
     line = (
-        f"{url}: about {counted(round(frames), 'frame')} of {counted(len(found), 'video')}, "
+        f"{url}: about {counted(round(frames), 'frame')} of {counted(len(videos), 'video')}, "
         f"{size / 1e6:.0f} MB before compression (from the headers of {len(sample)})"
     )
-    return Outcome({"videos": len(found), "frames": round(frames), "bytes": round(size)}, (line,))
+    return Outcome({"videos": len(videos), "frames": round(frames), "bytes": round(size)}, (line,))
 
 
 def _measure_video(source: VideoSource, settings: Settings) -> tuple[float, tuple[int, int]]:

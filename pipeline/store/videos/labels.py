@@ -98,8 +98,8 @@ def _list_masks(source: VideoSource, masks: MaskSource) -> dict[str, str]:
     names = [source.name, *([] if source.frames else [stem]), *([""] if masks.is_single else [])]
     for name in dict.fromkeys(names):
         files = sources.list_files(f"{masks.folder}/{name}".rstrip("/"))
-        if found := {url: stamp for url, stamp in files.items() if _is_image(url)}:
-            return found
+        if mask_files := {url: stamp for url, stamp in files.items() if _is_image(url)}:
+            return mask_files
     return {}
 
 

@@ -32,10 +32,10 @@ def merge_videos(
             videos.append(replace(new, name=old.name))
         elif keep_unlisted:
             videos.append(old)
-    taken = {video.name for video in videos}
+    used_names = {video.name for video in videos}
     for video in by_url.values():
-        videos.append(replace(video, name=_choose_name(video, taken)))
-        taken.add(videos[-1].name)
+        videos.append(replace(video, name=_choose_name(video, used_names)))
+        used_names.add(videos[-1].name)
     return videos
 
 
@@ -47,13 +47,13 @@ def clean_name(name: str) -> str:
     return cleaned if cleaned.strip(".") else "video"
 
 
-def _choose_name(video: ScannedVideo, taken: Collection[str]) -> str:
+def _choose_name(video: ScannedVideo, used_names: Collection[str]) -> str:
     """Return the video's name, with that of its folder in front or a number behind if need be."""
     name = clean_name(video.name)
-    if name in taken:
+    if name in used_names:
         name = clean_name(f"{PurePosixPath(video.url).parent.name}-{video.name}")
     candidate, number = name, 1
-    while candidate in taken:
+    while candidate in used_names:
         number += 1
         candidate = f"{name}-{number}"
     return candidate

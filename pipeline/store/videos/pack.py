@@ -203,8 +203,9 @@ def _scan_videos(
                 results[result.url] = result
     planned = {url: place for place, url in enumerate(log.load_order())}
     urls = sorted((source.url for source in job.sources), key=lambda u: planned.get(u, math.inf))
-    good = [video for url in urls if isinstance(video := results[url], ScannedVideo)]
-    bad = [video for url in urls if isinstance(video := results[url], BadVideo)]
+    ordered = [results[url] for url in urls]
+    good = [result for result in ordered if isinstance(result, ScannedVideo)]
+    bad = [result for result in ordered if isinstance(result, BadVideo)]
     if not good and not (stored and job.keep_unlisted):
         raise DataError(f"none of {counted(len(bad), 'video')} can be packed: {bad[0].reason}")
     if job.masks.folder is not None and not any("gt" in video.labels.arrays for video in good):
@@ -238,8 +239,8 @@ def _write_shards(
     fingerprint = str(attributes.get("fingerprint"))
     writer = ShardWriter(log, job.settings, layout.arrays, job.get_engine, fingerprint)
     total = layout.offsets[-1]
-    done = total - sum(shard.frames for shard in missing)
-    with reporter.task(f"pack {job.dataset}", total, "frame", done) as counter:
+    finished_frames = total - sum(shard.frames for shard in missing)
+    with reporter.task(f"pack {job.dataset}", total, "frame", finished_frames) as counter:
         for _ in cluster.map_unordered(writer, batches, advance=counter.advance):
             pass
 

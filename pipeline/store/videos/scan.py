@@ -70,8 +70,8 @@ class Scanner:
         else:
             frames = _scan_file(locate_file(source.url, stamp), stamp, self.settings)
         earlier = known.labels if known and known.frames.count == frames.count else Labels()
-        found = labels.scan_labels(source, frames, self.masks, earlier)
-        return ScannedVideo(source.url, source.name, stamp, frames, found)
+        scanned_labels = labels.scan_labels(source, frames, self.masks, earlier)
+        return ScannedVideo(source.url, source.name, stamp, frames, scanned_labels)
 
 
 def locate_file(url: str, stamp: str) -> Location:

@@ -112,6 +112,8 @@ def list_files(url: str, pattern: str = "") -> dict[str, str]:
             infos = system.ls(path, detail=True)
     except (FileNotFoundError, NotADirectoryError):
         return {}
+    finally:  # later reads must see the files as they are then
+        system.invalidate_cache()
     files = sorted((i for i in infos if i["type"] != "directory"), key=_order_naturally)
     name_url = system.unstrip_protocol if "://" in url else str
     return {name_url(info["name"]): make_stamp(info) for info in files}

@@ -97,14 +97,16 @@ class TaskPlanner:
     def _plan_decoding(self, video: ScannedVideo, span: Span) -> Decoding:
         frames = video.frames
         runs = _split_at_cuts(frames, span, with_flow=self._layout.settings.engine is not None)
-        wanted = _list_frames(frames)[
+        to_decode = _list_frames(frames)[
             span.start - runs[0].has_previous : span.stop + runs[-1].has_next
         ]
-        before = 0
+        earlier_points = 0
         if frames.seek_points:
-            before = bisect_right(frames.seek_points, wanted[0], key=lambda point: point.frame)
-        seek_point = frames.seek_points[before - 1] if before else None
-        return Decoding(video.stamp, runs, compress(wanted), seek_point)
+            earlier_points = bisect_right(
+                frames.seek_points, to_decode[0], key=lambda point: point.frame
+            )
+        seek_point = frames.seek_points[earlier_points - 1] if earlier_points else None
+        return Decoding(video.stamp, runs, compress(to_decode), seek_point)
 
 
 def _split_at_cuts(frames: Frames, span: Span, with_flow: bool) -> tuple[Run, ...]:
