@@ -165,7 +165,12 @@ def main() -> None:
     if options.what == "speed":
         bare = [sys.executable, "-c", BARE_LOOP, pattern, options.engine, *weights]
         return compare_variants({"bare loop": bare, "pack": pack}, options.rounds, column=1)
-    variants = {f"local:{n}": [*pack, "--cluster", f"local:{n}"] for n in (2, 1)}
+    # A core for each worker: left alone, the threads of a single worker spread over both.
+    cores = [str(core) for core in sorted(os.sched_getaffinity(0))]
+    variants = {
+        f"local:{n}": ["taskset", "-c", ",".join(cores[:n]), *pack, "--cluster", f"local:{n}"]
+        for n in (2, 1)
+    }
     return compare_variants(variants, options.rounds, column=0)
 
 
