@@ -132,10 +132,10 @@ class _Files(FlowWriter):
             is_occluded = find_occlusion(entry.flow, entry.reverse)
             target.write_bytes(images.encode_png(is_occluded * np.uint8(255)))
         else:
-            target.write_bytes(self._encode_picture(entry.flow, entry.longest))
+            target.write_bytes(self._encode_flow_image(entry.flow, entry.longest))
         self._journal.add(target)
 
-    def _encode_picture(self, flow: Flow, longest: float | None = None) -> bytes:
+    def _encode_flow_image(self, flow: Flow, longest: float | None = None) -> bytes:
         picture = flow_to_picture(flow, self._radius, longest)
         if self._form == "png":
             return images.encode_png(picture)
@@ -176,6 +176,6 @@ class _Spooled(_Files):
 
     def _colour(self, file: Path) -> None:
         target = file.with_suffix(self._suffix)
-        target.write_bytes(self._encode_picture(np.load(file)))
+        target.write_bytes(self._encode_flow_image(np.load(file)))
         self._journal.add(target)
         self._journal.discard(file)

@@ -101,7 +101,7 @@ class FlowOptions:
 
     @property
     def output_forms(self) -> tuple[str, ...]:
-        """What is written per direction: colour pictures, vectors, occlusion masks."""
+        """What is written per direction: flow images, vectors, occlusion masks."""
         forms = sorted(self.formats, key=lambda form: not FORMS[form].is_picture)
         return (*forms, OCCLUSION) if self.occlusion else tuple(forms)
 
