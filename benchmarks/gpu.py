@@ -39,7 +39,7 @@ from vsodpipe.manifest.build import build_manifests, write_manifest
 from vsodpipe.manifest.schema import Source, read_manifest
 from vsodpipe.models import outputs, recipe
 from vsodpipe.models.recipe import Stage
-from vsodpipe.predict.video_predictor import Predictor
+from vsodpipe.predict.predictor import Predictor
 from vsodpipe.runtime import cores, devices
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.pack import job as pack_job

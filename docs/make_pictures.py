@@ -17,7 +17,7 @@ from PIL import Image
 
 import vsodpipe as vp
 from vsodpipe.flows.colour import flow_to_picture
-from vsodpipe.predict.overlay import painted
+from vsodpipe.predict.outputs.overlay import painted
 
 Picture = NDArray[np.uint8]
 """(H, W, 3) RGB."""

@@ -17,9 +17,9 @@ if TYPE_CHECKING:  # for editors and type checkers; keep it in step with _MODULE
     from vsodpipe.errors import VsodpipeError as VsodpipeError
     from vsodpipe.flows.optical_flow import optical_flow as optical_flow
     from vsodpipe.models import create_model as create_model
-    from vsodpipe.predict.draw import draw as draw
-    from vsodpipe.predict.regions import detections as detections
-    from vsodpipe.predict.video_predictor import Predictor as Predictor
+    from vsodpipe.predict.outputs.draw import draw as draw
+    from vsodpipe.predict.outputs.regions import detections as detections
+    from vsodpipe.predict.predictor import Predictor as Predictor
     from vsodpipe.score.memory import Scores as Scores
     from vsodpipe.stream.dataset import VideoDataset as VideoDataset
     from vsodpipe.stream.tensor_types import Flow as Flow
@@ -32,14 +32,14 @@ os.environ.setdefault("PYTORCH_ENABLE_MPS_FALLBACK", "1")
 
 _MODULES = {
     "Flow": "vsodpipe.stream.tensor_types",
-    "Predictor": "vsodpipe.predict.video_predictor",
+    "Predictor": "vsodpipe.predict.predictor",
     "Scores": "vsodpipe.score.memory",
     "VideoDataset": "vsodpipe.stream.dataset",
     "VideoLoader": "vsodpipe.stream.video_loader",
     "VsodpipeError": "vsodpipe.errors",
     "create_model": "vsodpipe.models",
-    "detections": "vsodpipe.predict.regions",
-    "draw": "vsodpipe.predict.draw",
+    "detections": "vsodpipe.predict.outputs.regions",
+    "draw": "vsodpipe.predict.outputs.draw",
     "fit": "vsodpipe.train.own",
     "optical_flow": "vsodpipe.flows.optical_flow",
     "read_frames": "vsodpipe.datasets.video_frames",

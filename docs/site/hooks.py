@@ -43,12 +43,12 @@ NAMES = {
     "pipeline/stream/tensor_types.py": "stream.tensor_types.Flow",
     "pipeline/datasets/video_frames.py": "datasets.video_frames.read_frames",
     "flows/optical_flow.py": "flows.optical_flow.optical_flow",
-    "pipeline/predict/video_predictor.py": "predict.video_predictor.Predictor",
-    "pipeline/predict/regions.py": "predict.regions.detections",
+    "pipeline/predict/predictor.py": "predict.predictor.Predictor",
+    "pipeline/predict/outputs/regions.py": "predict.outputs.regions.detections",
     "models/__init__.py": "models.create_model",
     "pipeline/train/own.py": "train.own.fit",
     "pipeline/score/memory.py": "score.memory.Scores",
-    "pipeline/predict/draw.py": "predict.draw.draw",
+    "pipeline/predict/outputs/draw.py": "predict.outputs.draw.draw",
     "pipeline/errors.py": "errors.VsodpipeError",
 }
 """File -> the name in it that `import vsodpipe` offers."""

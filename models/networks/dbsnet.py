@@ -23,7 +23,7 @@ import torch.nn.functional as F
 from torch import Tensor, nn
 
 from vsodpipe.errors import UsageError, unknown
-from vsodpipe.models.networks import _dino, _downloads
+from vsodpipe.models.networks import _dinov2, _downloads
 from vsodpipe.models.networks._backbones import MOBILEVITS, load_backbones, mobilevit
 from vsodpipe.models.networks._blocks import check_pictures, conv_bn_relu
 from vsodpipe.models.networks._dbsnet import augment, encoders
@@ -290,7 +290,7 @@ class DBSNet(nn.Module):
 
     def fixed_networks(self) -> tuple[nn.Module, ...]:
         """Return the frozen networks that inference runs besides this one."""
-        return (_dino.backbone(next(self.parameters()).device),) if self.has_dinov2 else ()
+        return (_dinov2.backbone(next(self.parameters()).device),) if self.has_dinov2 else ()
 
     def pretrained_weights(self) -> dict[str, str]:
         """Return name and SHA-256 of the downloaded weights that its results depend on."""

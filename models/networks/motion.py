@@ -20,14 +20,14 @@ import torch.nn.functional as F
 from torch import Tensor, nn
 
 from vsodpipe.errors import UsageError
-from vsodpipe.models.networks import _moving_photos
 from vsodpipe.models.networks._blocks import conv_bn_relu
-from vsodpipe.models.networks._boxes import resized
-from vsodpipe.models.networks._camera import backward_flow, camera_flow, warp
-from vsodpipe.models.networks._colours import colour_bins, colour_evidence
 from vsodpipe.models.networks._losses import Tensors, soft_iou
-from vsodpipe.models.networks._moving_photos import TRAINS_ON as TRAINS_ON
-from vsodpipe.models.networks._over_time import Shot
+from vsodpipe.models.networks._motion import synthetic_clips as _moving_photos
+from vsodpipe.models.networks._motion.camera import backward_flow, camera_flow, warp
+from vsodpipe.models.networks._motion.colour_model import colour_bins, colour_evidence
+from vsodpipe.models.networks._motion.components import resized
+from vsodpipe.models.networks._motion.synthetic_clips import TRAINS_ON as TRAINS_ON
+from vsodpipe.models.networks._motion.temporal import Shot
 from vsodpipe.models.recipe import Stage, read_stages
 
 SAMPLING = "clip"

@@ -1,8 +1,8 @@
 """Whole objects: completes what `motion` marks, with DINOv2's knowledge of what belongs together.
 
 The embedded network `motion` marks what moves: half a car, the neck of a swan. A small head looks
-at this map, at the frame and at the tokens of a fixed backbone (`_dino`), and marks the object that
-the moving parts belong to. It was trained on photographs with masks, never on a video.
+at this map, at the frame and at the tokens of a fixed backbone (`_dinov2`), and marks the object
+that the moving parts belong to. It was trained on photographs with masks, never on a video.
 
 A look costs much time. So only some frames of a clip are looked at, small objects through a window
 around them. SAM 2 outlines what is marked there (`_outlines`), and follows it through the clip and
@@ -29,27 +29,23 @@ from torch.nn.utils.fusion import fuse_conv_bn_eval
 
 from vsodpipe.errors import WeightsError
 from vsodpipe.io import torch_file
-from vsodpipe.models.networks import (
-    _dino,
-    _downloads,
-    _moving_photos,
-    _over_time,
-    _sam,
-    _still_motion,
-    motion,
-)
-from vsodpipe.models.networks._boxes import resized
-from vsodpipe.models.networks._bystanders import own_motion, without_bystanders
-from vsodpipe.models.networks._camera import backward_flow
+from vsodpipe.models.networks import _dinov2, _downloads, motion
 from vsodpipe.models.networks._losses import soft_iou
-from vsodpipe.models.networks._memory import remembered
-from vsodpipe.models.networks._moving_photos import TRAINS_ON as TRAINS_ON
-from vsodpipe.models.networks._outlines import Sighting, outline
-from vsodpipe.models.networks._over_time import Shot, resized_flow
+from vsodpipe.models.networks._motion import synthetic_clips as _moving_photos
+from vsodpipe.models.networks._motion import temporal as _over_time
+from vsodpipe.models.networks._motion.camera import backward_flow
+from vsodpipe.models.networks._motion.components import resized
+from vsodpipe.models.networks._motion.synthetic_clips import TRAINS_ON as TRAINS_ON
+from vsodpipe.models.networks._motion.temporal import Shot, resized_flow
+from vsodpipe.models.networks._objects import mask_corruption as _still_motion
+from vsodpipe.models.networks._objects import sam2 as _sam
+from vsodpipe.models.networks._objects.crops import WHOLE, Window, window
+from vsodpipe.models.networks._objects.distractors import own_motion, without_bystanders
+from vsodpipe.models.networks._objects.mask_corruption import FINE, Photo
+from vsodpipe.models.networks._objects.prompting import Sighting, outline
+from vsodpipe.models.networks._objects.tracking import Key, agreed, filled
+from vsodpipe.models.networks._objects.training_cache import remembered
 from vsodpipe.models.networks._pooling import adaptive_avg_pool
-from vsodpipe.models.networks._still_motion import FINE, Photo
-from vsodpipe.models.networks._tracking import Key, agreed, filled
-from vsodpipe.models.networks._windows import WHOLE, Window, window
 from vsodpipe.models.recipe import Stage, positive, read_stages
 
 TOKENS, CLOSE_TOKENS = 720, 440
@@ -75,7 +71,9 @@ class Head(nn.Module):
 
     def __init__(self, width: int) -> None:
         super().__init__()
-        self.reduce = nn.Sequential(nn.Conv2d(len(_dino.LAYERS) * _dino.WIDTH, width, 1), nn.GELU())
+        self.reduce = nn.Sequential(
+            nn.Conv2d(len(_dinov2.LAYERS) * _dinov2.WIDTH, width, 1), nn.GELU()
+        )
         self.coarse = nn.Sequential(
             nn.PixelUnshuffle(FINE), nn.Conv2d(FINE**2, 32, 3, padding=1), nn.GELU()
         )
@@ -159,7 +157,7 @@ class Objects(nn.Module):
                 f"{error} Or use --checkpoint motion, which needs no download."
             ) from error
         device = self.head.out.weight.device
-        return embedded(device), _dino.backbone(device), _sam.tracker(device)
+        return embedded(device), _dinov2.backbone(device), _sam.tracker(device)
 
     def pretrained_weights(self) -> dict[str, str]:
         """Return the SHA-256 of each downloaded network, by its id on the hub."""
@@ -220,7 +218,7 @@ class Objects(nn.Module):
         height, width = img.shape[-2:]
         patches, small = patches_of(img, grid(height, width, tokens))
         levels = resized(moving[None, :, *view.slices(*moving.shape[-2:])], small.shape[-2:])
-        logits = self.head(_dino.tokens(patches), small, as_input(levels))
+        logits = self.head(_dinov2.tokens(patches), small, as_input(levels))
         rows, cols = view.slices(*moving.shape[-2:])
         size = (rows.stop - rows.start, cols.stop - cols.start)
         return F.interpolate(logits, size, mode="bilinear")
@@ -239,7 +237,7 @@ def steady_motion(shot: Shot, own: Tensor) -> dict[int, Tensor]:
 def patches_of(img: Tensor, tokens: tuple[int, int]) -> tuple[Tensor, Tensor]:
     """Return pictures at the size of the backbone, and at that of the head."""
     rows, cols = tokens
-    patches = resized(img, (_dino.PATCH * rows, _dino.PATCH * cols))
+    patches = resized(img, (_dinov2.PATCH * rows, _dinov2.PATCH * cols))
     return patches, resized(patches, (FINE * rows, FINE * cols))
 
 
@@ -358,7 +356,7 @@ def seen(img: Tensor, mask: Tensor, size: tuple[int, int]) -> Photo:
     """Return a picture (3, H, W) of the native `size` with its mask (1, H, W) for the training."""
     patches, small = patches_of(img[None], grid(*size, least=_still_motion.ROWS))
     levels = adaptive_avg_pool(mask[None].float(), small.shape[-2:])
-    return Photo(_dino.tokens(patches, half=True)[0].half(), small[0], levels[0])
+    return Photo(_dinov2.tokens(patches, half=True)[0].half(), small[0], levels[0])
 
 
 def loss(

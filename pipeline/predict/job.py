@@ -15,9 +15,9 @@ from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint as checkpoints
 from vsodpipe.models import own_file
 from vsodpipe.predict import default, manifest_maps, networks, video_maps
-from vsodpipe.predict.exports import ENDINGS, WITH_SOUND
 from vsodpipe.predict.options import PredictOptions
-from vsodpipe.predict.video_predictor import Predictor
+from vsodpipe.predict.outputs.exports import ENDINGS, WITH_SOUND
+from vsodpipe.predict.predictor import Predictor
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter

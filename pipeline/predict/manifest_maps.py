@@ -30,10 +30,13 @@ from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import Source, Split, require_flow
 from vsodpipe.models import checkpoint, trained
 from vsodpipe.models.networks import _a2s_tasks as a2s_tasks
-from vsodpipe.predict import film, flow_settings, one_pass, scene
-from vsodpipe.predict import predictor as predict_predictor
-from vsodpipe.predict.scene_check import SceneLog
-from vsodpipe.predict.video_predictor import Predictor
+from vsodpipe.predict.flow import settings as flow_settings
+from vsodpipe.predict.inference import frame_predictor as predict_predictor
+from vsodpipe.predict.inference import video_pass as one_pass
+from vsodpipe.predict.inputs import scene
+from vsodpipe.predict.inputs import video_source as film
+from vsodpipe.predict.inputs.scene_check import SceneLog
+from vsodpipe.predict.predictor import Predictor
 from vsodpipe.runtime import devices, locks
 from vsodpipe.runtime.background import run_behind
 from vsodpipe.runtime.progress import Counter, Reporter

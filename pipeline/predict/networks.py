@@ -7,9 +7,9 @@ from pathlib import Path
 from vsodpipe.errors import UsageError
 from vsodpipe.flows import Engine
 from vsodpipe.models import checkpoint
-from vsodpipe.predict import flow_settings
+from vsodpipe.predict.flow import settings as flow_settings
 from vsodpipe.predict.options import PredictOptions
-from vsodpipe.predict.video_predictor import Predictor, check_inputs
+from vsodpipe.predict.predictor import Predictor, check_inputs
 from vsodpipe.runtime.progress import Reporter
 
 

@@ -26,11 +26,14 @@ from vsodpipe.io import derived
 from vsodpipe.io import images as io_images
 from vsodpipe.io.files import near, remove
 from vsodpipe.io.memory import Image
-from vsodpipe.predict import film, one_pass, overlay, scene, scene_check
-from vsodpipe.predict.exports import ENDINGS, MARK, Draw, Export
+from vsodpipe.predict.inference import video_pass as one_pass
+from vsodpipe.predict.inference.tracking_state import Relay
+from vsodpipe.predict.inputs import scene, scene_check
+from vsodpipe.predict.inputs import video_source as film
 from vsodpipe.predict.options import PredictOptions
-from vsodpipe.predict.relay import Relay
-from vsodpipe.predict.video_predictor import Predictor
+from vsodpipe.predict.outputs import overlay
+from vsodpipe.predict.outputs.exports import ENDINGS, MARK, Draw, Export
+from vsodpipe.predict.predictor import Predictor
 from vsodpipe.runtime.background import run_behind
 from vsodpipe.runtime.progress import Reporter
 

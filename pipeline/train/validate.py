@@ -19,7 +19,7 @@ from vsodpipe.errors import UsageError
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models import outputs
 from vsodpipe.models.recipe import Augment, Stage
-from vsodpipe.predict.predictor import FramePredictor, Saliency, evaluating
+from vsodpipe.predict.inference.frame_predictor import FramePredictor, Saliency, evaluating
 from vsodpipe.runtime.background import run_behind
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score.metrics.frame import FrameScores, frame_scores

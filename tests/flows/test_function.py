@@ -16,7 +16,7 @@ from vsodpipe.errors import DataError, UsageError, VsodpipeError
 from vsodpipe.flows.optical_flow import optical_flow
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint
-from vsodpipe.predict import flow_settings
+from vsodpipe.predict.flow import settings as flow_settings
 
 OWN = """
 import numpy as np

@@ -5,14 +5,15 @@ import torch
 from torch import Tensor, nn
 
 from vsodpipe.errors import WeightsError
-from vsodpipe.models.networks import _dino, _downloads, _sam
+from vsodpipe.models.networks import _dinov2, _downloads
+from vsodpipe.models.networks._objects import sam2 as _sam
 
 
 class Colours(nn.Module):
     """Tokens that hold the mean colours of their patch."""
 
     def forward(self, img: Tensor) -> Tensor:
-        return nn.functional.avg_pool2d(img, _dino.PATCH).repeat(1, _dino.WIDTH, 1, 1)
+        return nn.functional.avg_pool2d(img, _dinov2.PATCH).repeat(1, _dinov2.WIDTH, 1, 1)
 
 
 class ColourTracker(nn.Module):
@@ -40,7 +41,7 @@ class ColourTracker(nn.Module):
 def use(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let `objects` work without its downloads."""
     monkeypatch.setattr(_downloads, "weights", lambda *hub_ids: None)
-    monkeypatch.setattr(_dino, "backbone", lambda device: Colours().to(device))
+    monkeypatch.setattr(_dinov2, "backbone", lambda device: Colours().to(device))
     monkeypatch.setattr(_sam, "tracker", lambda device: ColourTracker())
 
 

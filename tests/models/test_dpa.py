@@ -18,7 +18,7 @@ from vsodpipe.errors import UsageError, WeightsError
 from vsodpipe.models import checkpoint
 from vsodpipe.models.networks import _backbones, dpa, dpa_pretrain
 from vsodpipe.models.networks._blocks import resized
-from vsodpipe.predict import predictor
+from vsodpipe.predict.inference import frame_predictor as predictor
 
 Numbers = dict[str, NDArray[Any]]
 MAPS = ("side4", "side3", "side2", "saliency")  # the published order

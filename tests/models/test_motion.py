@@ -7,8 +7,8 @@ from torch import Tensor
 from vsodpipe import models
 from vsodpipe.errors import UsageError
 from vsodpipe.models.networks import motion
-from vsodpipe.models.networks._camera import backward_flow, camera_flow, warp
-from vsodpipe.models.networks._colours import colour_bins, colour_evidence
+from vsodpipe.models.networks._motion.camera import backward_flow, camera_flow, warp
+from vsodpipe.models.networks._motion.colour_model import colour_bins, colour_evidence
 
 HEIGHT, WIDTH = 128, 224
 

@@ -13,9 +13,13 @@ from helpers.stores import add_vectors, pack_train
 from vsodpipe import models
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models.choose import choose_stages
-from vsodpipe.models.networks import _memory, _moving_photos, _over_time, _still_motion, objects
-from vsodpipe.models.networks._bystanders import own_motion, without_bystanders
-from vsodpipe.models.networks._still_motion import COLS, ROWS, Photo
+from vsodpipe.models.networks import objects
+from vsodpipe.models.networks._motion import synthetic_clips as _moving_photos
+from vsodpipe.models.networks._motion import temporal as _over_time
+from vsodpipe.models.networks._objects import mask_corruption as _still_motion
+from vsodpipe.models.networks._objects import training_cache as _memory
+from vsodpipe.models.networks._objects.distractors import own_motion, without_bystanders
+from vsodpipe.models.networks._objects.mask_corruption import COLS, ROWS, Photo
 from vsodpipe.models.recipe import Stage
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.synthetic import training
@@ -97,7 +101,7 @@ def test_a_square_window_gets_as_many_rows_of_tokens_as_columns(
         sizes.append(tuple(side // 14 for side in patches.shape[2:]))
         return torch.zeros(1, 1152, *sizes[-1])
 
-    monkeypatch.setattr(objects._dino, "tokens", tokens)
+    monkeypatch.setattr(objects._dinov2, "tokens", tokens)
     img, moving = (torch.rand(n, 192, 320) for n in (3, 1))
     square = objects.Window(0.5, 0.5, height=0.5, width=0.3)
     logits = models.create("objects")._look(img, moving, square)

@@ -19,7 +19,7 @@ from vsodpipe.manifest.schema import Source, Video, read_manifest
 from vsodpipe.models import checkpoint
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.recipe import Data, Stage
-from vsodpipe.predict import predictor
+from vsodpipe.predict.inference import frame_predictor as predictor
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stream import loader, sampling, transforms
 from vsodpipe.train import data as train_data

@@ -4,7 +4,7 @@ import pytest
 import torch
 
 from helpers import backbone
-from vsodpipe.models.networks import _sam
+from vsodpipe.models.networks._objects import sam2 as _sam
 
 OUTLINED = [-12.6274, -11.9455, 8.2349, 7.6512, 5.2132, -15.4828, -15.9030]
 # without object pointers; the reference rounds its memory to bfloat16

@@ -4,11 +4,13 @@ import pytest
 import torch
 
 from helpers import backbone
-from vsodpipe.models.networks import _outlines, _over_time, _tracking
-from vsodpipe.models.networks._between import between
-from vsodpipe.models.networks._boxes import iou
-from vsodpipe.models.networks._outlines import Sighting
-from vsodpipe.models.networks._over_time import Shot
+from vsodpipe.models.networks._motion import temporal as _over_time
+from vsodpipe.models.networks._motion.components import iou
+from vsodpipe.models.networks._motion.temporal import Shot
+from vsodpipe.models.networks._objects import prompting as _outlines
+from vsodpipe.models.networks._objects import tracking as _tracking
+from vsodpipe.models.networks._objects.prompting import Sighting
+from vsodpipe.models.networks._objects.propagation import between
 
 COUNT, SIZE = 9, (96, 160)
 SAM = backbone.ColourTracker()

@@ -15,12 +15,13 @@ from helpers.batches import debug_sample
 from helpers.fake_gpu import APPLE, apple
 from vsodpipe import models, synthetic
 from vsodpipe.errors import VsodpipeError
-from vsodpipe.models.networks import _dino, _pooling, _sam, objects
+from vsodpipe.models.networks import _dinov2, _pooling, objects
+from vsodpipe.models.networks._objects import sam2 as _sam
 
 
 @pytest.fixture(autouse=True)
 def forget_simulated_networks():
-    caches = (objects.embedded, _dino.backbone, _sam.tracker)
+    caches = (objects.embedded, _dinov2.backbone, _sam.tracker)
     yield
     for cached in caches:
         cached.cache_clear()

@@ -8,7 +8,7 @@ import torch
 
 from vsodpipe.errors import DataError
 from vsodpipe.manifest.schema import Source
-from vsodpipe.predict.draw import draw
+from vsodpipe.predict.outputs.draw import draw
 from vsodpipe.stream.dataset import VideoDataset
 
 FRAME = np.random.default_rng(0).integers(0, 256, (48, 64, 3), np.uint8)

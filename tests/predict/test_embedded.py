@@ -16,9 +16,12 @@ from vsodpipe.errors import WeightsError
 from vsodpipe.flows.video import FlowOptions
 from vsodpipe.io import images as io_images
 from vsodpipe.io import video_writer
-from vsodpipe.models.networks import _dino, _hub, objects
-from vsodpipe.predict import film, frame_pass, live_flow, one_pass
-from vsodpipe.predict.relay import Relay
+from vsodpipe.models.networks import _dinov2, _hub, objects
+from vsodpipe.predict.flow import live as live_flow
+from vsodpipe.predict.inference import frame_pass
+from vsodpipe.predict.inference import video_pass as one_pass
+from vsodpipe.predict.inference.tracking_state import Relay
+from vsodpipe.predict.inputs import video_source as film
 from vsodpipe.runtime.downloads import DownloadError
 from vsodpipe.runtime.progress import Reporter
 
@@ -56,7 +59,7 @@ def offline(monkeypatch: pytest.MonkeyPatch) -> None:
 
     monkeypatch.setattr(_hub, "fetch", fetch)
     monkeypatch.setattr(_hub, "cached", lambda *_: None)
-    _dino.backbone.cache_clear()  # of tests before
+    _dinov2.backbone.cache_clear()  # of tests before
 
 
 @pytest.mark.usefixtures("offline")

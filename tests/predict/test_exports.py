@@ -16,9 +16,10 @@ from vsodpipe.datasets.catalogue import VideoFiles
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.io.files import partial_of
-from vsodpipe.predict import exports, film, regions
-from vsodpipe.predict.exports import ENDINGS, MARK, Export
-from vsodpipe.predict.one_pass import PredictedFrame
+from vsodpipe.predict.inference.video_pass import PredictedFrame
+from vsodpipe.predict.inputs import video_source as film
+from vsodpipe.predict.outputs import exports, regions
+from vsodpipe.predict.outputs.exports import ENDINGS, MARK, Export
 from vsodpipe.runtime.progress import Reporter
 
 HEIGHT, WIDTH, COUNT = 41, 63, 5

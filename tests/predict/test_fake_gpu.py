@@ -14,7 +14,7 @@ from helpers.batches import debug_sample
 from helpers.fake_gpu import GPU, place, present, watched
 from vsodpipe import models
 from vsodpipe.models.recipe import Stage
-from vsodpipe.predict.predictor import FramePredictor, Remembering, evaluating
+from vsodpipe.predict.inference.frame_predictor import FramePredictor, Remembering, evaluating
 
 
 class Read(Exception):

@@ -10,7 +10,8 @@ from torch import nn
 import vsodpipe as vp
 from vsodpipe.errors import DataError
 from vsodpipe.models import contract
-from vsodpipe.predict import film, fixed_camera
+from vsodpipe.predict.inference import background_subtraction as fixed_camera
+from vsodpipe.predict.inputs import video_source as film
 
 SIZE, COUNT = (270, 480), 64
 STARTS, SPEEDS = ((40, 20), (100, 90), (160, 150), (225, 30)), (4, 3, 2, 1)

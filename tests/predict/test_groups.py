@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 
-from vsodpipe.predict.groups import batches, uneven_groups
+from vsodpipe.predict.inference.groups import batches, uneven_groups
 
 
 @pytest.mark.parametrize("step", [1, 3])

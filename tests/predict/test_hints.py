@@ -7,7 +7,8 @@ import torch
 from torchvision.models.optical_flow import raft_small
 
 from vsodpipe.errors import DataError
-from vsodpipe.predict import flow_settings, job, manifest_maps
+from vsodpipe.predict import job, manifest_maps
+from vsodpipe.predict.flow import settings as flow_settings
 from vsodpipe.runtime.progress import Reporter
 
 RAFT = {"engine": "raft_large", "weights": "C_T_SKHT_V2", "updates": 20, "precision": "fp32"}

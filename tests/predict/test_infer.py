@@ -27,8 +27,9 @@ from vsodpipe.models import checkpoint
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.recipe import Maps
-from vsodpipe.predict import crf, manifest_maps, predictor
-from vsodpipe.predict.predictor import FramePredictor
+from vsodpipe.predict import crf, manifest_maps
+from vsodpipe.predict.inference import frame_predictor as predictor
+from vsodpipe.predict.inference.frame_predictor import FramePredictor
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stream import sampling as stream_sampling
 from vsodpipe.stream.readers import Files
@@ -307,7 +308,7 @@ def test_the_batch_is_halved_when_memory_runs_out(
 
 KILLED = """
 import os, signal
-from vsodpipe.predict.predictor import FramePredictor
+from vsodpipe.predict.inference.frame_predictor import FramePredictor
 real, done = FramePredictor.finished, []
 def finished(*given):
     done.append(1)

@@ -16,7 +16,8 @@ from vsodpipe.errors import DataError, UsageError, WeightsError
 from vsodpipe.io import images
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint
-from vsodpipe.predict import frame_pass, manifest_maps
+from vsodpipe.predict import manifest_maps
+from vsodpipe.predict.inference import frame_pass
 from vsodpipe.runtime.progress import Reporter
 
 

@@ -11,8 +11,13 @@ import vsodpipe as vp
 from helpers import backbone
 from vsodpipe.io import images
 from vsodpipe.models.networks import objects
-from vsodpipe.predict import film, inputs, live_flow, one_pass, predictor, relay
-from vsodpipe.predict.relay import Relay
+from vsodpipe.predict.flow import live as live_flow
+from vsodpipe.predict.inference import batches as inputs
+from vsodpipe.predict.inference import frame_predictor as predictor
+from vsodpipe.predict.inference import tracking_state as relay
+from vsodpipe.predict.inference import video_pass as one_pass
+from vsodpipe.predict.inference.tracking_state import Relay
+from vsodpipe.predict.inputs import video_source as film
 from vsodpipe.runtime.progress import Reporter
 
 

@@ -11,8 +11,11 @@ from torch import nn
 import vsodpipe as vp
 from vsodpipe.datasets.folders import MAPS_RECORD
 from vsodpipe.io import images, video, video_writer
-from vsodpipe.predict import bars, film, one_pass, predictor, repeats
-from vsodpipe.predict.scene_check import SceneCheck, SceneLog
+from vsodpipe.predict.inference import frame_predictor as predictor
+from vsodpipe.predict.inference import video_pass as one_pass
+from vsodpipe.predict.inputs import bars, repeats
+from vsodpipe.predict.inputs import video_source as film
+from vsodpipe.predict.inputs.scene_check import SceneCheck, SceneLog
 from vsodpipe.runtime.progress import Reporter
 
 HEIGHT, WIDTH = 96, 160

@@ -33,17 +33,14 @@ from vsodpipe.io import video
 from vsodpipe.io.files import remove, write_bytes
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint, networks, recipe
-from vsodpipe.predict import (
-    film,
-    flow_settings,
-    frame_pass,
-    live_flow,
-    manifest_maps,
-    overlay,
-    predictor,
-    video_maps,
-)
 from vsodpipe.predict import job as predict_job
+from vsodpipe.predict import manifest_maps, video_maps
+from vsodpipe.predict.flow import live as live_flow
+from vsodpipe.predict.flow import settings as flow_settings
+from vsodpipe.predict.inference import frame_pass
+from vsodpipe.predict.inference import frame_predictor as predictor
+from vsodpipe.predict.inputs import video_source as film
+from vsodpipe.predict.outputs import overlay
 from vsodpipe.runtime.progress import Reporter
 
 Run = Callable[..., tuple[int, str, str]]

@@ -19,7 +19,7 @@ from vsodpipe.manifest.schema import Source, read_manifest
 from vsodpipe.models.networks._a2s_tasks import TASKS, datasets, stage2_name, tasks
 from vsodpipe.models.recipe import Augment, Stage
 from vsodpipe.predict import crf
-from vsodpipe.predict.inputs import load_sample
+from vsodpipe.predict.inference.batches import load_sample
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.pack import job as pack_job
 from vsodpipe.store.pack.plan import PackOptions

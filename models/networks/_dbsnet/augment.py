@@ -14,8 +14,8 @@ import torch
 import torch.nn.functional as F
 from torch import Tensor
 
-from vsodpipe.models.networks._camera import camera_flow
 from vsodpipe.models.networks._dbsnet import motion_cues
+from vsodpipe.models.networks._motion.camera import camera_flow
 
 CROP_SHARE = (7 / 8, 6 / 7)
 """Height and width of a crop, as shares of the frame."""

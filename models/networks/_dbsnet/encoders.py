@@ -7,13 +7,13 @@ import torch
 import torch.nn.functional as F
 from torch import Tensor, nn
 
-from vsodpipe.models.networks import _dino, _downloads
+from vsodpipe.models.networks import _dinov2, _downloads
 from vsodpipe.models.networks._blocks import conv_bn_relu
 from vsodpipe.models.networks._dbsnet import motion_cues
 
 TOKEN_STRIDE = 16
 """Pixels of the input along a token."""
-FEATURE_CHANNELS = len(_dino.LAYERS) * _dino.WIDTH
+FEATURE_CHANNELS = len(_dinov2.LAYERS) * _dinov2.WIDTH
 FEATURE_DROPOUT = 0.15
 """Share of the feature channels that training hides."""
 
@@ -24,15 +24,15 @@ class FrozenDino(nn.Module):
     provenance = {
         "weights": _downloads.DINO,
         "weights_sha256": _downloads.SHA256[_downloads.DINO],
-        "layers": list(_dino.LAYERS),
+        "layers": list(_dinov2.LAYERS),
         "stride": TOKEN_STRIDE,
     }
     """What a store notes about the features."""
 
     def forward(self, img: Tensor) -> Tensor:
         """Map frames (N, 3, H, W) in 0..1 to features (N, FEATURE_CHANNELS, r, c)."""
-        size = [side // TOKEN_STRIDE * _dino.PATCH for side in img.shape[-2:]]
-        return _dino.tokens(F.interpolate(img.float(), size, mode="bilinear", antialias=True))
+        size = [side // TOKEN_STRIDE * _dinov2.PATCH for side in img.shape[-2:]]
+        return _dinov2.tokens(F.interpolate(img.float(), size, mode="bilinear", antialias=True))
 
 
 def downsample(c_in: int, c_out: int) -> nn.Sequential:
@@ -79,7 +79,7 @@ class MotionEncoder(nn.Module):
         with torch.no_grad(), torch.autocast(flow.device.type, enabled=False):
             cues = motion_cues.compute_cues(motion_cues.to_vectors(flow))
             speed = F.avg_pool2d(cues[:, :2], TOKEN_STRIDE // 2)
-            spread = motion_cues.spread_motion(speed, features[:, -_dino.WIDTH :])
+            spread = motion_cues.spread_motion(speed, features[:, -_dinov2.WIDTH :])
         at4 = self.to4(cues.contiguous(memory_format=torch.channels_last))
         at8 = self.to8(at4)
         at16 = self.merge(torch.cat((self.to16(at8), spread), 1))

@@ -12,7 +12,7 @@ import torch
 import torch.nn.functional as F
 from torch import Tensor
 
-from vsodpipe.models.networks._camera import camera_flow
+from vsodpipe.models.networks._motion.camera import camera_flow
 
 HUES_PER_SECTOR = (15, 6, 4, 11, 13, 6)
 """Steps of the Middlebury colour wheel from red to yellow, green, cyan, blue, magenta and red."""

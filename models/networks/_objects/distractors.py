@@ -8,8 +8,8 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from vsodpipe.models.networks._camera import backward_flow, camera_flow, warp
-from vsodpipe.models.networks._over_time import Shot, resized_flow, smoothed
+from vsodpipe.models.networks._motion.camera import backward_flow, camera_flow, warp
+from vsodpipe.models.networks._motion.temporal import Shot, resized_flow, smoothed
 
 FADE, FAST = 0.8, 0.003
 """What the frames around count for `own_motion`, and what is never weak, as a share of a side."""

@@ -15,18 +15,18 @@ from typing import TYPE_CHECKING
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Flow
 from vsodpipe.io.memory import Image
-from vsodpipe.predict.film import Film, Frame
-from vsodpipe.predict.live_flow import DECODED, FilmFlow, LiveFlow, pairs_to_compare
-from vsodpipe.predict.predictor import Saliency
-from vsodpipe.predict.relay import Relay
-from vsodpipe.predict.scene_check import SceneLog
+from vsodpipe.predict.flow.live import DECODED, FilmFlow, LiveFlow, pairs_to_compare
+from vsodpipe.predict.inference.frame_predictor import Saliency
+from vsodpipe.predict.inference.tracking_state import Relay
+from vsodpipe.predict.inputs.scene_check import SceneLog
+from vsodpipe.predict.inputs.video_source import Film, Frame
 from vsodpipe.runtime.background import read_ahead
 from vsodpipe.runtime.devices import is_thread_safe
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stream import sampling
 
 if TYPE_CHECKING:  # which imports this module
-    from vsodpipe.predict.video_predictor import Predictor
+    from vsodpipe.predict.predictor import Predictor
 
 HEAD = 120
 """Number of frames at the start of a video that are checked for slow motion."""

@@ -16,11 +16,18 @@ import torch
 import torch.nn.functional as F
 from torch import Tensor
 
-from vsodpipe.models.networks._between import between, whereabouts
-from vsodpipe.models.networks._boxes import Crop, box, crop_around, iou, pasted, things
-from vsodpipe.models.networks._outlines import SPECK, Outline, Sighting, cropped, pace, seen
-from vsodpipe.models.networks._over_time import Shot
-from vsodpipe.models.networks._sam import Features, Sam
+from vsodpipe.models.networks._motion.components import Crop, box, crop_around, iou, pasted, things
+from vsodpipe.models.networks._motion.temporal import Shot
+from vsodpipe.models.networks._objects.prompting import (
+    SPECK,
+    Outline,
+    Sighting,
+    cropped,
+    pace,
+    seen,
+)
+from vsodpipe.models.networks._objects.propagation import between, whereabouts
+from vsodpipe.models.networks._objects.sam2 import Features, Sam
 
 VOTERS, VOTE = 2, 0.6
 """Outlines that vote in a frame, and what they count against that of the frame itself."""

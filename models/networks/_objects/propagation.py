@@ -13,9 +13,9 @@ import torch
 import torch.nn.functional as F
 from torch import Tensor
 
-from vsodpipe.models.networks._boxes import SURE, box, crop_around, pasted
-from vsodpipe.models.networks._camera import sample, warp
-from vsodpipe.models.networks._over_time import Shot
+from vsodpipe.models.networks._motion.camera import sample, warp
+from vsodpipe.models.networks._motion.components import SURE, box, crop_around, pasted
+from vsodpipe.models.networks._motion.temporal import Shot
 
 SIDE = 192
 NUDGES = ((0, 0), (3, 0), (-3, 0), (0, 3), (0, -3))

@@ -11,7 +11,7 @@ import torch.nn.functional as F
 from torch import Tensor
 
 from vsodpipe.flows.shots import THUMBNAIL, find_cuts
-from vsodpipe.models.networks._camera import backward_flow, warp
+from vsodpipe.models.networks._motion.camera import backward_flow, warp
 from vsodpipe.models.networks._pooling import adaptive_avg_pool
 
 

@@ -13,7 +13,7 @@ from vsodpipe.errors import DataError
 from vsodpipe.io import images as io_images
 from vsodpipe.io import video as video_files
 from vsodpipe.io.memory import Image
-from vsodpipe.predict.bars import Bars
+from vsodpipe.predict.inputs.bars import Bars
 
 FPS = 24.0
 """Default frames per second, for pictures and for files without a frame rate."""

@@ -20,10 +20,10 @@ from vsodpipe.io import derived, video_writer
 from vsodpipe.io import images as io_images
 from vsodpipe.io.files import locked, remove, replacing
 from vsodpipe.io.memory import Image
-from vsodpipe.predict import overlay
-from vsodpipe.predict.film import Film
-from vsodpipe.predict.one_pass import PredictedFrame
-from vsodpipe.predict.regions import regions
+from vsodpipe.predict.inference.video_pass import PredictedFrame
+from vsodpipe.predict.inputs.video_source import Film
+from vsodpipe.predict.outputs import overlay
+from vsodpipe.predict.outputs.regions import regions
 from vsodpipe.runtime.progress import Reporter
 
 ENDINGS = {

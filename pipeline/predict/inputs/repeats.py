@@ -16,7 +16,7 @@ import cv2
 
 from vsodpipe.io import video as video_files
 from vsodpipe.io.memory import Image
-from vsodpipe.predict.film import Film, Frame
+from vsodpipe.predict.inputs.video_source import Film, Frame
 
 THUMBNAIL_SIDE = 216
 """Longer side at which frames are compared."""

@@ -11,8 +11,8 @@ from numpy.typing import NDArray
 from vsodpipe.errors import counted, few
 from vsodpipe.flows import shots
 from vsodpipe.io.memory import Image
-from vsodpipe.predict import bars, object_motion
-from vsodpipe.predict.film import Film
+from vsodpipe.predict.inputs import bars, object_motion
+from vsodpipe.predict.inputs.video_source import Film
 from vsodpipe.runtime.progress import Reporter
 
 SIZE = shots.THUMBNAIL[::-1]

@@ -17,19 +17,20 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from vsodpipe.predict import fixed_camera, scene
-from vsodpipe.predict.bars import Bars
-from vsodpipe.predict.film import Film, Frame
-from vsodpipe.predict.frame_pass import Member, needed_flows, predict_frames
-from vsodpipe.predict.frame_pass import PredictedFrame as PredictedFrame
-from vsodpipe.predict.live_flow import LiveFlow
-from vsodpipe.predict.relay import Relay
-from vsodpipe.predict.repeats import DistinctFilm
-from vsodpipe.predict.scene_check import SceneCheck, SceneLog
+from vsodpipe.predict.flow.live import LiveFlow
+from vsodpipe.predict.inference import background_subtraction as fixed_camera
+from vsodpipe.predict.inference.frame_pass import Member, needed_flows, predict_frames
+from vsodpipe.predict.inference.frame_pass import PredictedFrame as PredictedFrame
+from vsodpipe.predict.inference.tracking_state import Relay
+from vsodpipe.predict.inputs import scene
+from vsodpipe.predict.inputs.bars import Bars
+from vsodpipe.predict.inputs.repeats import DistinctFilm
+from vsodpipe.predict.inputs.scene_check import SceneCheck, SceneLog
+from vsodpipe.predict.inputs.video_source import Film, Frame
 from vsodpipe.runtime.progress import Reporter
 
 if TYPE_CHECKING:  # which imports this module
-    from vsodpipe.predict.video_predictor import Predictor
+    from vsodpipe.predict.predictor import Predictor
 
 
 def predict(

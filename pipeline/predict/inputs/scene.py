@@ -7,8 +7,8 @@ from pathlib import Path
 
 from vsodpipe.io import derived
 from vsodpipe.io.memory import Image
-from vsodpipe.predict import bars, repeats, scene_check
-from vsodpipe.predict.film import Film, Frame
+from vsodpipe.predict.inputs import bars, repeats, scene_check
+from vsodpipe.predict.inputs.video_source import Film, Frame
 from vsodpipe.runtime.progress import Reporter
 
 OUTDATED = "because an earlier version was misled by the video's bars or repeated frames"

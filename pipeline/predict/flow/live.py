@@ -23,7 +23,7 @@ from vsodpipe.flows.engines.resized import Resized
 from vsodpipe.flows.formats import JPEG_QUALITY
 from vsodpipe.io import images as io_images
 from vsodpipe.io.memory import Image
-from vsodpipe.predict.film import Film
+from vsodpipe.predict.inputs.video_source import Film
 from vsodpipe.runtime.background import read_ahead
 from vsodpipe.runtime.progress import Reporter
 

@@ -9,9 +9,17 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from vsodpipe.models.networks import _sam
-from vsodpipe.models.networks._boxes import SURE, Crop, box, crop_around, iou, resized, things
-from vsodpipe.models.networks._over_time import Shot
+from vsodpipe.models.networks._motion.components import (
+    SURE,
+    Crop,
+    box,
+    crop_around,
+    iou,
+    resized,
+    things,
+)
+from vsodpipe.models.networks._motion.temporal import Shot
+from vsodpipe.models.networks._objects import sam2 as _sam
 
 SIDE, MARGIN = 448, 1.25
 """Pixels along the crop that SAM sees, and its size relative to what is marked."""

@@ -11,7 +11,7 @@ from vsodpipe.errors import DataError
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.io.images import check_size
 from vsodpipe.io.memory import channels_last, to_array, to_levels, to_rgb
-from vsodpipe.predict import overlay
+from vsodpipe.predict.outputs import overlay
 
 
 def draw(img: Any, flow: Any = None, **masks: Any) -> Image.Image:

@@ -14,8 +14,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.io.memory import Image
-from vsodpipe.predict.film import Film
-from vsodpipe.predict.predictor import Saliency
+from vsodpipe.predict.inference.frame_predictor import Saliency
+from vsodpipe.predict.inputs.video_source import Film
 from vsodpipe.runtime.background import read_ahead
 
 WIDTH = 432

@@ -19,7 +19,7 @@ import torch.nn.functional as F
 from torch import Tensor
 
 from vsodpipe.models.networks import _downloads, _hub
-from vsodpipe.models.networks._dino import MEAN, STD
+from vsodpipe.models.networks._dinov2 import MEAN, STD
 from vsodpipe.models.networks._layers import Layers, attention, chained, gelu_, perceptron
 
 EPS = 1e-5

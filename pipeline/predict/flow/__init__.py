@@ -1,0 +1,1 @@
+"""Step 2, flow: the optical flow that a network needs."""

@@ -1,0 +1,1 @@
+"""Step 3, inference: from frames and flow to saliency maps."""

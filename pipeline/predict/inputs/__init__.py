@@ -1,0 +1,1 @@
+"""Step 1, inputs: the frames of a video, without bars and repeated frames."""

@@ -1,0 +1,1 @@
+"""Step 4, outputs: overlays, boxes and other exports."""
