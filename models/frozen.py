@@ -2,16 +2,23 @@
 
 A network names it in the class attribute `frozen_encoder`. That submodule maps frames (N, 3, H, W)
 to features (N, C, h, w). With the recipe key `data.features`, training passes them to `forward` as
-`features`; without them, as in inference, `forward` calls the encoder itself.
+`features`, and those of reference frames as `ref_features`; without them, as in inference,
+`forward` calls the encoder itself.
 """
 
 import inspect
+from collections.abc import Mapping
 from typing import Any
 
-from torch import nn
+from torch import Tensor, nn
 
 from vsodpipe.errors import UsageError
 from vsodpipe.models.trained import weights_sha256
+
+
+def select_features(sample: Mapping[str, Any]) -> dict[str, Tensor]:
+    """Return the cached features in `sample`, as keyword arguments of `forward`."""
+    return {key: sample[key] for key in ("features", "ref_features") if key in sample}
 
 
 def find_encoder(network: nn.Module) -> nn.Module | None:

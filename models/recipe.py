@@ -116,10 +116,10 @@ class Data:
             raise UsageError(
                 "recipe key references: expected at least 1, because the inputs use references."
             )
-        if self.features and (self.source == "files" or self.masks == "soft" or self.references):
+        if self.features and (self.source == "files" or self.masks == "soft"):
             raise UsageError(
-                "recipe key features: needs a store, binary masks and no references. To run the "
-                "encoder in every step instead: --set data.features=false."
+                "recipe key features: needs a store and binary masks. To run the encoder in every "
+                "step instead: --set data.features=false."
             )
         if self.uint8 and self.without_flow == "zero":
             raise UsageError("recipe key uint8: cannot be combined with without_flow=zero.")

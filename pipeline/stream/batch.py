@@ -182,7 +182,10 @@ class Samples:
             assert isinstance(store, Store) and store.features is not None
             features = np.empty((len(clip.frames), *store.features.layout.shape), np.float16)
             store.features.read_into([clip.video.start + frame for frame in clip.frames], features)
-            clips.append(features[..., ::-1] if clip.drawn[0].flip else features)
+            # references have a flip each, the frames of a clip share one
+            flips = np.broadcast_to([change.flip for change in clip.drawn], len(features))
+            features[flips] = features[flips][..., ::-1]
+            clips.append(features)
         return np.stack(clips)
 
     def _choose(self, place: int, pick: Pick, frames: tuple[int, ...]) -> _Chosen:

@@ -17,7 +17,7 @@ from vsodpipe.errors import DataError
 from vsodpipe.io import images
 from vsodpipe.manifest import current, mask_reading
 from vsodpipe.manifest.schema import Source, Split, require_flow
-from vsodpipe.models import trained
+from vsodpipe.models import frozen, trained
 from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.runtime.devices import send
 from vsodpipe.runtime.progress import Reporter
@@ -293,8 +293,7 @@ def on_device(batch: Sample, device: torch.device, model: str, data: Data) -> Sa
     because counting them on a GPU would make the host wait. `flipped` stays on the host.
     """
     sent = {k: send(v, device) for k, v in batch.items() if torch.is_tensor(v) and k != "flipped"}
-    if "features" in sent:
-        sent["features"] = sent["features"].float()
+    sent |= {key: value.float() for key, value in frozen.select_features(sent).items()}
     sample = loader.fed(model, {**batch, **transforms.to_float(sent, data)})
     return {**sample, "annotated": send(batch["valid"].flatten().nonzero()[:, 0], device)}
 

@@ -18,9 +18,11 @@ from vsodpipe import models
 from vsodpipe.errors import UsageError, unknown
 from vsodpipe.io import torch_file
 from vsodpipe.models import checkpoint, frozen, recipe
+from vsodpipe.models.choose import name_cpu_stages
 from vsodpipe.train import run_folder
 
 State = Mapping[str, Tensor]
+
 Transfer = Callable[[Sequence[State], State], State]
 
 
@@ -99,6 +101,9 @@ def build_encoder(
     stages = job.stages
     first = max(n for n in range(number + 1) if n == 0 or stages[n].from_scratch)
     if any(stage.transfer for stage in stages[first + 1 : number + 1]):
+        encoder = frozen.require_encoder(_build(job.model, stages[number], initial=False))
+        if not encoder.state_dict():  # its weights are no part of a checkpoint
+            return encoder
         raise UsageError(
             f"recipe key data.features: the encoder of stage {stages[number].name} comes from an "
             "earlier stage. Run the stages separately."
@@ -140,7 +145,13 @@ def _build(model: str, stage: recipe.Stage, *, initial: bool) -> nn.Module:
 
 
 def _check_start(model: str, stage: recipe.Stage) -> None:
-    chain = models.load(model).CHAIN
+    chain, cpu_chain = models.load(model).CHAIN, name_cpu_stages(model)
+    if stage.name in cpu_chain[1:]:
+        previous = cpu_chain[cpu_chain.index(stage.name) - 1]
+        raise UsageError(
+            f"stage {stage.name} starts from the weights of stage {previous}. Use --init RUN, or "
+            f"run all stages: {' '.join(f'--stage {name}' for name in cpu_chain)}."
+        )
     if stage.name in chain[1:] and getattr(stage.network, "backbone_weights", None) is None:
         previous = chain[chain.index(stage.name) - 1]
         raise UsageError(

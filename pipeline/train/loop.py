@@ -24,7 +24,7 @@ from torch import Tensor, nn
 from vsodpipe import models
 from vsodpipe.errors import VsodpipeError, few, shell
 from vsodpipe.io.files import write_bytes
-from vsodpipe.models import checkpoint, outputs, recipe, trained
+from vsodpipe.models import checkpoint, frozen, outputs, recipe, trained
 from vsodpipe.models.recipe import Stage
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.progress import Reporter
@@ -355,7 +355,7 @@ def _loss(model: str, state: TrainState, sample: Sample, epoch: int) -> Tensor:
         return loss
     if augment_batch := getattr(module, "augment_batch", None):
         sample = augment_batch(sample, stage)
-    cached = {"features": sample["features"]} if "features" in sample else {}
+    cached = frozen.select_features(sample)
     with state.autocast:
         logits = state.forward(*(sample[key] for key in stage.data.inputs), **cached)
     if state.labels is not None and epoch >= state.labels.start:

@@ -72,7 +72,7 @@ def add_features(
 
 def _select_frames(store: Store, data: Data) -> list[int]:
     """Return the frames that need features: single frames are only read if they have a mask."""
-    if data.clip == 1 and data.labels and store.has("gt").any():
+    if data.clip == 1 and not data.references and data.labels and store.has("gt").any():
         return [int(frame) for frame in np.flatnonzero(store.has("gt"))]
     return list(range(len(store)))
 
