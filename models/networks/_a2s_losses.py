@@ -1,7 +1,7 @@
 """Losses of A2S-v2: three without labels (stage 1), one with pseudo labels (stage 2).
 
 Zhou, Qiao, Yang, Lai, Xie: "Texture-guided Saliency Distilling for Unsupervised Salient Object
-Detection", CVPR 2023. N pictures, H W their size; saliency is (N, 1, H, W), in 0..1.
+Detection", CVPR 2023. N images, H W their size; saliency is (N, 1, H, W), in 0..1.
 """
 
 from functools import reduce
@@ -37,28 +37,28 @@ def boundaries(p: Tensor) -> Tensor:
     return dilated > eroded
 
 
-def boundary_texture(p: Tensor, pictures: Tensor) -> Tensor:
+def boundary_texture(p: Tensor, images: Tensor) -> Tensor:
     """Return the boundary-aware texture matching loss (BTM).
 
-    It penalises changes of saliency without a change of texture. `pictures` (N, C, H, W) are all
-    pictures of a sample, stacked. Both are compared at a quarter of the size of p.
+    It penalises changes of saliency without a change of texture. `images` (N, C, H, W) are all
+    images of a sample, stacked. Both are compared at a quarter of the size of p.
     """
     p = F.interpolate(p, scale_factor=0.25, mode="bilinear", align_corners=True)
-    return strangeness(p, resized(pictures, p))
+    return strangeness(p, resized(images, p))
 
 
-def strangeness(p: Tensor, pictures: Tensor) -> Tensor:
-    """Return the loss of `boundary_texture` for p and pictures of the same size.
+def strangeness(p: Tensor, images: Tensor) -> Tensor:
+    """Return the loss of `boundary_texture` for p and images of the same size.
 
     For every boundary pixel, differences in saliency to its 11x11 neighbourhood (0 outside the
-    picture) are weighted by texture similarity and summed; the result is the mean over all boundary
+    image) are weighted by texture similarity and summed; the result is the mean over all boundary
     pixels of the batch. Without boundary pixels it is 0, where the published code gives NaN.
     """
     # compares all pixels and masks them later: selecting boundary pixels would block on the GPU
     edge = boundaries(p)
     with torch.no_grad():  # texture is only a weight
-        # channel by channel, since a neighbourhood takes 121 times the memory of a picture
-        differences = (_differences(channel).square() for channel in pictures.split(1, 1))
+        # channel by channel, since a neighbourhood takes 121 times the memory of an image
+        differences = (_differences(channel).square() for channel in images.split(1, 1))
         distance = reduce(torch.add, differences)
         weight = torch.exp(-SHARPNESS * distance) * edge.flatten(2)
     return (weight * _differences(p).abs()).sum() / edge.sum().clamp_min(1)

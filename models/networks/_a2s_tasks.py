@@ -1,7 +1,7 @@
-"""The four tasks of A2S-v2, with the authors' codes for tasks and data sets.
+"""The four tasks of A2S-v2, with the authors' codes for tasks and datasets.
 
 c is RGB, d RGB-D, o video (o for optical flow), t RGB-T. `cdot` trains stage 1 on all of them. Two
-letters select data sets: the task, and r for training or e for testing, such as `de`.
+letters select datasets: the task, and r for training or e for testing, such as `de`.
 """
 
 import tomllib
@@ -42,7 +42,7 @@ def tasks(code: str) -> tuple[A2STask, ...]:
 
 
 def datasets(code: str) -> tuple[str, ...]:
-    """Return the data sets of a two-letter code, such as `cr`; empty for other names."""
+    """Return the datasets of a two-letter code, such as `cr`; empty for other names."""
     if len(code) != 2 or code[0] not in TASKS or code[1] not in "re":
         return ()
     task = TASKS[code[0]]

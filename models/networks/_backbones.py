@@ -9,7 +9,6 @@ from collections.abc import Iterable
 from itertools import chain
 from pathlib import Path
 
-import timm
 import torch
 from torch import Tensor, nn
 from torchvision.models.resnet import BasicBlock, Bottleneck
@@ -33,6 +32,8 @@ def mobilevit(name: str) -> nn.Module:
 
     `encoder.feature_info.channels()` are their channels. The weights are random.
     """
+    import timm  # takes seconds, and only this backbone needs it
+
     return timm.create_model(name, pretrained=False, features_only=True, out_indices=(1, 2, 3, 4))
 
 
@@ -49,7 +50,8 @@ class ResNet(nn.Module):
         self.conv1 = nn.Conv2d(3, width, 7, stride=2, padding=3, bias=False)
         self.bn1 = nn.BatchNorm2d(width)
         self.pool = nn.MaxPool2d(3, stride=2, padding=1)
-        c_in, self.channels = width, []
+        c_in = width
+        self.channels = []
         strides = (1, 2, 2, last_stride)
         for level, (depth, stride) in enumerate(zip((3, 4, 6, 3), strides, strict=True)):
             c_out = (width << level) * block.expansion
@@ -71,13 +73,18 @@ class ResNet(nn.Module):
         """`layer1` to `layer4`."""
         return [self.get_submodule(f"layer{level}") for level in range(1, 5)]
 
-    def forward(self, x: Tensor) -> list[Tensor]:
-        """Map (N, 3, H, W) to the outputs of the four stages."""
-        x, maps = self.pool(self.stem(x)), []
+    def encode(self, x: Tensor) -> list[Tensor]:
+        """Map (N, 3, H, W) to the outputs of the stem, before pooling, and of the four stages."""
+        maps = [self.stem(x)]
+        x = self.pool(maps[0])
         for stage in self.stages:
             x = stage(x)
             maps.append(x)
         return maps
+
+    def forward(self, x: Tensor) -> list[Tensor]:
+        """Map (N, 3, H, W) to the outputs of the four stages."""
+        return self.encode(x)[1:]
 
 
 class VGG16(nn.ModuleList):

@@ -56,16 +56,17 @@ class ASPP(nn.Module):
 
 
 def check_pictures(
-    network: str, *, clips: bool = False, least: int = 1, multiple: int = 1, **pictures: Tensor
+    network: str, *, clips: bool = False, least: int = 1, multiple: int = 1, **images: Tensor
 ) -> None:
-    """Raise UsageError unless the inputs of `network` are RGB pictures of one shape, or clips.
+    """Raise UsageError unless the inputs of `network` are RGB images of one shape, or clips.
 
     Their sides must have `least` pixels and divide by `multiple`.
     """
-    shapes = [tuple(x.shape) for x in pictures.values()]
-    first, axes = shapes[0], "(B, T, 3, H, W)" if clips else "(N, 3, H, W)"
+    shapes = [tuple(x.shape) for x in images.values()]
+    first = shapes[0]
+    axes = "(B, T, 3, H, W)" if clips else "(N, 3, H, W)"
     if len({*shapes}) > 1 or len(first) != (5 if clips else 4) or first[-3] != 3:
-        names = " and ".join(pictures) + (" of one shape" if len(pictures) > 1 else "")
+        names = " and ".join(images) + (" of one shape" if len(images) > 1 else "")
         sizes = " and ".join(map(str, shapes))
         raise UsageError(f"{network}: expected {names} {axes}, got {sizes}.")
     height, width = first[-2:]

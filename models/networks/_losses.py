@@ -35,7 +35,8 @@ def annotated_mean(
 
 def bce(logits: Tensor, mask: Tensor) -> Tensor:
     """Return the mean binary cross-entropy of each sample."""
-    s, g = logits.float().flatten(1), mask.float().flatten(1)
+    s = logits.float().flatten(1)
+    g = mask.float().flatten(1)
     return F.binary_cross_entropy_with_logits(s, g, reduction="none").mean(1)
 
 

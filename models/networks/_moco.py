@@ -8,11 +8,13 @@ github.com/facebookresearch/moco.
 from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Literal
 
-from torch import Tensor, nn
+from torch import nn
 
 from vsodpipe.errors import UsageError, WeightsError
 from vsodpipe.models.networks._backbones import ResNet, load_backbones
+from vsodpipe.models.networks._dinov2_features import FeaturePyramid, check_backbone_weights
 from vsodpipe.models.networks._hub import load_strictly, read_file
 
 QUERY = "module.encoder_q."
@@ -23,6 +25,8 @@ QUERY = "module.encoder_q."
 class Options:
     """Constructor options of the networks of A2S-v2."""
 
+    encoder: Literal["resnet", "dinov2"] = "resnet"
+    """Backbone for RGB: ResNet-50, as published, or a frozen DINOv2-small, which saw no labels."""
     backbone_weights: str | None = None
     """MoCo-v2 file (moco_v2_200ep_pretrain.pth.tar), imagenet, or none (random)."""
     width: int = 64
@@ -31,24 +35,17 @@ class Options:
     def __post_init__(self) -> None:
         if self.width < 2 or self.width % 2:
             raise UsageError(f"option width: expected an even number > 0, got {self.width}.")
+        check_backbone_weights(self.encoder, self.backbone_weights)
 
 
-def encode(encoder: ResNet, x: Tensor) -> list[Tensor]:
-    """Return the feature maps of (N, 3, H, W) at strides 2 (before pooling), 4, 8, 16, 32."""
-    stem = encoder.stem(x)
-    x, maps = encoder.pool(stem), [stem]
-    for stage in encoder.stages:
-        x = stage(x)
-        maps.append(x)
-    return maps
-
-
-def classifier(encoder: ResNet) -> nn.Module:
+def classifier(encoder: ResNet | FeaturePyramid) -> nn.Module:
     """Return the unused classifier of the published files, without gradient."""
+    if isinstance(encoder, FeaturePyramid):
+        return nn.Identity()
     return nn.Linear(encoder.channels[-1], 1000).requires_grad_(False)
 
 
-def load_moco(encoders: Iterable[ResNet], source: str) -> None:
+def load_moco(encoders: Iterable[nn.Module], source: str) -> None:
     """Load `source` into every encoder: a file of MoCo-v2, or "imagenet" (supervised, for tests).
 
     The projection head is ignored, everything else must fit. Raises WeightsError for other files,

@@ -4,7 +4,7 @@ Zhou, Qiao, Yang, Lai, Xie: "Texture-guided Saliency Distilling for Unsupervised
 Detection", CVPR 2023 (github.com/moothes/A2S-v2); the network is that of their earlier "Activation
 to Saliency", TCSVT 2023. Trained on pseudo labels of `a2s`.
 
-Legend: N pictures, H W the input, C the common width. a0 to a4 are maps of the encoder at strides
+Legend: N images, H W the input, C the common width. a0 to a4 are maps of the encoder at strides
 2, 4, 8, 16, 32, brought to C channels. All resizes are bilinear without aligned corners.
 """
 
@@ -15,10 +15,14 @@ import torch.nn.functional as F
 from torch import Tensor, nn
 
 from vsodpipe.models.networks._a2s_losses import label_loss
-from vsodpipe.models.networks._backbones import ResNet
 from vsodpipe.models.networks._blocks import check_pictures
+from vsodpipe.models.networks._dinov2_features import (
+    NetworkWithDino,
+    build_encoder,
+    encode_images,
+)
 from vsodpipe.models.networks._losses import Tensors, annotated_mean
-from vsodpipe.models.networks._moco import Options, classifier, encode, load_moco
+from vsodpipe.models.networks._moco import Options, classifier, load_moco
 from vsodpipe.models.recipe import read_rules, read_stages
 
 
@@ -44,22 +48,24 @@ class Complement(nn.Module):
 
     def forward(self, fine: Tensor, coarse: Tensor, guide: Tensor) -> Tensor:
         """Map three (N, C, ., .) of any sizes to (N, C, h, w), the size of `fine`."""
-        guide, coarse = resized(self.guide(guide), fine), resized(coarse, fine)
+        guide = resized(self.guide(guide), fine)
+        coarse = resized(coarse, fine)
         fine = fine * torch.sigmoid(self.gate_fine(fine - guide))
         coarse = coarse * torch.sigmoid(self.gate_coarse(coarse - guide))
         return self.fuse(torch.cat((fine, coarse, guide), 1))
 
 
-class CORNet(nn.Module):
-    """Maps a picture to saliency logits."""
+class CORNet(NetworkWithDino):
+    """Maps an image to saliency logits."""
 
     def __init__(self, options: Options) -> None:
-        super().__init__()
+        super().__init__(options.encoder, "ResNet-50")
         dim = options.width
-        self.encoder = ResNet("resnet50", dim)
+        self.encoder = build_encoder(options.encoder, "resnet50", dim)
         widths = (dim, *self.encoder.channels)
         self.adapters = nn.ModuleList(conv_gn_relu(width, dim) for width in widths)
-        self.region, self.local = Complement(dim), Complement(dim)
+        self.region = Complement(dim)
+        self.local = Complement(dim)
         double = nn.Upsample(scale_factor=2, mode="bilinear")
         self.guide = nn.Sequential(
             *conv_gn_relu(dim, 2 * dim), double, *conv_gn_relu(2 * dim, dim), double
@@ -68,14 +74,17 @@ class CORNet(nn.Module):
         self.unused = nn.ModuleDict({"fc": classifier(self.encoder)})
         if options.backbone_weights is not None:
             load_moco([self.encoder], options.backbone_weights)
+        self.use_channels_last()
 
-    def forward(self, img: Tensor) -> dict[str, Tensor]:
+    def forward(self, img: Tensor, features: Tensor | None = None) -> dict[str, Tensor]:
         """Map `img` (N, 3, H, W), ImageNet-normalised, to float32 logits `saliency` (N, 1, H, W).
 
-        H and W can have any size.
+        H and W can have any size. With DINOv2, `img` is in 0..1, H and W are multiples of 32, and
+        `features` are its cached output.
         """
-        check_pictures("cornet", img=img)
-        maps = zip(self.adapters, encode(self.encoder, img), strict=True)
+        check_pictures("cornet", multiple=self.side_multiple, img=img)
+        levels = encode_images(self.encoder, img, self.extract_features(img, features))
+        maps = zip(self.adapters, levels, strict=True)
         a0, a1, a2, a3, a4 = (adapt(x) for adapt, x in maps)
         region = self.region(a2, a3, a4)
         local = self.local(a0, a1, self.guide(a4))
@@ -85,7 +94,7 @@ class CORNet(nn.Module):
 
 
 def loss(logits: Tensors, sample: Tensors, weights: Mapping[str, float] = {}) -> Tensor:
-    """Return 1 - soft IoU, mean over pictures with a (pseudo) label.
+    """Return 1 - soft IoU, mean over images with a (pseudo) label.
 
     `sample["gt"]` is (N, 1, H, W) in 0..1 with foreground above 0.5, `sample["valid"]` (N,) bool;
     `weights` can have a factor for `saliency`.

@@ -9,7 +9,7 @@ The option `encoder = "dinov2"` is ours: it replaces the two MobileViTs by those
 that the network trains on a CPU.
 
 Legend: B clips, T frames, N = B.T frames, H W the input, h w a map, C the common width `dim`,
-K recurrent lags. A is appearance (the RGB frame), M motion (the flow picture). Levels 1, 2, 3, 4
+K recurrent lags. A is appearance (the RGB frame), M motion (the flow image). Levels 1, 2, 3, 4
 are maps at strides 4, 8, 16, 32.
 """
 
@@ -23,10 +23,10 @@ import torch.nn.functional as F
 from torch import Tensor, nn
 
 from vsodpipe.errors import UsageError, unknown
-from vsodpipe.models.networks import _dinov2, _downloads
 from vsodpipe.models.networks._backbones import MOBILEVITS, load_backbones, mobilevit
 from vsodpipe.models.networks._blocks import check_pictures, conv_bn_relu
 from vsodpipe.models.networks._dbsnet import augment, encoders
+from vsodpipe.models.networks._dinov2_features import FrozenDino, NetworkWithDino
 from vsodpipe.models.networks._losses import Tensors, annotated_mean, bce_soft_iou
 from vsodpipe.models.recipe import Stage, positive, read_stages
 
@@ -55,7 +55,7 @@ class Options:
     depth: int = 2
     """Refinement blocks per level."""
     shared_encoder: bool = False
-    """Share one encoder between frames and flow pictures."""
+    """Share one encoder between frames and flow images."""
     use_prop: bool = True
     """Use the dense bi-ConvLSTM; false for an ablation."""
     use_refine: bool = True
@@ -101,7 +101,8 @@ class DenseConvLSTM(nn.Module):
         """Map (B, T, C, h, w) to hidden states of the same shape; step t sees steps 1..t."""
         from_x = self.wx(x.flatten(0, 1)).unflatten(0, x.shape[:2])  # (B, T, 4C, h, w)
         c = torch.zeros_like(x[:, 0])
-        past, states = [c] * self.lags, []  # past: h_{t-1}, h_{t-2}, ... h_{t-K}
+        past = [c] * self.lags  # past: h_{t-1}, h_{t-2}, ... h_{t-K}
+        states = []
         for gates in from_x.unbind(1):
             i, f, o, u = (gates + self.wh(self.mix(torch.cat(past, 1)))).chunk(4, 1)
             c = torch.sigmoid(f + 1) * c + torch.sigmoid(i) * torch.tanh(u)
@@ -240,18 +241,14 @@ class CoDGA(nn.Module):
         return heard_a, heard_m
 
 
-class DBSNet(nn.Module):
-    """Maps clips of frames and flow pictures to saliency logits."""
-
-    frozen_encoder = "dinov2"
-    """The module whose output training can cache."""
+class DBSNet(NetworkWithDino):
+    """Maps clips of frames and flow images to saliency logits."""
 
     def __init__(self, options: Options) -> None:
-        super().__init__()
-        dim, lags = options.dim, max(1, options.num_frames - 1)
-        self.has_dinov2 = options.encoder == "dinov2"
+        super().__init__(options.encoder, options.backbone)
+        dim = options.dim
+        lags = max(1, options.num_frames - 1)
         if self.has_dinov2:
-            self.dinov2 = encoders.FrozenDino()
             self.appearance = encoders.AppearanceEncoder(dim)
             self.motion = encoders.MotionEncoder(dim)
         else:
@@ -277,6 +274,7 @@ class DBSNet(nn.Module):
         self.output_stride = 2 if options.subpixel else 1
         outputs = (4 if options.subpixel else 1, 1, 1, 1)
         self.heads = nn.ModuleList(nn.Conv2d(dim, count, 3, padding=1) for count in outputs)
+        self.use_channels_last()
 
     def _add_mobilevits(self, options: Options) -> None:
         count = 1 if options.shared_encoder else 2
@@ -288,20 +286,12 @@ class DBSNet(nn.Module):
             nn.ModuleList(conv_bn_relu(width, options.dim, 1) for width in widths) for _ in range(2)
         )
 
-    def fixed_networks(self) -> tuple[nn.Module, ...]:
-        """Return the frozen networks that inference runs besides this one."""
-        return (_dinov2.backbone(next(self.parameters()).device),) if self.has_dinov2 else ()
-
-    def pretrained_weights(self) -> dict[str, str]:
-        """Return name and SHA-256 of the downloaded weights that its results depend on."""
-        return {_downloads.DINO: _downloads.SHA256[_downloads.DINO]} if self.has_dinov2 else {}
-
     def forward(
         self, img: Tensor, flow: Tensor, features: Tensor | None = None
     ) -> dict[str, Tensor]:
         """Map `img` and `flow`, both (B, T, 3, H, W) in 0..1, to float32 logits (B, T, 1, H, W).
 
-        `flow` is the colour picture of the flow. H and W are multiples of 32, T is any number.
+        `flow` is the colour image of the flow. H and W are multiples of 32, T is any number.
         Keys: `saliency`, and in training mode `side8`, `side16`, `side32`, all at input size, or
         at half of it with the option `subpixel`. `features` are those of the frozen encoder, if
         they were cached; `flow` may then also be vectors at half the size.
@@ -378,17 +368,12 @@ def augment_batch(sample: Mapping[str, Any], stage: Stage) -> dict[str, Any]:
     if stage.relabel_from is not None:
         raise UsageError("recipe key relabel_from: not with network.encoder=dinov2, which crops.")
     if "features" not in sample:
-        features = encoders.FrozenDino()(sample["img"].flatten(0, 1))
+        features = FrozenDino()(sample["img"].flatten(0, 1))
         sample = {**sample, "features": features.unflatten(0, sample["img"].shape[:2])}
     return {**sample, **augment.augment_clips(sample)}
 
 
-def build(options: Options) -> DBSNet:
-    """Return the network with new weights."""
-    network = DBSNet(options)
-    return network.to(memory_format=torch.channels_last) if network.has_dinov2 else network
-
-
+build = DBSNet
 LOSSES = ("saliency", *SIDES)
 SAMPLING: Literal["clip"] = "clip"
 CHAIN = ("pretrain", "finetune")

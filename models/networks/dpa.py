@@ -7,7 +7,7 @@ the paper's inter-modality attention (IMA), which is disabled in the code; the w
 The parts trained on still images are in `dpa_pretrain`.
 
 Legend: B frames, N reference frames, H W the input, h w a map, D = 2 `width` the common number of
-channels, which is also the number K of prototypes per picture. f4, f5 are features of levels 4 and
+channels, which is also the number K of prototypes per image. f4, f5 are features of levels 4 and
 5 at strides 8 and 16.
 """
 
@@ -22,6 +22,7 @@ from torch import Tensor, nn
 from vsodpipe.errors import UsageError
 from vsodpipe.models.networks import dpa_pretrain
 from vsodpipe.models.networks._blocks import check_pictures, conv_bn_relu
+from vsodpipe.models.networks._dinov2_features import NetworkWithDino
 from vsodpipe.models.recipe import read_rules, read_stages
 
 References = dict[str, tuple[Tensor, Tensor]]
@@ -45,7 +46,8 @@ class InterFrame(nn.Module):
 
     def __init__(self, width: int, *, real_values: bool) -> None:
         super().__init__()
-        deep, dim = 8 * width, 2 * width
+        deep = 8 * width
+        dim = 2 * width
         self.key = nn.Conv2d(deep, dim, 1)
         self.value = nn.Conv2d(deep, dim, 1).requires_grad_(real_values)
         self.real_values = real_values
@@ -74,7 +76,8 @@ class MutualRefinement(nn.Module):
 
     def __init__(self, dim: int) -> None:
         super().__init__()
-        self.rgb, self.flow = dpa_pretrain.Attention(dim), dpa_pretrain.Attention(dim)
+        self.rgb = dpa_pretrain.Attention(dim)
+        self.flow = dpa_pretrain.Attention(dim)
 
     def forward(self, rgb: Tensor, flow: Tensor) -> tuple[Tensor, Tensor]:
         """Map two stacks of maps (B, K, h, w) to refined ones."""
@@ -96,20 +99,22 @@ class VideoStream(dpa_pretrain.Stream):
         self.join = nn.Conv2d(2 * deep, deep, 1)
 
     @torch.no_grad()
-    def reference(self, picture: Tensor) -> Tensor:
-        """Map a reference picture (B, 3, H, W) to f5, as plain VGG features without gradient."""
-        f4 = self.vgg.stage(4, self.vgg.fine(picture)[-1])
-        return self.vgg.stage(5, f4)
+    def encode_reference(self, image: Tensor, semantics: Mapping[int, Tensor]) -> Tensor:
+        """Map a reference image (B, 3, H, W) to f5, without attention and without gradient."""
+        f4 = self.encode_level(4, self.vgg.fine(image)[-1], semantics)
+        return self.encode_level(5, f4, semantics)
 
 
-class DPA(nn.Module):
-    """Maps a frame, its flow picture and reference frames to saliency logits."""
+class DPA(NetworkWithDino):
+    """Maps a frame, its flow image and reference frames to saliency logits."""
 
     def __init__(self, options: Options) -> None:
-        super().__init__()
+        super().__init__(options.encoder, "VGG-16")
+        self.adapter = dpa_pretrain.build_adapter(options)
         dim = 2 * options.width
         self.ima = options.ima
-        self.rgb, self.flow = VideoStream(options), VideoStream(options)
+        self.rgb = VideoStream(options)
+        self.flow = VideoStream(options)
         self.mutual = nn.ModuleDict({level: MutualRefinement(dim) for level in "45"})
         self.merge = nn.ModuleDict({level: dpa_pretrain.Residual(2 * dim, dim) for level in "456"})
         self.decoder = dpa_pretrain.Decoder(options.width)
@@ -120,43 +125,66 @@ class DPA(nn.Module):
                 stream.ima.requires_grad_(False)
                 stream.join.requires_grad_(False)
             self.mutual.requires_grad_(False)
+        self.use_channels_last()
 
     def forward(
-        self, img: Tensor, flow: Tensor, ref_img: Tensor, ref_flow: Tensor
+        self,
+        img: Tensor,
+        flow: Tensor,
+        ref_img: Tensor,
+        ref_flow: Tensor,
+        features: Tensor | None = None,
+        ref_features: Tensor | None = None,
     ) -> dict[str, Tensor]:
         """Map frames and their references to float32 logits of `dpa_pretrain.HEADS`.
 
-        `img` (B, 3, H, W) is ImageNet-normalised RGB, `flow` its flow picture in 0..1; `ref_img`
+        `img` (B, 3, H, W) is ImageNet-normalised RGB, `flow` its flow image in 0..1; `ref_img`
         and `ref_flow` (B, N, 3, H, W) are N references in any order. `saliency` is
         (B, 1, H, W), the side maps are at 1/2, 1/4, 1/8 of it. H and W are at least 32.
+        With DINOv2, images are in 0..1, H and W are multiples of 32, and `features` and
+        `ref_features` are its cached output.
         """
-        return self.segment(img, flow, self.remember(ref_img, ref_flow))
+        return self.segment(img, flow, self.remember(ref_img, ref_flow, ref_features), features)
 
-    def remember(self, ref_img: Tensor, ref_flow: Tensor) -> References:
+    def remember(
+        self, ref_img: Tensor, ref_flow: Tensor, ref_features: Tensor | None = None
+    ) -> References:
         """Encode references (B, N, 3, H, W) for `segment`; needed only once per video."""
         if ref_img.ndim != 5 or ref_img.shape != ref_flow.shape or ref_img.shape[1] < 1:
             raise UsageError(
                 "dpa: expected ref_img and ref_flow of one shape (B, N, 3, H, W), N above 0, "
                 f"got {tuple(ref_img.shape)} and {tuple(ref_flow.shape)}."
             )
-        check_pictures("dpa", least=32, ref_img=ref_img[:, 0], ref_flow=ref_flow[:, 0])
-        memory = {}
-        for name, stream, pictures in (("rgb", self.rgb, ref_img), ("flow", self.flow, ref_flow)):
-            # one at a time, to save memory
-            features = [stream.reference(picture) for picture in pictures.unbind(1)]
-            memory[name] = stream.ifa.remember(features)
-        return memory
+        self._check_images(ref_img=ref_img[:, 0], ref_flow=ref_flow[:, 0])
+        rgb = []
+        flow = []
+        for number in range(ref_img.shape[1]):  # one at a time, to save memory
+            cached = None if ref_features is None else ref_features[:, number]
+            with torch.no_grad():
+                semantics = self._compute_semantics(ref_img[:, number], cached)
+            rgb.append(self.rgb.encode_reference(ref_img[:, number], semantics))
+            flow.append(self.flow.encode_reference(ref_flow[:, number], {}))
+        return {"rgb": self.rgb.ifa.remember(rgb), "flow": self.flow.ifa.remember(flow)}
 
-    def segment(self, img: Tensor, flow: Tensor, references: References) -> dict[str, Tensor]:
+    def segment(
+        self, img: Tensor, flow: Tensor, references: References, features: Tensor | None = None
+    ) -> dict[str, Tensor]:
         """Like `forward`, with encoded references: one set per frame (B, ...) or one for all."""
-        check_pictures("dpa", least=32, img=img, flow=flow)
+        self._check_images(img=img, flow=flow)
+        semantics = {"rgb": self._compute_semantics(img, features), "flow": {}}
         streams = {"rgb": self.rgb, "flow": self.flow}
         fine = self.rgb.vgg.fine(img)  # the decoder uses no fine levels of the flow
         f3 = {"rgb": fine[-1], "flow": self.flow.vgg.fine(flow)[-1]}
-        f4 = {name: stream.vgg.stage(4, f3[name]) for name, stream in streams.items()}
+        f4 = {
+            name: stream.encode_level(4, f3[name], semantics[name])
+            for name, stream in streams.items()
+        }
         if self.ima:
             f4 = self._inter_modality("4", f4)
-        plain = {name: stream.vgg.stage(5, f4[name]) for name, stream in streams.items()}
+        plain = {
+            name: stream.encode_level(5, f4[name], semantics[name])
+            for name, stream in streams.items()
+        }
         f5 = {
             name: stream.ifa(plain[name], stream.squeeze["5"](plain[name]), references[name])
             for name, stream in streams.items()
@@ -173,6 +201,12 @@ class DPA(nn.Module):
             for merge, pair in zip(self.merge.values(), pairs, strict=True)
         ]
         return self.decoder(fine, coarse)
+
+    def _check_images(self, **images: Tensor) -> None:
+        check_pictures("dpa", clips=False, least=32, multiple=self.side_multiple, **images)
+
+    def _compute_semantics(self, img: Tensor, cached: Tensor | None) -> dict[int, Tensor]:
+        return dpa_pretrain.adapt_features(self.adapter, self.extract_features(img, cached))
 
     def _inter_modality(self, level: str, features: dict[str, Tensor]) -> dict[str, Tensor]:
         """IMA: map f4 or f5 of both streams to the same shapes."""
@@ -209,6 +243,7 @@ loss = dpa_pretrain.loss
 LOSSES = dpa_pretrain.LOSSES
 SAMPLING: Literal["references"] = "references"
 CHAIN = ("pretrain", "finetune")
+CPU_CHAIN = ("cpu_pretrain", "cpu")
 TAKES = ("dpa_pretrain",)
 STAGES = read_stages(__file__, Options)
 PUBLISHED = (*read_rules(__file__), *dpa_pretrain.PUBLISHED)

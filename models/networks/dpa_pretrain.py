@@ -11,6 +11,7 @@ level 6 is at 32.
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from typing import Literal
 
 import torch
 import torch.nn.functional as F
@@ -25,6 +26,11 @@ from vsodpipe.models.networks._blocks import (
     resized,
     start_small,
 )
+from vsodpipe.models.networks._dinov2_features import (
+    NetworkWithDino,
+    TokenAdapter,
+    check_backbone_weights,
+)
 from vsodpipe.models.networks._losses import Tensors, annotated_mean
 from vsodpipe.models.recipe import read_rules, read_stages
 
@@ -37,6 +43,9 @@ NEIGHBOURS = 10
 class Options:
     """Constructor options."""
 
+    encoder: Literal["vgg", "dinov2"] = "vgg"
+    """vgg: VGG-16, as published; dinov2: adds the features of a frozen DINOv2-small to its levels
+    4 and 5 of RGB, so that a narrow VGG-16 with random weights is enough."""
     backbone_weights: str | None = None
     """imagenet (downloaded on first use), a VGG-16 file with torchvision's keys, or none."""
     width: int = 64
@@ -45,6 +54,7 @@ class Options:
     def __post_init__(self) -> None:
         if self.width < 2 or self.width % 2:
             raise UsageError(f"option width: expected an even number above 0, got {self.width}.")
+        check_backbone_weights(self.encoder, self.backbone_weights)
 
 
 def prototypes(x: Tensor) -> Tensor:
@@ -149,11 +159,12 @@ class InterModality(nn.Module):
 
 
 class Stream(nn.Module):
-    """The layers of one modality, from the picture to the decoder inputs."""
+    """The layers of one modality, from the image to the decoder inputs."""
 
     def __init__(self, width: int) -> None:
         super().__init__()
-        deep, dim = 8 * width, 2 * width
+        deep = 8 * width
+        dim = 2 * width
         self.vgg = VGG16(width)
         self.squeeze = nn.ModuleDict({level: nn.Conv2d(deep, dim, 1) for level in "45"})
         self.ima = nn.ModuleDict({level: InterModality(width) for level in "45"})
@@ -165,6 +176,11 @@ class Stream(nn.Module):
             *conv_bn_relu(dim, dim, 3, bias=True),
         )
         self.aspp = ASPP(dim, dim, bias=True)
+
+    def encode_level(self, level: int, x: Tensor, semantics: Mapping[int, Tensor]) -> Tensor:
+        """Map the level before to `level`, and add its `semantics` (`adapt_features`), if any."""
+        x = self.vgg.stage(level, x)
+        return x + semantics[level] if semantics else x
 
     def maps(self, level: str, x: Tensor) -> Tensor:
         """Map level 4 or 5 (B, 4D, h, w) to cosine maps of its prototypes (B, K, h, w)."""
@@ -235,26 +251,41 @@ class Decoder(nn.Module):
         return {name: x.float() for name, x in zip(HEADS, maps, strict=True)}
 
 
-class DPAPretrain(nn.Module):
+def build_adapter(options: Options) -> TokenAdapter | None:
+    """Return the layers that map DINOv2's features to levels 4 and 5; None without DINOv2."""
+    deep = 8 * options.width
+    return TokenAdapter([(8, deep), (16, deep)]) if options.encoder == "dinov2" else None
+
+
+def adapt_features(adapter: TokenAdapter | None, features: Tensor | None) -> dict[int, Tensor]:
+    """Return what DINOv2's `features` add to levels 4 and 5; nothing without DINOv2."""
+    return {} if adapter is None else dict(zip((4, 5), adapter(features), strict=True))
+
+
+class DPAPretrain(NetworkWithDino):
     """Maps images to saliency logits."""
 
     def __init__(self, options: Options) -> None:
-        super().__init__()
+        super().__init__(options.encoder, "VGG-16")
+        self.adapter = build_adapter(options)
         self.rgb = Stream(options.width)
         self.decoder = Decoder(options.width)
         start(self, [self.rgb.vgg], options.backbone_weights)
+        self.use_channels_last()
 
-    def forward(self, img: Tensor) -> dict[str, Tensor]:
+    def forward(self, img: Tensor, features: Tensor | None = None) -> dict[str, Tensor]:
         """Map `img` (B, 3, H, W), ImageNet-normalised RGB, to float32 logits of `HEADS`.
 
-        `saliency` is (B, 1, H, W), the side maps are at 1/2, 1/4, 1/8 of it. H, W >= 32.
+        `saliency` is (B, 1, H, W), the side maps are at 1/2, 1/4, 1/8 of it. H, W >= 32. With
+        DINOv2, `img` is in 0..1, H and W are multiples of 32, and `features` are its cached output.
         """
-        check_pictures("dpa_pretrain", least=32, img=img)
+        check_pictures("dpa_pretrain", least=32, multiple=self.side_multiple, img=img)
+        semantics = adapt_features(self.adapter, self.extract_features(img, features))
         rgb = self.rgb
         fine = rgb.vgg.fine(img)
-        f4 = rgb.vgg.stage(4, fine[-1])
+        f4 = rgb.encode_level(4, fine[-1], semantics)
         f4 = rgb.ima["4"](f4, rgb.maps("4", f4))  # level 5 uses this
-        f5 = rgb.vgg.stage(5, f4)
+        f5 = rgb.encode_level(5, f4, semantics)
         f5 = rgb.ima["5"](f5, rgb.maps("5", f5))
         return self.decoder(fine, rgb.compressed(f4, f5))
 
@@ -279,7 +310,8 @@ def start(network: nn.Module, encoders: list[VGG16], backbone_weights: str | Non
 
 def soft_iou(p: Tensor, gt: Tensor) -> Tensor:
     """Return sum of minima / sum of maxima of p and gt, both (B, 1, H, W), per sample (B,)."""
-    p, g = p.flatten(1), gt.float().flatten(1)
+    p = p.flatten(1)
+    g = gt.float().flatten(1)
     # not torch.minimum, which splits the gradient of ties; NaN must stay in the union, or the loss
     # would be 0
     both = torch.where(p < g, p, g).sum(1)

@@ -1,4 +1,4 @@
-"""IANet: local-global interaction of a frame and its flow picture, progressive aggregation.
+"""IANet: local-global interaction of a frame and its flow image, progressive aggregation.
 
 Min, Zhang, Lu, Fu, Zhao: "Local-Global Interaction and Progressive Aggregation for Video Salient
 Object Detection", ICONIP 2022. Follows the code of the published weights (github.com/
@@ -12,6 +12,7 @@ same shape. Levels 1 to 4 are the stages of ResNet-34 at strides 4, 8, 16, 16, l
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import partial
+from typing import Literal
 
 import torch
 from torch import Tensor, nn
@@ -25,6 +26,12 @@ from vsodpipe.models.networks._blocks import (
     resized,
     start_small,
 )
+from vsodpipe.models.networks._dinov2_features import (
+    NetworkWithDino,
+    build_encoder,
+    check_backbone_weights,
+    encode_images,
+)
 from vsodpipe.models.networks._losses import Tensors, annotated_mean, bce_soft_iou
 from vsodpipe.models.recipe import positive, read_rules, read_stages
 
@@ -36,6 +43,8 @@ HEADS = ("saliency", "coarse_rgb", "coarse_flow", "side5", "side4", "side3", "si
 class Options:
     """Constructor options."""
 
+    encoder: Literal["resnet", "dinov2"] = "resnet"
+    """Backbone of the RGB stream: ResNet-34, as published, or a frozen DINOv2-small."""
     backbone_weights: str | None = None
     """imagenet (downloaded on first use), a ResNet-34 file with torchvision's keys, or none."""
     width: int = 64
@@ -43,6 +52,7 @@ class Options:
 
     def __post_init__(self) -> None:
         positive(self, "width")
+        check_backbone_weights(self.encoder, self.backbone_weights)
 
 
 def conv3(c_in: int, c_out: int) -> nn.Sequential:
@@ -60,18 +70,19 @@ def coarse_head(dim: int) -> nn.Sequential:
 class Stream(nn.Module):
     """ResNet-34 with output stride 16, and an ASPP. The frame and the flow each have one."""
 
-    def __init__(self, width: int) -> None:
+    def __init__(self, width: int, encoder: str = "resnet") -> None:
         super().__init__()
-        self.resnet = ResNet("resnet34", width, last_stride=1)
-        # as published, only this convolution is dilated, not the five after it
-        first = self.resnet.get_submodule("layer4.0.conv1")
-        assert isinstance(first, nn.Conv2d)
-        first.dilation = first.padding = (2, 2)
+        self.resnet = build_encoder(encoder, "resnet34", width, last_stride=1)
+        if isinstance(self.resnet, ResNet):
+            # as published, only this convolution is dilated, not the five after it
+            first = self.resnet.get_submodule("layer4.0.conv1")
+            assert isinstance(first, nn.Conv2d)
+            first.dilation = first.padding = (2, 2)
         self.aspp = ASPP(8 * width, 4 * width)
 
-    def forward(self, x: Tensor) -> list[Tensor]:
-        """Map (N, 3, H, W) to the features of levels 1 to 5."""
-        maps = self.resnet(x)
+    def forward(self, x: Tensor, features: Tensor | None = None) -> list[Tensor]:
+        """Map (N, 3, H, W), and DINOv2's `features` if it uses them, to levels 1 to 5."""
+        _, *maps = encode_images(self.resnet, x, features)
         return [*maps, self.aspp(maps[-1])]
 
 
@@ -90,7 +101,8 @@ class LocalMutualEnhancement(nn.Module):
         """Map r and f, both (N, C, h, w), to enhanced features of the same shape."""
         unit = self.unit
         common = unit["1"](r) * unit["2"](f)
-        detail_r, detail_f = unit["3"](f - r), unit["4"](r - f)
+        detail_r = unit["3"](f - r)
+        detail_f = unit["4"](r - f)
         return r + unit["5"](common + detail_r), f + unit["6"](common + detail_f)
 
 
@@ -141,29 +153,36 @@ class ProgressiveAggregation(nn.Module):
 
     def __init__(self, dim: int) -> None:
         super().__init__()
-        self.rgb_in, self.flow_in = conv3(dim, dim), conv3(dim, dim)
-        self.prior_rgb, self.prior_flow = conv3(dim, dim), conv3(dim, dim)
-        self.rgb_out, self.flow_out = conv3(2 * dim, dim), conv3(2 * dim, dim)
+        self.rgb_in = conv3(dim, dim)
+        self.flow_in = conv3(dim, dim)
+        self.prior_rgb = conv3(dim, dim)
+        self.prior_flow = conv3(dim, dim)
+        self.rgb_out = conv3(2 * dim, dim)
+        self.flow_out = conv3(2 * dim, dim)
         self.scale = ChannelScaling(dim, inputs=3, hidden=dim)
 
     def forward(self, r: Tensor, f: Tensor, prior: Tensor) -> Tensor:
         """Map r, f (N, C, h, w) and the coarser `prior` (N, C, h', w') to (N, C, h, w)."""
-        a, x = self.rgb_in(r), resized(self.prior_rgb(prior), r)
-        b, y = self.flow_in(f), resized(self.prior_flow(prior), r)
+        a = self.rgb_in(r)
+        x = resized(self.prior_rgb(prior), r)
+        b = self.flow_in(f)
+        y = resized(self.prior_flow(prior), r)
         rgb = self.rgb_out(torch.cat((a * x, torch.maximum(a, x)), 1))
         flow = self.flow_out(torch.cat((b * y, torch.maximum(b, y)), 1))
         return self.scale(rgb, flow, resized(prior, r))
 
 
-class IANet(nn.Module):
-    """Maps a frame and its flow picture to saliency logits."""
+class IANet(NetworkWithDino):
+    """Maps a frame and its flow image to saliency logits."""
 
     def __init__(self, options: Options) -> None:
-        super().__init__()
+        super().__init__(options.encoder, "ResNet-34")
         width = options.width
         channels = [width, 2 * width, 4 * width, 8 * width, 4 * width]
-        self.rgb, self.flow = Stream(width), Stream(width)
-        self.rgb_head, self.flow_head = coarse_head(channels[4]), coarse_head(channels[4])
+        self.rgb = Stream(width, options.encoder)
+        self.flow = Stream(width)
+        self.rgb_head = coarse_head(channels[4])
+        self.flow_head = coarse_head(channels[4])
         self.lme = numbered(LocalMutualEnhancement(c) for c in channels)
         self.gwg = GlobalWeightGeneration(channels, width)
         self.pa = numbered(ProgressiveAggregation(c) for c in channels[:4])
@@ -184,22 +203,28 @@ class IANet(nn.Module):
         if options.backbone_weights is not None:
             trunks = (self.rgb.resnet, self.flow.resnet)
             load_backbones(trunks, "resnet34", options.backbone_weights)
+        self.use_channels_last()
 
-    def forward(self, img: Tensor, flow: Tensor) -> dict[str, Tensor]:
+    def forward(
+        self, img: Tensor, flow: Tensor, features: Tensor | None = None
+    ) -> dict[str, Tensor]:
         """Map `img` and `flow`, both (N, 3, H, W), to float32 logits (N, 1, H, W) of `HEADS`.
 
-        Both are ImageNet-normalised RGB; `flow` is the colour picture, or zeros for still images.
-        H and W can have any size.
+        Both are ImageNet-normalised RGB; `flow` is the colour image, or zeros for still images.
+        H and W can have any size. With DINOv2, `img` is in 0..1, H and W are multiples of 32, and
+        `features` are its cached output.
         """
-        check_pictures("ianet", img=img, flow=flow)
-        rgb, motion = self.rgb(img), self.flow(flow)
+        check_pictures("ianet", multiple=self.side_multiple, img=img, flow=flow)
+        rgb = self.rgb(img, self.extract_features(img, features))
+        motion = self.flow(flow)
         coarse_flow = resized(self.flow_head(motion[4]), img)
         # as published: resizing to the input size and back, logits as gates, and level 5 of RGB
         # from before LME
         gate = resized(coarse_flow, rgb[4])
         coarse_rgb = self.rgb_head(rgb[4] * gate + rgb[4])
         pairs = [lme(r, f) for lme, r, f in zip(self.lme.values(), rgb, motion, strict=True)]
-        rgb, motion = [r for r, _ in pairs], [f for _, f in pairs]
+        rgb = [r for r, _ in pairs]
+        motion = [f for _, f in pairs]
         weights = self.gwg(rgb, motion)
         rgb = [w * r for w, r in zip(weights, rgb, strict=True)]
         motion = [(1 - w) * f for w, f in zip(weights, motion, strict=True)]
@@ -234,5 +259,6 @@ PAPER_WEIGHTS = {"side5": 0.4, "side4": 0.4, "side3": 0.8, "side2": 0.8}
 build = IANet
 LOSSES = HEADS
 CHAIN = ("train",)
+CPU_CHAIN = ("cpu",)
 STAGES = read_stages(__file__, Options)
 PUBLISHED = read_rules(__file__)

@@ -5,8 +5,8 @@ Detection", CVPR 2023 (github.com/moothes/A2S-v2; `midd` there before 2023-04-12
 that of Tu, Li, Li, Lang, Tang: "Multi-interactive Dual-decoder for RGB-thermal Salient Object
 Detection", TIP 2021. Trained on pseudo labels of `a2s`, with separate weights per task.
 
-Legend: N pictures, H W the input, C the width of a stem (64). r and t are features of RGB and of
-the second picture, levels 0 to 4 at strides 2, 4, 8, 16, 32; g is the global context.
+Legend: N images, H W the input, C the width of a stem (64). r and t are features of RGB and of
+the second image, levels 0 to 4 at strides 2, 4, 8, 16, 32; g is the global context.
 """
 
 from collections.abc import Iterable, Mapping
@@ -17,8 +17,13 @@ from torch import Tensor, nn
 from vsodpipe.models.networks._a2s_losses import label_loss
 from vsodpipe.models.networks._backbones import ResNet
 from vsodpipe.models.networks._blocks import check_pictures, conv_bn_relu, resized, start_small
+from vsodpipe.models.networks._dinov2_features import (
+    NetworkWithDino,
+    build_encoder,
+    encode_images,
+)
 from vsodpipe.models.networks._losses import Tensors, annotated_mean
-from vsodpipe.models.networks._moco import Options, classifier, encode, load_moco
+from vsodpipe.models.networks._moco import Options, classifier, load_moco
 from vsodpipe.models.networks._pooling import adaptive_max_pool
 from vsodpipe.models.recipe import read_rules, read_stages
 
@@ -38,12 +43,14 @@ class ChannelAttention(nn.Module):
 
     def __init__(self, dim: int) -> None:
         super().__init__()
-        squeeze, expand = nn.Conv2d(dim, dim // 2, 1), nn.Conv2d(dim // 2, dim, 1)
+        squeeze = nn.Conv2d(dim, dim // 2, 1)
+        expand = nn.Conv2d(dim // 2, dim, 1)
         self.mlp = nn.Sequential(squeeze, nn.ReLU(inplace=True), expand)
 
     def forward(self, x: Tensor) -> Tensor:
         """Map (N, dim, h, w) to the same shape."""
-        mean, peak = x.mean((2, 3), keepdim=True), x.amax((2, 3), keepdim=True)
+        mean = x.mean((2, 3), keepdim=True)
+        peak = x.amax((2, 3), keepdim=True)
         return x * torch.sigmoid(self.mlp(mean) + self.mlp(peak))
 
 
@@ -72,7 +79,8 @@ class Fusion(nn.Module):
 
     def __init__(self, coarse: int, dim: int, width: int) -> None:
         super().__init__()
-        self.attend_coarse, self.attend_own = ChannelAttention(2 * coarse), ChannelAttention(dim)
+        self.attend_coarse = ChannelAttention(2 * coarse)
+        self.attend_own = ChannelAttention(dim)
         self.coarse = conv(2 * coarse, 2 * width)
         self.context = conv(8 * width, 2 * width)
         self.own = conv(dim, 2 * width)
@@ -85,13 +93,14 @@ class Fusion(nn.Module):
         return self.out(u + v + self.context(resized(g, own)))
 
 
-class MIDNet(nn.Module):
-    """Maps a picture and a second input to saliency logits."""
+class MIDNet(NetworkWithDino):
+    """Maps an image and a second input to saliency logits."""
 
     def __init__(self, options: Options) -> None:
-        super().__init__()
+        super().__init__(options.encoder, "ResNet-50")
         width = options.width
-        self.encoder, self.encoder_aux = ResNet("resnet50", width), ResNet("resnet50", width)
+        self.encoder = build_encoder(options.encoder, "resnet50", width)
+        self.encoder_aux = ResNet("resnet50", width)
         dims = (width, 2 * width, 4 * width, 8 * width, 8 * width)  # of levels 0 to 4
         pairs = list(zip(self.encoder.channels, dims[1:], strict=True))
         self.reduce = nn.ModuleList(conv(c, dim, 1) for c, dim in pairs)
@@ -103,7 +112,8 @@ class MIDNet(nn.Module):
         )
         self.attend = ChannelAttention(2 * width)
         self.score = nn.Conv2d(2 * width, 1, 1)
-        self.score1, self.score2 = nn.Conv2d(width, 1, 1), nn.Conv2d(width, 1, 1)
+        self.score1 = nn.Conv2d(width, 1, 1)
+        self.score2 = nn.Conv2d(width, 1, 1)
         self.score_global = nn.Conv2d(8 * width, 1, 1)
         for head in (self.score2, self.score_global):
             head.requires_grad_(False)
@@ -116,20 +126,26 @@ class MIDNet(nn.Module):
                 start_small(module)
         if options.backbone_weights is not None:
             load_moco([self.encoder, self.encoder_aux], options.backbone_weights)
+        self.use_channels_last()
 
-    def forward(self, img: Tensor, aux: Tensor) -> dict[str, Tensor]:
+    def forward(
+        self, img: Tensor, aux: Tensor, features: Tensor | None = None
+    ) -> dict[str, Tensor]:
         """Map `img` and `aux`, both (N, 3, H, W), to float32 logits.
 
-        `img` is ImageNet-normalised RGB, `aux` a depth, flow or thermal picture in 0..1. H and W
+        `img` is ImageNet-normalised RGB, `aux` a depth, flow or thermal image in 0..1. H and W
         can have any size. Keys: `saliency`, `score1`, `score2` (N, 1, H/2, W/2), `score_global`
-        (N, 1, H/32, W/32). The last two are untrained in published weights.
+        (N, 1, H/32, W/32). The last two are untrained in published weights. With DINOv2, `img` is
+        in 0..1, H and W are multiples of 32, and `features` are its cached output.
         """
-        check_pictures("midnet", img=img, aux=aux)
-        r = _levels(self.encoder, self.reduce, img)
-        t = _levels(self.encoder_aux, self.reduce_aux, aux)
+        check_pictures("midnet", multiple=self.side_multiple, img=img, aux=aux)
+        features = self.extract_features(img, features)
+        r = _reduce_levels(encode_images(self.encoder, img, features), self.reduce)
+        t = _reduce_levels(self.encoder_aux.encode(aux), self.reduce_aux)
         g = self.context(r[4], t[4])
         # the decoders start with the coarsest map of the other stream
-        d, e = self.fuse[3](g, t[4], r[3], g), self.fuse_aux[3](g, r[4], t[3], g)
+        d = self.fuse[3](g, t[4], r[3], g)
+        e = self.fuse_aux[3](g, r[4], t[3], g)
         for k in (2, 1, 0):
             d, e = self.fuse[k](d, e, r[k], g), self.fuse_aux[k](e, d, t[k], g)
         logits = {
@@ -141,13 +157,13 @@ class MIDNet(nn.Module):
         return {name: x.float() for name, x in logits.items()}
 
 
-def _levels(encoder: ResNet, reduce: Iterable[nn.Module], x: Tensor) -> list[Tensor]:
-    stem, *maps = encode(encoder, x)
+def _reduce_levels(levels: list[Tensor], reduce: Iterable[nn.Module]) -> list[Tensor]:
+    stem, *maps = levels
     return [stem, *(squeeze(y) for squeeze, y in zip(reduce, maps, strict=True))]
 
 
 def loss(logits: Tensors, sample: Tensors, weights: Mapping[str, float] = {}) -> Tensor:
-    """Return 1 - soft IoU of two heads, mean over pictures with a (pseudo) label.
+    """Return 1 - soft IoU of two heads, mean over images with a (pseudo) label.
 
     `sample["gt"]` is (N, 1, H, W) in 0..1 with foreground above 0.5, `sample["valid"]` (N,) bool;
     the maps are resized to it. `weights` replace the factors in `HEAD_WEIGHTS`.

@@ -11,6 +11,7 @@ features. Levels 1 to 4 are the stages of ResNet-50 at strides 4, 8, 16, 32.
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from typing import Literal
 
 import torch
 import torch.nn.functional as F
@@ -19,12 +20,16 @@ from torch import Tensor, nn
 from vsodpipe.errors import UsageError
 from vsodpipe.models.networks._backbones import ResNet, load_backbones
 from vsodpipe.models.networks._blocks import check_pictures, conv_bn, numbered, resized, start_small
+from vsodpipe.models.networks._dinov2_features import (
+    NetworkWithDino,
+    build_encoder,
+    check_backbone_weights,
+    encode_images,
+)
 from vsodpipe.models.networks._losses import Tensors, annotated_mean, bce
 from vsodpipe.models.networks._pooling import adaptive_avg_pool
 from vsodpipe.models.recipe import positive, read_rules, read_stages
 
-DIM = 32
-"""Channels of all maps after the trunks."""
 HEADS = ("saliency", "pred_e")
 """The merged head (published as pred_s) and the motion head; both are trained."""
 
@@ -33,15 +38,22 @@ HEADS = ("saliency", "pred_e")
 class Options:
     """Constructor options."""
 
+    encoder: Literal["resnet", "dinov2"] = "resnet"
+    """Backbone of the RGB trunk: ResNet-50, as published, or a frozen DINOv2-small."""
     backbone_weights: str | None = None
     """imagenet (downloaded on first use), a ResNet-50 file with torchvision's keys, or none."""
     group: int = 5
     """Consecutive frames of a batch that attend to each other. Does not affect the weights."""
     width: int = 64
     """Channels of the stems; the trunks scale with it. Published weights have 64."""
+    dim: int = 32
+    """Channels of all maps after the trunks, a multiple of 4. Published weights have 32."""
 
     def __post_init__(self) -> None:
-        positive(self, "group", "width")
+        positive(self, "group", "width", "dim")
+        if self.dim % 4:
+            raise UsageError(f"smcf option dim: expected a multiple of 4, got {self.dim}.")
+        check_backbone_weights(self.encoder, self.backbone_weights)
 
 
 class TransformerLayer(nn.Module):
@@ -55,10 +67,12 @@ class TransformerLayer(nn.Module):
     def __init__(self, dim: int) -> None:
         super().__init__()
         hidden = 782  # as published, for any width
-        self.norm1, self.norm2 = nn.LayerNorm(dim), nn.LayerNorm(dim)
+        self.norm1 = nn.LayerNorm(dim)
+        self.norm2 = nn.LayerNorm(dim)
         self.qkv = nn.Linear(dim, 3 * dim, bias=False)
         self.out = nn.Linear(dim, dim)
-        self.expand, self.shrink = nn.Linear(dim, hidden), nn.Linear(hidden, dim)
+        self.expand = nn.Linear(dim, hidden)
+        self.shrink = nn.Linear(hidden, dim)
 
     def forward(self, z: Tensor) -> Tensor:
         """Map tokens (groups, n, C) to the same shape."""
@@ -96,17 +110,18 @@ class CrossStackFusion(nn.Module):
     As published, fusion and decoders have no ReLU.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, dim: int) -> None:
         super().__init__()
-        self.bring = numbered(conv_bn(DIM, DIM, 1) for _ in range(12))
+        self.bring = numbered(conv_bn(dim, dim, 1) for _ in range(12))
         parts = (5, 4, 3, 2, 1, 1, 1, 1)
         self.mix = numbered(
-            nn.Sequential(conv_bn(n * DIM, DIM, 3), conv_bn(DIM, DIM, 3)) for n in parts
+            nn.Sequential(conv_bn(n * dim, dim, 3), conv_bn(dim, dim, 3)) for n in parts
         )
 
     def forward(self, s: list[Tensor], e: list[Tensor]) -> tuple[list[Tensor], list[Tensor]]:
-        """Map s and e, four levels (N, 32, h, w) each, to fused maps of the same shape."""
-        bring, mix = iter(self.bring.values()), iter(self.mix.values())
+        """Map s and e, four levels (N, dim, h, w) each, to fused maps of the same shape."""
+        bring = iter(self.bring.values())
+        mix = iter(self.mix.values())
 
         def coarser(maps: list[Tensor], level: int) -> list[Tensor]:
             return [next(bring)(resized(x, maps[level])) for x in maps[level + 1 :]]
@@ -122,13 +137,13 @@ class PyramidPooling(nn.Module):
 
     sides = (1, 2, 3, 6)
 
-    def __init__(self) -> None:
+    def __init__(self, dim: int) -> None:
         super().__init__()
-        self.pooled = numbered(conv_bn(DIM, DIM // 4, 1) for _ in self.sides)
-        self.merge = conv_bn(2 * DIM, DIM, 1)
+        self.pooled = numbered(conv_bn(dim, dim // 4, 1) for _ in self.sides)
+        self.merge = conv_bn(2 * dim, dim, 1)
 
     def forward(self, x: Tensor) -> Tensor:
-        """Map (N, 32, h, w) to the same shape."""
+        """Map (N, dim, h, w) to the same shape."""
         cells = zip(self.pooled.values(), self.sides, strict=True)
         pooled = [resized(conv(adaptive_avg_pool(x, side)), x) for conv, side in cells]
         return self.merge(torch.cat((x, *pooled), 1))
@@ -137,17 +152,17 @@ class PyramidPooling(nn.Module):
 class Decoder(nn.Module):
     """Top-down pyramid pooling; transformer features weight the two coarse levels."""
 
-    def __init__(self) -> None:
+    def __init__(self, dim: int) -> None:
         super().__init__()
-        self.ppm = numbered(PyramidPooling() for _ in range(4))
-        self.up = numbered(conv_bn(DIM, DIM, 3) for _ in range(3))
+        self.ppm = numbered(PyramidPooling(dim) for _ in range(4))
+        self.up = numbered(conv_bn(dim, dim, 3) for _ in range(3))
         self.cat = numbered(
-            nn.Sequential(conv_bn(2 * DIM, 2 * DIM, 3), conv_bn(2 * DIM, DIM, 1)) for _ in range(3)
+            nn.Sequential(conv_bn(2 * dim, 2 * dim, 3), conv_bn(2 * dim, dim, 1)) for _ in range(3)
         )
-        self.head = nn.Sequential(conv_bn(DIM, DIM, 3), nn.Conv2d(DIM, 1, 1))
+        self.head = nn.Sequential(conv_bn(dim, dim, 3), nn.Conv2d(dim, 1, 1))
 
     def forward(self, maps: list[Tensor], t3: Tensor, t4: Tensor) -> Tensor:
-        """Map four levels (N, 32, h, w) and t3, t4 of levels 3, 4 to logits at stride 4."""
+        """Map four levels (N, dim, h, w) and t3, t4 of levels 3, 4 to logits at stride 4."""
         p = self.ppm["4"](maps[3] * t4)
         for number, level in (("1", 3), ("2", 2), ("3", 1)):  # counted from coarse to fine
             x = maps[level - 1]
@@ -156,40 +171,48 @@ class Decoder(nn.Module):
         return self.head(p)
 
 
-class SMCF(nn.Module):
-    """Maps groups of frames and flow pictures to saliency logits."""
+class SMCF(NetworkWithDino):
+    """Maps groups of frames and flow images to saliency logits."""
 
     def __init__(self, options: Options) -> None:
-        super().__init__()
+        super().__init__(options.encoder, "ResNet-50")
         self.group = options.group
-        trunks = {name: ResNet("resnet50", options.width) for name in ("rgb", "flow", "merge")}
-        self.rgb, self.flow, self.merge = trunks.values()
+        dim = options.dim
+        self.rgb = build_encoder(options.encoder, "resnet50", options.width)
+        self.flow = ResNet("resnet50", options.width)
+        self.merge = ResNet("resnet50", options.width)
         channels = self.rgb.channels
         stems = [options.width, *channels]
         self.gate_rgb = nn.ModuleList(gate(c) for c in stems)
         self.gate_flow = nn.ModuleList(gate(c) for c in stems)
         self.transformer3, self.transformer4 = map(GroupTransformer, channels[2:])
-        self.reduce_s = numbered(map(reduction, channels))
-        self.reduce_e = numbered(map(reduction, channels))
-        self.reduce_t3, self.reduce_t4 = map(reduction, channels[2:])
-        self.csf = numbered(CrossStackFusion() for _ in range(4))
-        self.decoder_s, self.decoder_e = Decoder(), Decoder()
+        self.reduce_s = numbered(build_reduction(c, dim) for c in channels)
+        self.reduce_e = numbered(build_reduction(c, dim) for c in channels)
+        self.reduce_t3 = build_reduction(channels[2], dim)
+        self.reduce_t4 = build_reduction(channels[3], dim)
+        self.csf = numbered(CrossStackFusion(dim) for _ in range(4))
+        self.decoder_s = Decoder(dim)
+        self.decoder_e = Decoder(dim)
         # unused, but part of the published files, like the stem of the merge trunk
         self.unused = conv_bn(channels[3], channels[2], 3)
         for module in (self.unused, self.merge.conv1, self.merge.bn1):
             module.requires_grad_(False)
         start_small(self)
         if options.backbone_weights is not None:
-            load_backbones(trunks.values(), "resnet50", options.backbone_weights)
+            load_backbones((self.rgb, self.flow, self.merge), "resnet50", options.backbone_weights)
+        self.use_channels_last()
 
-    def forward(self, img: Tensor, flow: Tensor) -> dict[str, Tensor]:
+    def forward(
+        self, img: Tensor, flow: Tensor, features: Tensor | None = None
+    ) -> dict[str, Tensor]:
         """Map `img` and `flow`, both (N, 3, H, W), to float32 logits (N, 1, H, W) of `HEADS`.
 
-        Both are ImageNet-normalised RGB, the flow as its colour picture. H and W are multiples of
-        32. N is a multiple of the group, or smaller: then all frames are one group.
+        Both are ImageNet-normalised RGB, the flow as its colour image. H and W are multiples of
+        32. N is a multiple of the group, or smaller: then all frames are one group. With DINOv2,
+        `img` is in 0..1, and `features` are its cached output.
         """
         group = self._check(img, flow)
-        merged, motion = self._encode(img, flow)
+        merged, motion = self._encode_streams(img, flow, self.extract_features(img, features))
         t3 = self.reduce_t3(self.transformer3(merged[2], group))
         t4 = self.reduce_t4(self.transformer4(merged[3], group))
         s = [reduce(x) for reduce, x in zip(self.reduce_s.values(), merged, strict=True)]
@@ -199,21 +222,20 @@ class SMCF(nn.Module):
         maps = self.decoder_s(s, t3, t4), self.decoder_e(e, t3, t4)
         return {name: resized(x.float(), img) for name, x in zip(HEADS, maps, strict=True)}
 
-    def _encode(self, img: Tensor, flow: Tensor) -> tuple[list[Tensor], list[Tensor]]:
+    def _encode_streams(
+        self, img: Tensor, flow: Tensor, features: Tensor | None
+    ) -> tuple[list[Tensor], list[Tensor]]:
         """Return the merged and the flow features of the four levels."""
-        x, y = self.rgb.stem(img), self.flow.stem(flow)
-        m = self._cross_gated(0, x, y)
-        x, y, m = self.rgb.pool(x), self.flow.pool(y), self.merge.pool(m)
-        merged, motion = [], []
-        stages = zip(self.rgb.stages, self.flow.stages, self.merge.stages, strict=True)
-        for level, (rgb, flow_stage, merge) in enumerate(stages, 1):
-            x, y = rgb(x), flow_stage(y)
-            m = merge(m) + self._cross_gated(level, x, y)
+        rgb = encode_images(self.rgb, img, features)
+        motion = self.flow.encode(flow)
+        m = self.merge.pool(self._gate_streams(0, rgb[0], motion[0]))
+        merged = []
+        for level, merge in enumerate(self.merge.stages, 1):
+            m = merge(m) + self._gate_streams(level, rgb[level], motion[level])
             merged.append(m)
-            motion.append(y)
-        return merged, motion
+        return merged, motion[1:]
 
-    def _cross_gated(self, level: int, x: Tensor, y: Tensor) -> Tensor:
+    def _gate_streams(self, level: int, x: Tensor, y: Tensor) -> Tensor:
         """Gate RGB x with flow y and vice versa; return the sum."""
         return x * self.gate_flow[level](y) + y * self.gate_rgb[level](x)
 
@@ -229,9 +251,9 @@ class SMCF(nn.Module):
         return group
 
 
-def reduction(channels: int) -> nn.Sequential:
-    """Return the layers that reduce the channels of a trunk to 32."""
-    return nn.Sequential(conv_bn(channels, DIM, 1), conv_bn(DIM, DIM, 3), conv_bn(DIM, DIM, 3))
+def build_reduction(channels: int, dim: int) -> nn.Sequential:
+    """Return the layers that reduce the channels of a trunk to `dim`."""
+    return nn.Sequential(conv_bn(channels, dim, 1), conv_bn(dim, dim, 3), conv_bn(dim, dim, 3))
 
 
 def loss(logits: Tensors, sample: Tensors, weights: Mapping[str, float] = {}) -> Tensor:
@@ -249,7 +271,8 @@ def intended(states: Sequence[Tensors], initial: object) -> dict[str, Tensor]:
     The RGB trunk is from pretrain_rgb, everything else from pretrain_flow.
     """
     rgb, flow = states
-    return {key: (rgb if key.startswith("rgb.") else flow)[key] for key in flow}
+    rgb_trunk = {key: value for key, value in rgb.items() if key.startswith("rgb.")}
+    return rgb_trunk | {key: value for key, value in flow.items() if not key.startswith("rgb.")}
 
 
 def published(states: Sequence[Tensors], initial: object) -> dict[str, Tensor]:
@@ -260,5 +283,6 @@ def published(states: Sequence[Tensors], initial: object) -> dict[str, Tensor]:
 build = SMCF
 LOSSES = HEADS
 CHAIN = ("pretrain_rgb", "pretrain_flow", "finetune")
+CPU_CHAIN = ("cpu_pretrain_rgb", "cpu_pretrain_flow", "cpu")
 STAGES = read_stages(__file__, Options)
 PUBLISHED = read_rules(__file__)

@@ -79,7 +79,7 @@ def test_maps_and_features_as_published(
     features = network.features(img)
     assert statistics(features) == pytest.approx(expected["feat/stats"], abs=near(1e-4))
     for name, x in zip(
-        ("relu", *(f"layer{k}" for k in range(1, 5))), _moco.encode(network.encoder, img),
+        ("relu", *(f"layer{k}" for k in range(1, 5))), network.encoder.encode(img),
         strict=True,
     ):  # fmt: skip
         assert statistics(x) == pytest.approx(expected[f"encoder.{name}"], abs=near(1e-4)), name

@@ -62,7 +62,8 @@ def augment_clips(sample: Mapping[str, Tensor]) -> dict[str, Tensor]:
     camera, residual = (x.unflatten(0, sample["img"].shape[:2]) for x in (camera, vectors - camera))
     parts = zip(sample["img"], sample["features"], camera, residual, sample["gt"], strict=True)
     originals = [Clip(*tensors) for tensors in parts]
-    clips, valid = [], sample["valid"].clone()
+    clips = []
+    valid = sample["valid"].clone()
     for number, clip in enumerate(originals):
         if len(originals) > 1 and _uniform(0, 1) < PASTE_SHARE:
             clip = _paste_object(clip, originals[number - 1])
@@ -111,14 +112,17 @@ def _paste_object(clip: Clip, donor: Clip) -> Clip:
     left = round(width * _uniform(-MAX_SHIFT[1], MAX_SHIFT[1]))
     speed_ratio = _measure_speed(clip) / _measure_speed(donor)
     donor = donor.crop(top, left, height, width)
-    own_motion, pasted_motion = clip.residual, donor.residual * speed_ratio
+    own_motion = clip.residual
+    pasted_motion = donor.residual * speed_ratio
     damping = _uniform(0, MAX_DISTRACTOR_SPEED)
     if _uniform(0, 1) < SWAP_SHARE:
-        pasted, gt = donor.gt, donor.gt
+        pasted = donor.gt
+        gt = donor.gt
         own_motion = torch.lerp(own_motion, damping * own_motion, _spread_mask(clip.gt))
         flow_weight = _spread_mask(pasted)
     else:
-        pasted, gt = donor.gt * (1 - clip.gt), clip.gt
+        pasted = donor.gt * (1 - clip.gt)
+        gt = clip.gt
         pasted_motion = damping * pasted_motion
         flow_weight = F.avg_pool2d(pasted, 2)
     token_weight = F.avg_pool2d(pasted, pasted.shape[-1] // width).sqrt()

@@ -7,38 +7,15 @@ import torch
 import torch.nn.functional as F
 from torch import Tensor, nn
 
-from vsodpipe.models.networks import _dinov2, _downloads
+from vsodpipe.models.networks import _dinov2
 from vsodpipe.models.networks._blocks import conv_bn_relu
 from vsodpipe.models.networks._dbsnet import motion_cues
-
-TOKEN_STRIDE = 16
-"""Pixels of the input along a token."""
-FEATURE_CHANNELS = len(_dinov2.LAYERS) * _dinov2.WIDTH
-FEATURE_DROPOUT = 0.15
-"""Share of the feature channels that training hides."""
-
-
-class FrozenDino(nn.Module):
-    """DINOv2-small. It has no parameters of its own, so checkpoints stay small."""
-
-    provenance = {
-        "weights": _downloads.DINO,
-        "weights_sha256": _downloads.SHA256[_downloads.DINO],
-        "layers": list(_dinov2.LAYERS),
-        "stride": TOKEN_STRIDE,
-    }
-    """What a store notes about the features."""
-
-    def forward(self, img: Tensor) -> Tensor:
-        """Map frames (N, 3, H, W) in 0..1 to features (N, FEATURE_CHANNELS, r, c)."""
-        size = [side // TOKEN_STRIDE * _dinov2.PATCH for side in img.shape[-2:]]
-        return _dinov2.tokens(F.interpolate(img.float(), size, mode="bilinear", antialias=True))
-
-
-def downsample(c_in: int, c_out: int) -> nn.Sequential:
-    """Return a convolution with stride 2, batch norm and ReLU."""
-    conv = nn.Conv2d(c_in, c_out, 3, 2, 1, bias=False)
-    return nn.Sequential(conv, nn.BatchNorm2d(c_out), nn.ReLU(inplace=True))
+from vsodpipe.models.networks._dinov2_features import (
+    FEATURE_CHANNELS,
+    FEATURE_DROPOUT,
+    TOKEN_STRIDE,
+    build_downsampling,
+)
 
 
 class AppearanceEncoder(nn.Module):
@@ -46,15 +23,17 @@ class AppearanceEncoder(nn.Module):
 
     def __init__(self, dim: int) -> None:
         super().__init__()
-        self.stem4 = nn.Sequential(downsample(3, dim // 2), downsample(dim // 2, dim))
-        self.stem8 = downsample(dim, dim)
+        self.stem4 = nn.Sequential(
+            build_downsampling(3, dim // 2), build_downsampling(dim // 2, dim)
+        )
+        self.stem8 = build_downsampling(dim, dim)
         self.project = nn.Sequential(
             nn.Dropout2d(FEATURE_DROPOUT), conv_bn_relu(FEATURE_CHANNELS, 4 * dim, 1)
         )
         # a token knows where in its patch an edge lies: one vector for each quarter
         self.to8 = nn.Sequential(nn.Conv2d(4 * dim, 4 * dim, 1), nn.PixelShuffle(2))
         self.to16 = conv_bn_relu(4 * dim, dim, 3)
-        self.to32 = downsample(4 * dim, dim)
+        self.to32 = build_downsampling(4 * dim, dim)
 
     def forward(self, img: Tensor, features: Tensor) -> list[Tensor]:
         """Map frames (N, 3, H, W) and their features to four maps of C channels."""
@@ -68,11 +47,11 @@ class MotionEncoder(nn.Module):
 
     def __init__(self, dim: int) -> None:
         super().__init__()
-        self.to4 = downsample(motion_cues.CUE_CHANNELS, dim)
-        self.to8 = downsample(dim, dim)
-        self.to16 = downsample(dim, dim)
+        self.to4 = build_downsampling(motion_cues.CUE_CHANNELS, dim)
+        self.to8 = build_downsampling(dim, dim)
+        self.to16 = build_downsampling(dim, dim)
         self.merge = conv_bn_relu(dim + 2 * len(motion_cues.AFFINITY_TEMPERATURES), dim, 3)
-        self.to32 = nn.Sequential(downsample(dim, dim), conv_bn_relu(dim, dim, 3))
+        self.to32 = nn.Sequential(build_downsampling(dim, dim), conv_bn_relu(dim, dim, 3))
 
     def forward(self, flow: Tensor, features: Tensor) -> list[Tensor]:
         """Map flow (see `motion_cues.to_vectors`) and the frames' features to four maps."""

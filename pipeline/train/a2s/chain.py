@@ -1,4 +1,4 @@
-"""Run all steps of A2S-v2, from unlabelled pictures to scores.
+"""Run all steps of A2S-v2, from unlabelled images to scores.
 
     RUN/stage1/        a2s, trained on the data of all given tasks (`o`, `cdot`)
     RUN/pseudo-o/      its pseudo labels for the training sets of a task
@@ -12,6 +12,7 @@ call continues an interrupted run.
 
 import json
 import os
+from collections.abc import Mapping
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -21,7 +22,7 @@ from vsodpipe.errors import DataError, Interrupted, UsageError, VsodpipeError, s
 from vsodpipe.io import derived
 from vsodpipe.io.files import read_bytes, read_json, remove, write_bytes
 from vsodpipe.manifest.open import open_manifest
-from vsodpipe.manifest.schema import Source, read_manifest, require_flow
+from vsodpipe.manifest.schema import Source, Split, Video, read_manifest, require_flow
 from vsodpipe.models import checkpoint, recipe
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.models.choose import check_losses, choose_stages
@@ -39,7 +40,12 @@ from vsodpipe.train import continuing, job, run_folder
 from vsodpipe.train.a2s import pseudo_labels
 
 NAME = "a2s-v2"
-RECORD, SCORES = "chain.json", "scores.json"
+RECORD = "chain.json"
+SCORES = "scores.json"
+MOCO = "moco_v2_200ep_pretrain.pth.tar"
+"""The file of the published backbone weights."""
+CPU_STAGE = "cpu"
+"""The stage of all three networks that runs by default without a GPU."""
 OF_LABELS = "relabel_from"
 """Recipe key that only applies to stage 2, since stage 1 has no labels."""
 
@@ -51,7 +57,7 @@ class ChainOptions:
     task: str
     """Task letters; several train stage 1 jointly."""
     stage: str | None = None
-    """Replaces the stage of the task: msra or debug."""
+    """Replaces the stage of the task: cpu, msra or debug."""
     assignments: tuple[str, ...] = ()
     """Recipe changes for both stages, as for --set."""
     backbone_weights: str | None = None
@@ -88,10 +94,13 @@ def run(options: job.TrainOptions, reporter: Reporter) -> Outcome:
     if options.resume and options.chooses:
         raise UsageError("--resume uses the saved options of the run. Remove the other options.")
     settings = started(options.resume) if options.resume else _settings(options)
-    folder, device = options.folder(f"{NAME}-{settings.task}"), devices.resolve(options.device)
+    folder = options.folder(f"{NAME}-{settings.task}")
+    device = devices.resolve(options.device)
     source = options.manifest
     if isinstance(source, str):
         source = open_manifest(source, reporter)
+    if not (options.resume or options.changes_recipe):
+        settings = _choose_default_stage(options, settings, folder, device, reporter)
     chain = Chain(settings, source, folder, device, options.workers, tuple(options.log))
     if not (options.resume or options.run) and (interrupted := _find_interrupted(chain)):
         options.name_interrupted(interrupted, reporter)
@@ -111,7 +120,7 @@ def run(options: job.TrainOptions, reporter: Reporter) -> Outcome:
 def _settings(options: job.TrainOptions) -> ChainOptions:
     if len(options.stage) > 1:
         stages = ", ".join(options.stage)
-        raise UsageError(f"--stage: a2s-v2 takes either msra or debug, got {stages}.")
+        raise UsageError(f"--stage: a2s-v2 takes one of cpu, msra and debug, got {stages}.")
     if options.task is None:
         raise UsageError(
             "a2s-v2 needs --task: c (RGB), d (RGB-D), o (video), t (RGB-T), or cdot for all."
@@ -121,6 +130,23 @@ def _settings(options: job.TrainOptions) -> ChainOptions:
         weights = str(file.absolute())  # --resume may run in another folder
     stage = next(iter(options.stage), None)
     return ChainOptions(options.task, stage, tuple(options.assignments), weights)
+
+
+def _choose_default_stage(
+    options: job.TrainOptions, settings: ChainOptions, run: Path, device: str, reporter: Reporter
+) -> ChainOptions:
+    """Return `settings` with `CPU_STAGE` on a CPU. A started run keeps its choice on any device."""
+    if (run / RECORD).is_file():
+        is_cpu_run = started(run).stage == CPU_STAGE
+        return replace(settings, stage=CPU_STAGE) if is_cpu_run else settings
+    if device != "cpu":
+        return settings
+    command = options.command("train", NAME, "--task", settings.task, "--backbone-weights", MOCO)
+    reporter.say(
+        f"No GPU in use, so {NAME} trains its stage {CPU_STAGE}, behind a frozen DINOv2. The "
+        f"paper's recipe takes days on a CPU: {command}"
+    )
+    return replace(settings, stage=CPU_STAGE)
 
 
 def started(run: Path) -> ChainOptions:
@@ -133,7 +159,7 @@ def started(run: Path) -> ChainOptions:
 
 
 def execute(chain: Chain, reporter: Reporter) -> dict[str, Any]:
-    """Run all unfinished parts; return the scores by task, method and data set.
+    """Run all unfinished parts; return the scores by task, method and dataset.
 
     A new run that fails before its first step leaves no files. Raises UsageError for a run folder
     with other contents, and DataError if the manifest lacks training data of the task or the second
@@ -145,10 +171,10 @@ def execute(chain: Chain, reporter: Reporter) -> dict[str, Any]:
     check_losses("a2s", [first])
     for letter, stage in second.items():
         check_losses(a2s_tasks.TASKS[letter].network, [stage])
-    if first.network.backbone_weights is None:
+    if first.network.encoder == "resnet" and first.network.backbone_weights is None:
         reporter.warn(
             "both stages start from random weights; the paper starts from MoCo-v2: "
-            "--backbone-weights moco_v2_200ep_pretrain.pth.tar"
+            f"--backbone-weights {MOCO}"
         )
     for letter in letters:
         _check_second(chain, letter)
@@ -163,24 +189,46 @@ def execute(chain: Chain, reporter: Reporter) -> dict[str, Any]:
     for letter in letters:
         originals = [n for n in _sets(chain.options, letter) if n in chain.source.names()]
         out = chain.run / f"pseudo-{letter}"
+        stage = second[letter]
+        anchors = _select_anchors(chain.source, originals, stage.data.anchor_stride)
         options = pseudo_labels.LabelOptions(
             checkpoint=teacher.file,
-            manifest=chain.source,
+            manifest=anchors,
             out=out,
             dataset=originals,
             device=chain.device,
         )
         labelled = read_manifest(Path(pseudo_labels.run(options, reporter).value["manifest"]))
-        stage = second[letter]
-        stage = replace(stage, data=replace(stage.data, datasets=tuple(labelled.names())))
+        data = replace(stage.data, datasets=tuple(labelled.names()), anchor_stride={})
+        stage = replace(stage, data=data)
         if stage.data.source == "store":
             for name, original in zip(labelled.names(), originals, strict=True):
                 _pack(chain.source, original, labelled, name, out / f"{name}.zarr", reporter)
-        model, run = a2s_tasks.TASKS[letter].network, chain.run / f"stage2-{letter}"
+        model = a2s_tasks.TASKS[letter].network
+        run = chain.run / f"stage2-{letter}"
         student = _trained(chain, model, stage, labelled, run, reporter)
-        scores[letter] = _scores(chain, letter, student, out, run, reporter)
+        scores[letter] = _scores(
+            replace(chain, source=anchors), letter, student, out, run, reporter
+        )
     write_bytes(chain.run / SCORES, json.dumps(scores, indent=1).encode() + b"\n")
     return scores
+
+
+def _select_anchors(source: Source, datasets: list[str], strides: Mapping[str, int]) -> Source:
+    """Return `source` with only the frames of `datasets` that stage 2 trains on.
+
+    `strides` is its `data.anchor_stride`. Labelling the other frames would be wasted time.
+    """
+
+    def thin_videos(split: Split) -> dict[str, tuple[Video, ...]]:
+        stride = strides.get(a2s_tasks.stage2_name(split.dataset), 1)
+        if stride == 1 or split.dataset not in datasets:
+            return {}
+        changes = ({"frames": video.frames[::stride], "contents": None} for video in split.videos)
+        pairs = zip(split.videos, changes, strict=True)
+        return {"videos": tuple(video.model_copy(update=change) for video, change in pairs)}
+
+    return replace(source, manifest=source.manifest.updated(thin_videos))
 
 
 def _letters(chain: Chain) -> list[str]:
@@ -225,7 +273,8 @@ def _stage2(options: ChainOptions, letter: str) -> recipe.Stage:
 
 def _check_second(chain: Chain, letter: str) -> None:
     """Raise DataError if a frame lacks the second input, since stage 2 would fail hours later."""
-    task, source = a2s_tasks.TASKS[letter], chain.source
+    task = a2s_tasks.TASKS[letter]
+    source = chain.source
     if task.second is None:
         return
     names = (*_sets(chain.options, letter), *task.test)
@@ -305,7 +354,8 @@ def _scores(
     chain: Chain, letter: str, student: Checkpoint, labels: Path, run: Path, reporter: Reporter
 ) -> dict[str, Any]:
     """Score the pseudo labels and stage 2 with protocol a2s, where masks exist."""
-    source, record = chain.source, run / "scores-a2s.json"
+    source = chain.source
+    record = run / "scores-a2s.json"
     digest = run_folder.sha256(student.file)
     if record.is_file() and (earlier := read_json(record)).get("weights_sha256") == digest:
         reporter.say(f"{record} is finished.")

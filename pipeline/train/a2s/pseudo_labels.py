@@ -1,7 +1,7 @@
-"""Write the predictions of a network for its training data as a labelled data set.
+"""Write the predictions of a network for its training data as a labelled dataset.
 
 OUT/labels/DUTS_train/      the labels, as from `vsodpipe test --crf`
-OUT/DUTS_pseudo/            a data set: links to the pictures, with the labels as masks
+OUT/DUTS_pseudo/            a dataset: links to the images, with the labels as masks
 OUT/pseudo.json             its manifest
 OUT/provenance.json         their origin: checkpoint, CRF and source data
 """
@@ -29,7 +29,9 @@ from vsodpipe.predict import job as predict_job
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 
-LABELS, RECORD, NAME = "labels", "provenance.json", "pseudo"
+LABELS = "labels"
+RECORD = "provenance.json"
+NAME = "pseudo"
 FOLDERS = {"img": "RGB", "flow": "FLOW", "depth": "DEPTH", "thermal": "THERMAL"}
 
 
@@ -42,7 +44,7 @@ class LabelOptions:
     out: Path
     task: str | None = None
     dataset: Sequence[str] = ()
-    """Data sets of the manifest, instead of those of `task`."""
+    """Datasets of the manifest, instead of those of `task`."""
     crf: str = "a2s"
     batch: int = 0
     device: str = "auto"
@@ -55,7 +57,8 @@ def run(options: LabelOptions, reporter: Reporter) -> Outcome:
     Finished labels are kept, and unfinished ones are continued. Raises UsageError for data at a
     URL, and DataError if the folder has other files, or labels of other weights without `force`.
     """
-    task, source = options.task, options.manifest
+    task = options.task
+    source = options.manifest
     if (task is None) == (not options.dataset):
         raise UsageError("choose what to label with either --task or --dataset.")
     saved = checkpoint.read(options.checkpoint, "a2s")
@@ -108,7 +111,7 @@ def run(options: LabelOptions, reporter: Reporter) -> Outcome:
 
 
 def provenance(saved: Checkpoint, source: Source, datasets: list[str], parameters: str) -> Record:
-    """Return everything that affects the labels: weights, CRF and picture contents."""
+    """Return everything that affects the labels: weights, CRF and image contents."""
     settings = {
         "model": saved.model,
         "stage": saved.stage.name,
@@ -123,7 +126,7 @@ def provenance(saved: Checkpoint, source: Source, datasets: list[str], parameter
 
 
 def _inputs(source: Source, datasets: list[str]) -> dict[str, str]:
-    """Return the digests of all pictures of the data sets."""
+    """Return the digests of all images of the datasets."""
     return {
         f"{name}/{video}/{key}": digest
         for name in datasets
@@ -133,8 +136,9 @@ def _inputs(source: Source, datasets: list[str]) -> dict[str, str]:
 
 
 def _data_set(source: Source, split: Split, draft: Path) -> Split:
-    """Write a labelled copy of one training set: links to pictures, and copies of labels."""
-    labels, target = draft / LABELS / split.dataset, draft / a2s_tasks.stage2_name(split.dataset)
+    """Write a labelled copy of one training set: links to images, and copies of labels."""
+    labels = draft / LABELS / split.dataset
+    target = draft / a2s_tasks.stage2_name(split.dataset)
     with replacing(target) as partial:
         videos = [_video(source, v, labels, partial, target.name) for v in split.videos]
     return split.model_copy(
