@@ -50,10 +50,11 @@ class Interrupted(VsodpipeError):
 
 
 _NOT_THE_USER = (errno.ENOSPC, errno.EDQUOT, errno.EIO, errno.EMFILE)
+"""Write errors that the system causes, not a wrong path."""
 
 
 def unwritable(path: object, error: OSError) -> VsodpipeError:
-    """Return the error for a `path` that could not be written."""
+    """Return the error for a `path` that could not be written because of `error`."""
     in_the_way = error.errno in (errno.EEXIST, errno.ENOTDIR)
     reason = "a file is in the way" if in_the_way else error.strerror or error
     message = f"{path}: cannot be written: {reason}."
@@ -68,60 +69,66 @@ def unwritable(path: object, error: OSError) -> VsodpipeError:
 
 
 def unknown(kind: str, name: object, known: Iterable[str]) -> UsageError:
-    """Return the error for an unknown `name`, with the most similar of the `known` ones."""
+    """Return the error for an unknown `name` of some `kind`, such as "engine".
+
+    The message lists the `known` names and suggests the most similar one.
+    """
     names = sorted(known)
     hint = similar(name, names)
     return UsageError(f"unknown {kind} {name!r}.{hint} Known: {few(names, 60) or 'none'}.")
 
 
 def similar(name: object, names: Sequence[str]) -> str:
-    """Return ` Did you mean NAME?` for the most similar of `names`, or an empty text."""
-    near = get_close_matches(str(name).lower(), [n.lower() for n in names], n=1, cutoff=0.5)
-    return next((f" Did you mean {n}?" for n in names if near and n.lower() == near[0]), "")
+    """Return ` Did you mean X?` for the one of `names` most similar to `name`, else ""."""
+    closest = get_close_matches(str(name).lower(), [n.lower() for n in names], n=1, cutoff=0.5)
+    return next((f" Did you mean {n}?" for n in names if closest and n.lower() == closest[0]), "")
 
 
 def check_whole(name: str, value: object, least: int) -> None:
-    """Raise UsageError unless the argument `name` is an integer of at least `least`."""
+    """Raise UsageError unless `value`, the argument `name`, is an integer of at least `least`."""
     if not isinstance(value, Integral) or isinstance(value, bool) or value < least:
         raise UsageError(f"{name}: expected an integer of at least {least}, got {value!r}.")
 
 
 def check_path(name: str, value: object, expected: str) -> None:
-    """Raise UsageError unless the argument `name` is a path; `expected` describes the file."""
+    """Raise UsageError unless `value`, the argument `name`, is a path.
+
+    `expected` describes the file in the message.
+    """
     if not isinstance(value, (str, os.PathLike)) or not isinstance(os.fspath(value), str):
         raise UsageError(f"{name}: expected {expected}, got {value!r}.")
 
 
 def check_suffix(option: str, file: Path, suffixes: Sequence[str]) -> None:
-    """Raise UsageError unless the `file` that an option names has one of these suffixes."""
+    """Raise UsageError unless `file`, the value of `option`, ends in one of `suffixes`."""
     if file.suffix.lower() not in suffixes:
         raise UsageError(f"{option} {file}: expected a file ending in {', '.join(suffixes)}.")
 
 
 def names_of(name: str, value: Any, example: str) -> list[str]:
-    """Return the argument `name`, one string or several, as a list.
+    """Return `value`, one string or several, as a list.
 
-    Raises UsageError for anything else.
+    Raises UsageError for anything else, with the argument's `name` and a valid `example`.
     """
-    found = [value] if isinstance(value, str) else value
-    if not isinstance(found, Iterable) or not all(isinstance(one, str) for one in found):
+    names = [value] if isinstance(value, str) else value
+    if not isinstance(names, Iterable) or not all(isinstance(item, str) for item in names):
         raise UsageError(f"{name}: expected strings, such as {example}, got {value!r}.")
-    return list(found)
+    return list(names)
 
 
 def few(names: Sequence[str], most: int = 5) -> str:
-    """Return the first names of a list: `a, b and 3 more`."""
+    """Join up to `most` of the `names` for a message: `a, b and 3 more`."""
     more = f" and {len(names) - most} more" if len(names) > most else ""
     return ", ".join(names[:most]) + more
 
 
 def counted(number: int, noun: str) -> str:
-    """Return `1 frame`, `2 frames` and so on."""
+    """Return `number` and `noun` in singular or plural: `1 frame`, `2 frames`."""
     return f"{number} {noun}" if number == 1 else f"{number} {noun}s"
 
 
 def shell(*words: object) -> str:
-    """Return a command to copy and paste, quoted, with unprintable characters escaped.
+    """Join `words` to a shell command, quoted and with unprintable characters escaped.
 
     Every command in a message or record is written with this function.
     """
@@ -131,6 +138,7 @@ def shell(*words: object) -> str:
 
 
 def _escaped(word: str) -> str:
+    """Quote a word as `$'...'`, in which the shell expands escape sequences."""
     characters = (
         chr(byte) if 32 <= byte < 127 and byte not in b"'\\" else f"\\x{byte:02x}"
         for byte in os.fsencode(word)

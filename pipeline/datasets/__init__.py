@@ -1,1 +1,1 @@
-"""Which data sets there are, where they lie, and which of their files is which frame."""
+"""Which datasets exist, where they are, and which of their files is which frame."""

@@ -17,10 +17,13 @@ from vsodpipe.errors import DataError, unknown
 from vsodpipe.io.text import cells, name_key, parse_toml, read_text, rows
 
 KINDS = ("video", "image")
+"""Kinds of datasets: videos or still images."""
 RULES = ("objects", "soft", "half", "maximum", "union", "lossy", "fbms")
 """The mask rules, described in `importing/mask_rules.py`."""
 PRIVATE = "cards"
 """Folder of the data root with private cards."""
+_RESERVED_FIELDS = {"key", "file"}
+"""Fields of `Card` that come from its file name, not from its text."""
 
 
 @with_config(ConfigDict(extra="forbid"))
@@ -110,14 +113,14 @@ class Card:
     def auxiliary(self) -> tuple[str, ...]:
         """The inputs besides the pictures: depth, thermal."""
         kinds = ("depth", "thermal")
-        return tuple(k for k in kinds if any(getattr(raw, k) for raw in self.layouts))
+        return tuple(k for k in kinds if any(getattr(layout, k) for layout in self.layouts))
 
 
 _CARD = TypeAdapter(Card)
 
 
 def listed_videos(file: Path, videos: Collection[str]) -> list[str]:
-    """Return the videos on the list of a split, spelled like those of `videos` that it names.
+    """Return the videos in the split list `file`, spelled as in `videos` where they match.
 
     Its rows are names or paths of a frame, alone or followed by others.
     """
@@ -141,9 +144,10 @@ def parse(key: str, text: str, place: str, file: Path | None = None) -> Card:
     """
     values = parse_toml(text, place)
     try:
-        for reserved in values.keys() & {"key", "file"}:
+        for reserved in values.keys() & _RESERVED_FIELDS:
             raise DataError(f"{place}: not a valid card: unknown field {reserved}. Remove it.")
-        if isinstance(splits := values.get("splits", {}), dict):
+        splits = values.get("splits", {})
+        if isinstance(splits, dict):
             values["splits"] = {name: _split(split) for name, split in splits.items()}
         card = _CARD.validate_python({**values, "key": key, "file": file})
     except ValidationError as error:
@@ -156,6 +160,7 @@ def parse(key: str, text: str, place: str, file: Path | None = None) -> Card:
 
 
 def _split(values: Any) -> Any:
+    """Return the TOML table of a split with `videos` as a dict, and the counts that follow."""
     videos = values.get("videos", {}) if isinstance(values, dict) else None
     if isinstance(videos, list) and all(isinstance(name, str) for name in videos):
         videos = dict.fromkeys(videos)
@@ -177,7 +182,7 @@ def _fault(error: ValidationError) -> str:
     if first["type"] == "unexpected_keyword_argument":
         *above, name = first["loc"]
         kind = DownloadLayout if "layouts" in above else CardSplit if "splits" in above else Card
-        names = {field.name for field in fields(kind)} - {"key", "file"}
+        names = {field.name for field in fields(kind)} - _RESERVED_FIELDS
         hint = str(unknown("field", str(name), names))
         return f"at {where}: {hint.rstrip('.')}"
     return f"at {where}: {first['msg']}"
@@ -193,9 +198,9 @@ def _problem(card: Card) -> str | None:
         return "splits is missing"
     if card.step < 1:
         return f"step {card.step} is below 1"
-    for raw in card.layouts:
-        if raw.mask not in RULES:
-            return f"mask {raw.mask!r}: expected one of {', '.join(RULES)}"
+    for layout in card.layouts:
+        if layout.mask not in RULES:
+            return f"mask {layout.mask!r}: expected one of {', '.join(RULES)}"
     for split in card.splits:
         if any(mark in card.dataset(split) for mark in "/\\\0") or card.name.startswith("."):
             return f"name and split give {card.dataset(split)!r}, which is not a valid folder name"
@@ -240,7 +245,8 @@ def cards(root: Path | None = None) -> dict[str, Card]:
     owners: dict[str, Card] = {}
     for card in by_key.values():  # the private ones are last
         for dataset in map(card.dataset, card.splits):
-            if (first := owners.setdefault(dataset, card)) is not card:
+            first = owners.setdefault(dataset, card)
+            if first is not card:
                 raise DataError(
                     f"{card.file}: {dataset} is already defined by card {first.key}. Choose "
                     "another name."
@@ -249,14 +255,17 @@ def cards(root: Path | None = None) -> dict[str, Card]:
 
 
 def card_of(dataset: str, root: Path | None = None) -> tuple[Card, str] | None:
-    """Return the card and the split of a data set, None if it has no card."""
+    """Return the card and the split of `dataset`, None if it has no card; `root` as in `cards`."""
     return owner(dataset, cards(root))
 
 
 def owner(dataset: str, known: Mapping[str, Card]) -> tuple[Card, str] | None:
-    """Return the card and the split of a data set, from the `known` cards."""
-    named = ((card, split) for card in known.values() for split in card.splits)
-    return next(((c, s) for c, s in named if c.dataset(s) == dataset), None)
+    """Return the card and the split of `dataset`, from the `known` cards."""
+    for card in known.values():
+        for split in card.splits:
+            if card.dataset(split) == dataset:
+                return card, split
+    return None
 
 
 def facts(card: Card) -> dict[str, Any]:

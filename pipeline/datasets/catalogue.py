@@ -60,7 +60,7 @@ class VideoFiles:
         return self.flow_base / self.flow_inner
 
     def flow_beside(self, suffix: str) -> Path:
-        """Return the folder of another flow format, such as `_FLO`."""
+        """Return the folder of another flow format, given its `suffix`, such as `_FLO`."""
         if self.flow_is_here:
             return self.flow_folder
         return self.flow_base.with_name(self.flow_base.name + suffix) / self.flow_inner
@@ -101,10 +101,7 @@ class VideoLayout:
         """
         if self.gt is None:
             return None
-        first, _, rest = self.gt.partition("/")
-        base, inner = folder / first, rest.format(video=video)
-        if first == "{video}":
-            base, inner = folder / video / rest, ""
+        base, inner = _expand_pattern(self.gt, folder, video)
         if is_folder(base):
             return base / inner
         candidates = sorted(p for p in folders.called(base.parent, "gt") if pictures(p / inner))
@@ -120,18 +117,23 @@ class VideoLayout:
 
         If the usual folder does not exist, one with a similar name is used, such as `optical_flow`.
         """
-        first, _, rest = self.flow.partition("/")
-        base, inner = folder / first, rest.format(video=video)
-        if first == "{video}":
-            base, inner = folder / video / rest, ""
+        base, inner = _expand_pattern(self.flow, folder, video)
         if not base.exists():
             alternatives = folders.called(base.parent, "flow")
             base = alternatives[0] if len(alternatives) == 1 else base
         return base, inner
 
 
+def _expand_pattern(pattern: str, folder: Path, video: str) -> tuple[Path, str]:
+    """Return the folder named after the kind of files, such as GT, and the video's path in it."""
+    first, _, rest = pattern.partition("/")
+    if first == "{video}":
+        return folder / video / rest, ""
+    return folder / first, rest.format(video=video)
+
+
 LAYOUTS = tuple(VideoLayout(**layout) for layout in NAMES["layouts"])
-"""The usual ones; the first is ours."""
+"""The common layouts; vsodpipe writes the first."""
 
 RESOLUTIONS = ("JPEGImages/480p", "JPEGImages/Full-Resolution", "JPEGImages/1080p")
 """Folders of DAVIS that hold the videos, and are not videos themselves."""
@@ -145,10 +147,10 @@ def data_root(data: Path | None) -> Path:
 
 
 def data_option(root: str | Path) -> tuple[str, ...]:
-    """Return the option that leads a proposed command to a data root, () for the usual one."""
+    """Return the `--data` option for a suggested command, () if `root` is the default."""
     root = str(root)
-    usual = "://" in root or Path(root).resolve() == data_root(None).resolve()
-    return () if usual else ("--data", root)
+    is_default = "://" in root or Path(root).resolve() == data_root(None).resolve()
+    return () if is_default else ("--data", root)
 
 
 def cards_root(root: str) -> Path:
@@ -160,7 +162,7 @@ def cards_root(root: str) -> Path:
 
 
 def present(root: Path) -> list[str]:
-    """Return the names of the data sets in the data root, in natural order."""
+    """Return the names of the datasets in the data root `root`, in natural order."""
     names = []
     for path in entries(root):
         try:
@@ -173,7 +175,7 @@ def present(root: Path) -> list[str]:
 
 
 def find(name: str, root: Path, *, matched: bool = True) -> Dataset:
-    """Return the data set `name` of the data root, or else the folder or video file at this path.
+    """Return the dataset `name` in `root`, or else the folder or video file at this path.
 
     `./cam` is always the path. Unless masks are to be `matched` to frames, each video only has a
     list of them. Raises UsageError if nothing is found, DataError if files do not match.
@@ -181,8 +183,10 @@ def find(name: str, root: Path, *, matched: bool = True) -> Dataset:
     if not name:
         raise UsageError("'': expected the name of a data set, or a path.")
     path = Path(name)
-    if is_bare(name) and is_folder(folder := in_root(path.name, root)):
-        return _scan(folder, path.name)
+    if is_bare(name):
+        folder = in_root(path.name, root)
+        if is_folder(folder):
+            return _scan(folder, path.name)
     if path.name in ("", ".."):  # these paths do not end in a name
         path = path.resolve()
     if is_folder(path):
@@ -195,7 +199,7 @@ def find(name: str, root: Path, *, matched: bool = True) -> Dataset:
 
 
 def in_root(name: str, root: Path) -> Path:
-    """Return the folder of data set `name`; its accents may be composed in another way."""
+    """Return the folder of the dataset `name` in `root`, whatever its Unicode normalisation."""
     if name.isascii() or (root / name).exists():
         return root / name
     alike = (path for path in entries(root) if name_key(path.name) == name_key(name))
@@ -208,6 +212,7 @@ def is_bare(name: str) -> bool:
 
 
 def _missing(name: str, root: Path) -> UsageError:
+    """Return the error for a dataset that was not found, with the way to get it."""
     if "://" in name:
         return UsageError(f"{name}: expected a local file or folder. Download it first.")
     installed = present(root)
@@ -254,7 +259,7 @@ def layout_of(folder: Path) -> VideoLayout | None:
 
 
 def video_names(folder: Path, layout: VideoLayout) -> list[str]:
-    """Return the names of the videos in `folder`, in natural order."""
+    """Return the names of the videos of `layout` in `folder`, in natural order."""
     names = _names(folder, layout)
     return [n for n in names if layout.img.format(video=n) not in RESOLUTIONS]
 
@@ -270,10 +275,12 @@ def _names(folder: Path, layout: VideoLayout) -> list[str]:
 
 
 def _scan(folder: Path, name: str, matched: bool = True) -> Dataset:
-    if (mark := folder / folders.UNFINISHED).is_file():
+    """Detect the layout of `folder` and return its videos. Raises DataError if it has none."""
+    marker = folder / folders.UNFINISHED
+    if marker.is_file():
         raise DataError(
             f"{folder}: the import did not finish, so videos may be missing. Run it again, or "
-            f"delete {mark} to use the data set as it is."
+            f"delete {marker} to use the data set as it is."
         )
     if is_of_pictures(folder, name):
         return Dataset(name, folder, pictures_of(folder))
@@ -301,13 +308,13 @@ def of_frames(folder: Path, frames: dict[str, Path], name: str) -> Dataset:
 
 
 def is_of_pictures(folder: Path, name: str) -> bool:
-    """Return whether `folder` has still pictures, according to its card."""
+    """Return whether `folder` has still images, according to the card of the dataset `name`."""
     owner = card_of(name, folder.parent)
     return owner is not None and owner[0].kind == "image" and bool(pictures(folder / "RGB"))
 
 
 def pictures_of(folder: Path) -> tuple[VideoFiles, ...]:
-    """Return each still picture as a video of one frame, since each has its own size and flow."""
+    """Return each still image in `folder` as a video of one frame, with its own size and flow."""
     inputs: dict[str, dict[str, Path]] = {}
     for kind in ("RGB", "GT", "DEPTH", "THERMAL"):
         files = pictures(folder / kind)
@@ -315,15 +322,21 @@ def pictures_of(folder: Path) -> tuple[VideoFiles, ...]:
         if len(names) < len(files):
             raise DataError(f"{folder / kind}: two pictures have the same name. Remove one.")
         matches = frame_names.match(inputs.get("RGB", names), names, stills=True).frames
-        inputs[kind] = {picture: names[name] for name, picture in matches.items()}
-    gt, depth, thermal = inputs["GT"], inputs["DEPTH"], inputs["THERMAL"]
+        inputs[kind] = {frame_name: names[name] for name, frame_name in matches.items()}
     with_flow = {path.name for path in entries(folder / "FLOW")}
     videos = []
-    for n in sorted(inputs["RGB"], key=io_images.natural_key):
-        place = folder / "FLOW" / n
-        flow = next(iter(_flow_files(place)), None) if n in with_flow else None
-        frame = FrameFiles(n, inputs["RGB"][n], gt.get(n), flow, depth.get(n), thermal.get(n))
-        videos.append(VideoFiles(n, folder / "FLOW", n, (frame,)))
+    for image_name in sorted(inputs["RGB"], key=io_images.natural_key):
+        flow_folder = folder / "FLOW" / image_name
+        flow = next(iter(_flow_files(flow_folder)), None) if image_name in with_flow else None
+        frame = FrameFiles(
+            image_name,
+            img=inputs["RGB"][image_name],
+            gt=inputs["GT"].get(image_name),
+            flow=flow,
+            depth=inputs["DEPTH"].get(image_name),
+            thermal=inputs["THERMAL"].get(image_name),
+        )
+        videos.append(VideoFiles(image_name, folder / "FLOW", image_name, (frame,)))
     return tuple(videos)
 
 
@@ -348,7 +361,7 @@ def _check_left_out(folder: Path, layout: VideoLayout, names: list[str]) -> None
 
 
 def read_video(folder: Path, layout: VideoLayout, name: str, matched: bool = True) -> VideoFiles:
-    """Return one video of the data set in `folder`; see `find`.
+    """Return the video `name` of the dataset in `folder`, which has `layout`; see `find`.
 
     Raises DataError if its files do not match.
     """
@@ -357,24 +370,28 @@ def read_video(folder: Path, layout: VideoLayout, name: str, matched: bool = Tru
     if not frames:
         raise DataError(f"{img}: no frames found. Add them, or remove the folder.")
     top = layout.img.split("/")[0]
-    sides = folders.sides_of(img) if top == "{video}" else folders.sides_of(folder / top, name)
+    auxiliary = folders.sides_of(img) if top == "{video}" else folders.sides_of(folder / top, name)
     mask_folder = layout.mask_folder(folder, name)
     masks = pictures(mask_folder) if mask_folder else []
     if matched:
-        sides["gt"], masks = masks, []
+        auxiliary["gt"] = masks
+        masks = []
     base, inner = layout.flow_place(folder, name)
-    files = _frames(frames, sides, _flow_files(base / inner))
+    files = _frames(frames, auxiliary, _flow_files(base / inner))
     return VideoFiles(name, base, inner, files, masks=tuple(masks))
 
 
 def _frames(
-    frames: dict[str, Path], sides: dict[str, list[Path]], flows: list[Path]
+    frames: dict[str, Path], auxiliary: dict[str, list[Path]], flows: list[Path]
 ) -> tuple[FrameFiles, ...]:
+    """Pair the `frames` of a video with their masks, depth, thermal and flow images."""
     kinds = {"gt": "mask", "depth": "depth picture", "thermal": "thermal picture"}
-    beside = {kind: frame_names.paired(frames, files, kinds[kind]) for kind, files in sides.items()}
-    beside["flow"] = frame_names.paired(frames, flows, "flow picture")
+    paired = {
+        kind: frame_names.paired(frames, files, kinds[kind]) for kind, files in auxiliary.items()
+    }
+    paired["flow"] = frame_names.paired(frames, flows, "flow picture")
     return tuple(
-        FrameFiles(name, img, **{kind: files.get(name) for kind, files in beside.items()})
+        FrameFiles(name, img, **{kind: files.get(name) for kind, files in paired.items()})
         for name, img in frames.items()
     )
 

@@ -26,10 +26,11 @@ NEIGHBOUR_WEIGHT = 4.0
 BACKGROUND_BIAS = 0.2
 """Log odds in favour of the background, for areas of the frame that have its colour."""
 ITERATIONS = 12
+"""Iterations of mean-field inference."""
 MAX_UNCERTAIN = 0.03
-"""Share of the object that may be uncertain."""
+"""Largest fraction of the object's pixels that may be uncertain."""
 MIN_IOU = 0.98
-"""Agreement with `read` from which a threshold alone is good enough."""
+"""IoU with `read` above which a threshold alone is good enough."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,24 +41,25 @@ class CutOut:
     uncertain: int
 
 
-def is_lossy(reading: object) -> bool:
-    """Return whether `reading` is that of cut-outs in JPEG or WebP files."""
+def is_lossy(encoding: object) -> bool:
+    """Return whether `encoding` is that of cut-outs in JPEG or WebP files."""
     return (
-        isinstance(reading, masks.Reading)
-        and reading.by == "colour"
-        and reading.foreground == reading.background ^ mask_values.EDGE
+        isinstance(encoding, masks.Reading)
+        and encoding.by == "colour"
+        and encoding.foreground == encoding.background ^ mask_values.EDGE
     )
 
 
-def read(file: str | Path, frame: str | Path, reading: masks.Reading) -> CutOut:
+def read(file: str | Path, frame: str | Path, encoding: masks.Reading) -> CutOut:
     """Return the mask in a cut-out of `frame`. Raises DataError if their sizes differ."""
-    cut, whole = images.read_image(file), images.read_image(frame)
-    images.check_size(file, cut.shape[:2], whole.shape[:2], "like its frame", "Resize it.")
-    background = np.array(list(reading.background.to_bytes(3)), np.float32)
-    is_grey = bool((cut == cut[..., :1]).all())
+    cut_out = images.read_image(file)
+    image = images.read_image(frame)
+    images.check_size(file, cut_out.shape[:2], image.shape[:2], "like its frame", "Resize it.")
+    background = np.array(list(encoding.background.to_bytes(3)), np.float32)
+    is_grey = bool((cut_out == cut_out[..., :1]).all())
     transform = TO_LUMA_CHROMA[: 1 if is_grey else 3].T
-    observed = (cut - background) @ transform
-    expected = (whole - background) @ transform
+    observed = (cut_out - background) @ transform
+    expected = (image - background) @ transform
     to_background = np.square(observed).sum(axis=2)
     to_frame = np.square(observed - expected).sum(axis=2)
     noise = 2 * cv2.blur(np.minimum(to_background, to_frame), (7, 7)) + 1
@@ -73,10 +75,10 @@ def read(file: str | Path, frame: str | Path, reading: masks.Reading) -> CutOut:
 
 
 def check_readable(
-    files: Sequence[str | Path], frames: Sequence[str | Path], reading: masks.Reading
+    files: Sequence[str | Path], frames: Sequence[str | Path], encoding: masks.Reading
 ) -> None:
     """Raise DataError if even their `frames` do not tell where the objects in cut-outs end."""
-    samples = [read(file, frame, reading) for file, frame in _sample_pairs(files, frames)]
+    samples = [read(file, frame, encoding) for file, frame in _sample_pairs(files, frames)]
     area = sum(int(sample.mask.sum()) for sample in samples)
     share = sum(sample.uncertain for sample in samples) / max(area, 1)
     if share > MAX_UNCERTAIN:
@@ -88,12 +90,13 @@ def check_readable(
 
 
 def threshold_iou(
-    files: Sequence[str | Path], frames: Sequence[str | Path], reading: masks.Reading
+    files: Sequence[str | Path], frames: Sequence[str | Path], encoding: masks.Reading
 ) -> float:
-    """Return how well `reading` alone, without the `frames`, finds the masks in cut-outs."""
+    """Return the IoU of the masks that `encoding` alone gives with those that use the `frames`."""
     intersection = union = 0
     for file, frame in _sample_pairs(files, frames):
-        rough, exact = masks.read(file, reading), read(file, frame, reading).mask
+        rough = masks.read(file, encoding)
+        exact = read(file, frame, encoding).mask
         intersection += int((rough & exact).sum())
         union += int((rough | exact).sum())
     return intersection / union if union else 1.0

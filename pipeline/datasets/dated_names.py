@@ -5,6 +5,7 @@ clip 31-12-2025 1.05.12 PM       20251231|clip  13.05.12
 
 import re
 from collections.abc import Sequence
+from dataclasses import dataclass
 from datetime import date
 
 from vsodpipe.errors import DataError
@@ -27,6 +28,17 @@ _HALF_FIRST = re.compile("(?:(上午|午前|오전)|下午|午後|오후) ?([0-9
 """AM and PM before the time, as in Chinese, Japanese and Korean screenshot names."""
 
 
+@dataclass(frozen=True)
+class _Timeline:
+    """The dates of all frames under one order of year, month and day."""
+
+    span: int
+    """Days between the first and the last frame."""
+    names: list[str]
+    """The frames, sorted by date."""
+    dates: dict[str, date]
+
+
 def in_digits(names: Sequence[str]) -> dict[str, str]:
     """Map each name to one that starts with its date, as YYYYMMDD, and has a 24-hour time.
 
@@ -43,24 +55,25 @@ def in_digits(names: Sequence[str]) -> dict[str, str]:
 
 
 def _with_dates_first(texts: dict[str, str]) -> dict[str, str]:
-    places = {name: date_text for name, text in texts.items() if (date_text := _date_in(text))}
-    if len(places) < len(texts):
+    """Move the date of each text to its start, as YYYYMMDD, if all texts have one."""
+    matches = {name: match for name, text in texts.items() if (match := _date_in(text))}
+    if len(matches) < len(texts):
         return texts
-    readings = []
+    candidates = []
     for order in ("ymd", "dmy", "mdy"):
-        dates = {name: day for name, text in places.items() if (day := _read(text, order))}
+        dates = {name: day for name, match in matches.items() if (day := _read(match, order))}
         if len(dates) == len(texts) > 0:
             span = (max(dates.values()) - min(dates.values())).days
-            readings.append((span, sorted(dates, key=dates.__getitem__), dates))
-    if not readings:
+            candidates.append(_Timeline(span, sorted(dates, key=dates.__getitem__), dates))
+    if not candidates:
         return texts
-    span, names, dates = min(readings, key=lambda reading: reading[0])
-    if any(reading[0] == span and reading[1] != names for reading in readings):
+    best = min(candidates, key=lambda candidate: candidate.span)
+    if any(other.span == best.span and other.names != best.names for other in candidates):
         raise DataError(
-            f"{names[0]}, {names[-1]}: the dates in these names may start with the day or the "
-            "month. Rename the frames with the year first, such as 2025-12-31."
+            f"{best.names[0]}, {best.names[-1]}: the dates in these names may start with the day "
+            "or the month. Rename the frames with the year first, such as 2025-12-31."
         )
-    return {name: f"{day:%Y%m%d}|{_without(places[name])}" for name, day in dates.items()}
+    return {name: f"{day:%Y%m%d}|{_without(matches[name])}" for name, day in best.dates.items()}
 
 
 def _date_in(text: str) -> re.Match[str] | None:
@@ -69,16 +82,21 @@ def _date_in(text: str) -> re.Match[str] | None:
     return max(dates, key=lambda one: max(len(part or "") for part in one.groups()), default=None)
 
 
-def _without(found: re.Match[str]) -> str:
-    return f"{found.string[: found.start()]}|{found.string[found.end() :]}"
+def _without(match: re.Match[str]) -> str:
+    return f"{match.string[: match.start()]}|{match.string[match.end() :]}"
 
 
-def _read(found: re.Match[str], order: str) -> date | None:
+def _read(match: re.Match[str], order: str) -> date | None:
     """Return the date, with year, month and day in this order; None if it is not valid."""
-    whole, year_ends = found[5], 4 if order == "ymd" else 2
-    parts = (found[1], found[3], found[4])
-    if whole:
-        parts = (whole[:year_ends], whole[year_ends : year_ends + 2], whole[year_ends + 2 :])
+    digits = match[5]  # eight digits without separators
+    first_width = 4 if order == "ymd" else 2
+    parts = (match[1], match[3], match[4])
+    if digits:
+        parts = (
+            digits[:first_width],
+            digits[first_width : first_width + 2],
+            digits[first_width + 2 :],
+        )
     field = dict(zip(order, parts, strict=True))
     year = int(field["y"]) + (2000 if len(field["y"]) == 2 else 0)
     if len(field["y"]) < max(map(len, parts)) or not 1970 <= year < 2100:
@@ -90,6 +108,7 @@ def _read(found: re.Match[str], order: str) -> date | None:
 
 
 def _with_24_hours(texts: dict[str, str]) -> dict[str, str]:
+    """Convert 12-hour times to 24-hour times, if all texts have one."""
     clocks = [clock for text in texts.values() if (clock := _CLOCK.search(text))]
     # `take 3 pm` is only a time if other names have `am`
     has_both = len({clock[4].lower() for clock in clocks}) == 2
@@ -97,7 +116,7 @@ def _with_24_hours(texts: dict[str, str]) -> dict[str, str]:
     if len(clocks) < len(texts) or not are_clocks or any(not 1 <= int(c[1]) <= 12 for c in clocks):
         return texts
 
-    def in_24_hours(clock: re.Match[str]) -> str:
+    def convert_clock(clock: re.Match[str]) -> str:
         return f"{int(clock[1]) % 12 + 12 * (clock[4] in 'pP'):02d}{clock[2]}"
 
-    return {name: _CLOCK.sub(in_24_hours, text, count=1) for name, text in texts.items()}
+    return {name: _CLOCK.sub(convert_clock, text, count=1) for name, text in texts.items()}

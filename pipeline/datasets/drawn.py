@@ -36,7 +36,7 @@ class DrawnDataset:
     videos: int
     """Videos in the folder."""
     drawn: int
-    """Videos drawn by this run."""
+    """Videos rendered by this run. The name is a key of the JSON output."""
 
 
 def draw(
@@ -50,10 +50,10 @@ def draw(
     processes: int = 1,
     force: bool = False,
 ) -> DrawnDataset:
-    """Draw `videos` training clips as data set `name` in the data root.
+    """Render `videos` training clips as the dataset `name` in the data root `root`.
 
     Each clip has three frames, and a mask for the middle one. With `images`, the name of a dataset,
-    its objects move through the clips. Existing clips are kept, so the same call continues an
+    its objects move through the clips. `processes` is the number of workers. Existing clips are kept, so the same call continues an
     interrupted one or adds more. Raises UsageError if the name is taken, and DataError if the
     folder has other files or, unless `force`, clips of another seed or of other images.
     """
@@ -68,14 +68,14 @@ def draw(
             for path in entries(folder):
                 remove_whole(path)
             write_bytes(folder / RECORD, record.dump())
-        drawn = {path.name for path in entries(folder)}
-        missing = [number for number in range(videos) if f"{number:06d}" not in drawn]
+        existing = {path.name for path in entries(folder)}
+        missing = [number for number in range(videos) if f"{number:06d}" not in existing]
         with unfinished(folder, force=False):
             if missing:
                 where = f"local:{processes}" if processes > 1 else None
                 with (
                     _prepare_renderer(source, seed, folder, reporter) as render,
-                    reporter.task(f"draw {folder.name}", len(missing), "video") as counter,
+                    reporter.task(f"render {folder.name}", len(missing), "video") as counter,
                 ):
                     task = partial(_write, folder, render)
                     for _ in cluster.map_unordered(task, missing, where, say=reporter.say):
@@ -101,7 +101,7 @@ def _textures(folder: Path, reporter: Reporter) -> Iterator[Path]:
     file = folder / ".textures.partial"
     try:
         bank = np.lib.format.open_memmap(file, "w+", np.uint8, BANK)
-        reporter.say(f"drawing {len(bank)} textures first")
+        reporter.say(f"rendering {len(bank)} textures first")
         fill_bank(bank)
         bank.flush()
         yield file.resolve()

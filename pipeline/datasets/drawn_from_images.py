@@ -73,10 +73,10 @@ def render_clip(
 
 @lru_cache(maxsize=512)
 def _load_object(
-    image_file: Path, mask_file: Path, reading: masks.Reading
+    image_file: Path, mask_file: Path, encoding: masks.Reading
 ) -> photographs.Photo | None:
     image = read_image(image_file)
-    mask = masks.read_soft(mask_file, reading)
+    mask = masks.read_soft(mask_file, encoding)
     check_size(mask_file, mask.shape, image.shape[:2], "like its image", "Replace the mask.")
     scale = MAX_SIDE / max(mask.shape)
     if scale < 1:

@@ -28,15 +28,15 @@ def of_folder(folder: Path) -> Tree:
         raise unreadable(error.filename or folder, error) from error
 
     tree: Tree = {}
-    for place, inner, files in os.walk(folder, onerror=refuse, followlinks=True):
-        path = os.path.relpath(place, folder).replace(os.sep, "/") + "/"
+    for current, subfolders, files in os.walk(folder, onerror=refuse, followlinks=True):
+        path = os.path.relpath(current, folder).replace(os.sep, "/") + "/"
         tree["" if path == "./" else path] = _in_order(files)
-        real = f"{os.path.realpath(place)}/"
-        inner[:] = [  # without links to a folder above
+        real = f"{os.path.realpath(current)}/"
+        subfolders[:] = [  # without links to a folder above
             name
-            for name in _in_order(inner)
+            for name in _in_order(subfolders)
             if path.count("/") < MAX_DEPTH
-            and not real.startswith(f"{os.path.realpath(os.path.join(place, name))}/")
+            and not real.startswith(f"{os.path.realpath(os.path.join(current, name))}/")
         ]
     return tree
 
@@ -51,8 +51,8 @@ def of_names(names: Iterable[str]) -> Tree:
     paths = sorted(names, key=images.natural_key)
     for path in paths:
         if not any(map(is_hidden, path.split("/"))):
-            folder, mark, name = path.rpartition("/")
-            tree.setdefault(folder + mark, []).append(name)
+            folder, separator, name = path.rpartition("/")
+            tree.setdefault(folder + separator, []).append(name)
     files = set(paths)
     for folder in tree:
         for above in (folder.rstrip("/"), *map(str, PurePosixPath(folder).parents)):
@@ -72,20 +72,24 @@ def match(
     """
     stem, dot, suffix = pattern.rpartition(".")
     if not dot or set("}/") & set(suffix):
-        stem, ending = pattern, ""
+        stem = pattern
+        ending = ""
     else:
         ending = rf"\.(?i:{_ANY_IMAGE if suffix == '*' else re.escape(suffix)})"
-    place = re.compile(re.escape(start) + _regex(pattern[: pattern.rfind("/") + 1], known))
-    whole = re.compile(re.escape(start) + _regex(stem, known) + ending)
+    folder_regex = re.compile(re.escape(start) + _regex(pattern[: pattern.rfind("/") + 1], known))
+    file_regex = re.compile(re.escape(start) + _regex(stem, known) + ending)
     for folder, names in tree.items():
-        for name in names if place.fullmatch(folder) else ():
-            if values := whole.fullmatch(folder + name):
+        if not folder_regex.fullmatch(folder):
+            continue
+        for name in names:
+            if values := file_regex.fullmatch(folder + name):
                 yield {**known, **values.groupdict()}, folder + name
 
 
 def _regex(pattern: str, known: Mapping[str, str]) -> str:
     """Return the regular expression for a pattern without its extension."""
-    parts, named = [], set()
+    parts = []
+    named = set()
     for part in re.split(r"(\{\w+\}|\*)", pattern):
         name = part[1:-1]
         if part == "*":

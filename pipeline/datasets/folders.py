@@ -17,25 +17,25 @@ MAPS_RECORD = "maps.json"
 UNFINISHED = ".unfinished"
 """File in a data set folder during its import, while videos may be missing."""
 NAMES = read_toml(Path(__file__).with_name("names.toml"))
-"""How people name the folders and files of data sets."""
+"""Common names of the folders and files of datasets."""
 KIND_OF = {name: kind for kind, names in NAMES["folders"].items() for name in names}
 """Usual names of folders, in lower case -> the kind of the pictures in them."""
 SIDES = ("depth", "thermal")
-"""The kinds of pictures that show the same as the frames."""
+"""The auxiliary modalities, whose images are aligned with the frames."""
 UNSUPPORTED: list[str] = NAMES["endings"]["unsupported"]
 """Endings of images and masks in formats that are not read."""
 DOCUMENTS: list[str] = NAMES["endings"]["documents"]
-"""Endings of files that come with videos and are none."""
+"""Endings of other files that often come with videos."""
 _COPIES = (".lrv", ".thm")
-"""Endings of the small copies and thumbnails that GoPro cameras save beside a film."""
+"""Endings of the proxies and thumbnails that GoPro cameras save beside a film."""
 OVERLAY = ".vsod.mp4"
 """Suffix of the side-by-side videos that `vsodpipe predict` writes."""
 
 
 def run_of(maps: Path) -> Path | None:
     """Return the run folder if `maps` is its folder of maps, else None."""
-    own = maps.name == "maps" and (maps.parent / "run.json").is_file()
-    return maps.parent if own else None
+    is_in_run = maps.name == "maps" and (maps.parent / "run.json").is_file()
+    return maps.parent if is_in_run else None
 
 
 def frames(folder: Path) -> dict[str, Path]:
@@ -67,7 +67,7 @@ def frames_of(folder: Path) -> Path | None:
 def sides_of(frames: Path, video: str = "") -> dict[str, list[Path]]:
     """Return the depth and thermal pictures in the folders beside `frames`, by kind.
 
-    If these have a folder for each video, `video` is that to read.
+    If these have a folder for each video, `video` names the one to read.
     """
     if kind_of(frames) != "img":
         return {}
@@ -81,14 +81,14 @@ def is_made(path: Path) -> bool:
 
 
 def copies(paths: Collection[Path]) -> set[Path]:
-    """Return the small copies and thumbnails of films that are among `paths`, too."""
+    """Return the GoPro proxies and thumbnails of videos that are among `paths`, too."""
 
-    def recording(path: Path) -> Path:  # GL010001.LRV is a copy of GX010001.MP4 or GH010001.MP4
+    def get_recording(path: Path) -> Path:  # GL010001.LRV is a copy of GX010001.MP4 or GH010001.MP4
         return path.with_name(re.sub(r"^G[HLX](?=\w\w\d{4}$)", "", path.stem.upper()))
 
-    small = [path for path in paths if path.suffix.lower() in _COPIES]
-    films = {recording(path) for path in paths if path.suffix.lower() == ".mp4"}
-    return {path for path in small if recording(path) in films}
+    proxies = [path for path in paths if path.suffix.lower() in _COPIES]
+    videos = {get_recording(path) for path in paths if path.suffix.lower() == ".mp4"}
+    return {path for path in proxies if get_recording(path) in videos}
 
 
 def has_record(folder: Path) -> bool:

@@ -22,7 +22,11 @@ P = TypeVar("P", bound=PurePath)
 _DIGITS = re.compile(r"[0-9]+")
 _PARTS = re.compile(r"([0-9]+)")
 _CUT = re.compile(r"[0-9]\|[0-9]")
+"""A boundary, written as `|`, in the middle of a number."""
 _SECONDS = re.compile(r"([^0-9]*[0-9]+)(?:\.([0-9]+))?([^0-9]*)")
+"""A name with one number, which may have decimals."""
+_MIN_TIMESTAMP = 10**9
+"""Numbers from this one on are Unix times, not frame numbers."""
 
 
 @dataclass(frozen=True)
@@ -76,12 +80,12 @@ def numbers(names: Iterable[str]) -> dict[str, int]:
     several differ, the names are times, such as `100.175304` or `20240131_235958_500`, and all
     groups together are the number.
     """
-    plain = _same_decimals(dated_names.in_digits(list(dict.fromkeys(names))))
-    groups_of = _changing(plain.values())
+    normalised = _same_decimals(dated_names.in_digits(list(dict.fromkeys(names))))
+    groups_of = _changing(normalised.values())
     widths = [max(map(len, column)) for column in zip(*groups_of.values(), strict=True)]
     numbered = {
         name: int("".join(map(str.zfill, groups_of[text], widths)))
-        for name, text in plain.items()
+        for name, text in normalised.items()
         if text in groups_of
     }
     return dict(sorted(numbered.items(), key=lambda pair: pair[1]))
@@ -93,7 +97,7 @@ def are_times(names: Iterable[str]) -> bool:
     That is the case if several groups of digits differ, or if the numbers are as large as the
     seconds since 1970.
     """
-    return any(len(g) > 1 or int(g[0]) >= 10**9 for g in _changing(names).values())
+    return any(len(g) > 1 or int(g[0]) >= _MIN_TIMESTAMP for g in _changing(names).values())
 
 
 def series(names: Sequence[str]) -> tuple[str, str] | None:
@@ -123,8 +127,8 @@ def steps(names: Sequence[str], usual: int = 1) -> tuple[int, list[tuple[str, st
     if are_times(names) or len(number_of) < len(names):
         return usual, []
     jumps = {(a, b): number_of[b] - number_of[a] for a, b in pairwise(names)}
-    often = Counter(jumps.values()).most_common()
-    step = min((jump for jump, count in often if count == often[0][1]), default=usual)
+    counts = Counter(jumps.values()).most_common()
+    step = min((jump for jump, count in counts if count == counts[0][1]), default=usual)
     return step, [pair for pair, jump in jumps.items() if jump != step]
 
 
@@ -134,22 +138,27 @@ def _groups(names: Iterable[str]) -> dict[str, list[str]]:
     If the text between groups differs, as in `0001_jpg.rf.9c8f` and `0002_jpg.rf.b07d`, only the
     groups before and after it are used.
     """
-    parts = {name: parts_of for name in names if len(parts_of := _PARTS.split(name)) > 1}
+    # text at even indices, digits at odd ones
+    parts = {name: _PARTS.split(name) for name in names if _DIGITS.search(name)}
     count = min(map(len, parts.values()), default=0) // 2
 
-    def alike(place: int, part: slice = slice(None)) -> bool:
-        return len({parts_of[place][part] for parts_of in parts.values()}) == 1
+    def is_common(index: int, part: slice = slice(None)) -> bool:
+        return len({pieces[index][part] for pieces in parts.values()}) == 1
 
     head = tail = 0
-    while head < count and alike(2 * head) and alike(2 * head + 2, slice(1)):
+    while head < count and is_common(2 * head) and is_common(2 * head + 2, slice(1)):
         head += 1
-    while head + tail < count and alike(-2 * tail - 1) and alike(-2 * tail - 3, slice(-1, None)):
+    while (
+        head + tail < count
+        and is_common(-2 * tail - 1)
+        and is_common(-2 * tail - 3, slice(-1, None))
+    ):
         tail += 1
     if not head + tail:
-        return {name: parts_of[1::2] for name, parts_of in parts.items()}
+        return {name: pieces[1::2] for name, pieces in parts.items()}
     return {
-        name: parts_of[1 : 2 * head : 2] + parts_of[len(parts_of) - 2 * tail :: 2]
-        for name, parts_of in parts.items()
+        name: pieces[1 : 2 * head : 2] + pieces[len(pieces) - 2 * tail :: 2]
+        for name, pieces in parts.items()
     }
 
 
@@ -176,11 +185,11 @@ def _same_decimals(texts: dict[str, str]) -> dict[str, str]:
     widths = set(map(len, decimals))
     if len(decimals) < len(texts) or len(widths) < 2:
         return texts
-    counted = {int(text) for text in decimals if text}
-    if 0 not in widths and max(counted) - min(counted) < len(counted):
+    values = {int(text) for text in decimals if text}
+    if 0 not in widths and max(values) - min(values) < len(values):
         return texts
-    wide = max(widths)
-    return {n: f"{p[1]}.{(p[2] or '').ljust(wide, '0')}{p[3]}" for n, p in parts.items() if p}
+    width = max(widths)
+    return {n: f"{p[1]}.{(p[2] or '').ljust(width, '0')}{p[3]}" for n, p in parts.items() if p}
 
 
 def in_order(files: Iterable[P]) -> dict[str, P]:
@@ -191,8 +200,10 @@ def in_order(files: Iterable[P]) -> dict[str, P]:
     paths = list(files)
     stems = {path.stem: path for path in paths}
     number_of = numbers(stems)
-    if bare := next((path for path in paths if path.stem not in number_of), None):
-        raise DataError(f"{bare}: expected a frame number in the file name. Rename the frames.")
+    if unnumbered := next((path for path in paths if path.stem not in number_of), None):
+        raise DataError(
+            f"{unnumbered}: expected a frame number in the file name. Rename the frames."
+        )
     seen: dict[int, P] = {}
     for path in paths:
         first = seen.setdefault(number_of[path.stem], path)
@@ -208,10 +219,12 @@ def in_order(files: Iterable[P]) -> dict[str, P]:
 def every(names: Sequence[str], stride: int) -> list[str]:
     """Return the frames whose numbers are `stride` apart; for times, every `stride`-th frame."""
     number_of = numbers(names)
-    places = range(len(number_of)) if are_times(names) else number_of.values()
-    first = next(iter(places), 0)
+    positions = range(len(number_of)) if are_times(names) else number_of.values()
+    first = next(iter(positions), 0)
     return [
-        name for name, place in zip(number_of, places, strict=True) if not (place - first) % stride
+        name
+        for name, position in zip(number_of, positions, strict=True)
+        if not (position - first) % stride
     ]
 
 
@@ -222,45 +235,47 @@ def match(frames: Iterable[str], names: Iterable[str], *, stills: bool = False) 
     (`clip_00000`, `00000_sal`, `00000.jpg`), or the same number (`0000`, `img_0`). The rule that
     matches most names is used. If there are as many names as frames, and all numbers are off by
     one, they are matched with a `shift`. Still pictures (`stills`) are not matched by number.
-    Accents may be composed differently.
+    Unicode normalisation does not matter.
     """
     frame_of = {name_key(frame): frame for frame in frames}
     name_of = {name_key(name): name for name in names}
-    keys, shift = list(name_of), 0
+    keys = list(name_of)
+    shift = 0
     best = {key: key for key in keys if key in frame_of}
     # if some names equal those of frames, names of another form are stray files
     same_text = len({_DIGITS.sub("", key) for key in keys}) == 1
-    for way in (_by_text,) if stills else (_by_text, _by_number):
+    for rule in (_by_text,) if stills else (_by_text, _by_number):
         if len(best) < len(keys) and (not best or same_text):
-            best = max(best, way(frame_of, keys), key=_reach)
+            best = max(best, rule(frame_of, keys), key=_reach)
     if not stills and 1 < len(frame_of) == len(keys) > len(best):
         for offset in (1, -1):
             if matches := _shifted(frame_of, keys, offset):
-                best, shift = matches, offset
+                best = matches
+                shift = offset
     pairs = {name_of[key]: frame_of[frame] for key, frame in best.items()}
     return Match(pairs, tuple(name for name in name_of.values() if name not in pairs), shift)
 
 
-def _reach(found: Mapping[str, str]) -> tuple[int, int]:
+def _reach(matches: Mapping[str, str]) -> tuple[int, int]:
     """Return a sort key: the number of matched frames, then fewer names per frame."""
-    return len(set(found.values())), -len(found)
+    return len(set(matches.values())), -len(matches)
 
 
 def _by_text(frames: Collection[str], names: Sequence[str]) -> dict[str, str]:
     """Match names that equal those of the frames, up to a common prefix and suffix."""
-    around: dict[tuple[str, str], None] = {}
+    affixes: dict[tuple[str, str], None] = {}
     for name in names[:3]:  # one of them may be a stray file
         ends = range(len(name) + 1)
         parts = ((name[:a], name[a:b], name[b:]) for a in ends for b in ends if a < b)
-        for prefix, frame, after in parts:
-            if frame in frames and not _CUT.search(f"{prefix[-1:]}|{frame}|{after[:1]}"):
-                around[prefix, after] = None
+        for prefix, frame, suffix in parts:
+            if frame in frames and not _CUT.search(f"{prefix[-1:]}|{frame}|{suffix[:1]}"):
+                affixes[prefix, suffix] = None
     candidates = []
-    for prefix, after in around:
+    for prefix, suffix in affixes:
         inner = {
-            name: name[len(prefix) : len(name) - len(after)]
+            name: name[len(prefix) : len(name) - len(suffix)]
             for name in names
-            if name.startswith(prefix) and name.endswith(after)
+            if name.startswith(prefix) and name.endswith(suffix)
         }
         candidates.append({name: frame for name, frame in inner.items() if frame in frames})
     return _clear_best(candidates)
@@ -272,7 +287,8 @@ def _by_number(frames: Collection[str], names: Sequence[str]) -> dict[str, str]:
     if not groups:
         return {}
     columns = _columns(groups.values())
-    first, last = columns[0], columns[-1] + 1 or None
+    first = columns[0]
+    last = columns[-1] + 1 or None
     by_number = {tuple(map(int, digits[first:last])): frame for frame, digits in groups.items()}
     if len(by_number) < len(groups):
         return {}
@@ -289,9 +305,9 @@ def _by_number(frames: Collection[str], names: Sequence[str]) -> dict[str, str]:
     return _clear_best(candidates)
 
 
-def _clear_best(found: Sequence[dict[str, str]]) -> dict[str, str]:
+def _clear_best(candidates: Sequence[dict[str, str]]) -> dict[str, str]:
     """Return the match with the most frames; an empty one if two are equally good."""
-    ranked = sorted(found, key=_reach, reverse=True)
+    ranked = sorted(candidates, key=_reach, reverse=True)
     if len(ranked) > 1 and _reach(ranked[0]) == _reach(ranked[1]) and ranked[0] != ranked[1]:
         return {}
     return ranked[0] if ranked else {}
@@ -303,8 +319,8 @@ def _shifted(frames: Collection[str], names: Sequence[str], shift: int) -> dict[
         return {}
     by_number = {number: frame for frame, number in numbers(frames).items()}
     frame_of = {name: by_number.get(n - shift) for name, n in numbers(names).items()}
-    whole = {name: frame for name, frame in frame_of.items() if frame is not None}
-    return whole if len(set(whole.values())) == len(names) == len(frames) else {}
+    matches = {name: frame for name, frame in frame_of.items() if frame is not None}
+    return matches if len(set(matches.values())) == len(names) == len(frames) else {}
 
 
 def beside(frames: Iterable[str], files: Iterable[P]) -> Beside[P]:

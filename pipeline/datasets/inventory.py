@@ -1,9 +1,9 @@
-"""Compare the data root with the cards, and describe cards for people."""
+"""Compare the data root with the cards, and describe cards for the user."""
 
 from dataclasses import dataclass
 from pathlib import Path
 
-from vsodpipe.datasets import card as known
+from vsodpipe.datasets import card as dataset_cards
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.card import Card, CardSplit
 from vsodpipe.datasets.importing.data_folder import recorded_stride
@@ -34,7 +34,7 @@ def states(root: Path, only: str | None = None) -> list[DatasetState]:
     With `only`, return those of this card, or this data set. Folders are listed, but files are not
     opened; the first frame of each video must exist.
     """
-    cards = known.cards(root)
+    cards = dataset_cards.cards(root)
     rows = [
         _state(root, card.dataset(name), card, split)
         for card in cards.values()
@@ -49,42 +49,48 @@ def states(root: Path, only: str | None = None) -> list[DatasetState]:
 
 
 def _state(root: Path, dataset: str, card: Card | None, split: CardSplit) -> DatasetState:
+    """Count what `dataset` has, and compare it with its `split` of the card."""
     key = card.key if card else None
     is_image = card is not None and card.kind == "image"
-    videos = None if is_image else split.count
-    frames, masks_of_all = split.count if is_image else split.frames, split.masks
+    expected_videos = None if is_image else split.count
+    expected_frames = split.count if is_image else split.frames
+    expected_masks = split.masks
     if not (root / dataset).is_dir():
-        return DatasetState(dataset, key, "missing", 0, 0, 0, videos, frames)
+        return DatasetState(dataset, key, "missing", 0, 0, 0, expected_videos, expected_frames)
     try:
         stride = recorded_stride(root / dataset)
         if card is not None and stride not in (None, card.step):
             counts = [n for n in split.videos.values() if n is not None]
             are_known = card.step == 1 and counts and len(counts) == len(split.videos)
-            frames = sum(-(-n // (stride or 1)) for n in counts) if are_known else None
-            masks_of_all = None
+            expected_frames = sum(-(-n // (stride or 1)) for n in counts) if are_known else None
+            expected_masks = None
         contents = catalogue.find(dataset, root).videos
     except DataError as error:
-        return DatasetState(dataset, key, "incomplete", 0, 0, 0, videos, frames, str(error))
+        return DatasetState(
+            dataset, key, "incomplete", 0, 0, 0, expected_videos, expected_frames, str(error)
+        )
     present = [frame for video in contents for frame in video.frames]
     masks = sum(frame.gt is not None for frame in present)
     count = 0 if is_image else len(contents)
     problem = None
-    if gone := [v.name for v in contents if not v.frames[0].img.exists()]:
-        problem = f"{len(gone)} videos are broken links (first: {gone[0]})"
-    elif lacking := [name for name in split.videos if name not in {v.name for v in contents}]:
-        problem = f"{len(lacking)} of {len(split.videos)} videos are missing"
-    elif videos is not None and count < videos:
-        problem = f"{videos - count} of {videos} videos are missing"
-    elif frames is not None and len(present) < frames:
-        problem = f"{frames - len(present)} of {frames} frames are missing"
-    elif masks_of_all is not None and masks < masks_of_all:
-        problem = f"{masks_of_all - masks} of {masks_of_all} masks are missing"
+    if broken := [v.name for v in contents if not v.frames[0].img.exists()]:
+        problem = f"{len(broken)} videos are broken links (first: {broken[0]})"
+    elif missing := [name for name in split.videos if name not in {v.name for v in contents}]:
+        problem = f"{len(missing)} of {len(split.videos)} videos are missing"
+    elif expected_videos is not None and count < expected_videos:
+        problem = f"{expected_videos - count} of {expected_videos} videos are missing"
+    elif expected_frames is not None and len(present) < expected_frames:
+        problem = f"{expected_frames - len(present)} of {expected_frames} frames are missing"
+    elif expected_masks is not None and masks < expected_masks:
+        problem = f"{expected_masks - masks} of {expected_masks} masks are missing"
     state = "incomplete" if problem else "present"
-    return DatasetState(dataset, key, state, count, len(present), masks, videos, frames, problem)
+    return DatasetState(
+        dataset, key, state, count, len(present), masks, expected_videos, expected_frames, problem
+    )
 
 
 def describe_own(name: str, root: Path) -> str:
-    """Describe a data set without a card, for people."""
+    """Describe a data set without a card, for the user."""
     state = _state(root, name, None, CardSplit())
     problem = f" ({state.problem})" if state.problem else ""
     return (
@@ -94,7 +100,7 @@ def describe_own(name: str, root: Path) -> str:
 
 
 def describe(card: Card, root: Path) -> str:
-    """Describe a card and which of its data sets are present, for people."""
+    """Describe a card and which of its data sets are present, for the user."""
     lines = [f"{card.key}: {card.title}", f"  home        {card.home}"]
     rows = {
         "download": card.download,
@@ -102,7 +108,7 @@ def describe(card: Card, root: Path) -> str:
         "cite": card.citation or "unknown; see the home page",
         "kind": ", ".join((f"{card.kind}s", *card.auxiliary)),
         "masks": card.annotation,
-        "mask rule": ", ".join(dict.fromkeys(raw.mask for raw in card.layouts)),
+        "mask rule": ", ".join(dict.fromkeys(layout.mask for layout in card.layouts)),
         "card": card.file and str(card.file),
         "frame step": None if card.step == 1 else f"{card.step} (import --stride)",
         "protocol": card.protocol,
@@ -110,8 +116,11 @@ def describe(card: Card, root: Path) -> str:
     lines += [f"  {name:<11} {text}" for name, text in rows.items() if text]
     lines.append(f"  import      {shell('vsodpipe', 'import', card.key, 'FOLDER_OR_ARCHIVE')}")
     lines.append("  expected files, relative to the folder or to that of a split:")
-    for raw in card.layouts:
-        lines.append("    " + "  ".join(p for p in (raw.img, *raw.gt, raw.depth, raw.thermal) if p))
+    for layout in card.layouts:
+        lines.append(
+            "    "
+            + "  ".join(p for p in (layout.img, *layout.gt, layout.depth, layout.thermal) if p)
+        )
     lines.append(f"  in {root}:")
     for state in states(root, card.key):
         expected = size(card.kind, state.expected_videos, state.expected_frames)

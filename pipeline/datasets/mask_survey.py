@@ -29,12 +29,29 @@ FRAMES = 24
 NUMBERS = 31
 """Up to this maximum, levels are object numbers, as no soft mask is so dark."""
 CENTRES = 64
-"""Maximum number of colours that fill areas in a mask; photographs have more."""
+"""Maximum number of colours that fill areas in a mask; natural images have more."""
 VOID_GREY = 220
+"""Grey level of the PASCAL VOC colour for void."""
 VOC_GREYS = frozenset((38, 75, 113, 15, 53, 90, 128, 19, 57, 94, 133, 34, 72, 109, 147))
 """Grey levels of the PASCAL VOC colours for void and for the first 15 objects."""
-FEW, MANY = 0.001, 0.6
-"""Usual range of the share of foreground; a warning is shown outside of it."""
+FEW = 0.001
+"""Foreground fraction below which a warning is shown."""
+MANY = 0.6
+"""Foreground fraction above which a warning is shown."""
+MAX_MISSED_SHARE = 0.1
+"""Largest fraction of the examined files in which the detected encoding may miss the object."""
+MIN_INTERIOR_SHARE = 0.3
+"""Fraction of their pixels that must be interior for levels to be objects, not soft edges."""
+MAX_THIN_INTERIOR_SHARE = 0.1
+"""A colour with a smaller fraction of interior pixels occurs only in thin lines."""
+MAX_PHOTO_INTERIOR_SHARE = 0.2
+"""A natural image has a smaller fraction of its pixels in uniform areas."""
+MAX_PHOTO_EXTREME_SHARE = 0.8
+"""A natural image has a smaller fraction of its pixels near its lowest and highest level."""
+MIN_BACKGROUND_SHARE = 0.1
+"""Fraction of the pixels of a noisy colour mask that must have exactly the background colour."""
+MIN_CENTRE_SHARE = 0.002
+"""Fraction of the interior pixels that a colour needs to count as an object or the background."""
 
 
 class UnclearMasksError(DataError):
@@ -56,43 +73,43 @@ class Survey:
     """Number of different objects, if they have their own numbers or colours."""
 
 
-def say(name: str, found: Sequence[Survey], reporter: Reporter, what: str = "masks") -> None:
+def say(name: str, surveys: Sequence[Survey], reporter: Reporter, what: str = "masks") -> None:
     """Report how the masks of data set `name` are read, and their share of foreground.
 
-    `found` are the surveys of the data set or of its videos. An unusual share is a warning.
+    `surveys` are the surveys of the data set or of its videos. An unusual share is a warning.
     """
-    if not found:
+    if not surveys:
         return
-    ways = dict.fromkeys(described(part.reading, part.objects) for part in found)
-    share = float(np.average([s.foreground for s in found], weights=[s.frames for s in found]))
-    about = "" if all(part.exact for part in found) else "about "
+    encodings = dict.fromkeys(described(part.reading, part.objects) for part in surveys)
+    share = float(np.average([s.foreground for s in surveys], weights=[s.frames for s in surveys]))
+    about = "" if all(part.exact for part in surveys) else "about "
     words = f"{about}{share * 100:.{0 if share >= 0.01 else 2}f} % foreground"
-    text = f"{name}: {what}: {', '.join(ways)}, {words if share else 'all empty'}"
+    text = f"{name}: {what}: {', '.join(encodings)}, {words if share else 'all empty'}"
     if FEW <= share <= MANY:
         reporter.say(text)
     else:
-        of_masks = "use vsodpipe manifest --masks-as"
-        remedy = "write white objects on black" if what == "maps" else of_masks
+        mask_remedy = "use vsodpipe manifest --masks-as"
+        remedy = "write white objects on black" if what == "maps" else mask_remedy
         reporter.warn(f"{text}. If that is wrong, {remedy}.")
 
 
-def described(reading: Reading, objects: int = 0) -> str:
-    """Describe a reading; `objects` is the number of different ones, 0 if unknown."""
-    if cut_outs.is_lossy(reading):
+def described(encoding: Reading, objects: int = 0) -> str:
+    """Describe `encoding`; `objects` is the number of different ones, 0 if unknown."""
+    if cut_outs.is_lossy(encoding):
         return "the objects themselves, cut out of the frames"
-    if reading.by == "alpha":
-        way = "the opaque part" if reading.background == 0 else "the transparent part"
-        return f"{way} (alpha channel)"
-    if reading.by == "grey" and reading.foreground is not None:
-        if reading == PLAIN or (reading.background, reading.foreground) == (0, 2**16 - 1):
+    if encoding.by == "alpha":
+        part = "the opaque part" if encoding.background == 0 else "the transparent part"
+        return f"{part} (alpha channel)"
+    if encoding.by == "grey" and encoding.foreground is not None:
+        if encoding == PLAIN or (encoding.background, encoding.foreground) == (0, 2**16 - 1):
             return "white on black"
-        if reading.background > reading.foreground:
+        if encoding.background > encoding.foreground:
             return "black on white"
         if objects > 1:
             return f"{objects} objects by grey level"
-        return f"level {reading.foreground} on {reading.background}"
+        return f"level {encoding.foreground} on {encoding.background}"
     count = f"{objects} object{'s' if objects > 1 else ''}" if objects else "objects"
-    return f"{count} by {'colour' if reading.by == 'colour' else 'number'}"
+    return f"{count} by {'colour' if encoding.by == 'colour' else 'number'}"
 
 
 def survey(
@@ -117,47 +134,52 @@ def survey(
     check(choice)
     if not files:
         return Survey(PLAIN, 0.0, 0, True)
-    looks = [look(file) for file in images.spaced(files, frames)]
-    if len(looks) < len(files) and all(len(file.values.codes) == 1 for file in looks):
-        looks = [look(file) for file in images.spaced(files, 4 * frames)]
-    is_expected = expected is not None and choice is None and not _lost(looks, expected)
-    reading, objects = expected or PLAIN, 0
+    stats = [look(file) for file in images.spaced(files, frames)]
+    if len(stats) < len(files) and all(len(file.values.codes) == 1 for file in stats):
+        stats = [look(file) for file in images.spaced(files, 4 * frames)]
+    is_expected = expected is not None and choice is None and not _lost(stats, expected)
+    encoding = expected or PLAIN
+    objects = 0
     # masks have few values
-    is_varied = any(len(file.values.codes) > mask_values.COLOURS for file in looks)
+    is_varied = any(len(file.values.codes) > mask_values.COLOURS for file in stats)
     may_be_cut = pictures and choice is None and is_varied
     if not is_expected and may_be_cut and (cut := mask_values.cut_out(files, pictures)):
-        reading = cut
+        encoding = cut
         if cut_outs.is_lossy(cut):
             cut_outs.check_readable(files, pictures, cut)
     elif not is_expected:
         try:
-            reading, objects = _meant(looks, choice or (DARK if official else None), maps)
+            encoding, objects = _meant(stats, choice or (DARK if official else None), maps)
         except UnclearMasksError as error:
             raise UnclearMasksError(f"{Path(files[0]).parent}: the masks {error}") from error
         if not (choice or maps):
-            # files in which `reading` finds no object
-            lost = _lost(looks, reading)
-            if len(lost) > 0.1 * len(looks):
-                kind = described(*_meant(lost[:1], "white", False))
-                raise UnclearMasksError(
-                    f"{lost[0].file}: this mask is {kind}, but others are {described(reading)}. "
-                    "Import each kind as its own data set: vsodpipe import --own"
-                )
-    return _surveyed(reading, looks, len(files), objects)
+            _check_one_encoding(stats, encoding)
+    return _surveyed(encoding, stats, len(files), objects)
 
 
-def measure(files: Sequence[str | Path], reading: Reading) -> Survey:
-    """Return the survey of some files with a known reading."""
-    looks = [look(file) for file in images.spaced(files, FRAMES)]
-    codes = merged([file.table(reading.by) for file in looks]).codes
-    inside = masks.of_values(codes, reading) > masks.CUT
-    objects = int(inside.sum()) if reading.foreground is None else 0
-    return _surveyed(reading, looks, len(files), objects)
+def _check_one_encoding(stats: Sequence[Look], encoding: Reading) -> None:
+    """Raise UnclearMasksError if `encoding` misses the object in many files."""
+    missed = _lost(stats, encoding)
+    if len(missed) > MAX_MISSED_SHARE * len(stats):
+        kind = described(*_meant(missed[:1], "white", False))
+        raise UnclearMasksError(
+            f"{missed[0].file}: this mask is {kind}, but others are {described(encoding)}. "
+            "Import each kind as its own data set: vsodpipe import --own"
+        )
 
 
-def _surveyed(reading: Reading, looks: Sequence[Look], total: int, objects: int) -> Survey:
-    share = float(np.mean([file.foreground(reading) for file in looks]))
-    return Survey(reading, share, len(looks), len(looks) == total, objects)
+def measure(files: Sequence[str | Path], encoding: Reading) -> Survey:
+    """Return the survey of `files` with a known `encoding`."""
+    stats = [look(file) for file in images.spaced(files, FRAMES)]
+    codes = merged([file.get_histogram(encoding.by) for file in stats]).codes
+    inside = masks.of_values(codes, encoding) > masks.CUT
+    objects = int(inside.sum()) if encoding.foreground is None else 0
+    return _surveyed(encoding, stats, len(files), objects)
+
+
+def _surveyed(encoding: Reading, stats: Sequence[Look], total: int, objects: int) -> Survey:
+    share = float(np.mean([file.measure_foreground(encoding) for file in stats]))
+    return Survey(encoding, share, len(stats), len(stats) == total, objects)
 
 
 def check(choice: str | None) -> None:
@@ -166,41 +188,41 @@ def check(choice: str | None) -> None:
         raise UsageError(f"--masks-as {choice}: expected one of {', '.join(CHOICES)}.")
 
 
-def _meant(looks: Sequence[Look], choice: str | None, maps: bool) -> tuple[Reading, int]:
+def _meant(stats: Sequence[Look], choice: str | None, maps: bool) -> tuple[Reading, int]:
     """Return the reading of the files, and the number of different objects."""
-    alpha = merged([file.table("alpha") for file in looks])
-    in_alpha = len(alpha.codes) > 1 and not any(file.is_drawn for file in looks)
+    alpha = merged([file.get_histogram("alpha") for file in stats])
+    in_alpha = len(alpha.codes) > 1 and not any(file.has_opaque_mask for file in stats)
     by_alpha = choice == "alpha" or (choice in (None, DARK) and in_alpha)
     if maps:
-        return _of_maps(looks, by_alpha)
+        return _of_maps(stats, by_alpha)
     if by_alpha:
-        return _by_level("alpha", looks, None)
-    if any(file.is_coloured for file in looks):
-        return _by_colour(looks, choice)
-    return _by_level("grey", looks, choice)
+        return _by_level("alpha", stats, None)
+    if any(file.is_coloured for file in stats):
+        return _by_colour(stats, choice)
+    return _by_level("grey", stats, choice)
 
 
-def _of_maps(looks: Sequence[Look], by_alpha: bool) -> tuple[Reading, int]:
+def _of_maps(stats: Sequence[Look], by_alpha: bool) -> tuple[Reading, int]:
     """Return the reading of predictions: probabilities, unless they must be object numbers."""
-    if not by_alpha and any(file.is_coloured for file in looks):
-        whole = merged([file.table("colour") for file in looks])
-        is_picture = _is_mixed(whole) or _is_crowded(whole, _centres(whole))
-        if is_picture or 0 not in whole.codes:  # a colour map such as viridis has no black
-            coloured = next(file.file for file in looks if file.is_coloured)
+    if not by_alpha and any(file.is_coloured for file in stats):
+        merged_table = merged([file.get_histogram("colour") for file in stats])
+        is_image = _is_mixed(merged_table) or _is_crowded(merged_table, _centres(merged_table))
+        if is_image or 0 not in merged_table.codes:  # a colour map such as viridis has no black
+            coloured = next(file.file for file in stats if file.is_coloured)
             raise DataError(
                 f"{coloured}: expected a grey map, got a colour image. Save maps in grey, with "
                 'matplotlib: imsave(..., cmap="gray", vmin=0, vmax=1).'
             )
-        return Reading("colour"), int((whole.codes != 0).sum())
+        return Reading("colour"), int((merged_table.codes != 0).sum())
     by: Literal["grey", "alpha"] = "alpha" if by_alpha else "grey"
-    whole = merged([file.table(by) for file in looks])
-    high = int(whole.codes[-1])
+    merged_table = merged([file.get_histogram(by) for file in stats])
+    high = int(merged_table.codes[-1])
     # maps with little saliency are dim too, but these levels are not object numbers
-    are_numbers = high == 1 or by_alpha or any(file.has_steps for file in looks)
-    if 0 < high <= NUMBERS and are_numbers and _in_areas(whole):
-        return Reading(by), len(whole.codes) - 1
-    binary = len(whole.codes) == 2 and whole.codes[0] == 0 and high <= masks.CUT
-    return Reading(by, 0, high if binary else 255 if high <= 255 else 2**16 - 1), 0
+    are_numbers = high == 1 or by_alpha or any(file.has_steps for file in stats)
+    if 0 < high <= NUMBERS and are_numbers and _in_areas(merged_table):
+        return Reading(by), len(merged_table.codes) - 1
+    is_binary = len(merged_table.codes) == 2 and merged_table.codes[0] == 0 and high <= masks.CUT
+    return Reading(by, 0, high if is_binary else 255 if high <= 255 else 2**16 - 1), 0
 
 
 def _in_areas(table: Table) -> bool:
@@ -209,51 +231,67 @@ def _in_areas(table: Table) -> bool:
     Soft edges and noise are thin lines.
     """
     between = slice(1, -1)
-    return bool(table.inner[between].sum() >= 0.3 * table.pixels[between].sum())
+    return bool(table.interior[between].sum() >= MIN_INTERIOR_SHARE * table.pixels[between].sum())
 
 
 def _by_level(
-    by: Literal["grey", "alpha"], looks: Sequence[Look], choice: str | None
+    by: Literal["grey", "alpha"], stats: Sequence[Look], choice: str | None
 ) -> tuple[Reading, int]:
-    tables = [file.table(by) for file in looks]
-    whole = merged(tables)
-    low, high = int(whole.codes[0]), int(whole.codes[-1])
+    """Return the reading of grey or alpha masks, and the number of objects (0 if unknown)."""
+    tables = [file.get_histogram(by) for file in stats]
+    merged_table = merged(tables)
+    low, high = int(merged_table.codes[0]), int(merged_table.codes[-1])
     if low == high:  # all empty, or all full
         return Reading(by, 0, low or 255), 0
-    if choice in (None, DARK) and (photo := _photograph(looks, tables)):
+    if choice in (None, DARK) and (photo := _photograph(stats, tables)):
         raise DataError(
             f"{photo.file}: looks like a photograph, not a mask. Check the folder of masks. If it "
             "is a mask, use --masks-as white."
         )
     if choice in (None, DARK, "objects"):
-        if not _is_mixed(whole):
-            coded = set(whole.codes.tolist()) - {0, VOID_GREY} <= VOC_GREYS
-            several = len(whole.codes) > 2 and _in_areas(whole)
-            several = several or any(file.is_numbered for file in looks)
-            if choice == "objects" or high <= NUMBERS or coded or several:
+        if not _is_mixed(merged_table):
+            is_voc = set(merged_table.codes.tolist()) - {0, VOID_GREY} <= VOC_GREYS
+            has_several = len(merged_table.codes) > 2 and _in_areas(merged_table)
+            has_several = has_several or any(file.is_numbered for file in stats)
+            if choice == "objects" or high <= NUMBERS or is_voc or has_several:
                 return _numbers(by, tables, choice)
-        elif high <= 255 and len(centres := _centres(whole)) > 2:  # several objects with soft edges
-            tables = [t.grouped(_nearest(t.codes, centres)) for t in tables]
-            ground = _ground(tables, int(centres.min()), choice)
-            objects = set(centres.tolist()) - {ground}
-            return Reading(by, ground, min(objects, key=lambda n: abs(n - ground))), len(objects)
+        elif high <= 255:
+            centres = _centres(merged_table)
+            if len(centres) > 2:
+                return _detect_soft_objects(by, tables, centres, choice)
     if low <= NEAR and 255 - NEAR <= high <= 255:
         low, high = 0, 255
-    halves = [t.grouped(np.where(t.codes * 2 > low + high, high, low)) for t in tables]
-    ground = _ground(halves, low, choice)
-    return Reading(by, ground, low + high - ground), 0
+    halves = [t.regroup(np.where(t.codes * 2 > low + high, high, low)) for t in tables]
+    background = _ground(halves, low, choice)
+    return Reading(by, background, low + high - background), 0
 
 
-def _photograph(looks: Sequence[Look], tables: Sequence[Table]) -> Look | None:
-    """Return the first file that looks like a photograph, None if there is none.
+def _detect_soft_objects(
+    by: Literal["grey", "alpha"],
+    tables: Sequence[Table],
+    centres: NDArray[np.int64],
+    choice: str | None,
+) -> tuple[Reading, int]:
+    """Return the reading and the number of objects with soft edges around the levels `centres`."""
+    tables = [table.regroup(_nearest(table.codes, centres)) for table in tables]
+    background = _ground(tables, int(centres.min()), choice)
+    objects = set(centres.tolist()) - {background}
+    nearest = min(objects, key=lambda level: abs(level - background))
+    return Reading(by, background, nearest), len(objects)
+
+
+def _photograph(stats: Sequence[Look], tables: Sequence[Table]) -> Look | None:
+    """Return the first file that looks like a natural image, None if there is none.
 
     Masks have uniform areas, and most pixels of soft or noisy ones are near their two levels.
     """
-    for file, table in zip(looks, tables, strict=True):
-        codes, total = table.codes, table.pixels.sum()
+    for file, table in zip(stats, tables, strict=True):
+        codes = table.codes
+        total = table.pixels.sum()
         margin = (codes[-1] - codes[0]) / 16
         ends = (codes <= codes[0] + margin) | (codes >= codes[-1] - margin)
-        if table.inner.sum() < 0.2 * total and table.pixels[ends].sum() < 0.8 * total:
+        is_textured = table.interior.sum() < MAX_PHOTO_INTERIOR_SHARE * total
+        if is_textured and table.pixels[ends].sum() < MAX_PHOTO_EXTREME_SHARE * total:
             return file
     return None
 
@@ -261,9 +299,10 @@ def _photograph(looks: Sequence[Look], tables: Sequence[Table]) -> Look | None:
 def _numbers(
     by: Literal["grey", "alpha"], tables: Sequence[Table], choice: str | None
 ) -> tuple[Reading, int]:
-    whole = merged(tables)
-    ground = _ground(tables, int(whole.codes[0]), choice)
-    objects = set(whole.codes.tolist()) - {ground}
+    """Return the reading of masks whose levels are object IDs, and the number of objects."""
+    merged_table = merged(tables)
+    background = _ground(tables, int(merged_table.codes[0]), choice)
+    objects = set(merged_table.codes.tolist()) - {background}
     void = None
     if choice != "objects":
         last = 2**16 - 1 if 2**16 - 1 in objects else 255
@@ -271,108 +310,119 @@ def _numbers(
             void = last
         elif objects - {VOID_GREY} and objects - {VOID_GREY} <= VOC_GREYS:
             void = VOID_GREY
-    return Reading(by, ground, None, void if void != ground else None), len(objects - {void})
+    return Reading(by, background, None, void if void != background else None), len(
+        objects - {void}
+    )
 
 
-def _by_colour(looks: Sequence[Look], choice: str | None) -> tuple[Reading, int]:
-    tables = [file.table("colour") for file in looks]
-    whole = shades = merged(tables)
-    centres = _centres(whole)
-    mixed = _is_mixed(whole) or _is_crowded(whole, centres)
-    if mixed:
+def _by_colour(stats: Sequence[Look], choice: str | None) -> tuple[Reading, int]:
+    """Return the reading of colour masks, and the number of objects."""
+    tables = [file.get_histogram("colour") for file in stats]
+    merged_table = shades = merged(tables)
+    centres = _centres(merged_table)
+    is_mixed = _is_mixed(merged_table) or _is_crowded(merged_table, centres)
+    if is_mixed:
         if not 0 < len(centres) <= CENTRES:
-            raise _many_colours(looks)
-        tables = [t.grouped(_nearest(t.codes, centres)) for t in tables]
-        whole = merged(tables)
-    ground = _ground(tables, 0, choice)
-    # the background of a mask has one colour, that of a photograph many
-    even = shades.pixels[shades.codes == ground].sum() > 0.1 * shades.pixels.sum()
-    if mixed and choice in (None, DARK) and not even:
-        raise _many_colours(looks)
-    objects = set(whole.codes.tolist()) - {ground}
+            raise _many_colours(stats)
+        tables = [t.regroup(_nearest(t.codes, centres)) for t in tables]
+        merged_table = merged(tables)
+    background = _ground(tables, 0, choice)
+    # the background of a mask has one colour, that of a natural image many
+    has_flat_background = (
+        shades.pixels[shades.codes == background].sum() > MIN_BACKGROUND_SHARE * shades.pixels.sum()
+    )
+    if is_mixed and choice in (None, DARK) and not has_flat_background:
+        raise _many_colours(stats)
+    objects = set(merged_table.codes.tolist()) - {background}
     void = None
     if choice != "objects":
-        numbers = frozenset[int]().union(*(file.numbers for file in looks)) - {0, 255}
-        last = max(file.last for file in looks)
+        numbers = frozenset[int]().union(*(file.numbers for file in stats)) - {0, 255}
+        last = max(file.last for file in stats)
         void = last if last and numbers and max(numbers) <= NUMBERS else VOID
-        void = void if objects - {void} and void != ground else None
+        void = void if objects - {void} and void != background else None
     objects -= {void}
-    nearest = min(objects, key=lambda c: int(masks.distance(np.array(c), ground)), default=None)
-    return Reading("colour", ground, nearest if mixed else None, void), len(objects)
+    nearest = min(objects, key=lambda c: int(masks.distance(np.array(c), background)), default=None)
+    return Reading("colour", background, nearest if is_mixed else None, void), len(objects)
 
 
-def _many_colours(looks: Sequence[Look]) -> DataError:
+def _many_colours(stats: Sequence[Look]) -> DataError:
     return DataError(
-        f"{looks[0].file}: looks like a photograph, not a mask. Check the folder of masks."
+        f"{stats[0].file}: looks like a photograph, not a mask. Check the folder of masks."
     )
 
 
 def _is_mixed(table: Table) -> bool:
     """Return whether most colours are only in thin lines, from soft edges or compression."""
-    thin = int((table.inner < 0.1 * table.pixels).sum())
+    thin = int((table.interior < MAX_THIN_INTERIOR_SHARE * table.pixels).sum())
     return thin > max(3, len(table.codes) - thin)
 
 
 def _is_crowded(table: Table, centres: NDArray[np.int64]) -> bool:
-    """Return whether many colours are nearly equal, as in photographs and after compression."""
+    """Return whether many colours are nearly equal, as in natural images and after compression."""
     return len(table.codes) > 4 * len(centres) + 4
 
 
 def _centres(table: Table) -> NDArray[np.int64]:
     """Return the clearly different colours that fill areas, largest area first."""
-    order = np.argsort(-table.inner)
-    order = order[table.inner[order] > 0]
-    codes, inner = table.codes[order], table.inner[order]
-    least = 0.002 * inner.sum()
+    order = np.argsort(-table.interior)
+    order = order[table.interior[order] > 0]
+    codes = table.codes[order]
+    inner = table.interior[order]
+    least = MIN_CENTRE_SHARE * inner.sum()
     centres: list[int] = []
     while len(codes) and len(centres) <= CENTRES:
         far = masks.distance(codes, int(codes[0])) > 2 * NEAR
         if inner[~far].sum() > least:
             centres.append(int(codes[0]))
-        codes, inner = codes[far], inner[far]
+        codes = codes[far]
+        inner = inner[far]
     return np.array(centres, np.int64)
 
 
 def _nearest(codes: NDArray[np.int64], centres: NDArray[np.int64]) -> NDArray[np.int64]:
+    """Return the nearest of the colours `centres` for each of `codes`."""
     return centres[np.argmin([masks.distance(codes, int(centre)) for centre in centres], axis=0)]
 
 
-def _ground(tables: Sequence[Table], usual: int, choice: str | None) -> int:
-    """Return the value of the background: `usual`, unless another one fills the image borders.
+def _ground(tables: Sequence[Table], default: int, choice: str | None) -> int:
+    """Return the value of the background: `default`, unless another one fills the image borders.
 
     Raises UnclearMasksError if the borders are ambiguous.
     """
-    whole = merged(tables)
-    rest = (whole.codes != usual) & (whole.codes != VOID)
+    merged_table = merged(tables)
+    rest = (merged_table.codes != default) & (merged_table.codes != VOID)
     if choice in ("white", DARK) or not rest.any():
-        return usual
-    lighter = int(whole.codes[rest][np.argmax(whole.border[rest])])
+        return default
+    lighter = int(merged_table.codes[rest][np.argmax(merged_table.border[rest])])
     if choice == "black":
         return lighter
-    around = [_around(table, usual, lighter) for table in tables]
-    if usual not in whole.codes:
-        return lighter if np.mean([share for share, _ in around]) > 0.5 else usual
-    both = [share for share, is_both in around if is_both]
+    border_shares = [_around(table, default, lighter) for table in tables]
+    if default not in merged_table.codes:
+        return lighter if np.mean([share for share, _ in border_shares]) > 0.5 else default
+    both = [share for share, is_both in border_shares if is_both]
     if not both:
-        return usual
-    doubt = float(np.mean([1.0 if share > 0.9 else 0.5 if share > 0.7 else 0.0 for share in both]))
-    if 0.25 <= doubt <= 0.75:
+        return default
+    # a file votes for a light background by how much of its border is light
+    light_vote = float(
+        np.mean([1.0 if share > 0.9 else 0.5 if share > 0.7 else 0.0 for share in both])
+    )
+    if 0.25 <= light_vote <= 0.75:
         raise UnclearMasksError(
             "may have large light objects, or dark objects on a light background. Choose with "
             "--masks-as white or --masks-as black."
         )
-    return lighter if doubt > 0.75 else usual
+    return lighter if light_vote > 0.75 else default
 
 
-def _around(table: Table, usual: int, other: int) -> tuple[float, bool]:
+def _around(table: Table, default: int, other: int) -> tuple[float, bool]:
     """Return the share of `other` at the border, and whether the image has both values."""
-    least = min(table.pixels[table.codes == code].sum() for code in (usual, other))
+    least = min(table.pixels[table.codes == code].sum() for code in (default, other))
     at_border = table.border[table.codes == other].sum() / table.border.sum()
     return float(at_border), least > FEW * table.pixels.sum()
 
 
-def _lost(looks: Sequence[Look], reading: Reading) -> list[Look]:
-    """Return the files with an object in which `reading` finds no foreground."""
-    drawn = [file for file in looks if 1 < len(file.table(reading.by).codes) <= 4]
-    without_void = [f for f in drawn if not (f.is_coloured and VOID in f.values.codes)]
-    return [file for file in without_void if not file.foreground(reading)]
+def _lost(stats: Sequence[Look], encoding: Reading) -> list[Look]:
+    """Return the files with an object in which `encoding` finds no foreground."""
+    with_objects = [file for file in stats if 1 < len(file.get_histogram(encoding.by).codes) <= 4]
+    without_void = [f for f in with_objects if not (f.is_coloured and VOID in f.values.codes)]
+    return [file for file in without_void if not file.measure_foreground(encoding)]

@@ -75,7 +75,7 @@ class Reading:
 
 
 PLAIN = Reading("grey", 0, 255)
-"""White on black, possibly with soft edges: the most common encoding, and the one we write."""
+"""White on black, possibly with soft edges: the most common encoding, and the one vsodpipe writes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,19 +95,19 @@ class Pixels:
         return self.values.ndim == (3 if self.index is None else 2)
 
 
-def read(path: str | Path, reading: Reading) -> NDArray[np.bool_]:
+def read(path: str | Path, encoding: Reading) -> NDArray[np.bool_]:
     """Return the foreground of a mask file, bool (H, W). Raises DataError if it is not a mask."""
-    return read_soft(path, reading) > CUT
+    return read_soft(path, encoding) > CUT
 
 
-def decode(path: str | Path, data: bytes, reading: Reading) -> NDArray[np.bool_]:
+def decode(path: str | Path, data: bytes, encoding: Reading) -> NDArray[np.bool_]:
     """Return the foreground in `data`, the content of `path`; see `read`."""
-    return levels(pixels(path, data), reading) > CUT
+    return levels(pixels(path, data), encoding) > CUT
 
 
-def read_soft(path: str | Path, reading: Reading) -> NDArray[np.uint8]:
+def read_soft(path: str | Path, encoding: Reading) -> NDArray[np.uint8]:
     """Return a mask or map as uint8 (H, W), 255 on the object, with soft edges if there are any."""
-    return levels(pixels(path, read_bytes(path)), reading)
+    return levels(pixels(path, read_bytes(path)), encoding)
 
 
 def is_plain(path: Path) -> bool:
@@ -115,69 +115,69 @@ def is_plain(path: Path) -> bool:
 
     Only the header is read. Raises DataError if the file is not an image.
     """
-    with images.opened(path, path) as picture:
-        return path.suffix.lower() == ".png" and picture.mode in ("1", "L")
+    with images.opened(path, path) as image:
+        return path.suffix.lower() == ".png" and image.mode in ("1", "L")
 
 
 def pixels(path: str | Path, data: bytes) -> Pixels:
     """Decode `data`, the content of `path`. Raises DataError for floating point and CMYK images."""
-    with images.opened(path, io.BytesIO(data)) as picture:
-        mode = picture.mode
+    with images.opened(path, io.BytesIO(data)) as image:
+        mode = image.mode
         if mode.startswith("I"):  # 16-bit grey
-            deep = np.array(picture)
+            deep = np.array(image)
             if deep.min(initial=0) < 0 or deep.max(initial=0) >= 2**16:
                 raise DataError(f"{path}: expected an 8-bit or 16-bit mask. Convert it.")
             return Pixels(deep.astype(np.uint16))
         if mode not in ("1", "L", "LA", "La", "P", "PA", "RGB", "RGBA", "RGBa"):
             raise DataError(
-                f"{path}: expected a grey, RGB or palette image, got picture mode {mode}. "
+                f"{path}: expected a grey, RGB or palette image, got image mode {mode}. "
                 "Convert it to an 8-bit PNG."
             )
         if mode == "P":
-            return _of_palette(picture)
-        if "a" in mode.lower() or "transparency" in picture.info:
-            whole = np.array(picture.convert("RGBA"))
-            return Pixels(np.ascontiguousarray(whole[..., :3]), whole[..., 3].copy())
-        return Pixels(np.array(picture.convert("L") if mode == "1" else picture))
+            return _of_palette(image)
+        if "a" in mode.lower() or "transparency" in image.info:
+            rgba = np.array(image.convert("RGBA"))
+            return Pixels(np.ascontiguousarray(rgba[..., :3]), rgba[..., 3].copy())
+        return Pixels(np.array(image.convert("L") if mode == "1" else image))
 
 
-def _of_palette(picture: Image.Image) -> Pixels:
-    index = np.array(picture)
+def _of_palette(image: Image.Image) -> Pixels:
+    index = np.array(image)
     entries = Image.frombytes("P", (256, 1), bytes(range(256)))
-    entries.putpalette((picture.getpalette("RGB") or [])[:768])
+    entries.putpalette((image.getpalette("RGB") or [])[:768])
     colours = np.array(entries.convert("RGB"))[0]
-    clear = picture.info.get("transparency")
+    transparency = image.info.get("transparency")
     alpha = np.full(256, 255, np.uint8)
-    if isinstance(clear, bytes):
-        alpha[: len(clear)] = np.frombuffer(clear, np.uint8)
-    elif clear is not None:
-        alpha[clear] = 0
+    if isinstance(transparency, bytes):
+        alpha[: len(transparency)] = np.frombuffer(transparency, np.uint8)
+    elif transparency is not None:
+        alpha[transparency] = 0
     used = np.unique(index)
     if len(np.unique(np.column_stack([colours, alpha])[used], axis=0)) < len(used):
         # several entries have the same colour, so use their numbers
         return Pixels(np.arange(256, dtype=np.uint8), None, index)
-    return Pixels(colours, None if clear is None else alpha, index)
+    return Pixels(colours, None if transparency is None else alpha, index)
 
 
-def levels(found: Pixels, reading: Reading) -> NDArray[np.uint8]:
+def levels(decoded: Pixels, encoding: Reading) -> NDArray[np.uint8]:
     """Return decoded pixels as uint8 (H, W), 0 on the background and 255 on the object."""
-    table = of_values(values_for(found, reading.by), reading)
-    return table if found.index is None else table[found.index]
+    table = of_values(values_for(decoded, encoding.by), encoding)
+    return table if decoded.index is None else table[decoded.index]
 
 
-def values_for(found: Pixels, by: str) -> NDArray[Any]:
+def values_for(decoded: Pixels, by: str) -> NDArray[Any]:
     """Return the values that a reading `by` grey, alpha or colour (0xRRGGBB) compares."""
-    colours = found.values
+    colours = decoded.values
     if by == "colour":
-        if not found.is_rgb:
+        if not decoded.is_rgb:
             return np.minimum(colours, 255).astype(np.int32) * 0x010101
         red, green, blue = (colours[..., channel].astype(np.int32) for channel in range(3))
         return red << 16 | green << 8 | blue
-    if by == "alpha" and found.alpha is not None:
-        return found.alpha
+    if by == "alpha" and decoded.alpha is not None:
+        return decoded.alpha
     if by == "alpha":
-        return np.full(colours.shape[:-1] if found.is_rgb else colours.shape, 255, np.uint8)
-    if not found.is_rgb:
+        return np.full(colours.shape[:-1] if decoded.is_rgb else colours.shape, 255, np.uint8)
+    if not decoded.is_rgb:
         return colours
     flat = colours.reshape(1, -1, 3)
     return np.array(Image.fromarray(flat).convert("L")).reshape(colours.shape[:-1])
@@ -189,35 +189,36 @@ def grey_of(colours: NDArray[Any]) -> NDArray[np.uint8]:
     return np.array(Image.fromarray(channels[None].astype(np.uint8)).convert("L"))[0]
 
 
-def of_values(values: NDArray[Any], reading: Reading) -> NDArray[np.uint8]:
+def of_values(values: NDArray[Any], encoding: Reading) -> NDArray[np.uint8]:
     """Convert values to levels: 0 for background, 255 for foreground, others in between."""
-    return (_by_colour if reading.by == "colour" else _by_level)(values, reading)
+    return (_by_colour if encoding.by == "colour" else _by_level)(values, encoding)
 
 
-def _by_level(values: NDArray[Any], reading: Reading) -> NDArray[np.uint8]:
-    low, high = reading.background, reading.foreground
-    if (low, high, reading.void) == (0, 255, None) and values.dtype == np.uint8:
+def _by_level(values: NDArray[Any], encoding: Reading) -> NDArray[np.uint8]:
+    low = encoding.background
+    high = encoding.foreground
+    if (low, high, encoding.void) == (0, 255, None) and values.dtype == np.uint8:
         return values
     table = np.arange(256 if values.dtype == np.uint8 else 2**16)
     if high is None:
         scaled = np.where(table == low, 0, 255)
     else:
         scaled = np.clip(np.rint((table - low) * (255 / (high - low))), 0, 255)
-    if reading.void is not None:
-        scaled[table == reading.void] = 0
+    if encoding.void is not None:
+        scaled[table == encoding.void] = 0
     return scaled.astype(np.uint8)[values]
 
 
-def _by_colour(values: NDArray[np.int32], reading: Reading) -> NDArray[np.uint8]:
-    if reading.foreground is None:
-        inside = values != reading.background
-        if reading.void is not None:
-            inside &= values != reading.void
+def _by_colour(values: NDArray[np.int32], encoding: Reading) -> NDArray[np.uint8]:
+    if encoding.foreground is None:
+        inside = values != encoding.background
+        if encoding.void is not None:
+            inside &= values != encoding.void
     else:  # edges have mixed colours, or compression changed them
-        half = int(distance(np.array(reading.foreground), reading.background)) / 2
-        inside = distance(values, reading.background) > half
-        if reading.void is not None:
-            inside &= distance(values, reading.void) > min(half, 16)
+        half = int(distance(np.array(encoding.foreground), encoding.background)) / 2
+        inside = distance(values, encoding.background) > half
+        if encoding.void is not None:
+            inside &= distance(values, encoding.void) > min(half, 16)
     return np.where(inside, np.uint8(255), np.uint8(0))
 
 

@@ -1,4 +1,4 @@
-"""Find the videos that people name: data sets, files, folders, globs and archives."""
+"""Find the videos that the user names: data sets, files, folders, globs and archives."""
 
 import glob
 import itertools
@@ -30,7 +30,8 @@ def find(names: Sequence[str], root: Path, reporter: Reporter | None = None) -> 
 
     reporter = reporter or Reporter(quiet=True)
     for name in filter(catalogue.is_bare, names):
-        dataset, path = root / name, Path(name)
+        dataset = root / name
+        path = Path(name)
         if dataset.is_dir() and path.exists() and not path.samefile(dataset):
             reporter.say(f"note: using the data set {dataset}; for the folder here, write ./{name}")
     datasets: list[Dataset] = []
@@ -65,24 +66,27 @@ def only(dataset: Dataset, names: Sequence[str]) -> Dataset:
 
 def _distinct(pairs: Sequence[tuple[Dataset, VideoFiles]]) -> list[str]:
     """Return a unique name for each video, with as many parent folders as needed."""
-    names, places = [video.name for _, video in pairs], []
+    names = [video.name for _, video in pairs]
+    places = []
     for dataset, video in pairs:
         folder = dataset.root.absolute()
-        alone = len(dataset.videos) == 1 and folder.name == video.name
-        places.append((video.file or (folder if alone else folder / video.name)).absolute().parts)
+        is_alone = len(dataset.videos) == 1 and folder.name == video.name
+        places.append(
+            (video.file or (folder if is_alone else folder / video.name)).absolute().parts
+        )
     for length in range(1, max(map(len, places)) + 1):
-        often = Counter(names)
-        if max(often.values()) == 1:
+        counts = Counter(names)
+        if max(counts.values()) == 1:
             break
         names = [
-            "-".join(part.strip("/\\") for part in place[-length:]) if often[name] > 1 else name
+            "-".join(part.strip("/\\") for part in place[-length:]) if counts[name] > 1 else name
             for name, place in zip(names, places, strict=True)
         ]
     return names
 
 
 def originals(paths: Sequence[Path], reporter: Reporter) -> list[Path]:
-    """Return `paths` without earlier results and small copies, which `*` without quotes names."""
+    """Return `paths` without earlier results and small copies, which an unquoted `*` matches."""
     results = [path for path in paths if ".vsod." in path.name or folders.has_record(path)]
     unwanted = {*folders.copies(paths), *(results if len(results) < len(paths) else ())}
     if unwanted:
@@ -136,14 +140,16 @@ def _matching(source: str) -> list[str]:
     # skip results that an earlier run wrote next to the videos
     matches = [p for p in glob.glob(source, recursive=True) if not folders.is_made(Path(p))]
     if not matches:
-        raise UsageError(f"{source}: nothing matches. Check the path, and quote the glob.")
+        raise UsageError(
+            f"{source}: no video or folder matches. Check the path, and quote the glob."
+        )
     return sorted(matches, key=images.natural_key)
 
 
 def _is_picture(path: Path) -> bool:
     """Return whether a file is a picture with a single frame."""
-    is_picture = path.suffix.lower() in images.IMAGE_SUFFIXES and path.is_file()
-    return is_picture and not stacks.is_stack(path)
+    is_image = path.suffix.lower() in images.IMAGE_SUFFIXES and path.is_file()
+    return is_image and not stacks.is_stack(path)
 
 
 def _clips_of_pictures(paths: Sequence[Path], reporter: Reporter) -> dict[Path, Dataset]:
@@ -152,10 +158,10 @@ def _clips_of_pictures(paths: Sequence[Path], reporter: Reporter) -> dict[Path, 
     for path in filter(_is_picture, dict.fromkeys(paths)):
         chosen.setdefault(path.parent, []).append(path)
     clips = {}
-    for folder, pictures in chosen.items():
-        count = len(pictures)
-        if count > 1 and len(frame_names.numbers(path.stem for path in pictures)) == count:
-            clips[folder] = catalogue.of_frames(folder, frame_names.in_order(pictures), folder.name)
+    for folder, files in chosen.items():
+        count = len(files)
+        if count > 1 and len(frame_names.numbers(path.stem for path in files)) == count:
+            clips[folder] = catalogue.of_frames(folder, frame_names.in_order(files), folder.name)
             reporter.say(f"note: {folder}: {count} pictures are read as one video")
     return clips
 
@@ -168,25 +174,21 @@ def _inside(folder: Path, name: str, reporter: Reporter) -> list[Dataset]:
     if catalogue.is_of_pictures(folder, folder.name):
         return [catalogue.find(str(folder), folder.parent)]
     inside = sorted(folders.entries(folder), key=lambda path: images.natural_key(path.name))
-    inside = [  # without what comes with videos, such as masks, flow or a text
-        path
-        for path in inside
-        if not (folders.is_made(path) or path.suffix.lower() in folders.DOCUMENTS)
-        and not (folders.kind_of(path) in ("flow", *folders.SIDES) and folders.is_folder(path))
-    ]
+    inside = [path for path in inside if not _is_sidecar(path)]
     stills = [path for path in inside if _is_picture(path)]
-    no_films = {*stills, *folders.copies(inside)}
-    endings = images.VIDEO_SUFFIXES | images.IMAGE_SUFFIXES
+    not_videos = {*stills, *folders.copies(inside)}
+    suffixes = images.VIDEO_SUFFIXES | images.IMAGE_SUFFIXES
     videos = [
         path
         for path in inside
-        if path not in no_films and path.suffix.lower() in endings and path.is_file()
+        if path not in not_videos and path.suffix.lower() in suffixes and path.is_file()
     ]
     clips = {path: frames for path in inside if (frames := folders.frames_of(path))}
     named = [path for path in clips if folders.kind_of(path) == "img"]
     frames = folder if stills else named[0] if len(named) == 1 else None
     if frames and len(folders.pictures(frames)) >= len(videos):
-        chosen, datasets = {*stills, frames}, [_clip(frames, folder, name)]
+        chosen = {*stills, frames}
+        datasets = [_clip(frames, folder, name)]
     elif catalogue.layout_of(folder):
         chosen = {*inside}
         datasets = [catalogue.find(str(folder), folder.parent, matched=False)]
@@ -200,9 +202,10 @@ def _inside(folder: Path, name: str, reporter: Reporter) -> list[Dataset]:
             for path in inside
             if path in chosen
         ]
-    elif len(below := [path for path in inside if folders.is_folder(path)]) == 1:
-        return _inside(below[0], below[0].name, reporter)  # as in most archives
     else:
+        subfolders = [path for path in inside if folders.is_folder(path)]
+        if len(subfolders) == 1:  # as in most archives
+            return _inside(subfolders[0], subfolders[0].name, reporter)
         raise DataError(
             f"{folder}: no videos found. Expected frames, video files, or folders of frames."
             f"{folders.conversion(folder)}"
@@ -210,6 +213,13 @@ def _inside(folder: Path, name: str, reporter: Reporter) -> list[Dataset]:
     if ignored := [path.name for path in inside if path not in chosen]:
         reporter.say(f"note: {folder}: left out: {few(ignored)}. Name them to use them, too.")
     return datasets
+
+
+def _is_sidecar(path: Path) -> bool:
+    """Return whether a file or folder comes with videos but is none: masks, flow, a document."""
+    if folders.is_made(path) or path.suffix.lower() in folders.DOCUMENTS:
+        return True
+    return folders.kind_of(path) in ("flow", *folders.SIDES) and folders.is_folder(path)
 
 
 def _clip(frames: Path, folder: Path, name: str) -> Dataset:

@@ -17,8 +17,9 @@ from vsodpipe.io.fingerprints import digests
 from vsodpipe.runtime.progress import Reporter
 
 MAX_BYTES = 2**39
-"""Unpacked size limit, 512 GiB: more than any data set of the field."""
+"""Unpacked size limit, 512 GiB: more than any dataset in this field."""
 MAX_FILES = 5_000_000
+"""Limit of entries in an archive."""
 MAX_RATIO = 100
 """Limit of unpacked to packed size; images and videos hardly compress."""
 MAX_PARTS = 32
@@ -77,9 +78,9 @@ def _is_tar(path: Path) -> bool:
 def stem(path: Path) -> str:
     """Return the file name without archive suffixes: `Easy-35` for `Easy-35.tar.gz`."""
     name = path.name
-    for ending in (".zip", ".tgz", ".tbz2", ".txz", ".gz", ".bz2", ".xz", ".tar"):
-        if name.lower().endswith(ending) and len(name) > len(ending):
-            name = name[: -len(ending)]
+    for suffix in (".zip", ".tgz", ".tbz2", ".txz", ".gz", ".bz2", ".xz", ".tar"):
+        if name.lower().endswith(suffix) and len(name) > len(suffix):
+            name = name[: -len(suffix)]
     return name
 
 
@@ -94,39 +95,43 @@ def members(path: Path) -> list[Member]:
 
 
 def extract(path: Path, target: Path, reporter: Reporter, *, force: bool = False) -> None:
-    """Unpack an archive into the folder `target`, which appears complete or not at all.
+    """Unpack the archive `path` into the folder `target`, atomically.
 
     An earlier result from the same archive is kept unless `force`.
     """
 
-    def content() -> dict[str, str]:
+    def digest_inputs() -> dict[str, str]:
         return {path.name: digests([path])[0]}
 
-    record = derived.Record("vsodpipe import", {}, content())
-    with derived.draft(target / RECORD, record, content, anew=force, say=reporter.say) as folder:
+    record = derived.Record("vsodpipe import", {}, digest_inputs())
+    with derived.draft(
+        target / RECORD, record, digest_inputs, anew=force, say=reporter.say
+    ) as folder:
         if folder is None:
             return
         with _opened(path) as archive:
             files = _checked(path, archive)
             total = sum(file.size for file in files)
-            if total > (free := shutil.disk_usage(folder).free):
+            free = shutil.disk_usage(folder).free
+            if total > free:
                 raise VsodpipeError(
                     f"{path}: needs {total / 2**30:.1f} GiB unpacked, but only "
                     f"{free / 2**30:.1f} GiB are free in {target.parent}. Free some space, or use "
                     "another data root."
                 )
             with reporter.task(f"unpack {path.name}", len(files), "file") as counter:
-                reader: Any = getattr(archive, "extractfile", archive.open)  # of tar, of zip
+                open_member: Any = getattr(archive, "extractfile", archive.open)  # of tar, of zip
                 for file in files:
-                    place = folder / file.name
-                    place.parent.mkdir(parents=True, exist_ok=True)
-                    with reader(file.entry) as source, place.open("xb") as copy:
+                    destination = folder / file.name
+                    destination.parent.mkdir(parents=True, exist_ok=True)
+                    with open_member(file.entry) as source, destination.open("xb") as copy:
                         shutil.copyfileobj(source, copy, 2**20)  # raises for a wrong size
                     counter.advance()
 
 
 @contextmanager
 def _opened(path: Path) -> Iterator[_Archive]:
+    """Open a zip or tar file. Raises DataError if it turns out to be damaged during the block."""
     try:
         if zipfile.is_zipfile(path):
             with zipfile.ZipFile(path) as archive:
@@ -139,26 +144,33 @@ def _opened(path: Path) -> Iterator[_Archive]:
     except Exception as error:  # corrupt files raise anything in the decompressors
         if getattr(error, "errno", None):  # the disk failed, not the archive
             raise
-        raise DataError(f"{path}: damaged ({one_line(error)}). Download it again.") from error
+        raise DataError(
+            f"{path}: damaged archive ({one_line(error)}). Download it again."
+        ) from error
 
 
 def _checked(path: Path, archive: _Archive) -> list[Member]:
     """Return the files in an archive; see `members`."""
     files: dict[str, Member] = {}
-    total, limit = 0, min(MAX_BYTES, MAX_RATIO * path.stat().st_size + 2**20)
+    total = 0
+    limit = min(MAX_BYTES, MAX_RATIO * path.stat().st_size + 2**20)
     # check while reading, to stop at a zip bomb early
     entries: Any = archive.infolist() if isinstance(archive, zipfile.ZipFile) else archive
     for number, entry in enumerate(entries):
         if isinstance(entry, zipfile.ZipInfo):
-            name, size, is_folder = entry.filename, entry.file_size, entry.is_dir()
-            is_plain = stat.S_IFMT(entry.external_attr >> 16) in (0, stat.S_IFREG, stat.S_IFDIR)
+            name = entry.filename
+            size = entry.file_size
+            is_folder = entry.is_dir()
+            is_regular = stat.S_IFMT(entry.external_attr >> 16) in (0, stat.S_IFREG, stat.S_IFDIR)
             if entry.flag_bits & 1:
                 raise _refused(path, name, "is encrypted")
         else:
-            name, size, is_folder = entry.name, entry.size, entry.isdir()
-            is_plain = (is_folder or entry.isreg()) and not entry.issparse()
+            name = entry.name
+            size = entry.size
+            is_folder = entry.isdir()
+            is_regular = (is_folder or entry.isreg()) and not entry.issparse()
         name = _safe(path, name)
-        if not is_plain:
+        if not is_regular:
             raise _refused(path, name, "is a link or a device")
 
         if is_folder:

@@ -13,8 +13,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 BITS = (8, 10, 12, 14, 16)
+"""Bit depths of common sensors."""
 NARROW = 4
-"""Levels that fill less than 1/4 of the range start far from black, as those of thermal cameras."""
+"""Values that span less than 1/4 of the bit range, as in thermal images, are stretched to it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,11 +26,13 @@ class Levels:
     white: int
 
     @classmethod
-    def of(cls, pictures: Iterable[NDArray[Any]]) -> Self:
-        """Return the range for all `pictures` (H, W) or (H, W, 3) of one video."""
-        ends = [np.percentile(picture, (0.1, 99.9, 100)) for picture in pictures]
-        low, high, most = (int(end) for end in (np.min(ends, 0)[0], *np.max(ends, 0)[1:]))
-        white = next(2**bits - 1 for bits in BITS if most < 2**bits)
+    def estimate(cls, images: Iterable[NDArray[Any]]) -> Self:
+        """Return the range for all `images` (H, W) or (H, W, 3) of one video."""
+        percentiles = np.array([np.percentile(image, (0.1, 99.9, 100)) for image in images])
+        low = int(percentiles[:, 0].min())
+        high = int(percentiles[:, 1].max())
+        maximum = int(percentiles[:, 2].max())
+        white = next(2**bits - 1 for bits in BITS if maximum < 2**bits)
         is_narrow = 0 < high - low < (white + 1) / NARROW
         return cls(low, high) if is_narrow else cls(0, white)
 
@@ -37,9 +40,9 @@ class Levels:
         bits = "" if self.black else f"use {self.white.bit_length()} of 16 bits: "
         return f"{bits}{self.black} is black and {self.white} is white"
 
-    def to_8_bits(self, picture: NDArray[Any]) -> NDArray[np.uint8]:
+    def to_8_bits(self, image: NDArray[Any]) -> NDArray[np.uint8]:
         """Return the picture with levels from 0 to 255; those outside of the range are clipped."""
-        levels = np.clip(picture.astype(np.int32), self.black, self.white)
+        levels = np.clip(image.astype(np.int32), self.black, self.white)
         if not self.black:  # the upper 8 bits
             return (levels >> (self.white.bit_length() - 8)).astype(np.uint8)
         return ((levels - self.black) * 255 // (self.white - self.black)).astype(np.uint8)

@@ -1,10 +1,10 @@
-"""Result folders: made once, kept while they fit their inputs, with a record of those.
+"""Result folders: built once, reused while their inputs are unchanged, with their provenance.
 
     with derived.draft(folder / RECORD, record, inputs) as draft:
         if draft is not None:  # else `folder` has this result already
             (draft / "00000.png").write_bytes(...)
 
-Each result folder (flow, maps, a store, pseudo labels) holds a small JSON file, its record:
+Each result folder (flow, maps, a store, pseudo labels) holds its provenance in a JSON record:
 
     made_by     the command
     settings    every setting that affects the result
@@ -33,7 +33,7 @@ JOURNAL = ".journal"
 
 @dataclass(frozen=True)
 class Record:
-    """How a result folder was made."""
+    """The provenance of a result folder."""
 
     made_by: str
     settings: Mapping[str, Any]
@@ -41,6 +41,7 @@ class Record:
     made: dict[str, Any] = field(default_factory=dict)
 
     def dump(self) -> bytes:
+        """Return the record as JSON."""
         return json.dumps(asdict(self), indent=1).encode() + b"\n"
 
 
@@ -52,10 +53,10 @@ def read(file: Path | str) -> Record | None:
     return parse(read_json(file, f"Delete {folder}."), str(file), f"Delete {folder}.")
 
 
-def parse(found: Any, place: str, remedy: str) -> Record:
+def parse(content: Any, place: str, remedy: str) -> Record:
     """Return the record in parsed JSON from `place`. Raises DataError if it is not one."""
     try:
-        record = Record(**found)
+        record = Record(**content)
         if not all(isinstance(x, dict) for x in (record.settings, record.inputs, record.made)):
             raise TypeError
     except TypeError as error:
@@ -89,15 +90,15 @@ def draft(
     the files, and the next call for the same record yields them again.
 
     `inputs` reads `record.inputs` once more: a DataError says if they changed meanwhile. For the
-    other arguments and errors see `keeps`; `anew` makes the result whatever is there.
+    other arguments and errors see `keeps`; `anew` rebuilds the result even if it is valid.
     """
 
-    def fits(say: Callable[[str], None]) -> bool:
+    def is_reusable(say: Callable[[str], None]) -> bool:
         return not anew and keeps(
             note, record, force=force, chosen=chosen, is_whole=is_whole, say=say
         )
 
-    with making(note.parent, record, inputs, fits, resume=resume, say=say) as folder:
+    with making(note.parent, record, inputs, is_reusable, resume=resume, say=say) as folder:
         yield folder
         if folder is not None:
             (folder / note.name).write_bytes(record.dump())
@@ -114,7 +115,7 @@ def making(
     part: str = "",
     say: Callable[[str], None] = lambda _: None,
 ) -> Iterator[Path | None]:
-    """Do the same as `draft` for a result that holds its record in a way of its own.
+    """Do the same as `draft` for a result that stores its record in another way.
 
     `fits` decides whether the result in `path` can stay; its argument reports why not. With `part`,
     only that file of the folder is kept, as `path`.
@@ -125,10 +126,10 @@ def making(
         yield None
         return
     if not partial_of(path).exists():  # else a process is working on it, or was killed
-        is_there = False
+        is_done = False
         with suppress(DataError):  # raised below, when no other process works on it
-            is_there = fits(lambda _: None)  # first without a lock, which needs permission to write
-        if is_there:
+            is_done = fits(lambda _: None)  # first without a lock, which needs permission to write
+        if is_done:
             yield None
             return
     with locked(path, say) as partial:
@@ -137,14 +138,15 @@ def making(
             yield None
             return
         with beside(path, resume):
-            plan, note = replace(record, made={}).dump(), partial / PLAN
-            if not (resume and note.is_file() and note.read_bytes() == plan):
+            plan = replace(record, made={}).dump()
+            plan_file = partial / PLAN
+            if not (resume and plan_file.is_file() and plan_file.read_bytes() == plan):
                 for leftover in partial.iterdir():
                     remove(leftover)
-                note.write_bytes(plan)
+                plan_file.write_bytes(plan)
             yield partial
             check_unchanged(path, record, inputs)
-            note.unlink()
+            plan_file.unlink()
             (partial / JOURNAL).unlink(missing_ok=True)
             put(partial / part, path)
             if part:  # else the name may belong to the next process already
@@ -177,7 +179,8 @@ def keeps(
     raises if more than half of the inputs differ, since the result then probably belongs to
     something else.
     """
-    folder, existing = file.parent, read(file)
+    folder = file.parent
+    existing = read(file)
     if existing is None:
         if is_free(folder):
             return False
@@ -224,7 +227,10 @@ def fits(
 
 def change(key: str, old: Mapping[str, Any], new: Mapping[str, Any]) -> str:
     """Describe how the value of `key` differs: `size 384 instead of 256`."""
-    previous, after = old.get(key), new.get(key)
-    if isinstance(previous, dict) and isinstance(after, dict):
-        return ", ".join(change(inner, previous, after) for inner in differences(previous, after))
-    return f"{key} {json.dumps(previous)[:60]} instead of {json.dumps(after)[:60]}"
+    previous = old.get(key)
+    current = new.get(key)
+    if isinstance(previous, dict) and isinstance(current, dict):
+        return ", ".join(
+            change(inner, previous, current) for inner in differences(previous, current)
+        )
+    return f"{key} {json.dumps(previous)[:60]} instead of {json.dumps(current)[:60]}"

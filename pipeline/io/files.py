@@ -18,16 +18,15 @@ MAX_JSON = 2**26
 
 def read_bytes(path: str | Path, limit: int | None = None) -> bytes:
     """Return the content of a path or URL, of up to `limit` bytes. Raises DataError."""
-    most = -1 if limit is None else limit + 1
+    max_bytes = -1 if limit is None else limit + 1
     if isinstance(path, str) and "://" in path:
-        data = _read_url(path, most)
+        data = _read_url(path, max_bytes)
     else:
         try:
             with open(path, "rb") as file:
-                # read(n) allocates n bytes, so ask for little more than the file has (0 for
-                # devices)
+                # read(n) allocates n bytes, so ask for little more than the size; devices have 0
                 size = os.fstat(file.fileno()).st_size
-                data = file.read(min(most, size + 1) if size and limit else most)
+                data = file.read(min(max_bytes, size + 1) if size and limit else max_bytes)
         except (OSError, ValueError) as error:
             raise unreadable(path, error) from error
     if limit is not None and len(data) > limit:
@@ -35,11 +34,11 @@ def read_bytes(path: str | Path, limit: int | None = None) -> bytes:
     return data
 
 
-def _read_url(url: str, most: int) -> bytes:
+def _read_url(url: str, max_bytes: int) -> bytes:
     system, path = remote.filesystem(url)
     try:
         with system.open(path, "rb") as file:
-            data: bytes = file.read(most)
+            data: bytes = file.read(max_bytes)
             return data
     except Exception as error:  # each remote file system has its own exceptions
         raise remote.refused(url, error) or unreadable(url, error) from error
@@ -82,7 +81,7 @@ def replacing(path: Path) -> Iterator[Path]:
 
 
 def put(partial: Path, path: Path) -> None:
-    """Let a finished file or folder replace `path`."""
+    """Replace `path` with `partial`, a finished file or folder."""
     if partial.is_dir():  # a rename cannot replace a folder that is not empty
         remove_whole(path)
     os.replace(partial, path)
@@ -114,15 +113,15 @@ def partial_of(path: Path) -> Path:
 
 @contextmanager
 def locked(path: Path, say: Callable[[str], None]) -> Iterator[Path]:
-    """Yield the temporary name of `path` as a folder that only this process uses.
+    """Lock the temporary name of `path` as a folder, and yield it.
 
-    Others that make the same path wait, and `say` for whom. The folder may be renamed or deleted.
+    Other processes that write the same path wait, and report for whom with `say`. The folder may be renamed or deleted during the block.
     """
     partial = partial_of(path)
     waits: list[str] = []
 
-    def waiting(_: str) -> None:
-        if not waits:  # once, though the lock may pass through several hands
+    def report_wait(_: str) -> None:
+        if not waits:  # once, though the lock may pass through several processes
             waits.append(f"waiting for {locks.holder(partial)}, which is making {path}")
             say(waits[0])
 
@@ -130,7 +129,7 @@ def locked(path: Path, say: Callable[[str], None]) -> Iterator[Path]:
         while True:
             try:
                 partial.mkdir(parents=True, exist_ok=True)
-                stack.enter_context(locks.exclusive(partial, waiting))
+                stack.enter_context(locks.exclusive(partial, report_wait))
                 break
             except FileNotFoundError:  # the process before has just renamed or deleted it
                 continue
@@ -140,9 +139,9 @@ def locked(path: Path, say: Callable[[str], None]) -> Iterator[Path]:
 
 
 def near(path: Path) -> Path:
-    """Return a path relative to the working directory if it is inside, else an absolute one."""
-    whole = Path(os.path.abspath(path))
-    return whole.relative_to(Path.cwd()) if whole.is_relative_to(Path.cwd()) else whole
+    """Return `path` relative to the working directory if it is inside, else as an absolute one."""
+    absolute = Path(os.path.abspath(path))
+    return absolute.relative_to(Path.cwd()) if absolute.is_relative_to(Path.cwd()) else absolute
 
 
 def is_free(folder: Path) -> bool:
@@ -178,10 +177,10 @@ def remove(path: Path) -> None:
 
 
 def link(source: Path, target: Path) -> None:
-    """Link `target` to a file; copy it where the file system has no links."""
-    for make in (os.symlink, os.link):
+    """Link `target` to the file `source`; copy it if the file system has no links."""
+    for make_link in (os.symlink, os.link):
         try:
-            make(os.path.realpath(source), target)
+            make_link(os.path.realpath(source), target)
             return
         except FileExistsError:  # by another command; copying would write through its link
             raise
@@ -191,9 +190,10 @@ def link(source: Path, target: Path) -> None:
 
 
 def unreadable(path: str | Path, error: Exception) -> DataError:
+    """Return the error for a `path` that could not be read because of `error`."""
     if isinstance(error, FileNotFoundError) and os.path.islink(path):  # the user sees a file there
-        link = os.readlink(path)
-        return DataError(f"{path}: links to {link}, which is gone. Import the data again.")
+        target = os.readlink(path)
+        return DataError(f"{path}: links to {target}, which is gone. Import the data again.")
     reason = one_line(error)
     if reason == str(path):  # the message of fsspec for missing files
         reason = "not found"
@@ -202,6 +202,6 @@ def unreadable(path: str | Path, error: Exception) -> DataError:
 
 
 def one_line(error: Exception) -> str:
-    """Return the message of an error on one line; that of the system without number and file."""
+    """Return the message of `error` on one line; for an OSError, without errno and file name."""
     reason = str(getattr(error, "strerror", None) or error)
     return " ".join(reason.split()).rstrip(".") or type(error).__name__

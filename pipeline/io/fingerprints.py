@@ -27,6 +27,7 @@ SETTLED = 2.0
 """Seconds after a change before a digest is cached. File system clocks are coarse: a second change
 within that time may leave the same stamp."""
 THREADS = 4
+"""Files that are hashed in parallel."""
 BATCH = 10_000
 """Files looked up at once, to bound the memory."""
 
@@ -41,8 +42,8 @@ def fingerprints(groups: Iterable[Mapping[str, Path | str]]) -> list[str]:
     return [_of(dict(zip(files, contents, strict=False))) for files in groups]
 
 
-def _of(known: Mapping[str, str]) -> str:
-    rows = sorted(f"{name}\0{digest}\n" for name, digest in known.items())
+def _of(digest_by_name: Mapping[str, str]) -> str:
+    rows = sorted(f"{name}\0{digest}\n" for name, digest in digest_by_name.items())
     return hashlib.sha256("".join(rows).encode(errors="surrogateescape")).hexdigest()[:16]
 
 
@@ -55,30 +56,31 @@ def digests(files: Iterable[Path | str]) -> list[str]:
 
 
 def _digests(files: Iterable[Path | str]) -> Iterator[str]:
-    every = iter(files)
-    while batch := list(islice(every, BATCH)):
+    remaining = iter(files)
+    while batch := list(islice(remaining, BATCH)):
         yield from _of_batch(batch)
 
 
 def _of_batch(files: Sequence[Path | str]) -> list[str]:
+    """Return the digests of `files`, from the cache where their stamp is unchanged."""
     places = [os.path.split(os.path.abspath(file)) for file in files]
     cached = _load({folder for folder, _ in places})
     stamps = [_stamp(file) for file in files]
     contents: list[str] = []
     missing = []
     for number, ((folder, name), stamp) in enumerate(zip(places, stamps, strict=True)):
-        known, digest = cached[folder].get(name, (None, ""))
+        cached_stamp, digest = cached[folder].get(name, (None, ""))
         contents.append(digest)
-        if known != stamp:
+        if cached_stamp != stamp:
             missing.append(number)
     if missing:
-        settled = (time.time() - SETTLED) * 1e9
+        settled_before = (time.time() - SETTLED) * 1e9
         new: Known = {}
         with ThreadPoolExecutor(THREADS) as pool:
-            read = pool.map(_read, [files[number] for number in missing])
-            for number, digest in zip(missing, read, strict=True):
+            computed = pool.map(_read, [files[number] for number in missing])
+            for number, digest in zip(missing, computed, strict=True):
                 contents[number] = digest
-                if max(stamps[number][2:]) < settled:
+                if max(stamps[number][2:]) < settled_before:
                     folder, name = places[number]
                     new.setdefault(folder, {})[name] = (stamps[number], digest)
         _keep(new)
@@ -95,8 +97,8 @@ def _stamp(file: Path | str) -> Stamp:
 
 def _read(file: Path | str) -> str:
     try:
-        with open(file, "rb") as opened:
-            return hashlib.file_digest(opened, lambda: hashlib.blake2b(digest_size=16)).hexdigest()
+        with open(file, "rb") as stream:
+            return hashlib.file_digest(stream, lambda: hashlib.blake2b(digest_size=16)).hexdigest()
     except OSError as error:
         raise unreadable(file, error) from error
 
@@ -105,17 +107,20 @@ def _database() -> sqlite3.Connection:
     """Open the cache. Raises OSError or sqlite3.Error if that fails."""
     home = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "vsodpipe"
     home.mkdir(parents=True, exist_ok=True)
-    opened = sqlite3.connect(home / "digests.sqlite", timeout=10)
-    opened.execute("CREATE TABLE IF NOT EXISTS folders (path TEXT PRIMARY KEY, files TEXT)")
-    return opened
+    database = sqlite3.connect(home / "digests.sqlite", timeout=10)
+    database.execute("CREATE TABLE IF NOT EXISTS folders (path TEXT PRIMARY KEY, files TEXT)")
+    return database
 
 
 def _load(folders: set[str]) -> Known:
     """Return the cached digests of the files in these folders."""
     cached: Known = {folder: {} for folder in folders}
-    with suppress(OSError, RuntimeError, sqlite3.Error, ValueError), closing(_database()) as opened:
+    with (
+        suppress(OSError, RuntimeError, sqlite3.Error, ValueError),
+        closing(_database()) as database,
+    ):
         for folder in folders:
-            row = opened.execute("SELECT files FROM folders WHERE path = ?", (folder,)).fetchone()
+            row = database.execute("SELECT files FROM folders WHERE path = ?", (folder,)).fetchone()
             if row is not None:
                 cached[folder] = json.loads(row[0])
     return cached
@@ -123,14 +128,17 @@ def _load(folders: set[str]) -> Known:
 
 def _keep(new: Known) -> None:
     """Cache new digests, and drop those of deleted files in the same folders."""
-    with suppress(OSError, RuntimeError, sqlite3.Error, ValueError), closing(_database()) as opened:
-        with opened:  # one transaction, to keep what other processes add
-            opened.execute("BEGIN IMMEDIATE")
+    with (
+        suppress(OSError, RuntimeError, sqlite3.Error, ValueError),
+        closing(_database()) as database,
+    ):
+        with database:  # one transaction, to keep what other processes add
+            database.execute("BEGIN IMMEDIATE")
             for folder, files in new.items():
                 query = "SELECT files FROM folders WHERE path = ?"
-                row = opened.execute(query, (folder,)).fetchone()
+                row = database.execute(query, (folder,)).fetchone()
                 present = set(os.listdir(folder))
                 entries = json.loads(row[0]) if row is not None else {}
                 entries = {name: value for name, value in entries.items() if name in present}
                 text = json.dumps({**entries, **files})
-                opened.execute("INSERT OR REPLACE INTO folders VALUES (?, ?)", (folder, text))
+                database.execute("INSERT OR REPLACE INTO folders VALUES (?, ?)", (folder, text))

@@ -38,8 +38,10 @@ VIDEO_SUFFIXES = frozenset(
 """Files that count as videos in a folder; a file that is named explicitly may have any suffix."""
 MAX_PIXELS = 2**27
 """Larger images are refused before decoding: 16k x 8k, below Pillow's own limit."""
+SAMPLED = 24
+"""Number of images from which the range of a 16-bit folder or video is estimated."""
 _FORMATS = ("BMP", "GIF", "JPEG", "PNG", "PPM", "TIFF", "WEBP")
-# Pillow knows more formats, such as EPS, for which it would start Ghostscript
+"""Formats that Pillow may open. It knows more, such as EPS, for which it starts Ghostscript."""
 _ORIENTATION = 0x0112
 """The EXIF tag for the orientation."""
 _TURNS = {
@@ -52,16 +54,18 @@ _TURNS = {
     8: Image.Transpose.ROTATE_90,
 }
 """EXIF orientation -> transposition that makes the image upright."""
+_AXIS_SWAPS = tuple(_TURNS[orientation] for orientation in (5, 6, 7, 8))
+"""Those that exchange height and width."""
 
 
 def natural_key(text: str) -> list[tuple[int, str]]:
-    """Return a sort key that puts frame2 before frame10."""
+    """Return a sort key for `text` that puts frame2 before frame10."""
     parts = re.findall(r"\d+|\D+", text)
     return [(int(p), "") if p.isascii() and p.isdigit() else (-1, p) for p in parts]
 
 
 def spaced(items: Sequence[T], count: int) -> list[T]:
-    """Return `count` evenly spaced items, or all if there are fewer.
+    """Return `count` evenly spaced `items`, or all if there are fewer.
 
     They are the centres of equal parts, as the first and last frame of a video often show little.
     """
@@ -70,15 +74,15 @@ def spaced(items: Sequence[T], count: int) -> list[T]:
 
 
 def read_image(path: str | Path) -> NDArray[np.uint8]:
-    """Return an image as uint8 RGB (H, W, 3).
+    """Return the image at `path` as uint8 RGB (H, W, 3).
 
-    Raises DataError if it does not decode or has more than 8 bits per channel.
+    Raises DataError if it does not decode, or has floats or more than 16 bits per channel.
     """
     return decode_image(path, read_bytes(path))
 
 
 def jpeg_size(data: bytes) -> tuple[int, int] | None:
-    """Return (height, width) of an upright RGB or YCbCr JPEG, None for other files."""
+    """Return (height, width) if `data` is an upright RGB or YCbCr JPEG, else None."""
     if _turn(_exif(data)) is not None:
         return None
     try:
@@ -101,23 +105,23 @@ def decode_image(path: str | Path, data: bytes, luma: bool = False) -> NDArray[n
                 return _upright(simplejpeg.decode_jpeg(data, "GRAY" if luma else "RGB"), data)
         except ValueError as error:
             raise _damaged(path, error) from error
-    with stored(path, io.BytesIO(data)) as picture:
-        deep = deep_pixels(path, picture, data)
+    with stored(path, io.BytesIO(data)) as image:
+        deep = deep_pixels(path, image, data)
         if deep is not None:
             grey = _levels(path, deep).to_8_bits(deep)
             return grey if grey.ndim == 3 else np.repeat(grey[..., None], 3, 2)
-        return np.array(rotated(picture).convert("RGB"))
+        return np.array(rotated(image).convert("RGB"))
 
 
 def read_map(path: str | Path) -> NDArray[np.uint8]:
-    """Return a saliency map as uint8 (H, W); of a colour image, the first channel."""
+    """Return the saliency map at `path` as uint8 (H, W); of a colour image, the first channel."""
     return decode_map(path, read_bytes(path))
 
 
 def decode_map(path: str | Path, data: bytes) -> NDArray[np.uint8]:
     """Decode `data`, the content of `path`, as `read_map` does."""
-    with opened(path, io.BytesIO(data)) as picture:
-        array = np.array(picture.convert("L") if picture.mode in ("P", "1") else picture)
+    with opened(path, io.BytesIO(data)) as image:
+        array = np.array(image.convert("L") if image.mode in ("P", "1") else image)
     if array.dtype != np.uint8:
         raise DataError(f"{path}: expected 8-bit grey levels, got {array.dtype}.")
     return np.ascontiguousarray(array[..., 0] if array.ndim == 3 else array)
@@ -125,27 +129,27 @@ def decode_map(path: str | Path, data: bytes) -> NDArray[np.uint8]:
 
 def decode_depth(path: str | Path, data: bytes) -> NDArray[np.uint8]:
     """Return the depth picture `data`, the content of `path`, as uint8 (H, W)."""
-    with stored(path, io.BytesIO(data)) as picture:
-        deep = deep_pixels(path, picture, data)
+    with stored(path, io.BytesIO(data)) as image:
+        deep = deep_pixels(path, image, data)
     if deep is None:
         return decode_map(path, data)
     return _levels(path, deep).to_8_bits(deep if deep.ndim == 2 else deep[..., 0])
 
 
 def levels(path: str | Path) -> Levels | None:
-    """Return the range with which a picture of 16 bits is read, None for one of 8 bits."""
+    """Return the range with which the 16-bit image at `path` is read, None if it has 8 bits."""
     if str(path).lower().endswith(JPEG_SUFFIXES):
         return None
     data = read_bytes(path)
-    with stored(path, io.BytesIO(data)) as picture:
-        deep = deep_pixels(path, picture, data)
+    with stored(path, io.BytesIO(data)) as image:
+        deep = deep_pixels(path, image, data)
     return None if deep is None else _levels(path, deep)
 
 
 def deep_pixels(
     path: str | Path, picture: Image.Image, data: bytes | None = None
 ) -> NDArray[Any] | None:
-    """Return an opened picture with 16 bits per channel, (H, W) or (H, W, 3); None if it has fewer.
+    """Return the 16-bit pixels, (H, W) or (H, W, 3), of the opened `picture`; None for 8 bits.
 
     `data` is the content of `path`, None for a frame of a stack, which is read from the file.
     Raises DataError for 32 bits and for floating point.
@@ -165,80 +169,78 @@ def deep_pixels(
             colours = cv2.imdecode(np.frombuffer(data, np.uint8), cv2.IMREAD_UNCHANGED)
         if colours is None:
             raise _damaged(path, ValueError("its colours do not decode"))
-        turn = _TURNS.get(picture.getexif().get(_ORIENTATION, 1))
+        transpose = _TURNS.get(picture.getexif().get(_ORIENTATION, 1))
         planes = [Image.fromarray(plane) for plane in np.atleast_3d(colours).transpose(2, 0, 1)]
-        turned = [np.array(plane.transpose(turn) if turn else plane) for plane in planes[:3]]
-        return np.stack(turned[::-1], 2)
+        upright = [
+            np.array(plane.transpose(transpose) if transpose else plane) for plane in planes[:3]
+        ]
+        return np.stack(upright[::-1], 2)
     raise DataError(
-        f"{path}: expected 8 or 16 bits per channel, got picture mode {picture.mode} with larger "
+        f"{path}: expected 8 or 16 bits per channel, got image mode {picture.mode} with larger "
         "numbers or fractions. Convert the pictures to 8 bits."
     )
-
-
-SAMPLED = 24
-"""Pictures of a folder that decide its range."""
 
 
 def _levels(path: str | Path, deep: NDArray[Any]) -> Levels:
     """Return the range of the folder of `path`, a picture with the pixels `deep`."""
     if not (folder := Path(path).parent).is_dir():  # at a URL: all bits are used
         return Levels(0, 2**16 - 1)
-    usual = _levels_in(folder, folder.stat().st_mtime_ns) or Levels.of([deep])
-    if not usual.black and deep.max(initial=0) > usual.white:
+    folder_range = _levels_in(folder, folder.stat().st_mtime_ns) or Levels.estimate([deep])
+    if not folder_range.black and deep.max(initial=0) > folder_range.white:
         raise DataError(
-            f"{path}: has levels up to {deep.max()}, but the other pictures of its folder {usual}. "
+            f"{path}: has levels up to {deep.max()}, but the other pictures of its folder {folder_range}. "
             "Convert all of them to 8 bits with one range."
         )
-    return usual
+    return folder_range
 
 
 @functools.lru_cache(maxsize=256)
-def _levels_in(folder: Path, _changed: int) -> Levels | None:
+def _levels_in(folder: Path, _mtime_ns: int) -> Levels | None:
     """Return the range of the pictures in `folder`, None if those examined have 8 bits."""
     files = sorted(p for p in folder.iterdir() if p.suffix.lower() in IMAGE_SUFFIXES)
-    pictures = []
+    samples = []
     for file in files[:: -(-len(files) // SAMPLED)]:
         data = read_bytes(file)
-        with stored(file, io.BytesIO(data)) as picture:
-            pictures.append(deep_pixels(file, picture, data))
-    deep = [picture for picture in pictures if picture is not None]
-    return Levels.of(deep) if deep else None
+        with stored(file, io.BytesIO(data)) as image:
+            samples.append(deep_pixels(file, image, data))
+    deep = [image for image in samples if image is not None]
+    return Levels.estimate(deep) if deep else None
 
 
 def image_size(path: str | Path) -> tuple[int, int]:
-    """Return (height, width) from the header, without decoding the image."""
+    """Return (height, width) of the image at `path`, from its header alone."""
     is_url = isinstance(path, str) and "://" in path
-    with stored(path, io.BytesIO(read_bytes(path)) if is_url else Path(path)) as picture:
-        is_on_its_side = _turn(picture.info.get("exif")) in tuple(_TURNS.values())[3:]
-        return picture.size if is_on_its_side else picture.size[::-1]
+    with stored(path, io.BytesIO(read_bytes(path)) if is_url else Path(path)) as image:
+        is_on_its_side = _turn(image.info.get("exif")) in _AXIS_SWAPS
+        return image.size if is_on_its_side else image.size[::-1]
 
 
 def encode_jpeg(image: NDArray[np.uint8], quality: int = 95) -> bytes:
-    """Return uint8 RGB (H, W, 3) as JPEG, without chroma subsampling."""
+    """Encode `image`, uint8 RGB (H, W, 3), as JPEG of this `quality` without chroma subsampling."""
     contiguous = np.ascontiguousarray(image)
     return simplejpeg.encode_jpeg(contiguous, quality=quality, colorsubsampling="444")
 
 
 def encode_png(image: NDArray[np.uint8]) -> bytes:
-    """Return uint8 grey (H, W), RGB (H, W, 3) or RGBA (H, W, 4) as PNG."""
+    """Encode `image`, uint8 grey (H, W), RGB (H, W, 3) or RGBA (H, W, 4), as PNG."""
     bgr = image[..., [2, 1, 0, 3][: image.shape[2]]] if image.ndim == 3 else image
-    how = [cv2.IMWRITE_PNG_COMPRESSION, 3]
+    flags = [cv2.IMWRITE_PNG_COMPRESSION, 3]
     if image.ndim == 2:  # a map, with long runs of one level
-        how += [cv2.IMWRITE_PNG_STRATEGY, cv2.IMWRITE_PNG_STRATEGY_RLE]
-    is_encoded, buffer = cv2.imencode(".png", np.ascontiguousarray(bgr), how)
+        flags += [cv2.IMWRITE_PNG_STRATEGY, cv2.IMWRITE_PNG_STRATEGY_RLE]
+    is_encoded, buffer = cv2.imencode(".png", np.ascontiguousarray(bgr), flags)
     if not is_encoded:
-        raise DataError(f"a picture of shape {image.shape} cannot be written as PNG.")
+        raise DataError(f"an image of shape {image.shape} cannot be written as PNG.")
     return buffer.tobytes()
 
 
 def _exif(data: bytes) -> bytes:
     """Return the EXIF block of a JPEG, empty if it has none."""
-    place = 2
-    while data[place : place + 1] == b"\xff" and data[place + 1 : place + 2] != b"\xda":
-        end = place + 2 + int.from_bytes(data[place + 2 : place + 4], "big")
-        if data[place + 4 : place + 10] == b"Exif\0\0":
-            return data[place + 4 : end]
-        place = end
+    offset = 2
+    while data[offset : offset + 1] == b"\xff" and data[offset + 1 : offset + 2] != b"\xda":
+        end = offset + 2 + int.from_bytes(data[offset + 2 : offset + 4], "big")
+        if data[offset + 4 : offset + 10] == b"Exif\0\0":
+            return data[offset + 4 : end]
+        offset = end
     return b""
 
 
@@ -256,11 +258,11 @@ def _turn(exif: bytes | None) -> Image.Transpose | None:
 
 def _upright(image: NDArray[np.uint8], data: bytes) -> NDArray[np.uint8]:
     """Rotate a decoded JPEG (H, W, C) by the EXIF orientation in `data`."""
-    turn = _turn(_exif(data))
-    if turn is None:
+    transpose = _turn(_exif(data))
+    if transpose is None:
         return image
-    picture = Image.fromarray(image[..., 0] if image.shape[2] == 1 else image)
-    return np.atleast_3d(np.array(picture.transpose(turn)))
+    pil_image = Image.fromarray(image[..., 0] if image.shape[2] == 1 else image)
+    return np.atleast_3d(np.array(pil_image.transpose(transpose)))
 
 
 @contextmanager
@@ -269,24 +271,25 @@ def opened(path: str | Path, source: io.BytesIO | Path) -> Iterator[Image.Image]
 
     Raises DataError if it cannot be opened or decoded, or has too many pixels.
     """
-    with stored(path, source) as picture:
-        yield rotated(picture)
+    with stored(path, source) as image:
+        yield rotated(image)
 
 
 def rotated(picture: Image.Image) -> Image.Image:
-    turn = _turn(picture.info.get("exif"))  # TIFF has none here: Pillow itself rotates it
-    return picture if turn is None else picture.transpose(turn)
+    """Return the PIL image `picture`, rotated upright by its EXIF orientation."""
+    transpose = _turn(picture.info.get("exif"))  # TIFF has none here: Pillow itself rotates it
+    return picture if transpose is None else picture.transpose(transpose)
 
 
 @contextmanager
 def stored(path: str | Path, source: io.BytesIO | Path) -> Iterator[Image.Image]:
-    """Open an image with Pillow as it is stored; see `opened`."""
+    """Open an image with Pillow without rotating it; `path` and `source` as in `opened`."""
     with explained(path), warnings.catch_warnings():
         # we have our own limit; Pillow warns at a third of it
         warnings.simplefilter("ignore", Image.DecompressionBombWarning)
-        with Image.open(source, formats=_FORMATS) as picture:
-            check_pixels(path, picture.height, picture.width)
-            yield picture
+        with Image.open(source, formats=_FORMATS) as image:
+            check_pixels(path, image.height, image.width)
+            yield image
 
 
 @contextmanager
@@ -305,6 +308,7 @@ def explained(path: str | Path) -> Iterator[None]:
 
 
 def check_pixels(path: str | Path, height: int, width: int) -> None:
+    """Raise DataError if the image at `path`, `height` x `width`, exceeds `MAX_PIXELS`."""
     if height * width > MAX_PIXELS:
         raise DataError(f"{path}: {width}x{height} pixels are more than the limit of {MAX_PIXELS}.")
 
@@ -312,9 +316,13 @@ def check_pixels(path: str | Path, height: int, width: int) -> None:
 def check_size(
     place: object, actual: tuple[int, ...], size: tuple[int, ...], like: str, remedy: str
 ) -> None:
-    """Raise DataError unless a picture has the (height, width) of something else."""
+    """Raise DataError unless the `actual` (height, width) of the image at `place` is `size`.
+
+    `like` says where `size` comes from, such as "like its frame". The message ends with `remedy`.
+    """
     if actual != size:
-        (h, w), (height, width) = actual, size
+        h, w = actual
+        height, width = size
         raise DataError(f"{place}: expected {width}x{height} {like}, got {w}x{h}. {remedy}")
 
 

@@ -4,7 +4,7 @@ from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
-from PIL import Image as Pictures
+from PIL.Image import Image as PilImage
 
 from vsodpipe.errors import DataError
 
@@ -16,7 +16,7 @@ SLACK = 0.02
 
 
 def to_array(value: Any) -> NDArray[Any]:
-    """Return an array, tensor (on any device) or PIL image as an array."""
+    """Return `value`, an array, tensor (on any device) or PIL image, as a numpy array."""
     if hasattr(value, "detach"):
         value = value.detach().cpu()
         value = value.float() if value.is_floating_point() else value  # numpy has no bfloat16
@@ -31,23 +31,25 @@ def channels_last(value: Any, counts: tuple[int, ...]) -> NDArray[Any]:
     array = to_array(value)
     if array.ndim != 3:
         return array
-    first, last = array.shape[0] in counts, array.shape[2] in counts
-    return array.transpose(1, 2, 0) if first and (hasattr(value, "detach") or not last) else array
+    fits_first = array.shape[0] in counts
+    fits_last = array.shape[2] in counts
+    is_channels_first = fits_first and (hasattr(value, "detach") or not fits_last)
+    return array.transpose(1, 2, 0) if is_channels_first else array
 
 
-def to_rgb(picture: Any) -> NDArray[np.uint8]:
-    """Return an image as uint8 RGB (H, W, 3).
+def to_rgb(image: Any) -> NDArray[np.uint8]:
+    """Return `image` as uint8 RGB (H, W, 3).
 
     Accepts uint8 or floats in 0..1 of shape (H, W, 3), (3, H, W) or (H, W), and PIL images with 8
     bits. Raises DataError for anything else.
     """
-    if isinstance(picture, Pictures.Image) and picture.mode[0] not in "IF":
-        picture = picture.convert("RGB")  # the first frame of a GIF has a palette
-    array = channels_last(picture, (1, 3))
+    if isinstance(image, PilImage) and image.mode[0] not in "IF":
+        image = image.convert("RGB")  # the first frame of a GIF has a palette
+    array = channels_last(image, (1, 3))
     if array.ndim == 2:
         array = array[..., None]
     if array.ndim != 3 or array.shape[2] not in (1, 3) or not array.size:
-        what = type(picture).__name__
+        what = type(image).__name__
         raise DataError(f"picture: expected (H, W, 3) or (3, H, W), got {array.shape or what}.")
     if array.dtype.kind == "f":
         low, high = float(array.min()), float(array.max())

@@ -20,6 +20,7 @@ class OutputFolder:
     url: str
 
     def write(self, name: str, data: bytes) -> None:
+        """Write `data` as the file `name`, atomically."""
         if "://" not in self.url:
             files.write_bytes(Path(self.url, name), data)
             return
@@ -27,6 +28,7 @@ class OutputFolder:
             system.pipe_file(f"{base}/{name}", data)
 
     def read(self, name: str) -> bytes | None:
+        """Return the content of the file `name`, None if it does not exist."""
         with self._opened() as (system, base):
             try:
                 return bytes(system.cat_file(f"{base}/{name}"))
@@ -59,12 +61,14 @@ class OutputFolder:
 
     def remove_empty_folders(self) -> None:
         """Delete the empty folders below a local one, which zarr would take for broken arrays."""
-        for folder, _, _ in os.walk(self.url, topdown=False) if "://" not in self.url else ():
+        if "://" in self.url:
+            return
+        for folder, _, _ in os.walk(self.url, topdown=False):
             if folder != self.url and not os.listdir(folder):
                 os.rmdir(folder)
 
     def move(self, name: str, target: str) -> None:
-        """Let a file replace another one."""
+        """Replace the file `target` with the file `name`."""
         if "://" not in self.url:
             Path(self.url, target).parent.mkdir(parents=True, exist_ok=True)
             os.replace(Path(self.url, name), Path(self.url, target))

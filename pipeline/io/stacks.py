@@ -14,8 +14,10 @@ from vsodpipe.io.bit_depth import Levels
 
 SUFFIXES = frozenset({".png", ".tif", ".tiff", ".webp"})
 """Endings of pictures that may have several frames."""
-_DESCRIPTION, _KIND = 270, 254
-"""TIFF tags: the description of the file, and whether a page is a small copy of another one."""
+_DESCRIPTION = 270
+"""The TIFF tag ImageDescription."""
+_KIND = 254
+"""The TIFF tag NewSubfileType, which is 1 for a thumbnail of another page."""
 _COUNTS = re.compile(r'\b(?:Size)?(images|channels|slices|frames|[CZT])="?(\d+)')
 """Numbers of pages in descriptions of ImageJ, such as `slices=5`, and of OME: `SizeZ="5"`."""
 
@@ -27,35 +29,37 @@ def is_stack(path: Path) -> bool:
 
 def length(path: Path) -> int:
     """Return the number of frames in a picture file."""
-    with images.stored(path, path) as picture:
-        return _length(path, picture)
+    with images.stored(path, path) as image:
+        return _length(path, image)
 
 
-def _length(path: Path, picture: Any) -> int:
-    if picture.format == "TIFF":
-        _check_planes(path, picture)
-    if not getattr(picture, "is_animated", False):
+def _length(path: Path, image: Any) -> int:
+    if image.format == "TIFF":
+        _check_planes(path, image)
+    if not getattr(image, "is_animated", False):
         return 1
-    if picture.format == "TIFF":
-        size = picture.size
-        picture.seek(1)
-        is_thumbnail = picture.size != size or picture.tag_v2.get(_KIND) == 1
-        picture.seek(0)
+    if image.format == "TIFF":
+        size = image.size
+        image.seek(1)
+        is_thumbnail = image.size != size or image.tag_v2.get(_KIND) == 1
+        image.seek(0)
         if is_thumbnail:
             return 1
-    return int(getattr(picture, "n_frames", 1))
+    return int(getattr(image, "n_frames", 1))
 
 
-def _check_planes(path: Path, picture: Any) -> None:
-    """Raise DataError for a file of a microscope whose pages are not the frames of one video."""
-    text, pages = str(picture.tag_v2.get(_DESCRIPTION)), picture.n_frames
+def _check_planes(path: Path, image: Any) -> None:
+    """Raise DataError for a microscopy file whose pages are not the frames of one video."""
+    text = str(image.tag_v2.get(_DESCRIPTION))
+    pages = image.n_frames
     # one page of OME may be one of many files
     if not text.startswith("ImageJ=") and (pages == 1 or "<OME " not in text):
         return
     counts = {key: int(n) for key, n in reversed(_COUNTS.findall(text))}
-    several = [counts.get(a, counts.get(b, 1)) > 1 for a, b in (("slices", "Z"), ("frames", "T"))]
-    channels = counts.get("channels", counts.get("C", 1) // len(picture.getbands()))
-    if all(several) or channels > 1 or counts.get("images", 1) > pages:
+    slices = counts.get("slices", counts.get("Z", 1))
+    time_points = counts.get("frames", counts.get("T", 1))
+    channels = counts.get("channels", counts.get("C", 1) // len(image.getbands()))
+    if (slices > 1 and time_points > 1) or channels > 1 or counts.get("images", 1) > pages:
         raise DataError(
             f"{path}: has several channels or depths per frame, or pages that only ImageJ can "
             "read. Save it in ImageJ as an image sequence of PNG files, one depth and one channel "
@@ -69,45 +73,48 @@ def frames(path: Path) -> Iterator[tuple[float, Callable[[], NDArray[np.uint8]]]
     Call it before the next frame, for uint8 RGB (H, W, 3). All times are 0 in TIFF files. Raises
     DataError for frames of different sizes.
     """
-    with images.stored(path, path) as picture:
-        count, size, time = _length(path, picture), picture.size, 0.0
+    with images.stored(path, path) as image:
+        count = _length(path, image)
+        size = image.size
+        time = 0.0
         if count == 1:
             yield time, lambda: images.read_image(path)
             return
-        levels: list[Levels] = []
+        levels: Levels | None = None
 
-        def decoded() -> NDArray[np.uint8]:
+        def decode_frame() -> NDArray[np.uint8]:
+            nonlocal levels
             with images.explained(path):
-                deep = images.deep_pixels(path, picture)
+                deep = images.deep_pixels(path, image)
                 if deep is None:
-                    return np.array(images.rotated(picture).convert("RGB"))
-                if not levels:
-                    levels.append(_levels(path, count))
-                image = levels[0].to_8_bits(deep)
-                return image if image.ndim == 3 else np.repeat(image[..., None], 3, 2)
+                    return np.array(images.rotated(image).convert("RGB"))
+                if levels is None:
+                    levels = _levels(path, count)
+                pixels = levels.to_8_bits(deep)
+                return pixels if pixels.ndim == 3 else np.repeat(pixels[..., None], 3, 2)
 
         for number in range(count):
-            picture.seek(number)
-            if picture.size != size:
+            image.seek(number)
+            if image.size != size:
                 raise DataError(
                     f"{path}: frame {number} has another size than the first. Save the frames as "
                     "single pictures, and those of each size in a folder of their own."
                 )
-            yield time, decoded
-            if picture.format != "TIFF":
-                picture.load()  # WebP has the duration only then
-                time += float(picture.info.get("duration", 0)) / 1000
+            yield time, decode_frame
+            if image.format != "TIFF":
+                image.load()  # WebP has the duration only then
+                time += float(image.info.get("duration", 0)) / 1000
 
 
 def _levels(path: Path, count: int) -> Levels:
     """Return the range of 16-bit frames, from several of them."""
-    with images.stored(path, path) as picture:
+    with images.stored(path, path) as image:
 
-        def pages() -> Iterator[NDArray[np.uint16]]:
+        def sample_pages() -> Iterator[NDArray[np.uint16]]:
             for number in range(0, count, -(-count // images.SAMPLED)):
-                picture.seek(number)
-                deep = images.deep_pixels(path, picture)
+                image.seek(number)
+                deep = images.deep_pixels(path, image)
                 if deep is not None:
                     yield deep
 
-        return Levels.of(pages())
+        return Levels.estimate(sample_pages())

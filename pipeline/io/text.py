@@ -1,4 +1,4 @@
-"""Text that people write: recipes, cards, lists and manifests, as any editor or shell saves it."""
+"""Text that users write: recipes, cards, lists and manifests, as any editor or shell saves it."""
 
 import codecs
 import csv
@@ -20,7 +20,7 @@ LISTS = (".txt", ".csv", ".tsv")
 
 _MARKS = {
     codecs.BOM_UTF8: "utf-8",
-    codecs.BOM_UTF32_LE: "utf-32-le",  # starts with the mark of UTF-16
+    codecs.BOM_UTF32_LE: "utf-32-le",  # starts with the BOM of UTF-16
     codecs.BOM_UTF32_BE: "utf-32-be",
     codecs.BOM_UTF16_LE: "utf-16-le",
     codecs.BOM_UTF16_BE: "utf-16-be",
@@ -29,10 +29,11 @@ _PLAIN = re.compile(rb"[\t\r\n -~]{12}")
 """Bytes of ordinary text, which UTF-16 never has in a row unless its words are rare ideograms."""
 
 _NO_ROW = re.compile(r"\s*(#.*|[\s;,]*|sep=.)", re.IGNORECASE)
+"""Rows of a list to skip: comments, empty rows, and the `sep=;` of spreadsheets."""
 
 
 def read_text(path: str | Path, limit: int = MAX_BYTES, *, file_names: bool = False) -> str:
-    """Return the text of a file or URL that a person wrote; its lines end in `\\n`.
+    """Return the text of the file or URL `path`; its lines end in `\\n`.
 
     UTF-8 and UTF-16 are read, with or without a byte-order mark, and all kinds of line ends. Raises
     DataError for anything else. With `file_names`, other bytes are kept as in the names of files,
@@ -57,17 +58,17 @@ def parse_toml(text: str, name: object) -> dict[str, Any]:
 
 def decode(data: bytes, name: object, *, file_names: bool = False) -> str:
     """Return the text in `data`, the content of the file `name`; see `read_text`."""
-    mark = next((mark for mark in _MARKS if data.startswith(mark)), b"")
-    encoding = _MARKS.get(mark) or _unmarked(data)
+    bom = next((bom for bom in _MARKS if data.startswith(bom)), b"")
+    encoding = _MARKS.get(bom) or _unmarked(data)
     if encoding == "utf-8":
         if b"\0" in data:
             raise DataError(f"{name}: not a text file. Check the path.")
         try:
-            text = data[len(mark) :].decode(errors="surrogateescape" if file_names else "strict")
+            text = data[len(bom) :].decode(errors="surrogateescape" if file_names else "strict")
         except UnicodeDecodeError as error:
-            raise unreadable(name, data.count(b"\n", 0, len(mark) + error.start) + 1) from error
+            raise unreadable(name, data.count(b"\n", 0, len(bom) + error.start) + 1) from error
     else:
-        text = data[len(mark) :].decode(encoding, "replace")
+        text = data[len(bom) :].decode(encoding, "replace")
         if "\0" in text or "\ufffd" in text or _PLAIN.search(data):
             raise DataError(
                 f"{name}: begins as {encoding[:6].upper()} but goes on in another encoding, as "
@@ -77,8 +78,9 @@ def decode(data: bytes, name: object, *, file_names: bool = False) -> str:
 
 
 def _unmarked(data: bytes) -> str:
-    """Return the encoding of text without a mark: in UTF-16, every ASCII character has a zero."""
-    even, odd = data[:4096:2].count(0), data[1:4096:2].count(0)
+    """Return the encoding of text without a BOM: in UTF-16, every ASCII character has a zero."""
+    even = data[:4096:2].count(0)
+    odd = data[1:4096:2].count(0)
     if len(data) % 2 or max(even, odd) <= 4 * min(even, odd):
         return "utf-8"
     return "utf-16-le" if odd > even else "utf-16-be"
@@ -113,8 +115,8 @@ def cells(row: str, separator: str) -> list[str]:
 
 
 def name_key(name: str) -> str:
-    """Return `name` in the form to compare it in: Macs store `é` as two characters, others as one.
+    """Return `name` in Unicode NFC: macOS stores `é` as two characters, other systems as one.
 
-    Compare names that people type with names of files only in this form.
+    Compare names that users type with names of files only in this form.
     """
     return unicodedata.normalize("NFC", name)

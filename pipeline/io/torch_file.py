@@ -1,4 +1,4 @@
-"""Weights from other sources: safe loading, and whether they fit a network."""
+"""Third-party checkpoints: safe loading, and checking that a state dict fits a network."""
 
 import os
 import warnings
@@ -22,8 +22,11 @@ WRAPPERS = ("state_dict", "model", "model_state_dict", "net", "network", "weight
 PREFIXES = ("module.", "_orig_mod.")
 """Key prefixes of DataParallel and torch.compile."""
 INSIDE = "model."
-"""Key prefixes of networks inside another module."""
-_OLD_FORMAT = 0x1950A86A20F9469CFC6C  # the number at the start of files from before torch 1.6
+"""Key prefix of a network inside another module."""
+_OLD_FORMAT = 0x1950A86A20F9469CFC6C
+"""The number at the start of files from before torch 1.6."""
+_MAX_NESTING = 3
+"""Levels of `WRAPPERS` around a state dict; the deepest known."""
 
 
 class PackedError(ValueError):
@@ -60,7 +63,7 @@ def _is_safetensors(file: Path) -> bool:
 
 def plain_state(content: object) -> dict[str, Tensor] | None:
     """Return the state dict in `content`, without prefixes; None if there is none."""
-    for _ in range(3):  # deepest known nesting
+    for _ in range(_MAX_NESTING):
         inner = content if isinstance(content, Mapping) else {}
         content = next((inner[n] for n in WRAPPERS if isinstance(inner.get(n), Mapping)), content)
     if not isinstance(content, Mapping) or not content:
@@ -116,8 +119,11 @@ class Comparison:
     @property
     def problems(self) -> tuple[str, ...]:
         """Reasons why the weights cannot be loaded; empty if they can."""
-        kinds = {"missing": self.missing, "unexpected": self.unexpected}
-        kinds["with another shape"] = self.misshapen
+        kinds = {
+            "missing": self.missing,
+            "unexpected": self.unexpected,
+            "with another shape": self.misshapen,
+        }
         return tuple(f"{len(k)} tensors {kind}: {few(k, 3)}" for kind, k in kinds.items() if k)
 
 
@@ -166,14 +172,14 @@ class _OldFormat(Unpickler):
     def __init__(self, stream: BufferedReader, storages: dict[str, TypedStorage]) -> None:
         super().__init__(stream, encoding="utf-8")
         self.storages = storages
-        self.room = os.fstat(stream.fileno()).st_size
+        self.bytes_left = os.fstat(stream.fileno()).st_size
 
     def persistent_load(self, pid: Any) -> TypedStorage:
         """Return the storage of a tensor; its values follow at the end of the file."""
         _, kind, key, _, count, view = pid
         if key not in self.storages:
-            self.room -= count * kind.dtype.itemsize
-            if view or self.room < 0:
+            self.bytes_left -= count * kind.dtype.itemsize
+            if view or self.bytes_left < 0:
                 raise UnpicklingError("the tensors do not fit the file")
             memory = UntypedStorage(count * kind.dtype.itemsize)
             self.storages[key] = TypedStorage(wrap_storage=memory, dtype=kind.dtype, _internal=True)
@@ -182,10 +188,10 @@ class _OldFormat(Unpickler):
 
 def _load_old_format(stream: BufferedReader) -> Any:
     storages: dict[str, TypedStorage] = {}
-    number, _version, _c_types, content, order = (
+    magic, _version, _c_types, content, order = (
         _OldFormat(stream, storages).load() for _ in range(5)
     )
-    if number != _OLD_FORMAT:
+    if magic != _OLD_FORMAT:
         raise UnpicklingError("not a file from torch.save")
     for key in order:
         count = int.from_bytes(stream.read(8), "little")

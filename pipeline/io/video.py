@@ -49,12 +49,16 @@ _STILL = Disposition.attached_pic | Disposition.timed_thumbnails | Disposition.d
 """Streams that are no video; `dependent` are the tiles of HEIC photos."""
 _BROADCAST = frozenset({"mpeg", "mpegts"})
 """Formats of recordings that may start before the first complete frame."""
+_DEFAULT_FPS = 24.0
+"""Frame rate of files whose header has none."""
+_MAX_FPS = 240
+"""A higher rate in a header is that of the container's clock, not of the frames."""
 
 
 def frames(
     path: Location, wanted: Container[int] | None = None, warn: Warn | None = None
 ) -> Iterator[Image]:
-    """Yield the frames of a video file as uint8 RGB (H, W, 3), all of the same size.
+    """Yield the frames of the video file `path` as uint8 RGB (H, W, 3), all of the same size.
 
     `wanted` selects frames by number; the others are decoded but not converted. Raises DataError if
     the file is missing, holds no video, or ends well before the length in its header. After the
@@ -66,7 +70,7 @@ def frames(
 
 
 def times(path: str | Path, warn: Warn | None = None) -> Iterator[float]:
-    """Yield the timestamp of each frame in seconds, NaN if it has none.
+    """Yield the timestamp of each frame of `path` in seconds, NaN if it has none.
 
     All frames are decoded, as headers may give a wrong count. Errors and `warn` as in `frames`.
     """
@@ -81,7 +85,7 @@ def timed_frames(path: str | Path, warn: Warn | None = None) -> Iterator[tuple[f
 def decode_lazily(
     path: Location, warn: Warn | None
 ) -> Generator[tuple[float, LazyImage], None, None]:
-    """Yield the time of each frame, and a function that converts it to RGB."""
+    """Yield each frame's time and a function that converts it to RGB; arguments as in `frames`."""
     if is_stack(path):
         yield from stacks.frames(Path(str(path)))
         return
@@ -93,7 +97,7 @@ def decode_lazily(
 
 
 def make_converter(path: Location, first: VideoFrame) -> Converter:
-    """Return the converter to RGB for a video, given its first frame."""
+    """Return the converter to RGB for the video `path`, given its `first` frame."""
     if deep_grey(first) is None:
         return Converter(str(path), first)
     if isinstance(path, RemoteFile):  # a copy without the bytes, which the cache would keep
@@ -102,22 +106,23 @@ def make_converter(path: Location, first: VideoFrame) -> Converter:
 
 
 @functools.lru_cache(maxsize=256)
-def _levels(path: Path | RemoteFile, _changed: int) -> Levels:
+def _levels(path: Path | RemoteFile, _mtime_ns: int) -> Levels:
     """Return the range of a grey video of more than 8 bits, from several of its frames."""
     step = max(1, -(-length(path) // images.SAMPLED))
     sample = map(deep_grey, itertools.islice(decode(path, ignore), 0, None, step))
-    return Levels.of(levels for levels in sample if levels is not None)
+    return Levels.estimate(levels for levels in sample if levels is not None)
 
 
 def check_end(path: str | Path) -> int:
-    """Return about the number of frames, without decoding them.
+    """Return the approximate number of frames of `path`, without decoding them.
 
     Raises DataError if the file ends well before the length in its header.
     """
     if is_stack(path):
         return stacks.length(Path(path))
     with open_stream(path) as (container, stream):
-        end, count = 0.0, 0
+        end = 0.0
+        count = 0
         for packet in _packets(container, stream):
             end = max(end, _end(packet, stream))
             count += packet.stream is stream and packet.size > 0
@@ -126,7 +131,7 @@ def check_end(path: str | Path) -> int:
 
 
 def is_stack(path: Location) -> bool:
-    """Return whether Pillow reads a file. Many WebP files from the web are called `.gif`."""
+    """Return whether Pillow reads `path`. Many WebP files from the web are called `.gif`."""
     if isinstance(path, RemoteFile):
         return False
     if Path(path).suffix.lower() in images.IMAGE_SUFFIXES:
@@ -137,7 +142,7 @@ def is_stack(path: Location) -> bool:
 
 
 def length(path: Location) -> int:
-    """Return the number of frames estimated from the header, 0 if it does not say."""
+    """Return the number of frames of `path` estimated from its header, 0 if unknown."""
     if is_stack(path):
         return stacks.length(Path(str(path)))
     with open_stream(path) as (container, stream):
@@ -147,32 +152,33 @@ def length(path: Location) -> int:
 def _estimate_length(container: InputContainer, stream: VideoStream) -> int:
     estimate = round(_seconds(container, stream) * _rate(stream))
     count = min(stream.frames, estimate) if estimate > 0 else stream.frames
-    return count if 0 < (count := count or estimate) < 2**31 else 0
+    count = count or estimate
+    return count if 0 < count < 2**31 else 0
 
 
 def size(path: Location) -> tuple[int, int]:
-    """Return the (height, width) of the first frame, upright. Errors as in `frames`."""
+    """Return the (height, width) of the first frame of `path`, upright. Errors as in `frames`."""
     height, width = next(frames(path)).shape[:2]
     return height, width
 
 
 def rate(path: Location) -> float:
-    """Return the frames per second in the header, 24 if it has none or that of a clock."""
+    """Return the frame rate in the header of `path`; 24 if it is missing or implausible."""
     if is_stack(path):
-        return 24.0
+        return _DEFAULT_FPS
     with open_stream(path) as (_, stream):
-        per_second = _rate(stream)
-        return per_second if 1 <= per_second <= 240 else 24.0
+        fps = _rate(stream)
+        return fps if 1 <= fps <= _MAX_FPS else _DEFAULT_FPS
 
 
 def pixel(path: str | Path) -> Fraction:
-    """Return how wide a player shows a pixel of the upright frames, relative to its height."""
+    """Return the pixel aspect ratio (width / height) of the upright frames of `path`."""
     if is_stack(path):
         return Fraction(1)
     with open_stream(path) as (_, stream):
         shape = stream.sample_aspect_ratio or Fraction(1)
-        is_turned = shape != 1 and size(path) != (stream.height, stream.width)
-        return 1 / shape if is_turned else shape
+        is_rotated = shape != 1 and size(path) != (stream.height, stream.width)
+        return 1 / shape if is_rotated else shape
 
 
 def _rate(stream: VideoStream) -> float:
@@ -190,7 +196,7 @@ def _seconds(container: InputContainer, stream: VideoStream) -> float:
 
 @contextmanager
 def open_stream(path: Location) -> Iterator[tuple[InputContainer, VideoStream]]:
-    """Open a file and its video stream. Raises DataError if there is none."""
+    """Open the file `path` and its video stream. Raises DataError if there is none."""
     if not isinstance(path, RemoteFile) and not Path(path).is_file():
         raise DataError(f"{path}: no such video file.")
     # older versions of torchvision turn FFmpeg's messages on, which can also make PyAV hang
@@ -213,7 +219,7 @@ def open_stream(path: Location) -> Iterator[tuple[InputContainer, VideoStream]]:
 
 
 def shown(path: str | Path, container: InputContainer) -> VideoStream:
-    """Return the video stream that a player would show, ignoring cover images."""
+    """Return the stream that a player shows of `container`, the opened `path`; no cover image."""
     videos = [s for s in container.streams.video if not s.disposition & _STILL]
     if not videos:
         still = "only a cover image, or tiles of a photo (save it as PNG)"
@@ -228,14 +234,16 @@ def shown(path: str | Path, container: InputContainer) -> VideoStream:
 
 
 def decode(path: Location, warn: Warn | None, limit: int | None = None) -> Iterator[VideoFrame]:
-    """Yield the decoded frames, not yet converted to RGB.
+    """Yield the decoded frames of `path`, not yet converted to RGB; `warn` as in `frames`.
 
     Corruption spreads to all frames predicted from a corrupt one, up to the next key frame. Raises
     DataError for more than `limit` frames, at once if the header tells.
     """
-    count, end, spreads = 0, 0.0, False
+    count = 0
+    end = 0.0
+    is_corrupt = False
     damaged: list[int] = []  # numbers of corrupt and missing frames
-    waiting: set[int] = set()  # times of packets that gave no frame yet
+    pending_pts: set[int] = set()  # times of packets that gave no frame yet
     with open_stream(path) as (container, stream):
         _check_limit(path, _estimate_length(container, stream), limit)
         is_broadcast = container.format.name in _BROADCAST
@@ -246,7 +254,7 @@ def decode(path: Location, warn: Warn | None, limit: int | None = None) -> Itera
             if packet.stream is not stream:
                 continue
             if packet.pts is not None and not packet.is_discard:
-                waiting.add(packet.pts)
+                pending_pts.add(packet.pts)
             if packet.is_corrupt and not is_broadcast:  # the file ends within it
                 continue
             try:
@@ -255,18 +263,18 @@ def decode(path: Location, warn: Warn | None, limit: int | None = None) -> Itera
                 # a recording may start before the first complete frame
                 if packet.size and (count or not is_broadcast):
                     damaged.append(count)
-                    spreads = True
+                    is_corrupt = True
                 continue
             for frame in frames:
-                spreads = frame.is_corrupt or (spreads and not frame.key_frame)
-                if spreads:
+                is_corrupt = frame.is_corrupt or (is_corrupt and not frame.key_frame)
+                if is_corrupt:
                     damaged.append(count)
                 count += 1
                 _check_limit(path, count, limit)
                 if frame.pts is not None:
-                    waiting = {pts for pts in waiting if pts > frame.pts}
+                    pending_pts = {pts for pts in pending_pts if pts > frame.pts}
                 yield frame
-        damaged += [count] * len(waiting)
+        damaged += [count] * len(pending_pts)
         _check_end(path, container, stream, end, count)
     if not count:
         raise DataError(f"{path}: no frame can be decoded. Get the file again.")
@@ -298,15 +306,16 @@ def _check_end(
     path: Location, container: InputContainer, stream: VideoStream, end: float, frames: int
 ) -> None:
     """Raise DataError if a file with this many `frames` ends too early, at `end` seconds."""
-    expected, per_second = _seconds(container, stream), _rate(stream) or 24.0
+    expected = _seconds(container, stream)
+    fps = _rate(stream) or _DEFAULT_FPS
     # some headers give the rate of a clock, with few frames on its ticks
-    slack = max(0.01 * expected, 2 / per_second, 2 * end / max(frames, 1))
-    is_cut = end < expected - slack
+    slack = max(0.01 * expected, 2 / fps, 2 * end / max(frames, 1))
+    is_truncated = end < expected - slack
     if "matroska" in container.format.name:  # its header may count a longer last frame
-        is_cut = _lacks_bytes(path)
-    if is_cut:
+        is_truncated = _lacks_bytes(path)
+    if is_truncated:
         raise DataError(
-            f"{path}: expected {round(expected * per_second)} frames, only {frames} could "
+            f"{path}: expected {round(expected * fps)} frames, only {frames} could "
             "be read. Get the file again, or re-encode the readable part: "
             f"{shell('ffmpeg', '-i', path, '-c:v', 'libx264', 'out.mp4')}"
         )

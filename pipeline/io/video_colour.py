@@ -57,7 +57,7 @@ class Converter:
         self._path = path
         self._size = first.height, first.width
         images.check_pixels(path, *self._size)
-        self._turn = _turn(first)
+        self._rotate = _turn(first)
         self._reformatter = VideoReformatter()
         is_yuv = not first.format.is_rgb
         # untagged video: choose the matrix as players do
@@ -65,8 +65,8 @@ class Converter:
         self._matrix = None
         if is_yuv and first.colorspace in _UNTAGGED:
             self._matrix = Colorspace.ITU709 if is_hd else Colorspace.ITU601
-        self._is_wide = first.color_primaries in _TO_BT709 or first.color_trc in _HDR
-        self._levels = None if self._is_wide else levels
+        self._is_wide_gamut = first.color_primaries in _TO_BT709 or first.color_trc in _HDR
+        self._levels = None if self._is_wide_gamut else levels
 
     def __call__(self, frame: VideoFrame) -> NDArray[np.uint8]:
         """Return the image. Raises DataError if FFmpeg cannot convert the frame."""
@@ -78,7 +78,7 @@ class Converter:
                 frame,
                 width,
                 height,
-                "rgb48le" if self._is_wide else "rgb24",
+                "rgb48le" if self._is_wide_gamut else "rgb24",
                 src_colorspace=self._matrix,
                 dst_color_range=ColorRange.JPEG,
                 threads=1,
@@ -88,10 +88,10 @@ class Converter:
                 f"{self._path}: its colours cannot be converted ({one_line(error)}). Convert it: "
                 f"{shell('ffmpeg', '-i', self._path, '-pix_fmt', 'yuv420p', 'out.mp4')}"
             ) from error
-        picture: Any = converted.to_ndarray()
-        if self._is_wide:
-            picture = _narrowed(picture, frame.color_primaries, frame.color_trc)
-        return np.ascontiguousarray(self._turn(picture))
+        image: Any = converted.to_ndarray()
+        if self._is_wide_gamut:
+            image = _narrowed(image, frame.color_primaries, frame.color_trc)
+        return np.ascontiguousarray(self._rotate(image))
 
 
 def deep_grey(frame: VideoFrame) -> NDArray[np.uint16] | None:
@@ -104,24 +104,24 @@ def _turn(frame: VideoFrame) -> _Turn:
     """Return the function that rotates an image by the display matrix of the video."""
     data = frame.side_data.get(SideData.DISPLAYMATRIX)
     if data is None:
-        return lambda picture: picture
+        return lambda image: image
     a, b, _, c, d = np.sign(np.rint(np.frombuffer(bytes(data), np.int32)[:5] / 2**16)).astype(int)
     if a and d and not b and not c:
-        return lambda picture: picture[::d, ::a]
+        return lambda image: image[::d, ::a]
     if b and c and not a and not d:
-        return lambda picture: picture.transpose(1, 0, 2)[::b, ::c]
-    return lambda picture: picture  # other angles are not corrected
+        return lambda image: image.transpose(1, 0, 2)[::b, ::c]
+    return lambda image: image  # other angles are not corrected
 
 
-def _narrowed(picture: NDArray[np.uint16], primaries: int, curve: int) -> NDArray[np.uint8]:
+def _narrowed(image: NDArray[np.uint16], primaries: int, transfer: int) -> NDArray[np.uint8]:
     """Convert RGB (H, W, 3) in wide primaries or HDR to BT.709, compressing highlights."""
-    light = _light(curve)[picture]
-    if curve == ColorTrc.ARIB_STD_B67:  # system gamma of BT.2100 for a 1000 cd/m2 display
+    light = _light(transfer)[image]
+    if transfer == ColorTrc.ARIB_STD_B67:  # system gamma of BT.2100 for a 1000 cd/m2 display
         luminance = light @ np.array((0.2627, 0.6780, 0.0593), np.float32)
         light *= (1000 / WHITE) * cv2.pow(luminance, 0.2)[..., None]
     if matrix := _TO_BT709.get(primaries):
         light = np.asarray(cv2.transform(light, np.array(matrix, np.float32)), np.float32)
-    if curve in _HDR:
+    if transfer in _HDR:
         brightest = np.maximum(light.max(axis=2), KNEE)
         compressed = 1 - (1 - KNEE) * np.exp((KNEE - brightest) / (1 - KNEE))
         light *= (compressed / brightest)[..., None]
@@ -130,14 +130,14 @@ def _narrowed(picture: NDArray[np.uint16], primaries: int, curve: int) -> NDArra
 
 
 @functools.lru_cache(maxsize=2)
-def _light(curve: int) -> NDArray[np.float32]:
+def _light(transfer: int) -> NDArray[np.float32]:
     """Return the linear light of each 16-bit level; 1 is white (scene light for HLG)."""
     level = np.linspace(0, 1, 2**16)
-    if curve == ColorTrc.SMPTE2084:
+    if transfer == ColorTrc.SMPTE2084:
         root = level ** (32 / 2523)
         ratio = (root - 3424 / 4096).clip(0) / (2413 / 128 - 2392 / 128 * root)
         light = 10_000 / WHITE * ratio ** (16384 / 2610)
-    elif curve == ColorTrc.ARIB_STD_B67:
+    elif transfer == ColorTrc.ARIB_STD_B67:
         bright = (np.exp((level - 0.55991073) / 0.17883277) + 0.28466892) / 12
         light = np.where(level <= 0.5, level**2 / 3, bright)
     else:

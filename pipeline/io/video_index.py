@@ -27,7 +27,7 @@ from vsodpipe.io.memory import Image
 from vsodpipe.io.video import Location
 
 MIN_SEEK_DISTANCE = 64
-"""Frames between two seek points at least; decoding fewer is quicker than seeking."""
+"""Minimum number of frames between two seek points; decoding fewer is quicker than seeking."""
 
 
 class SeekPoint(NamedTuple):
@@ -45,7 +45,7 @@ class VideoIndex:
     size: tuple[int, int]
     """(height, width) of the upright frames."""
     times: list[float]
-    """Of each frame in seconds; NaN if it has none."""
+    """Timestamp of each frame in seconds; NaN if it has none."""
     changes: list[float]
     """Mean difference between the grey thumbnails of each frame and the next."""
     seek_points: list[SeekPoint]
@@ -62,7 +62,10 @@ def index_video(location: Location, thumbnail: tuple[int, int], limit: int) -> V
     changes: list[float] = []
     points: list[SeekPoint] = []
     reformatter = VideoReformatter()
-    previous, first, last_pts, is_seekable = None, None, None, True
+    previous = None
+    first = None
+    last_pts = None
+    is_seekable = True
     size = (0, 0)
     for number, frame in enumerate(video.decode(location, None, limit)):
         if first is None:
@@ -111,22 +114,24 @@ def index_images(
 def read_frames(
     location: Location, numbers: Sequence[int], seek_point: SeekPoint | None
 ) -> Iterator[Image]:
-    """Yield the frames with these ascending `numbers`, decoding from `seek_point` if it holds.
+    """Yield the frames with these ascending `numbers`, decoding from `seek_point` if it is valid.
 
     Raises DataError if the video has fewer frames.
     """
     remaining = iter(numbers)
-    following = next(remaining)
+    wanted = next(remaining)
     with closing(_decode_from(location, seek_point)) as frames:
         for number, load in frames:
-            if number == following:
+            if number == wanted:
                 yield load()
-                if (following := next(remaining, -1)) < 0:
+                wanted = next(remaining, -1)
+                if wanted < 0:
                     return
-    raise DataError(f"{location}: has no frame {following}: it has changed. Run again.")
+    raise DataError(f"{location}: has no frame {wanted}: it has changed. Run again.")
 
 
 def _decode_from(location: Location, point: SeekPoint | None) -> video.NumberedFrames:
+    """Yield numbered frames from `point` on, or from the start if seeking misses its frame."""
     if point is not None:
         with video.open_stream(location) as (container, stream):
             stream.thread_type = "AUTO"

@@ -80,7 +80,8 @@ class Sound:
     """The audio of an open video file, copied without re-encoding; times start at frame 0."""
 
     def __init__(self, container: InputContainer) -> None:
-        self.stream, video = container.streams.audio[0], shown(container.name, container)
+        self.stream = container.streams.audio[0]
+        video = shown(container.name, container)
         self._start = Fraction((video.start_time or 0) * (video.time_base or 0))
         # the last packet is empty
         packets = (p for p in container.demux(self.stream) if p.dts is not None)
@@ -89,7 +90,7 @@ class Sound:
         self._packets: Iterator[Any] = self._stack.enter_context(read_ahead(packets, AHEAD))
         self._next = next(self._packets, None)
 
-    def until(self, time: float) -> Iterator[Packet]:
+    def read_until(self, time: float) -> Iterator[Packet]:
         """Yield the next packets that begin before `time`, in seconds."""
         end = self._start + time
         while (packet := self._next) is not None and packet.dts * packet.time_base < end:
@@ -135,7 +136,7 @@ class VideoWriter:
     """A video of about `rate` frames per second, with `comment` in its header.
 
     This is an H.264 mp4 file or, for pictures with transparency, `form` mov (ProRes 4444) or webm
-    (VP9). Players show a pixel `pixel` times as wide as high. Call `finish` after the last frame,
+    (VP9). `pixel` is the pixel aspect ratio, and `sound` the audio to copy. Call `finish` after the last frame,
     and always `close`.
     """
 
@@ -153,9 +154,10 @@ class VideoWriter:
         self._frame_ticks = math.ceil(TICKS / self._rate.numerator) * self._rate.denominator
         self._time_base = 1 / (self._frame_ticks * self._rate)
         if form in WITH_ALPHA:
-            name, options, self._pixels = WITH_ALPHA[form]
+            name, options, self._pixel_format = WITH_ALPHA[form]
         else:
-            name, self._pixels = codec(), "yuv420p"
+            name = codec()
+            self._pixel_format = "yuv420p"
             options = QUALITY if name == "libx264" else {}
             size = (size[0] + size[0] % 2, size[1] + size[1] % 2)  # as H.264 needs
         self._size = size
@@ -166,7 +168,7 @@ class VideoWriter:
         # Any: the stubs also allow an audio stream here
         stream: Any = self._container.add_stream(name, rate=self._rate, options=options)
         stream.height, stream.width = size
-        stream.pix_fmt = self._pixels
+        stream.pix_fmt = self._pixel_format
         context = stream.codec_context
         context.time_base = self._time_base
         context.sample_aspect_ratio = pixel
@@ -174,60 +176,65 @@ class VideoWriter:
         context.colorspace = context.color_primaries = context.color_trc = BT709
         context.color_range = 1  # 16 to 235
         self._stream = stream
-        self._sound, self._copy = sound, None
+        self._audio = sound
+        self._audio_stream = None
         if sound is not None:
-            self._copy = self._container.add_stream_from_template(sound.stream)
-        self._frames = 0
+            self._audio_stream = self._container.add_stream_from_template(sound.stream)
+        self._frame_count = 0
         self._ticks = -1
         """Time of the last frame."""
-        self._last: Any = None
+        self._last_packet: Any = None
         """The last packet, which lasts until the next one begins."""
 
-    def write(self, picture: NDArray[np.uint8], time: float | None = None) -> None:
+    def write(self, image: NDArray[np.uint8], time: float | None = None) -> None:
         """Add the next image, uint8 RGB or RGBA (H, W, C), at `time` in seconds (default: evenly).
 
         Rows and columns that the format needs are repeated at the edge.
         """
-        below, beside = np.subtract(self._size, picture.shape[:2])
-        if below or beside:
-            picture = np.pad(picture, [(0, below), (0, beside), (0, 0)], mode="edge")
+        extra_rows, extra_columns = np.subtract(self._size, image.shape[:2])
+        if extra_rows or extra_columns:
+            image = np.pad(image, [(0, extra_rows), (0, extra_columns), (0, 0)], mode="edge")
         source = av.VideoFrame.from_ndarray(
-            np.ascontiguousarray(picture), format="rgba" if picture.shape[2] == 4 else "rgb24"
+            np.ascontiguousarray(image), format="rgba" if image.shape[2] == 4 else "rgb24"
         )
         frame = source.reformat(
-            format=self._pixels, dst_colorspace="ITU709", dst_color_range="MPEG"
+            format=self._pixel_format, dst_colorspace="ITU709", dst_color_range="MPEG"
         )
         # ProRes stores these in every frame, and takes them from there
         frame.color_primaries = frame.color_trc = BT709
-        ticks = self._frames * self._frame_ticks
+        ticks = self._frame_count * self._frame_ticks
         if time is not None and abs(time - ticks * self._time_base) > JITTER:
             ticks = round(time / self._time_base)
         self._ticks = max(ticks, self._ticks + 1)
         frame.pts = self._ticks
         frame.time_base = self._time_base
-        self._put_sound(float(self._ticks * self._time_base))
-        self._put(self._stream.encode(frame))
-        self._frames += 1
+        self._mux_audio(float(self._ticks * self._time_base))
+        self._mux_video(self._stream.encode(frame))
+        self._frame_count += 1
 
     def finish(self) -> None:
         """Write the remaining frames and audio."""
-        self._put(self._stream.encode())
-        if self._last is not None:
-            mean = self._last.pts / (self._frames - 1) if self._frames > 1 else self._frame_ticks
-            self._last.duration = round(mean)
-            self._container.mux(self._last)
-        self._put_sound(float("inf"))
+        self._mux_video(self._stream.encode())
+        if self._last_packet is not None:
+            mean = (
+                self._last_packet.pts / (self._frame_count - 1)
+                if self._frame_count > 1
+                else self._frame_ticks
+            )
+            self._last_packet.duration = round(mean)
+            self._container.mux(self._last_packet)
+        self._mux_audio(float("inf"))
 
-    def _put(self, packets: Sequence[Any]) -> None:
+    def _mux_video(self, packets: Sequence[Any]) -> None:
         for packet in packets:
-            if self._last is not None:
-                self._last.duration = packet.pts - self._last.pts
-                self._container.mux(self._last)
-            self._last = packet
+            if self._last_packet is not None:
+                self._last_packet.duration = packet.pts - self._last_packet.pts
+                self._container.mux(self._last_packet)
+            self._last_packet = packet
 
-    def _put_sound(self, time: float) -> None:
-        for packet in self._sound.until(time) if self._sound else ():
-            packet.stream = self._copy
+    def _mux_audio(self, time: float) -> None:
+        for packet in self._audio.read_until(time) if self._audio else ():
+            packet.stream = self._audio_stream
             self._container.mux(packet)
 
     def close(self) -> None:

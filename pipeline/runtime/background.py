@@ -51,14 +51,14 @@ def run_behind(threads: int, depth: int) -> Iterator[Callable[[Callable[[], None
     """
     pending: deque[Future[None]] = deque()
 
-    def run(task: Callable[[], None]) -> None:
+    def submit(task: Callable[[], None]) -> None:
         pending.append(pool.submit(task))
         while len(pending) > depth or (pending and pending[0].done()):
             pending.popleft().result()
 
     pool = ThreadPoolExecutor(threads, "run-behind")
     try:
-        yield run
+        yield submit
         while pending:
             pending.popleft().result()
     finally:

@@ -33,6 +33,8 @@ LOOPBACK = "127.0.0.1"
 
 _REPORT_SECONDS = 0.2
 """Interval between progress reports of a task."""
+_CLEANUP_SECONDS = 3
+"""Longest wait for cancelled tasks to remove their partial files."""
 
 
 def map_unordered(
@@ -75,7 +77,8 @@ class Cluster(ExitStack):
             for item in items:
                 yield function(item) if advance is None else function(item, advance)
             return
-        if not (tasks := list(items)):
+        tasks = list(items)
+        if not tasks:
             return
         if self._client is None:
             self._client = self.enter_context(_client(self._where, self._say))
@@ -86,6 +89,7 @@ class Cluster(ExitStack):
 def _run_tasks(
     client: Client, function: Callable[..., R], items: list[T], advance: Advance | None
 ) -> Iterator[R]:
+    """Submit one task per item and yield the results; cancel the rest after an error."""
     from dask.distributed import as_completed
 
     inputs: list[Any] = [items]
@@ -100,8 +104,8 @@ def _run_tasks(
     except BaseException:
         if client.status == "running":
             client.cancel(futures, force=True)
-            until = time.monotonic() + 3  # for cancelled tasks to remove their partial files
-            while time.monotonic() < until and any(client.processing().values()):
+            deadline = time.monotonic() + _CLEANUP_SECONDS
+            while time.monotonic() < deadline and any(client.processing().values()):
                 time.sleep(0.1)
         raise
 
@@ -135,13 +139,13 @@ def _explained(client: Client, cluster: str) -> Iterator[None]:
 def _follow(client: Client, advance: Advance) -> str:
     """Return a new topic; `advance` is called for the progress that tasks report there."""
     topic = f"vsodpipe-{secrets.token_hex(8)}"
-    seen: dict[int, int] = {}
+    counts: dict[int, int] = {}
 
     def receive(event: tuple[float, tuple[int, int]]) -> None:
         number, count = event[1]
-        for _ in range(count - seen.get(number, 0)):  # a second try starts again from 0
+        for _ in range(count - counts.get(number, 0)):  # a second try starts again from 0
             advance()
-        seen[number] = max(count, seen.get(number, 0))
+        counts[number] = max(count, counts.get(number, 0))
 
     client.subscribe_topic(topic, receive)
     return topic
@@ -153,7 +157,8 @@ def _reporting(function: Callable[..., R], topic: str, number: int, item: Any) -
 
     worker = get_worker()
     key = worker.get_current_task()
-    count, reported = 0, time.monotonic()
+    count = 0
+    reported = time.monotonic()
 
     def advance() -> None:
         nonlocal count, reported
@@ -210,13 +215,13 @@ def local_workers(cluster: str) -> int | None:
 
 @contextmanager
 def _client(cluster: str, say: Callable[[str], None]) -> Iterator[Client]:
+    """Yield a dask client: start a local cluster, or connect to a scheduler."""
     import dask
     from dask.distributed import Client, LocalCluster
 
     if count := local_workers(cluster):
-        # no worker-ttl: busy workers would count as dead, and their tasks run twice; no memory
-        # limit: dask would kill tasks, which plan their memory themselves
         settings = {
+            # busy workers would count as dead, and their tasks would run twice
             "distributed.scheduler.worker-ttl": None,
             # on a busy machine, a dead worker's replacement takes longer than the 15 s after which
             # dask gives it up for good
@@ -230,12 +235,12 @@ def _client(cluster: str, say: Callable[[str], None]) -> Iterator[Client]:
                 host=LOOPBACK,
                 dashboard_address=f"{LOOPBACK}:0",
                 worker_dashboard_address=f"{LOOPBACK}:0",
-                silence_logs=50,
-                memory_limit=None,
+                silence_logs=logging.CRITICAL,
+                memory_limit=None,  # tasks plan their own memory; dask would kill them
             ) as local,
             Client(local) as client,
         ):
-            client.register_worker_callbacks(partial(ignore_interrupt, 0))  # left to this process
+            client.register_worker_callbacks(partial(ignore_interrupt, 0))  # the parent handles it
             say(f"{counted(count, 'worker')} of {local.scheduler_address}{_dashboard(client)}")
             yield client
         return

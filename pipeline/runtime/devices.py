@@ -11,10 +11,11 @@ import torch
 from vsodpipe.errors import UsageError
 
 ONE_THREAD_PIXELS = 2**17
-"""Pixels of a step below which torch uses one thread. Measured on two cores: a second thread gains
-a fifth at most, and is up to 25 times slower when another process uses one of the cores."""
+"""Pixels per step below which torch uses one thread. Measured on two cores: a second thread gains
+at most 20 %, and is up to 25 times slower when another process uses one of the cores."""
 
 _THREADS = torch.get_num_threads()
+"""Torch's number of CPU threads at import."""
 
 ACCELERATORS = ("cuda", "xpu", "mps")
 """Types of GPU, in the order that `auto` tries: NVIDIA and AMD, Intel, Apple."""
@@ -32,7 +33,7 @@ _OUT_OF_MEMORY_MESSAGES = (
 
 
 def count(kind: str) -> int:
-    """Return how many devices of a type torch can use here."""
+    """Return how many devices of type `kind`, such as "cuda", torch can use."""
     if kind == "mps":
         return int(torch.backends.mps.is_available())
     return torch.xpu.device_count() if kind == "xpu" else torch.cuda.device_count()
@@ -44,7 +45,7 @@ def best() -> str:
 
 
 def resolve(name: str | torch.device) -> str:
-    """Return the name of a torch device; `auto` is that of `best`.
+    """Return the torch device `name` as a string; `auto` selects a GPU if there is one.
 
     Raises UsageError for a device that this machine does not have.
     """
@@ -65,12 +66,12 @@ def resolve(name: str | torch.device) -> str:
 
 
 def send(tensor: torch.Tensor, device: torch.device | str) -> torch.Tensor:
-    """Return a tensor of the host on `device`, without waiting for work that CUDA still has to do.
+    """Copy a host `tensor` to `device`; on CUDA asynchronously, from pinned memory.
 
     The caller must not overwrite its memory before the copy has run.
     """
     device = torch.device(device)
-    if device.type != "cuda":  # elsewhere, a copy in the background may read freed memory
+    if device.type != "cuda":  # on other devices, an asynchronous copy may read freed memory
         return tensor.to(device)
     return tensor.pin_memory().to(device, non_blocking=True)
 
@@ -89,20 +90,20 @@ def is_out_of_memory(error: BaseException) -> bool:
 
 
 def free_cache(device: str) -> None:
-    """Release the GPU memory that torch has cached."""
+    """Release the memory that torch has cached on `device`."""
     kind = torch.device(device).type
     if kind in ACCELERATORS:
         getattr(torch, kind).empty_cache()
 
 
 def is_thread_safe(device: torch.device | str) -> bool:
-    """Return whether several threads may compute on a device; on Apple's, the process aborts."""
+    """Return whether several threads may compute on `device`; on MPS, the process would abort."""
     return torch.device(device).type != "mps"
 
 
 @contextmanager
 def convolution_precision(device: torch.device | str, tf32: bool = False) -> Iterator[None]:
-    """Let CUDA compute the float32 convolutions of the block exactly, or in TF32.
+    """Run the block's float32 convolutions on a CUDA `device` in full precision, or in `tf32`.
 
     By default, torch uses TF32 on NVIDIA GPUs since Ampere. Its switch is global: threads that want
     the same precision share it, and others wait for their turn. The last one restores the setting.
@@ -121,7 +122,7 @@ def convolution_precision(device: torch.device | str, tf32: bool = False) -> Ite
 
 
 class _Tf32Switch:
-    """cuDNN's switch for TF32, and the threads that rely on its position."""
+    """cuDNN's switch for TF32, and the threads that rely on its value."""
 
     def __init__(self) -> None:
         self._changed = threading.Condition()
@@ -138,7 +139,7 @@ class _Tf32Switch:
             self._holders.add(threading.get_ident())
 
     def release(self) -> bool | None:
-        """Return the position that this thread held; None if it held none."""
+        """Return the setting that this thread held; None if it held none."""
         with self._changed:
             if threading.get_ident() not in self._holders:
                 return None
@@ -181,13 +182,13 @@ def use_threads(pixels: int) -> None:
 
 
 _lock = threading.Lock()
-_before: list[int] = []
+_previous_thread_counts: list[int] = []
 """Torch's number of threads before each open block; the first is restored at the end."""
 
 
 @contextmanager
 def torch_thread_pool(count: int, name: str, each: int = 1) -> Iterator[ThreadPoolExecutor]:
-    """Yield a pool of `count` threads, each with `each` threads of torch.
+    """Yield a pool of `count` threads called `name`, with `each` intra-op threads per thread.
 
     Other threads that start during the block get as many. At the end, waiting tasks are dropped.
     """
@@ -195,21 +196,21 @@ def torch_thread_pool(count: int, name: str, each: int = 1) -> Iterator[ThreadPo
     # operation. So the old number is restored when the last open block ends, whichever that is.
     ready = threading.Barrier(count + 1)
 
-    def use_own() -> None:
+    def init_thread() -> None:
         torch.set_num_threads(each)
         ready.wait()
 
     with _lock:
-        _before.append(torch.get_num_threads())
+        _previous_thread_counts.append(torch.get_num_threads())
     pool = ThreadPoolExecutor(count, name)
     try:
         for _ in range(count):
-            pool.submit(use_own)
+            pool.submit(init_thread)
         ready.wait()
         yield pool
     finally:
         pool.shutdown(cancel_futures=True)
         with _lock:
-            number = _before.pop()  # only the last one is used
-            if not _before:
+            number = _previous_thread_counts.pop()  # only the last one is used
+            if not _previous_thread_counts:
                 torch.set_num_threads(number)

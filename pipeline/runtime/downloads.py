@@ -46,7 +46,7 @@ _DROPPED = {
 
 
 class DownloadError(Exception):
-    """A file was not delivered. The text is the cause; `remedy` is a sentence."""
+    """A download failed. The message is the cause; `remedy` says what to do."""
 
     def __init__(self, cause: str, remedy: str, attempts: int = 1, pause: float | None = None):
         super().__init__(cause)
@@ -96,8 +96,8 @@ def diagnose(error: Exception, endpoint: str, folder: Path, variable: str) -> Do
     causes = _causes(error)
     kinds = {kind.__name__ for cause in causes for kind in type(cause).__mro__}
     reason = str(causes[-1]).strip().partition("\n")[0].rstrip(".") or type(causes[-1]).__name__
-    later = "Try again later."
-    by_hand = "Connect once, or run vsodpipe download --out FOLDER on a machine that can."
+    retry_remedy = "Try again later."
+    offline_remedy = "Connect once, or run vsodpipe download --out FOLDER on a machine that can."
     if "OfflineModeIsEnabled" in kinds:
         return DownloadError(f"HF_HUB_OFFLINE forbids requests to {endpoint}", "Unset it once.")
     if _has_errno(causes, _DISK_FULL):
@@ -107,17 +107,20 @@ def diagnose(error: Exception, endpoint: str, folder: Path, variable: str) -> Do
     if _has_errno([cause for cause in causes if getattr(cause, "filename", "")], _NOT_WRITABLE):
         remedy = f"Set {variable} to a folder that you can write to."
         return DownloadError(f"the cache {folder} cannot be written: {reason}", remedy)
-    if (status := http_status(error)) in _TRANSIENT_STATUSES:
+    status = http_status(error)
+    if status in _TRANSIENT_STATUSES:
         cause = f"{endpoint} answered HTTP {status}, {_TRANSIENT_STATUSES[status]}"
-        return DownloadError(cause, later, ATTEMPTS, _retry_after(causes))
+        return DownloadError(cause, retry_remedy, ATTEMPTS, _retry_after(causes))
     if status is not None:
         remedy = "Check the address of the server, and your proxy and access token."
         return DownloadError(f"{endpoint} answered HTTP {status}", remedy)
     if "ConnectTimeout" not in kinds and kinds & {"ReadTimeout", "TimeoutError"}:
-        return DownloadError(f"{endpoint} is too slow: {reason}", later, TIMEOUT_ATTEMPTS, 0.0)
+        return DownloadError(
+            f"{endpoint} is too slow: {reason}", retry_remedy, TIMEOUT_ATTEMPTS, 0.0
+        )
     if kinds & _DROPPED or "Consistency check failed" in reason:
-        return DownloadError(f"{endpoint} dropped the connection: {reason}", later, ATTEMPTS)
-    return DownloadError(f"cannot connect to {endpoint}: {reason}", by_hand)
+        return DownloadError(f"{endpoint} dropped the connection: {reason}", retry_remedy, ATTEMPTS)
+    return DownloadError(f"cannot connect to {endpoint}: {reason}", offline_remedy)
 
 
 def http_status(error: BaseException) -> int | None:

@@ -1,4 +1,4 @@
-"""Options that a proposed command needs to end within minutes on this machine."""
+"""Options to suggest so that a command finishes within minutes on this machine."""
 
 import platform
 import shutil

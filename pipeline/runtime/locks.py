@@ -64,7 +64,7 @@ def _lock(path: Path, wait: bool = False) -> Release | None:
     except (BlockingIOError, FileNotFoundError):
         pass
     except OSError as error:
-        # which a folder cannot be
+        # NFS needs a handle that is open for writing, which a folder cannot have
         if error.errno == errno.EBADF and path.is_dir() and (file := _beside(path)):
             os.close(handle)
             return _lock(file, wait)
@@ -138,10 +138,10 @@ def _beside(folder: Path) -> Path | None:
 def holder(path: Path) -> str:
     """Return the process that holds the lock of `path`, if the system tells, as text."""
     try:
-        number = os.stat(path).st_ino
-        with open("/proc/locks", encoding="ascii") as listed:
-            for words in map(str.split, listed):
-                if words[1] == "FLOCK" and words[5].endswith(f":{number}"):
+        inode = os.stat(path).st_ino
+        with open("/proc/locks", encoding="ascii") as table:
+            for words in map(str.split, table):
+                if words[1] == "FLOCK" and words[5].endswith(f":{inode}"):
                     return f"process {words[4]}"
     except (OSError, ValueError, IndexError):
         pass

@@ -1,4 +1,4 @@
-"""What a job reports when it has ended, for people and for programs."""
+"""The result of a job, for users and for programs."""
 
 from dataclasses import dataclass
 from typing import Any
@@ -8,12 +8,12 @@ from vsodpipe.runtime.progress import Reporter
 
 @dataclass(frozen=True)
 class Outcome:
-    """The end of a job, the same for the command line, HTTP and Python."""
+    """The result of a job, the same for the command line, HTTP and Python."""
 
     value: Any
-    """Plain values: what `--json` prints and the service returns."""
+    """JSON values: what `--json` prints and the service returns."""
     lines: tuple[str, ...] = ()
-    """Sentences for people."""
+    """Summary lines for the user."""
     next: str = ""
     """What to do next, such as a command to type."""
     shown: tuple[Any, ...] = ()

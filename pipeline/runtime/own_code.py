@@ -23,15 +23,18 @@ _neighbours: set[str] = set()
 
 
 def parse(word: str) -> tuple[Path, str | None] | None:
-    """Return the file and name in `FILE.py` or `FILE.py:NAME`, None for other words."""
+    """Return the file and name if `word` is `FILE.py` or `FILE.py:NAME`, else None."""
     match = _FILE.fullmatch(word)
     return (Path(match["file"]), match["name"] or None) if match else None
 
 
 def absolute(word: str) -> str:
     """Make the path in `FILE.py` or `FILE.py:NAME` absolute; return other words unchanged."""
-    own = parse(word)
-    return word if own is None else ":".join([str(own[0].absolute()), *filter(None, own[1:])])
+    parsed = parse(word)
+    if parsed is None:
+        return word
+    file, name = parsed
+    return f"{file.absolute()}:{name}" if name else str(file.absolute())
 
 
 def is_own_module(name: str) -> bool:
@@ -51,7 +54,8 @@ def load(file: Path) -> ModuleType:
 
 
 @cache
-def _load(file: Path, path: Path, changed: int) -> ModuleType:
+def _load(file: Path, path: Path, _mtime_ns: int) -> ModuleType:
+    """Import a user's file; the modification time is only part of the cache key."""
     _forget_neighbours()
     earlier = {*sys.modules}
     try:
@@ -86,16 +90,16 @@ def _find_neighbours(path: Path) -> bool:
 
     Returns whether it also imports relatively, as in `from .blocks import`.
     """
-    steps = [*ast.walk(ast.parse(path.read_bytes(), str(path)))]
-    names = [alias.name for step in steps if isinstance(step, ast.Import) for alias in step.names]
-    froms = [step for step in steps if isinstance(step, ast.ImportFrom)]
-    names += [step.module for step in froms if step.module and not step.level]
+    nodes = [*ast.walk(ast.parse(path.read_bytes(), str(path)))]
+    names = [alias.name for node in nodes if isinstance(node, ast.Import) for alias in node.names]
+    from_imports = [node for node in nodes if isinstance(node, ast.ImportFrom)]
+    names += [node.module for node in from_imports if node.module and not node.level]
     _folders.append(str(path.parent))
     for parts in (name.split(".") for name in names):
         if not _is_installed(parts):
             _folders.extend([str(folder) for folder in path.parents if _is_in(folder, parts)][:1])
     sys.path[:0] = _folders
-    return any(step.level for step in froms)
+    return any(node.level for node in from_imports)
 
 
 def _forget_neighbours() -> None:
@@ -132,7 +136,10 @@ def _package(folder: Path) -> str:
     name = ""
     for part in [*reversed(folder.parents), folder][-_LEVELS:]:
         # a name of its own, because many repositories call their packages models or utils
-        name += f".{part.name.replace('.', '_')}" if name else f"{_PREFIX}{part}".replace(".", "_")
+        if name:
+            name += f".{part.name.replace('.', '_')}"
+        else:
+            name = f"{_PREFIX}{part}".replace(".", "_")
         if name not in sys.modules:
             _run(name, part / "__init__.py", [str(part)])
     return name
@@ -151,13 +158,17 @@ def _line(error: BaseException, file: Path) -> str:
     """Return `, line N` for the line of `file` that caused an error, if known."""
     if isinstance(error, SyntaxError) and error.filename == str(file.resolve()):
         return f", line {error.lineno}"
-    steps = traceback.extract_tb(error.__traceback__)
-    lines = [step.lineno for step in steps if step.filename == str(file.resolve())]
+    frames = traceback.extract_tb(error.__traceback__)
+    lines = [frame.lineno for frame in frames if frame.filename == str(file.resolve())]
     return f", line {lines[-1]}" if lines else ""
 
 
 def line_of(error: BaseException) -> str:
-    """Return "FILE, line N" for the last step of an error in a user's file, else an empty text."""
-    own = {getattr(m, "__file__", None) for n, m in sys.modules.items() if n.startswith(_PREFIX)}
-    steps = [s for s in traceback.extract_tb(error.__traceback__) if s.filename in own]
-    return f"{steps[-1].filename}, line {steps[-1].lineno}" if steps else ""
+    """Return "FILE, line N" for the innermost frame of `error` in a user's file, else ""."""
+    user_files = {
+        getattr(m, "__file__", None) for n, m in sys.modules.items() if n.startswith(_PREFIX)
+    }
+    frames = [
+        frame for frame in traceback.extract_tb(error.__traceback__) if frame.filename in user_files
+    ]
+    return f"{frames[-1].filename}, line {frames[-1].lineno}" if frames else ""

@@ -15,6 +15,8 @@ from rich.console import Console
 from rich.markup import escape
 from rich.text import Text
 
+FIRST_PLAIN_SECONDS = 2.0
+"""Delay before the first plain line of a task."""
 PLAIN_SECONDS = 10.0
 """Interval between two plain lines of a task."""
 JSON_SECONDS = 0.2
@@ -25,7 +27,9 @@ class Counter:
     """The progress of a task; `advance` counts units, with a note such as the current loss."""
 
     def __init__(self, title: str, total: int, unit: str, done: int) -> None:
-        self.title, self.total, self.unit = printable(title), total, unit
+        self.title = printable(title)
+        self.total = total
+        self.unit = unit
         self.done = self.resumed_at = done
         self.note = ""
         self.started = self.printed = time.monotonic()
@@ -37,8 +41,10 @@ class Counter:
         """Count `units` more as done."""
         self.done += units
         self.note = printable(note)
-        due = time.monotonic() - self.printed >= self.every
-        if not self.every or (due and self.done < self.total):  # the end is shown by the reporter
+        is_due = time.monotonic() - self.printed >= self.every
+        if not self.every or (
+            is_due and self.done < self.total
+        ):  # the end is shown by the reporter
             self.show()
 
     @property
@@ -48,14 +54,15 @@ class Counter:
         return (self.done - self.resumed_at) / elapsed if elapsed > 0 else 0.0
 
     def status(self) -> str:
-        """Return rate and remaining time, such as `12.1 frame/s, 3 min left`."""
-        rate, finished = self.rate, self.done - self.resumed_at
+        """Return throughput and remaining time, such as `12.1 frame/s, 3 min left`."""
+        rate = self.rate
+        finished = self.done - self.resumed_at
         if rate <= 0 or (finished == 1 and self.total > 10):  # the first unit includes the start-up
             return "estimating the time"
         digits = max(0, 2 - int(math.log10(max(rate, 1 / rate))))
-        fast = rate >= 1
-        speed = f"{rate if fast else 1 / rate:.{digits}f} "
-        speed += f"{self.unit}/s" if fast else f"s/{self.unit}"
+        is_fast = rate >= 1
+        speed = f"{rate if is_fast else 1 / rate:.{digits}f} "
+        speed += f"{self.unit}/s" if is_fast else f"s/{self.unit}"
         seconds = (self.total - self.done) / rate
         return f"{speed}, {duration(seconds)} left" if self.done < self.total else speed
 
@@ -103,7 +110,8 @@ class Reporter:
         if self.quiet:
             yield counter
         elif self._json:
-            counter.show, counter.every = partial(_json_line, counter), JSON_SECONDS
+            counter.show = partial(_json_line, counter)
+            counter.every = JSON_SECONDS
             counter.show()
             try:
                 yield counter
@@ -124,7 +132,8 @@ class Reporter:
                 counter.every = 0
                 yield counter
         else:
-            counter.show, counter.every = partial(_plain_line, counter), 2.0
+            counter.show = partial(_plain_line, counter)
+            counter.every = FIRST_PLAIN_SECONDS
             yield counter
             if counter.done > counter.resumed_at:
                 counter.show()
@@ -136,7 +145,8 @@ def _json_line(counter: Counter) -> None:
 
 
 def _plain_line(counter: Counter) -> None:
-    counter.printed, counter.every = time.monotonic(), PLAIN_SECONDS
+    counter.printed = time.monotonic()
+    counter.every = PLAIN_SECONDS
     note = f", {counter.note}" if counter.note else ""
     line = f"{counter.title}: {counter.done}/{counter.total} {counter.unit}s"
     print(f"{line} ({counter.status()}{note})", file=sys.stderr, flush=True)
@@ -149,12 +159,12 @@ class _Status(progress.ProgressColumn):
 
 
 def is_first_process() -> bool:
-    """Return whether this is the only process, or the first one that torchrun started."""
+    """Return whether this is the only process, or rank 0 of torchrun."""
     return os.environ.get("WORLD_SIZE", "1") == "1" or os.environ["RANK"] == "0"
 
 
 def printable(text: str) -> str:
-    """Escape control characters, which a terminal would execute, in text from outside."""
+    """Escape control characters, which a terminal would execute, in untrusted `text`."""
     if text.isprintable():
         return text
     characters = (c if c.isprintable() or c in "\n\t" else repr(c)[1:-1] for c in text)
@@ -162,7 +172,7 @@ def printable(text: str) -> str:
 
 
 def duration(seconds: float) -> str:
-    """Return a time in readable form: `8 s`, `3 min`, `2 h 5 min`, `4 days`."""
+    """Return `seconds` in readable form: `8 s`, `3 min`, `2 h 5 min`, `4 days`."""
     if seconds < 90:
         return f"{seconds:.0f} s"
     if seconds < 5400:

@@ -37,7 +37,8 @@ class CtrlC:
 
     def ending(self, exit_code: int) -> None:
         """Note that the command is over, and ignore Ctrl-C while it prints its error."""
-        self.pressed, self.exit_code = time.monotonic(), exit_code
+        self.pressed = time.monotonic()
+        self.exit_code = exit_code
 
 
 @dataclass
@@ -59,14 +60,14 @@ def stopping(say: Callable[[str], None]) -> Iterator[Stop]:
         return
     handlers = {number: signal.getsignal(number) for number in SIGNALS}
 
-    def restore(numbers: Iterable[signal.Signals] = SIGNALS) -> None:
+    def restore_handlers(numbers: Iterable[signal.Signals] = SIGNALS) -> None:
         for number in numbers:
             signal.signal(number, handlers[number])
 
-    def request(number: int, frame: FrameType | None) -> None:
+    def request_stop(number: int, frame: FrameType | None) -> None:
         is_repeated = stop.requested
         stop.requested = True
-        restore([signal.SIGINT] if number in NOTICES else [signal.SIGINT, signal.SIGTERM])
+        restore_handlers([signal.SIGINT] if number in NOTICES else [signal.SIGINT, signal.SIGTERM])
         if is_repeated:
             return
         if isinstance(ctrl_c := handlers[signal.SIGINT], CtrlC):
@@ -74,11 +75,11 @@ def stopping(say: Callable[[str], None]) -> Iterator[Stop]:
         say("stopping after this step; everything is saved (press Ctrl-C again to stop at once)")
 
     for number in SIGNALS:
-        signal.signal(number, request)
+        signal.signal(number, request_stop)
     try:
         yield stop
     finally:
-        restore()
+        restore_handlers()
 
 
 def end_with_parent() -> None:
@@ -86,11 +87,11 @@ def end_with_parent() -> None:
     parent = multiprocessing.parent_process()
     assert parent is not None
 
-    def watch() -> None:
+    def wait_for_parent() -> None:
         parent.join()
         os._exit(1)
 
-    threading.Thread(target=watch, daemon=True).start()
+    threading.Thread(target=wait_for_parent, daemon=True).start()
 
 
 def ignore_interrupt(_: int) -> None:

@@ -13,7 +13,7 @@ _UNLIMITED = 100_000
 
 
 def make_table(title: str, texts: Sequence[str], numbers: Sequence[str]) -> Table:
-    """Return an empty table with text columns, then number columns, by their headings.
+    """Return an empty table whose columns have the headings `texts`, then `numbers`.
 
     In a narrow terminal, texts are wrapped and numbers stay whole.
     """

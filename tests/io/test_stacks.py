@@ -171,6 +171,6 @@ def test_audio_starts_with_the_video_that_is_shown(tmp_path: Path) -> None:
         file.mux([*packets, *sound.encode(tone), *sound.encode()])
     copied = video_writer.sound(tmp_path / "a.mkv")
     assert copied is not None
-    first = next(copied.until(1))
+    first = next(copied.read_until(1))
     copied.close()
     assert float(first.dts * first.time_base) == pytest.approx(-0.4, abs=0.03)

@@ -19,6 +19,7 @@ from vsodpipe.runtime.progress import Reporter
 UNPACKED = ".sources"
 """Folder of the data root with unpacked archives, whose files the imported links point to."""
 RECORD = "import.json"
+"""File in the folder of a dataset with the provenance of its import."""
 MASKS_RECORD = ".import.json"
 """File in a folder of masks that records their source files."""
 
@@ -34,11 +35,11 @@ class ImportSettings:
     damaged: bool = False
     """Accept video files with corrupt frames."""
     stride: int | None = None
-    """Import only frames whose numbers are so far apart (default: as the card says)."""
+    """Import only frames whose numbers are this far apart (default: as the card says)."""
     masks_as: str | None = None
     """What counts as foreground, a value of `mask_survey.CHOICES` (default: detected)."""
     force: bool = False
-    """Import again what is there."""
+    """Replace what was imported before."""
 
 
 USUAL = ImportSettings()
@@ -54,14 +55,14 @@ class ImportFrame:
     sides: Mapping[str, Path] = field(default_factory=dict)
     """Its depth and thermal picture, by kind."""
 
-    def wrong_size(self) -> str | None:
+    def describe_size_mismatch(self) -> str | None:
         """Describe a mask that differs in size from the frame; None if there is none."""
         masks = [mask for mask in self.masks if mask.suffix != ".dat"]
-        h, w = images.image_size(self.img) if masks else (0, 0)
+        height, width = images.image_size(self.img) if masks else (0, 0)
         for mask in masks:
-            mh, mw = images.image_size(mask)
-            if (mh, mw) != (h, w):
-                return f"{mask}: mask of {mw}x{mh} for a frame of {w}x{h} ({self.img})"
+            mask_height, mask_width = images.image_size(mask)
+            if (mask_height, mask_width) != (height, width):
+                return f"{mask}: mask of {mask_width}x{mask_height} for a frame of {width}x{height} ({self.img})"
         return None
 
 
@@ -99,11 +100,11 @@ def unfinished(folder: Path, force: bool) -> Iterator[None]:
 
     After an error, the mark stays unless the data set is unchanged.
     """
-    mark = folder / folders.UNFINISHED
+    marker = folder / folders.UNFINISHED
     earlier = {path.name for path in folders.entries(folder)}
-    was_marked = mark.exists()
+    was_marked = marker.exists()
     folder.mkdir(parents=True, exist_ok=True)
-    mark.touch()
+    marker.touch()
     try:
         yield
     except BaseException:
@@ -112,11 +113,11 @@ def unfinished(folder: Path, force: bool) -> Iterator[None]:
                 path.rmdir()
         after = {path.name for path in folders.entries(folder)}
         if after == earlier and not was_marked and not (force and earlier):
-            mark.unlink()
+            marker.unlink()
             with suppress(OSError):
                 folder.rmdir()
         raise
-    mark.unlink()
+    marker.unlink()
 
 
 def import_video(
@@ -165,18 +166,18 @@ def import_masks(
             remove_whole(gt)
         return
 
-    def inputs() -> dict[str, str]:
+    def fingerprint_inputs() -> dict[str, str]:
         files = ({str(n): file for n, file in enumerate(f.masks)} for f in masked.values())
-        reading = f"{rule}, compared with the frames" if cut_outs.is_lossy(rule) else str(rule)
-        return {"their reading": reading, **dict(zip(masked, fingerprints(files), strict=True))}
+        encoding = f"{rule}, compared with the frames" if cut_outs.is_lossy(rule) else str(rule)
+        return {"their reading": encoding, **dict(zip(masked, fingerprints(files), strict=True))}
 
     def is_whole(_: derived.Record) -> bool:
         complete = {path.name for path in folders.pictures(gt)} == masked.keys()
         return complete and all(_is_placed(gt / n, f.masks[0]) for n, f in masked.items())
 
-    record = derived.Record("vsodpipe import", {}, inputs())
+    record = derived.Record("vsodpipe import", {}, fingerprint_inputs())
     with derived.draft(
-        gt / MASKS_RECORD, record, inputs, anew=force, is_whole=is_whole, say=say
+        gt / MASKS_RECORD, record, fingerprint_inputs, anew=force, is_whole=is_whole, say=say
     ) as draft:
         if draft is None:
             return
@@ -194,8 +195,8 @@ def stands(folder: Path, files: Mapping[str, Path]) -> bool:
         return False
     placed = {folder / name: source for name, source in files.items()}
     copies = {file: source for file, source in placed.items() if not file.is_symlink()}
-    linked = all(_is_placed(file, source) for file, source in placed.items())
-    return linked and digests([*copies]) == digests([*copies.values()])
+    are_placed = all(_is_placed(file, source) for file, source in placed.items())
+    return are_placed and digests([*copies]) == digests([*copies.values()])
 
 
 def _is_placed(file: Path, source: Path) -> bool:

@@ -1,4 +1,4 @@
-"""Mask pictures from anything that holds masks: exports of labelling tools, videos and arrays.
+"""Convert annotations to mask images: exports of labelling tools, mask videos and arrays.
 
 They are written to a temporary folder, as `VIDEO/FRAME.tif`, and then imported like other masks.
 """
@@ -23,10 +23,14 @@ from vsodpipe.io.files import read_bytes, replacing
 from vsodpipe.io.fingerprints import digests
 from vsodpipe.runtime.progress import Reporter
 
+MAX_GREY_SPREAD = 16
+"""A frame of a mask video is grey if its channels differ by at most this many levels."""
 FOLDER = "drawn"
 """Name of the temporary folder."""
 LABELS = (".json", ".xml")
+"""Endings of the exports of labelling tools."""
 ARRAYS = (".npy", ".npz")
+"""Endings of masks in numpy arrays."""
 POSITION = "position-{:06d}"
 """Name of the mask for the frame at this position, from 0."""
 CVAT_POSITION = "cvat-{:06d}"
@@ -95,17 +99,17 @@ def draw(
         files = [source / (folder + name) for folder, names in tree.items() for name in names]
     files = sorted(file for file in files if file not in skip)
     classes = Classes(chosen)
-    ways = (_of_labels,) if beside else (_of_labels, _of_pictures, _of_arrays, _of_videos)
-    for way in ways:
-        drawn = way(files, source, classes)
-        if first := next(drawn, None):
+    readers = (_of_labels,) if beside else (_of_labels, _of_pictures, _of_arrays, _of_videos)
+    for reader in readers:
+        named_masks = reader(files, source, classes)
+        if first := next(named_masks, None):
             with replacing(target) as partial:
                 partial.mkdir()
-                for name, mask in chain([first], drawn):
-                    _write(partial / name, mask, ".webp" if way is _of_videos else ".tif")
+                for name, mask in chain([first], named_masks):
+                    _write(partial / name, mask, ".webp" if reader is _of_videos else ".tif")
                 classes.check(source, reporter)
             return target
-        if way is _of_pictures and any(map(_is_mask, files)):
+        if reader is _of_pictures and any(map(_is_mask, files)):
             break
     if chosen:
         classes.check(source, reporter)
@@ -114,22 +118,22 @@ def draw(
 
 def _is_mask(file: Path) -> bool:
     """Return whether a file is a mask picture, not a frame that an export also has."""
-    is_picture = file.suffix.lower() in images.IMAGE_SUFFIXES
-    return is_picture and folders.kind_of(file.parent) != "img" and not stacks.is_stack(file)
+    is_image = file.suffix.lower() in images.IMAGE_SUFFIXES
+    return is_image and folders.kind_of(file.parent) != "img" and not stacks.is_stack(file)
 
 
-def _write(path: Path, mask: NDArray[Any], ending: str) -> None:
+def _write(path: Path, mask: NDArray[Any], suffix: str) -> None:
     """Write a mask; several of the same frame are joined.
 
-    The import links PNG, but copies TIFF, so that this file can go. WebP is lossless here, but
+    The import links PNG, but copies TIFF, so this file can be deleted afterwards. WebP is lossless here, but
     counts as lossy: the levels in compressed videos are noise.
     """
     path.parent.mkdir(parents=True, exist_ok=True)
-    file = path.with_name(path.name + ending)
+    file = path.with_name(path.name + suffix)
     if file.exists():
         mask = np.maximum(mask, masks.read_soft(file, masks.PLAIN))
     buffer = io.BytesIO()
-    if ending == ".webp":
+    if suffix == ".webp":
         Image.fromarray(mask).save(buffer, "WEBP", lossless=True)
     else:
         Image.fromarray(mask).save(buffer, "TIFF", compression="tiff_deflate")
@@ -167,13 +171,13 @@ def _task_classes(files: Sequence[Path], classes: Classes) -> dict[Path, str]:
     unless only a longer name, which all files share, leaves a chosen class.
     """
     layers = {f: task["layer"].split("-") for f in files if (task := TASK.fullmatch(f.stem))}
-    readings = [{file: "-".join(words[1:]) for file, words in layers.items()}]
+    candidates = [{file: "-".join(words[1:]) for file, words in layers.items()}]
     for length in range(2, min(map(len, layers.values()), default=0)):
         if len({tuple(words[:length]) for words in layers.values()}) == 1:
-            readings.append({file: "-".join(words[length:]) for file, words in layers.items()})
+            candidates.append({file: "-".join(words[length:]) for file, words in layers.items()})
     chosen = set(map(_key, classes.chosen))
-    fitting = (labels for labels in readings if chosen & set(map(_key, labels.values())))
-    return next(fitting, readings[0])
+    fitting = (labels for labels in candidates if chosen & set(map(_key, labels.values())))
+    return next(fitting, candidates[0])
 
 
 def _of_pictures(files: Sequence[Path], source: Path, classes: Classes) -> Drawn:
@@ -189,8 +193,8 @@ def _of_pictures(files: Sequence[Path], source: Path, classes: Classes) -> Drawn
             levels = masks.read_soft(file, masks.PLAIN)
             yield _placed(file.stem, file, source), levels * (labels[file] in classes)
         elif colours and file.parent.name != "SegmentationObject":
-            with images.opened(file, io.BytesIO(read_bytes(file))) as picture:
-                pixels = np.array(picture.convert("RGB"))
+            with images.opened(file, io.BytesIO(read_bytes(file))) as image:
+                pixels = np.array(image.convert("RGB"))
             chosen = [colour for label, colour in colours.items() if label in classes]
             inside = [(pixels == colour).all(axis=2) for colour in chosen]
             mask = np.any(inside, axis=0) if inside else np.zeros(pixels.shape[:2], bool)
@@ -232,12 +236,12 @@ def _levels(file: Path, array: NDArray[Any]) -> NDArray[np.uint8]:
 
 def _of_videos(files: Sequence[Path], source: Path, _: Classes) -> Drawn:
     """Yield the frames of videos that show masks."""
-    endings = images.VIDEO_SUFFIXES | stacks.SUFFIXES
-    for file in (file for file in files if file.suffix.lower() in endings):
+    suffixes = images.VIDEO_SUFFIXES | stacks.SUFFIXES
+    for file in (file for file in files if file.suffix.lower() in suffixes):
         frames = video.frames(file)
         start = list(islice(frames, 2))
         for position, frame in enumerate(chain(start, frames)):
-            is_grey = int(np.ptp(frame, axis=2).max()) <= 16
+            is_grey = int(np.ptp(frame, axis=2).max()) <= MAX_GREY_SPREAD
             mask = np.ascontiguousarray(frame[..., 1] if is_grey else frame)
             if len(start) == 1:  # a GIF for each frame
                 yield _placed(file.stem, file, source), mask

@@ -51,8 +51,8 @@ def name_frames(locations: Iterable[str]) -> dict[str, str]:
         is_project = code is not None and path.parent.name.isdigit()
         parents[path] = () if is_upload or is_project else _video_folders(path.parent)
         stems[path] = path.stem[code.end() :] if code else path.stem
-    endings = _shorten_folders(set(parents.values()))
-    names = {path: "/".join((*endings[parents[path]], stems[path])) for path in parents}
+    tails = _shorten_folders(set(parents.values()))
+    names = {path: "/".join((*tails[parents[path]], stems[path])) for path in parents}
     owners: dict[str, PurePosixPath] = {}
     for path, name in names.items():
         if (owner := owners.setdefault(name, path)) != path:
@@ -72,8 +72,8 @@ def _video_folders(folder: PurePosixPath) -> tuple[str, ...]:
 
 def _shorten_folders(paths: set[tuple[str, ...]]) -> dict[tuple[str, ...], tuple[str, ...]]:
     """Return the shortest ending of each path that tells it from the others."""
-    endings = {path: path[-1:] for path in paths}
+    tails = {path: path[-1:] for path in paths}
     for length in range(2, max(map(len, paths), default=0) + 1):
-        counts = Counter(endings.values())
-        endings = {p: p[-length:] if counts[end] > 1 else end for p, end in endings.items()}
-    return endings
+        counts = Counter(tails.values())
+        tails = {p: p[-length:] if counts[end] > 1 else end for p, end in tails.items()}
+    return tails

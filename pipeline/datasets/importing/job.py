@@ -1,10 +1,11 @@
-"""Import a data set: an official download, or people's own videos."""
+"""Import a data set: an official download, or the user's own videos."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from vsodpipe.datasets import catalogue, flow_hints
+from vsodpipe.datasets.card import cards
 from vsodpipe.datasets.importing.data_folder import ImportSettings
 from vsodpipe.datasets.importing.official import import_dataset
 from vsodpipe.datasets.importing.own import import_own
@@ -24,17 +25,20 @@ class ImportOptions(ImportSettings):
     data: Path | None = None
     """The data root (default: `catalogue.data_root`)."""
     own: bool = False
+    """Whether `source` has the user's own videos, which need no card."""
 
 
 def run(options: ImportOptions, reporter: Reporter) -> Outcome:
-    """Import a data set into the data root. Raises the errors of the two functions it calls."""
-    root, name, card = catalogue.data_root(options.data), options.name, None
+    """Import a data set into the data root. See `import_dataset` and `import_own` for errors."""
+    root = catalogue.data_root(options.data)
+    name = options.name
+    card = None
     if options.own:
         imported = [import_own(name, options.source, root, reporter, options)]
     else:
         _check_official(options)
         imported = import_dataset(name, Path(options.source[0]), root, reporter, options)
-        card = catalogue.cards(root)[name]
+        card = cards(root)[name]
     lines = []
     for split in imported:
         count = counted(split.frames, "frame" if split.videos else "picture")

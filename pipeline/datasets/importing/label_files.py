@@ -1,6 +1,6 @@
 """The exports of labelling tools: LabelMe, COCO, CVAT and Label Studio.
 
-Objects are outlines, or bitmaps in several run-length codes. Boxes, points and lines are no masks,
+Objects are polygons, or bitmaps in several kinds of RLE. Boxes, points and lines are not masks,
 so they are left out.
 """
 
@@ -27,11 +27,15 @@ MAX_BYTES = 2**30
 """Size limit of an export in bytes."""
 CVAT_SHAPES = ("polygon", "ellipse", "mask")
 FINE = 4
-"""The polygons of LabelMe are rasterised in steps of 1/16 pixel."""
+"""Fractional bits of the coordinates when LabelMe's polygons are rasterised: 1/16 pixel."""
+MAX_COORDINATE = 2**20
+"""Largest absolute coordinate of a polygon, in pixels."""
+ELLIPSE_VERTICES = 120
+"""Vertices of the polygon that approximates an ellipse."""
 
 
 class LabelledFrame:
-    """The mask of a frame that somebody has labelled, with all objects of some `classes`."""
+    """The mask of a frame with labels, with all objects of some `classes`."""
 
     def __init__(self, height: int, width: int, classes: Container[str]) -> None:
         if height * width > images.MAX_PIXELS:
@@ -42,11 +46,11 @@ class LabelledFrame:
         self.has_objects = False
         """Whether there are any objects, also of other classes."""
 
-    def add_outlines(self, label: str, *outlines: NDArray[np.float64]) -> None:
+    def add_polygons(self, label: str, *parts: NDArray[np.float64]) -> None:
         """Add an object with the polygons (n, 2) of its parts; whole x and y are pixel corners."""
         self.has_objects = True
         if label in self.classes:
-            for points in outlines:
+            for points in parts:
                 polygons.fill_polygon(self.mask, points)
 
     def add_contour(self, label: str, points: NDArray[np.float64]) -> None:
@@ -98,12 +102,12 @@ def read(file: Path, classes: Container[str]) -> Masks:
 
 def _parsed(file: Path) -> Any:
     """Return the content of a JSON or XML file, None if it is neither."""
-    written = text.read_text(file, MAX_BYTES)
+    content = text.read_text(file, MAX_BYTES)
     try:
         if file.suffix.lower() == ".json":
-            return json.loads(written)
+            return json.loads(content)
         # entities could grow without limit
-        return None if "<!ENTITY" in written else ElementTree.fromstring(written)
+        return None if "<!ENTITY" in content else ElementTree.fromstring(content)
     except (ValueError, RecursionError, ElementTree.ParseError):
         return None
 
@@ -112,10 +116,11 @@ def _labelme(parsed: dict[str, Any], stem: str, classes: Container[str]) -> Mask
     """Yield the frame of a file that LabelMe saved beside its picture."""
     frame = LabelledFrame(parsed["imageHeight"], parsed["imageWidth"], classes)
     for shape in parsed["shapes"]:
-        points, label = _outline(shape["points"]), shape["label"]
+        points = _outline(shape["points"])
+        label = shape["label"]
         kind = shape.get("shape_type") or "polygon"
         if kind == "mask":
-            x, y = (round(float(place)) for place in points[0])
+            x, y = (round(float(coordinate)) for coordinate in points[0])
             frame.add_bitmap(label, of_picture(shape["mask"]), x, y)
         elif kind == "circle":
             radius = float(np.hypot(*(points[1] - points[0])))
@@ -127,7 +132,7 @@ def _labelme(parsed: dict[str, Any], stem: str, classes: Container[str]) -> Mask
 
 
 def _coco(parsed: dict[str, Any], classes: Container[str]) -> Masks:
-    """Yield the frames of a COCO file, with outlines or runs."""
+    """Yield the frames of a COCO file, with polygons or RLE."""
     labels = {kind["id"]: kind["name"] for kind in parsed["categories"]}
     objects: dict[Any, list[Any]] = {}
     for entry in parsed["annotations"]:
@@ -139,13 +144,14 @@ def _coco(parsed: dict[str, Any], classes: Container[str]) -> Masks:
             continue
         frame = LabelledFrame(image["height"], image["width"], classes)
         for entry in objects[image["id"]]:
-            shape, label = entry["segmentation"], labels[entry["category_id"]]
+            shape = entry["segmentation"]
+            label = labels[entry["category_id"]]
             if isinstance(shape, dict):
                 runs = shape["counts"]
                 runs = coco_runs(runs) if isinstance(runs, str) else runs
                 frame.add_bitmap(label, _of_runs(runs, *shape["size"], by_column=True))
             else:
-                frame.add_outlines(label, *map(_outline, shape))
+                frame.add_polygons(label, *map(_outline, shape))
         yield names[image["file_name"]], frame
 
 
@@ -193,14 +199,15 @@ def _cvat_tracks(parsed: ElementTree.Element, classes: Container[str]) -> Masks:
 
 
 def _add_cvat(frame: LabelledFrame, shape: ElementTree.Element, label: str) -> None:
+    """Add a CVAT shape to `frame`; shapes that are not in CVAT_SHAPES are ignored."""
     values = shape.attrib
     if shape.tag == "polygon":
         pairs = (point.split(",") for point in values["points"].split(";"))
-        frame.add_outlines(label, _outline(pairs))
+        frame.add_polygons(label, _outline(pairs))
     elif shape.tag == "ellipse":
-        x, y, across, down = (float(values[key]) for key in ("cx", "cy", "rx", "ry"))
-        turn = float(values.get("rotation", 0))
-        frame.add_outlines(label, _ellipse((x, y), (across, down), turn))
+        x, y, radius_x, radius_y = (float(values[key]) for key in ("cx", "cy", "rx", "ry"))
+        rotation = float(values.get("rotation", 0))
+        frame.add_polygons(label, _ellipse((x, y), (radius_x, radius_y), rotation))
     elif shape.tag == "mask":
         left, top, width, height = (int(values[k]) for k in ("left", "top", "width", "height"))
         runs = [int(run) for run in values["rle"].split(",")]
@@ -215,19 +222,21 @@ def _label_studio(parsed: list[Any], classes: Container[str]) -> Masks:
     for location, (_, regions) in zip(locations, labelled, strict=True):
         frame = None
         for result in regions:
-            kind, shape = result.get("type", ""), result["value"]
+            kind = result.get("type", "")
+            shape = result["value"]
             height, width = result["original_height"], result["original_width"]
             frame = frame or LabelledFrame(height, width, classes)
-            label, scale = next(iter(shape.get(kind) or [""])), (width / 100, height / 100)
+            label = next(iter(shape.get(kind) or [""]))
+            scale = (width / 100, height / 100)  # coordinates are percentages
             if shape.get("format") == "rle":
                 frame.add_bitmap(label, _of_brush(shape["rle"], height, width))
             elif kind.startswith("polygon"):
-                frame.add_outlines(label, _outline(shape["points"]) * scale)
+                frame.add_polygons(label, _outline(shape["points"]) * scale)
             else:
-                x, across = (shape[key] * width / 100 for key in ("x", "radiusX"))
-                y, down = (shape[key] * height / 100 for key in ("y", "radiusY"))
-                points = _ellipse((x, y), (across, down), shape.get("rotation", 0))
-                frame.add_outlines(label, points)
+                x, radius_x = (shape[key] * width / 100 for key in ("x", "radiusX"))
+                y, radius_y = (shape[key] * height / 100 for key in ("y", "radiusY"))
+                points = _ellipse((x, y), (radius_x, radius_y), shape.get("rotation", 0))
+                frame.add_polygons(label, points)
         if frame:
             yield names[location], frame
 
@@ -244,7 +253,7 @@ def _regions_of_task(task: dict[str, Any]) -> list[dict[str, Any]]:
 
 
 def _image_of_task(task: dict[str, Any], regions: Sequence[dict[str, Any]]) -> str:
-    """Return the path or URL of the image on which the `regions` of a task were drawn."""
+    """Return the path or URL of the image on which the `regions` of a task were annotated."""
     fields = {key: value for key, value in task["data"].items() if isinstance(value, str)}
     targets = {region.get("to_name", "image") for region in regions}
     candidates = [fields[key] for key in targets if key in fields] or [
@@ -260,24 +269,26 @@ def _image_of_task(task: dict[str, Any], regions: Sequence[dict[str, Any]]) -> s
 
 
 def _outline(numbers: Iterable[Any]) -> NDArray[np.float64]:
-    """Return the outline (n, 2) in `x, y, x, y, ...` or in pairs of these."""
+    """Return the polygon (n, 2) in `x, y, x, y, ...` or in pairs of these."""
     points = np.array(list(numbers), np.float64).reshape(-1, 2)
-    if not np.isfinite(points).all() or np.abs(points).max(initial=0) > 2**20:
-        raise ValueError("an outline far outside of the picture")
+    if not np.isfinite(points).all() or np.abs(points).max(initial=0) > MAX_COORDINATE:
+        raise ValueError("a polygon far outside of the image")
     return points
 
 
 def _ellipse(
     centre: Sequence[float], axes: Sequence[float], degrees: float = 0
 ) -> NDArray[np.float64]:
-    """Return the outline of an ellipse; `axes` are half its width and height."""
-    angles = np.linspace(0, 2 * np.pi, 120, endpoint=False)
-    turn = np.radians(degrees)
-    (x, y), across, down = centre, axes[0] * np.cos(angles), axes[1] * np.sin(angles)
+    """Return the polygon of an ellipse; `axes` are half its width and height."""
+    angles = np.linspace(0, 2 * np.pi, ELLIPSE_VERTICES, endpoint=False)
+    rotation = np.radians(degrees)
+    x, y = centre
+    dx = axes[0] * np.cos(angles)
+    dy = axes[1] * np.sin(angles)
     return np.column_stack(
         [
-            x + across * np.cos(turn) - down * np.sin(turn),
-            y + across * np.sin(turn) + down * np.cos(turn),
+            x + dx * np.cos(rotation) - dy * np.sin(rotation),
+            y + dx * np.sin(rotation) + dy * np.cos(rotation),
         ]
     )
 
@@ -291,7 +302,7 @@ def _of_runs(runs: Sequence[int], height: int, width: int, *, by_column: bool) -
 
 
 def coco_runs(text: str) -> list[int]:
-    """Return the runs in the compressed text of COCO: 5 bits a character, as differences."""
+    """Return the run lengths in COCO's compressed RLE: 5 bits per character, as differences."""
     runs: list[int] = []
     number = shift = 0
     for character in text:
@@ -308,28 +319,31 @@ def coco_runs(text: str) -> list[int]:
 def _of_brush(code: Sequence[int], height: int, width: int) -> NDArray[np.bool_]:
     """Return the bitmap (H, W) of a brush in Label Studio, whose code holds RGBA pixels."""
     bits = "".join(f"{byte:08b}" for byte in code)
-    place = 0
+    offset = 0
 
-    def read(count: int) -> int:
-        nonlocal place
-        place += count
-        return int(bits[place - count : place], 2)
+    def read_bits(count: int) -> int:
+        nonlocal offset
+        offset += count
+        return int(bits[offset - count : offset], 2)
 
-    total, word = read(32), read(5) + 1
+    total = read_bits(32)
+    value_bits = read_bits(5) + 1
     if total != height * width * 4:
         raise ValueError(f"a brush that does not fill {width}x{height} pixels")
-    lengths = [read(4) + 1 for _ in range(4)]
+    length_bits = [read_bits(4) + 1 for _ in range(4)]
     values = np.empty(total, np.uint8)
     start = 0
     while start < total:
-        is_run = read(1)
-        end = start + 1 + read(lengths[read(2)])
-        values[start:end] = read(word) if is_run else [read(word) for _ in range(start, end)]
+        is_run = read_bits(1)
+        end = start + 1 + read_bits(length_bits[read_bits(2)])
+        values[start:end] = (
+            read_bits(value_bits) if is_run else [read_bits(value_bits) for _ in range(start, end)]
+        )
         start = end
     return values.reshape(height, width, 4)[..., 3] > 0
 
 
 def of_picture(text: str) -> NDArray[np.bool_]:
     """Return the bitmap in a PNG in base64, as in LabelMe."""
-    with Image.open(io.BytesIO(base64.b64decode(text)), formats=["PNG"]) as picture:
-        return np.array(picture.convert("L")) > 0
+    with Image.open(io.BytesIO(base64.b64decode(text)), formats=["PNG"]) as image:
+        return np.array(image.convert("L")) > 0

@@ -15,6 +15,10 @@ from vsodpipe.io import images
 
 Files = dict[str, tuple[str, ...]]
 """Stem of a picture -> its files, relative to the source."""
+MAX_BASE_DEPTH = 5
+"""Levels of nested folders in which the dataset is searched."""
+MIN_KNOWN_SHARE = 0.5
+"""Fraction of its videos that a card must know for a download to be that dataset."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,19 +29,19 @@ class Found:
     """Folder of the data set in the source."""
     root: str
     """Folder of the split below `base`; empty if its files are in `base` itself."""
-    raw: DownloadLayout
+    layout: DownloadLayout
     videos: dict[str, dict[str, Files]]
     """Video -> kind (img, gt, depth, thermal) -> files. Stills are one video without a name."""
-    left: tuple[str, ...]
+    excluded: tuple[str, ...]
     """Videos to leave out: excluded by the card, or without any mask."""
-    shared: bool
+    is_shared: bool
     """Whether all splits share this folder, so that only listed videos belong to this one."""
-    listed: str | None
+    list_file: str | None
     """Path of the list of videos, relative to the source."""
     official: frozenset[str]
     """The names on the card that the videos may have."""
 
-    def pictures(self) -> int:
+    def count_frames(self) -> int:
         """Return the number of frames of all videos."""
         return sum(len(kinds["img"]) for kinds in self.videos.values())
 
@@ -48,14 +52,15 @@ def splits(card: Card, source: Tree, name: str) -> dict[str, Found]:
         files = {key: _split(card, split, source, base, name) for key, split in card.splits.items()}
         present = {key: split for key, split in files.items() if split}
         if present:  # prefer splits with their own folder to files found in the base folder
-            return {key: split for key, split in present.items() if not split.shared} or present
+            return {key: split for key, split in present.items() if not split.is_shared} or present
     return {}
 
 
 def _bases(card: Card, source: Tree) -> Iterator[str]:
     """Yield the folders to search: the source, then nested folders named like the data set."""
-    path, labels = "", {name.lower() for name in (card.name, *card.folders)}
-    for _ in range(5):
+    path = ""
+    labels = {name.lower() for name in (card.name, *card.folders)}
+    for _ in range(MAX_BASE_DEPTH):
         yield path
         below = (folder[len(path) :].split("/")[0] for folder in source if folder.startswith(path))
         folders = list(dict.fromkeys(filter(None, below)))
@@ -73,11 +78,11 @@ def _split(card: Card, split: CardSplit, source: Tree, base: str, name: str) -> 
     for root in split.roots:
         last = root.rpartition("/")[2]
         # the user may have passed the folder of the split
-        own = root and last == (base.rstrip("/").rpartition("/")[2] or name)
-        for path in (f"{base}{root}/" if root else base, *([base] if own else [])):
-            bare = None
-            for raw in card.layouts:
-                files = _videos(card, raw, source, path, last or card.name)
+        is_split_folder = root and last == (base.rstrip("/").rpartition("/")[2] or name)
+        for path in (f"{base}{root}/" if root else base, *([base] if is_split_folder else [])):
+            without_masks = None
+            for layout in card.layouts:
+                files = _videos(card, layout, source, path, last or card.name)
                 videos = {
                     video: kinds
                     for video, kinds in files.items()
@@ -86,21 +91,21 @@ def _split(card: Card, split: CardSplit, source: Tree, base: str, name: str) -> 
                 skipped = tuple(video for video in files if video not in videos)
                 shared = not root and len(card.splits) > 1 and card.kind == "video"
                 names = frozenset(card.names() if shared or listed else split.videos)
-                files_found = Found(base, root, raw, videos, skipped, shared, listed, names)
+                files_found = Found(base, root, layout, videos, skipped, shared, listed, names)
                 if any(kinds["gt"] for kinds in videos.values()):
                     return files_found
-                bare = bare or (files_found if videos else None)
-            if bare:
-                return bare
+                without_masks = without_masks or (files_found if videos else None)
+            if without_masks:
+                return without_masks
     return None
 
 
 def _videos(
-    card: Card, raw: DownloadLayout, source: Tree, path: str, root: str
+    card: Card, layout: DownloadLayout, source: Tree, path: str, root: str
 ) -> dict[str, dict[str, Files]]:
     """Return the files of each video in the folder `path`, by kind."""
-    patterns = {"img": (raw.img,), "gt": raw.gt}
-    patterns |= {k: (p,) for k in ("depth", "thermal") if (p := getattr(raw, k))}
+    patterns = {"img": (layout.img,), "gt": layout.gt}
+    patterns |= {k: (p,) for k in ("depth", "thermal") if (p := getattr(layout, k))}
     files_of: dict[str, dict[str, Files]] = {}
     for kind, pattern in ((kind, p) for kind, several in patterns.items() for p in several):
         for values, file in file_tree.match(source, pattern, {"root": root}, path):
@@ -124,10 +129,12 @@ def check(
     others = [c for c in cards if c is not card]
     if not found:
         fits = fitting(source, name, others)
-        got = f"Unpack {card.download} from {card.home}" if card.download else f"See {card.home}"
-        hint = f"It looks like {_either(fits, place)}." if fits else f"{got} and pass its folder."
+        remedy = f"Unpack {card.download} from {card.home}" if card.download else f"See {card.home}"
+        hint = (
+            f"It looks like {_either(fits, place)}." if fits else f"{remedy} and pass its folder."
+        )
         expected = [e for s in card.splits.values() for e in s.lists] or [
-            f"{root}/{raw.img}".lstrip("/") for raw in card.layouts for root in _roots(card)
+            f"{root}/{layout.img}".lstrip("/") for layout in card.layouts for root in _roots(card)
         ]
         raise DataError(
             f"{place}: not the official {card.name} folder: it has none of {few(expected, 4)}. "
@@ -136,13 +143,13 @@ def check(
     for key, split in found.items():
         if card.kind == "image":
             label = split.base.rstrip("/").rpartition("/")[2] or name
-            problem = _other_pictures(card, key, split.pictures(), label, others)
+            problem = _other_pictures(card, key, split.count_frames(), label, others)
         else:
             problem = _other_videos(card, split, others)
         if problem:
-            words, fits = problem
+            reason, fits = problem
             hint = f"Try {_either(fits, place)}." if fits else "Check the download."
-            raise DataError(f"{place}: not {card.dataset(key)}: {words}. {hint}")
+            raise DataError(f"{place}: not {card.dataset(key)}: {reason}. {hint}")
 
 
 def _roots(card: Card) -> list[str]:
@@ -160,10 +167,11 @@ def fitting(source: Tree, name: str, cards: Iterable[Card]) -> list[str]:
     for card in cards:
         files = splits(card, source, name)
         if card.kind == "video":
-            fits = bool(files) and all(_share(card, f) >= 0.5 for f in files.values())
+            fits = bool(files) and all(_share(card, f) >= MIN_KNOWN_SHARE for f in files.values())
         else:  # many data sets use the same folder names: compare also the number of pictures
-            fits = any(f.root or f.pictures() == card.splits[k].count for k, f in files.items())
-        keys += [card.key] if fits else []
+            fits = any(f.root or f.count_frames() == card.splits[k].count for k, f in files.items())
+        if fits:
+            keys.append(card.key)
     return keys
 
 
@@ -179,10 +187,11 @@ def _share(card: Card, found: Found) -> float:
 
 def _other_videos(card: Card, found: Found, others: Sequence[Card]) -> tuple[str, list[str]] | None:
     """Return why `found` is not this split, and the cards that match; None if it may be right."""
-    names, official = set(found.videos), found.official
+    names = set(found.videos)
+    official = found.official
     if card.file is not None and not official and not card.pattern:
         return None  # a private card that names no video takes any
-    own = _share(card, found)
+    own_share = _share(card, found)
     shares = {
         f"{c.key} (split {k})": len(names & split.videos.keys()) / len(names)
         for c in (card, *others)
@@ -191,10 +200,10 @@ def _other_videos(card: Card, found: Found, others: Sequence[Card]) -> tuple[str
     }
     best = max(shares.values(), default=0.0)
     # listed names count more than a matching pattern
-    if best >= 0.5 and (best > own or not official):
+    if best >= MIN_KNOWN_SHARE and (best > own_share or not official):
         fits = [split for split, share in shares.items() if share == best]
         return f"{round(best * len(names))} of its {len(names)} videos are from another one", fits
-    if own == 0:
+    if own_share == 0:
         like = {
             c.key
             for c in others
@@ -209,17 +218,18 @@ def _other_pictures(
     card: Card, key: str, count: int, label: str, others: Sequence[Card]
 ) -> tuple[str, list[str]] | None:
     """Do the same as `_other_videos` for `count` still pictures in a folder called `label`."""
-    alike, split = [c for c in (card, *others) if c.kind == "image"], card.splits[key]
+    image_cards = [c for c in (card, *others) if c.kind == "image"]
+    split = card.splits[key]
     fits = [
         f"{c.key} (split {k})"
-        for c in alike
+        for c in image_cards
         for k, s in c.splits.items()
         if s.count == count and not s.unsure and c.auxiliary == card.auxiliary
     ]
     if fits and count != split.count and not split.unsure:
         return f"it has {count} pictures instead of {split.count}", fits
     named = []
-    for c in alike:
+    for c in image_cards:
         roots = (root.rpartition("/")[2] for root in _roots(c) if root)
         if label.lower() in {name.lower() for name in (c.name, *c.folders, *roots)}:
             named.append(c.key)

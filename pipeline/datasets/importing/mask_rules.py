@@ -30,6 +30,7 @@ Levels = NDArray[np.uint8]
 T = TypeVar("T", bound=np.generic)
 
 LOSSLESS = (".png", ".bmp", ".tif", ".tiff", ".pgm", ".ppm")
+"""Endings of formats in which intermediate levels are soft edges, not compression noise."""
 
 FBMS_BACKGROUND = {"marple2": (0, 2, 4), "marple7": (0, 2), "marple10": (0, 2), "marple13": (0, 2)}
 """Background regions by video; in all others, this is only region 0."""
@@ -40,7 +41,7 @@ Rule = str | masks.Reading
 
 
 def linked(rule: Rule, files: tuple[Path, ...]) -> bool:
-    """Return whether a mask can be linked: a single PNG, white on black.
+    """Return whether the mask in `files` can be linked: one PNG, by its `rule` white on black.
 
     Raises DataError for a file that is not a picture.
     """
@@ -55,7 +56,7 @@ def read_for_frame(rule: Rule, files: tuple[Path, ...], frame: Path) -> Levels:
 
 
 def read(rule: Rule, files: tuple[Path, ...], size: tuple[int, int]) -> Levels:
-    """Return the mask in `files` as 0 to 255, with soft edges.
+    """Return the mask in `files`, read by `rule`, as 0 to 255, with soft edges.
 
     That is one file, or one per object, or the mask and the index of its regions in FBMS. `size` is
     the (height, width) of the frame. Raises DataError if the files do not match it.
@@ -77,12 +78,12 @@ def read(rule: Rule, files: tuple[Path, ...], size: tuple[int, int]) -> Levels:
         h, w = size
         mask = cv2.resize(_white(values >= 128), (w, h), interpolation=cv2.INTER_NEAREST_EXACT)
         return mask.astype(np.uint8)
-    least = 128 if rule == "half" else max(1, int(values.max(initial=0))) // 2 + 1
-    return _white(_fitting(path, values >= least, size))
+    threshold = 128 if rule == "half" else max(1, int(values.max(initial=0))) // 2 + 1
+    return _white(_fitting(path, values >= threshold, size))
 
 
-def _levels(reading: masks.Reading, path: Path, size: tuple[int, int]) -> Levels:
-    levels = _fitting(path, masks.read_soft(path, reading), size)
+def _levels(encoding: masks.Reading, path: Path, size: tuple[int, int]) -> Levels:
+    levels = _fitting(path, masks.read_soft(path, encoding), size)
     # in lossy files, levels between black and white are noise
     return levels if path.suffix.lower() in LOSSLESS else _white(levels > masks.CUT)
 
@@ -93,11 +94,11 @@ def _white(mask: Mask) -> Levels:
 
 def _channel(path: Path) -> Levels:
     """Return the first channel of a picture; palettes are converted to colours."""
-    picture = masks.pixels(path, read_bytes(path))
-    values = picture.values[..., 0] if picture.is_rgb else picture.values
+    pixels = masks.pixels(path, read_bytes(path))
+    values = pixels.values[..., 0] if pixels.is_rgb else pixels.values
     if values.dtype != np.uint8:
         raise DataError(f"{path}: expected 8-bit grey levels, got {values.dtype}. Convert it.")
-    return np.ascontiguousarray(values if picture.index is None else values[picture.index])
+    return np.ascontiguousarray(values if pixels.index is None else values[pixels.index])
 
 
 def _fitting(path: Path, mask: NDArray[T], size: tuple[int, int]) -> NDArray[T]:
@@ -106,7 +107,7 @@ def _fitting(path: Path, mask: NDArray[T], size: tuple[int, int]) -> NDArray[T]:
 
 
 def fbms_files(dat: Path, frames: int) -> dict[int, Path]:
-    """Return the annotated frames in a `*Def.dat`: position in the video, from 0 -> mask file.
+    """Return the frames that `dat`, a `*Def.dat`, annotates: position from 0 -> mask file.
 
     Raises DataError for positions beyond the number of `frames`, and for missing masks.
     """
@@ -119,17 +120,17 @@ def fbms_files(dat: Path, frames: int) -> dict[int, Path]:
             f"got {len(blocks)}. Restore the file."
         )
     files: dict[int, Path] = {}
-    for place, written in blocks:
+    for position, written in blocks:
         name = re.split(r"[/\\]", written.strip())[-1]
         file = dat.parent / name
-        if int(place) >= frames or int(place) in files:
+        if int(position) >= frames or int(position) in files:
             raise DataError(
-                f"{dat}: frame {place} is listed twice, or the video has only {frames} frames. "
+                f"{dat}: frame {position} is listed twice, or the video has only {frames} frames. "
                 "Restore the frames."
             )
         if name in ("", ".", "..") or not os.path.isfile(file):  # also False for overlong names
             raise DataError(f"{dat}: lists the mask {name}, which is missing. Restore it.")
-        files[int(place)] = file
+        files[int(position)] = file
     return files
 
 
@@ -147,9 +148,9 @@ def _moving(dat: Path) -> list[int]:
 
 def _regions(file: Path) -> NDArray[np.int32]:
     """Return the number of each pixel's region: R*65536 + G*256 + B, or the grey value."""
-    picture = masks.pixels(file, read_bytes(file))
-    values = masks.values_for(picture, "colour" if picture.is_rgb else "grey")
-    return (values if picture.index is None else values[picture.index]).astype(np.int32)
+    pixels = masks.pixels(file, read_bytes(file))
+    values = masks.values_for(pixels, "colour" if pixels.is_rgb else "grey")
+    return (values if pixels.index is None else values[pixels.index]).astype(np.int32)
 
 
 def _dat(dat: Path) -> str:

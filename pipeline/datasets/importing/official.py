@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from vsodpipe.datasets import card as known
+from vsodpipe.datasets import card as dataset_cards
 from vsodpipe.datasets import file_tree, frame_names, mask_survey
 from vsodpipe.datasets.card import Card, CardSplit
 from vsodpipe.datasets.importing import data_folder, locate, mask_rules
@@ -34,11 +34,12 @@ def import_dataset(
     `source` are left out, with a note. Raises UsageError for an unknown card, and DataError if
     `source` is another data set or its files do not match.
     """
-    cards = known.cards(root)
+    cards = dataset_cards.cards(root)
     if key not in cards:
         own = f"For your own videos: {shell('vsodpipe', 'import', '--own', key, source)}"
         raise UsageError(f"{unknown('data set card', key, cards)} {own}")
-    card, stride = cards[key], settings.stride
+    card = cards[key]
+    stride = settings.stride
     if stride is not None and (card.kind == "image" or stride < 1):
         raise UsageError(f"--stride {stride}: expected at least 1, and a data set of videos.")
     step = stride or card.step
@@ -51,7 +52,9 @@ def import_dataset(
             raise DataError(
                 f"{base}: has lists of videos, but not their frames. Choose a folder with both."
             )
-        shared = {video for files in downloads.values() if files.shared for video in files.videos}
+        shared = {
+            video for files in downloads.values() if files.is_shared for video in files.videos
+        }
         if unlisted := sorted(shared - listed, key=images.natural_key):
             reporter.say(f"note: {len(unlisted)} videos belong to no split: {few(unlisted)}")
         for name in card.splits:
@@ -60,7 +63,7 @@ def import_dataset(
             if not videos:
                 reporter.say(f"note: {folder.name} is left out: {source} has none of its videos")
                 continue
-            _write(videos, downloads[name].raw.mask, folder, reporter, settings)
+            _write(videos, downloads[name].layout.mask, folder, reporter, settings)
             if card.kind == "video":
                 data_folder.write_record(folder, key, source, step)
             count = len(videos) if card.kind == "video" else 0
@@ -78,7 +81,8 @@ def _downloaded(
         name = archive.stem(source)
         tree = file_tree.of_names(member.name for member in archive.members(source))
     elif source.is_dir():
-        name, tree = source.resolve().name, file_tree.of_folder(source)
+        name = source.resolve().name
+        tree = file_tree.of_folder(source)
     else:
         problem = "expected a folder, a zip or a tar file" if source.exists() else "does not exist"
         raise DataError(
@@ -98,11 +102,13 @@ def _split(
     card: Card, key: str, found: Found, base: Path, step: int
 ) -> tuple[Videos, tuple[str, ...]]:
     """Return the videos of one split, after reading the headers of their files, and notes."""
-    split, rule = card.splits[key], found.raw.mask
-    names: Iterable[str] = split.videos if found.shared else found.videos
-    if found.listed:
-        names = known.listed_videos(base / found.listed, found.videos)
-    videos, notes = {}, []
+    split = card.splits[key]
+    rule = found.layout.mask
+    names: Iterable[str] = split.videos if found.is_shared else found.videos
+    if found.list_file:
+        names = dataset_cards.listed_videos(base / found.list_file, found.videos)
+    videos = {}
+    notes = []
     for video in (name for name in names if name in found.videos):
         kinds = found.videos[video]
         if card.kind == "image":
@@ -112,8 +118,8 @@ def _split(
         notes += remarks
         if frames:
             videos[video] = frames
-    if found.left:
-        notes.append(f"left out, because of the card or missing masks: {few(list(found.left))}")
+    if found.excluded:
+        notes.append(f"left out, because of the card or missing masks: {few(list(found.excluded))}")
     if videos:
         if rule == "fbms":
             notes.append(
@@ -131,14 +137,16 @@ def _frames(
     rule: str, video: str, kinds: dict[str, Files], base: Path, step: int
 ) -> tuple[list[ImportFrame], list[str]]:
     """Return the frames of a video with their masks, and notes on them."""
-    images_of, gt = ([base / p for ps in kinds[k].values() for p in ps] for k in ("img", "gt"))
-    frames = frame_names.in_order(images_of)
+    image_files = [base / path for paths in kinds["img"].values() for path in paths]
+    gt = [base / path for paths in kinds["gt"].values() for path in paths]
+    frames = frame_names.in_order(image_files)
     notes = []
     if rule == "fbms" and gt:
-        names, (dat,) = list(frames), gt
+        names = list(frames)
+        (dat,) = gt
         index = mask_rules.fbms_files(dat, len(frames))
         masks_of: dict[str, tuple[Path, ...]] = {
-            names[place]: (file, dat) for place, file in index.items()
+            names[position]: (file, dat) for position, file in index.items()
         }
     else:
         masks = frame_names.beside(frames, gt)
@@ -154,14 +162,15 @@ def _frames(
         for name in frame_names.every(list(frames), step)
     ]
     for frame in chosen:
-        if rule != "lossy" and (wrong := frame.wrong_size()):
+        if rule != "lossy" and (wrong := frame.describe_size_mismatch()):
             raise DataError(f"{wrong}. Resize one of them.")
     return chosen, notes
 
 
 def _pictures(kinds: dict[str, Files], base: Path) -> tuple[list[ImportFrame], list[str]]:
     """Return still pictures with masks and other inputs, paired by file stem, and notes."""
-    pictures, wrong = [], []
+    stills = []
+    mismatches = []
     for stem, paths in kinds["img"].items():
         if len(paths) > 1:
             raise DataError(f"{base / paths[1]}: appears twice (also {paths[0]}). Remove one.")
@@ -171,20 +180,20 @@ def _pictures(kinds: dict[str, Files], base: Path) -> tuple[list[ImportFrame], l
             for kind, files in kinds.items()
             if kind not in ("img", "gt") and stem in files
         }
-        picture = ImportFrame(base / paths[0], masks, sides)
+        still = ImportFrame(base / paths[0], masks, sides)
         # DUTS has such pairs; they are unusable
-        if problem := picture.wrong_size():
-            wrong.append(problem)
+        if problem := still.describe_size_mismatch():
+            mismatches.append(problem)
         else:
-            pictures.append(picture)
-    lacking = {kind: len(kinds["img"].keys() - files.keys()) for kind, files in kinds.items()}
-    notes = [f"{count} pictures have no {kind}" for kind, count in lacking.items() if count]
-    if wrong:
+            stills.append(still)
+    missing = {kind: len(kinds["img"].keys() - files.keys()) for kind, files in kinds.items()}
+    notes = [f"{count} pictures have no {kind}" for kind, count in missing.items() if count]
+    if mismatches:
         notes.append(
-            f"{len(wrong)} pictures are left out, because their masks have another size "
-            f"(first: {wrong[0]})"
+            f"{len(mismatches)} pictures are left out, because their masks have another size "
+            f"(first: {mismatches[0]})"
         )
-    return pictures, notes
+    return stills, notes
 
 
 def _differences(
@@ -219,8 +228,8 @@ def _differences(
         return
     if not missing and split.masks not in (None, sum(masks.values())):
         yield f"{sum(masks.values())} masks instead of {split.masks}"
-    if bare := [video for video, count in masks.items() if not count]:
-        yield f"without any mask: {few(bare)}"
+    if without_masks := [video for video, count in masks.items() if not count]:
+        yield f"without any mask: {few(without_masks)}"
 
 
 def _first(notes: Iterator[str]) -> Iterator[str]:
@@ -235,24 +244,27 @@ def _write(
 ) -> None:
     """Write the videos of a split to `folder`; their masks follow a `rule` of `mask_rules`."""
     surveys = []
-    looks, unit = (mask_survey.FRAMES, "folder") if "" in videos else (LOOKS, "video")
+    are_stills = "" in videos
+    sample_size = mask_survey.FRAMES if are_stills else LOOKS
+    unit = "folder" if are_stills else "video"
     with (
         data_folder.unfinished(folder, settings.force),
         reporter.task(f"import {folder.name}", len(videos), unit) as counter,
     ):
         for video, frames in videos.items():
             masks = [mask for frame in frames for mask in frame.masks]
-            reading: mask_rules.Rule = rule
+            encoding: mask_rules.Rule = rule
             if rule in ("objects", "soft"):
                 survey = mask_survey.survey(
                     masks,
                     choice=settings.masks_as,
                     expected=PLAIN if rule == "soft" else None,
                     official=True,
-                    frames=looks,
+                    frames=sample_size,
                 )
-                reading = survey.reading
-                surveys += [survey] if masks else []
-            data_folder.import_video(reading, folder / video, frames, settings.force, reporter.say)
+                encoding = survey.reading
+                if masks:
+                    surveys.append(survey)
+            data_folder.import_video(encoding, folder / video, frames, settings.force, reporter.say)
             counter.advance()
     mask_survey.say(folder.name, surveys, reporter)

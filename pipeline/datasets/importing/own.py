@@ -12,7 +12,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from vsodpipe.datasets import card as known
+from vsodpipe.datasets import card as dataset_cards
 from vsodpipe.datasets import catalogue, folders, frame_names, mask_survey, select
 from vsodpipe.datasets.importing import data_folder, drawn_masks, own_masks
 from vsodpipe.datasets.importing.data_folder import USUAL, Imported, ImportFrame, ImportSettings
@@ -44,7 +44,7 @@ def import_own(
 
     Masks come from `settings.masks`, else from the layout, else from a folder or file `masks`, `GT`
     or similar beside the videos. It has a folder per video, or the masks of the only video; exports
-    of labelling tools, videos and arrays are drawn as pictures first (`drawn_masks`). Masks are
+    of labelling tools, videos and arrays are converted to mask images first (`drawn_masks`). Masks are
     matched to frames by name or number (`frame_names`) and written as white on black. Their
     encoding is detected for each video (`mask_survey`), or given by `settings.masks_as`.
 
@@ -55,11 +55,12 @@ def import_own(
     mask_survey.check(settings.masks_as)
     if settings.masks is not None and not settings.masks.exists():
         raise DataError(f"--masks {settings.masks}: no such file or folder. Check the path.")
-    work, step = root / data_folder.UNPACKED / name, settings.stride or 1
-    with data_folder.held(root, reporter), _temporary(work / drawn_masks.FOLDER) as drawn:
+    work = root / data_folder.UNPACKED / name
+    step = settings.stride or 1
+    with data_folder.held(root, reporter), _temporary(work / drawn_masks.FOLDER) as mask_folder:
         videos = _find(places, root / name, work, reporter, settings.force)
-        finder = MaskFinder(settings.masks, drawn, settings.classes, videos, reporter)
-        videos = [*map(finder.with_masks, videos)]
+        finder = MaskFinder(settings.masks, mask_folder, settings.classes, videos, reporter)
+        videos = [*map(finder.attach_masks, videos)]
         _check_masks(videos, settings)
         for number, video in enumerate(videos):  # leave out the frames in between
             chosen = frame_names.every([*video.frames], step)
@@ -70,14 +71,15 @@ def import_own(
             reporter.task(f"import {name}", total, "frame") as counter,
         ):
             writer = _Writer(settings, reporter, counter)
-            imported = [writer.add(video, root / name / video.name) for video in videos]
+            imported = [writer.import_video(video, root / name / video.name) for video in videos]
             data_folder.write_record(root / name, None, Path(places[0]), step)
     mask_survey.say(name, writer.surveys, reporter)
     masks = {v.name: len(folders.pictures(root / name / v.name / "GT")) for v in videos}
-    frames, masked = sum(len(video.frames) for video in imported), sum(masks.values())
+    frames = sum(len(video.frames) for video in imported)
+    masked = sum(masks.values())
     notes = [f"{masked} of {frames} frames have a mask"]
-    if masked and (bare := [video for video, count in masks.items() if not count]):
-        notes.append(f"without any mask: {few(bare)}")
+    if masked and (without_masks := [video for video, count in masks.items() if not count]):
+        notes.append(f"without any mask: {few(without_masks)}")
     notes += [video.note for video in imported if video.note]
     return Imported(name, root / name, len(videos), frames, tuple(notes))
 
@@ -96,7 +98,7 @@ def _temporary(folder: Path) -> Iterator[Path]:
 
 def _check_masks(videos: Sequence[OwnVideo], settings: ImportSettings) -> None:
     """Raise an error if the user named masks, or classes in them, but no video has any."""
-    if any(video.masks() for video in videos):
+    if any(video.list_masks() for video in videos):
         return
     if settings.masks is not None:
         remedy = folders.conversion(settings.masks)
@@ -114,9 +116,9 @@ def _check_masks(videos: Sequence[OwnVideo], settings: ImportSettings) -> None:
 
 def check_name(name: str, root: Path) -> None:
     """Raise UsageError if `name` is not possible for the user's own data set."""
-    if not re.fullmatch(r"\w[\w.-]*", name) or name == known.PRIVATE:
+    if not re.fullmatch(r"\w[\w.-]*", name) or name == dataset_cards.PRIVATE:
         raise UsageError(f"{name!r}: expected a name of letters, digits, _, - and dots.")
-    for card in known.cards(root).values():
+    for card in dataset_cards.cards(root).values():
         names = {card.key, card.name, *(card.dataset(split) for split in card.splits)}
         if name.lower() in {n.lower() for n in names}:
             raise UsageError(
@@ -145,7 +147,8 @@ def _find(
         places, reporter, lambda file: work / archive.stem(file), force=force
     )
     for video in (_own_video(video) for dataset in datasets for video in dataset.videos):
-        if (first := videos.setdefault(video.name, video)).place != video.place:
+        first = videos.setdefault(video.name, video)
+        if first.place != video.place:
             raise UsageError(
                 f"two videos are called {video.name}: {first.place} and {video.place}. Rename "
                 "one, or import them as two data sets."
@@ -154,6 +157,7 @@ def _find(
 
 
 def _own_video(video: catalogue.VideoFiles) -> OwnVideo:
+    """Convert a video of the catalogue. Raises DataError for a single still image."""
     if video.file is not None:
         if video.file.suffix.lower() in images.IMAGE_SUFFIXES and not is_stack(video.file):
             raise DataError(f"{video.file}: is a single picture. Choose the folder with frames.")
@@ -179,7 +183,7 @@ class _Writer:
     surveys: list[mask_survey.Survey] = field(default_factory=list)
     """How the masks of each video are read."""
 
-    def add(self, video: OwnVideo, target: Path) -> OwnVideo:
+    def import_video(self, video: OwnVideo, target: Path) -> OwnVideo:
         """Write a video to the folder `target`; return it with its frames and a note on its masks.
 
         Its masks there are kept if there are no new ones.
@@ -189,24 +193,26 @@ class _Writer:
                 f"{video.place}: frame {series[0]} is followed by {series[1]}. If these are two "
                 "videos, put each into its own folder."
             )
-        return (self._link if video.frames else self._decode)(video, target)
+        return (self._link_frames if video.frames else self._decode_video)(video, target)
 
     def _survey_masks(self, video: OwnVideo) -> Reading:
         """Return how the masks of a video are encoded; they are matched to its frames."""
-        masks = video.masks()
-        pictures = [frame.img for frame in video.frames.values() for _ in frame.masks]
-        survey = mask_survey.survey(masks, choice=self.settings.masks_as, pictures=pictures)
+        masks = video.list_masks()
+        frames = [frame.img for frame in video.frames.values() for _ in frame.masks]
+        survey = mask_survey.survey(masks, choice=self.settings.masks_as, pictures=frames)
         if masks:
             self.surveys.append(survey)
         return survey.reading
 
-    def _link(self, video: OwnVideo, target: Path) -> OwnVideo:
+    def _link_frames(self, video: OwnVideo, target: Path) -> OwnVideo:
         """Import a folder of frames."""
-        reading = self._survey_masks(video)
+        encoding = self._survey_masks(video)
         _check_sizes(video)
-        rgb, force, frames = target / "RGB", self.settings.force, list(video.frames.values())
-        stands = data_folder.stands(rgb, {frame.img.name: frame.img for frame in frames})
-        if not stands and not force and rgb.is_dir():
+        rgb = target / "RGB"
+        force = self.settings.force
+        frames = list(video.frames.values())
+        is_linked = data_folder.stands(rgb, {frame.img.name: frame.img for frame in frames})
+        if not is_linked and not force and rgb.is_dir():
             links = [file for file in folders.pictures(rgb) if file.is_symlink()]
             place = os.path.realpath(video.place)
             if links and not any(file.exists() for file in links):
@@ -219,14 +225,16 @@ class _Writer:
             self.reporter.say(
                 f"{rgb}: recreating it, because frames in {video.place} were added or removed."
             )
-        if not stands or force or any(frame.masks or frame.sides for frame in frames):
-            data_folder.import_video(reading, target, frames, force, self.reporter.say)
+        if not is_linked or force or any(frame.masks or frame.sides for frame in frames):
+            data_folder.import_video(encoding, target, frames, force, self.reporter.say)
         self.counter.advance(len(frames))
         return video
 
-    def _decode(self, video: OwnVideo, target: Path) -> OwnVideo:
+    def _decode_video(self, video: OwnVideo, target: Path) -> OwnVideo:
         """Write the frames of a video file, and its masks."""
-        rgb, say, settings = target / "RGB", self.reporter.say, self.settings
+        rgb = target / "RGB"
+        say = self.reporter.say
+        settings = self.settings
         step = settings.stride or 1
         earlier = derived.read(rgb / RECORD)
         record = _record(video, step, earlier)
@@ -258,10 +266,10 @@ class _Writer:
                     self.counter.advance()
             video = _decoded(video, length, draft or rgb)
             record.made.update(frames=len(video.frames), length=length)
-            reading = self._survey_masks(video)
+            encoding = self._survey_masks(video)
             _check_sizes(video)
             frames = list(video.frames.values())
-            data_folder.import_masks(reading, target, frames, settings.force, say)
+            data_folder.import_masks(encoding, target, frames, settings.force, say)
         return video
 
 
@@ -269,12 +277,14 @@ def _check_sizes(video: OwnVideo) -> None:
     """Raise DataError if frames or masks have different sizes."""
     size = images.image_size(next(iter(video.frames.values())).img)
     like = f"like the first frame of {video.name}"
-    card = f"Your own still pictures need a card: {known.PRIVATE}/NAME.toml in the data root."
+    card = (
+        f"Your own still pictures need a card: {dataset_cards.PRIVATE}/NAME.toml in the data root."
+    )
     for frame in video.frames.values():
         other = images.image_size(frame.img)
         images.check_size(frame.img, other, size, like, f"Resize it. {card}")
-        if wrong := frame.wrong_size():
-            raise DataError(f"{wrong}. Resize one of them.")
+        if mismatch := frame.describe_size_mismatch():
+            raise DataError(f"{mismatch}. Resize one of them.")
 
 
 def _other(video: OwnVideo, rgb: Path) -> UsageError:
@@ -302,7 +312,8 @@ def _decoded(video: OwnVideo, length: int, rgb: Path) -> OwnVideo:
     names = [f"{number:05d}" for number in range(length)]
     positions, _ = own_masks.by_position(video, names, video.unmatched)
     numbers = {} if positions else frame_names.numbers(files)
-    first, last = min(numbers.values(), default=0), max(numbers.values(), default=0)
+    first = min(numbers.values(), default=0)
+    last = max(numbers.values(), default=0)
     start = 1 if first > 0 and last == length else 0
     if first == 1 and not start:
         raise DataError(

@@ -1,4 +1,4 @@
-"""Find the masks of people's own videos, and match them to the frames."""
+"""Find the masks of the user's own videos, and match them to the frames."""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -36,7 +36,7 @@ class OwnVideo:
     note: str = ""
     """How the masks were matched, if this is not obvious."""
 
-    def masks(self) -> list[Path]:
+    def list_masks(self) -> list[Path]:
         """Return the files of all masks."""
         return [*self.unmatched, *(mask for f in self.frames.values() for mask in f.masks)]
 
@@ -47,25 +47,26 @@ class MaskFinder:
 
     source: Path | None
     work: Path
-    """Folder for masks that are drawn."""
+    """Folder for the masks that are converted from annotations."""
     classes: Sequence[str]
     videos: Sequence[OwnVideo]
     reporter: Reporter
-    drawn: dict[Path, dict[Path, set[str]]] = field(default_factory=dict)
+    mask_folders: dict[Path, dict[Path, set[str]]] = field(default_factory=dict)
     """By source: each folder with masks, and the names of videos in its path."""
 
-    def with_masks(self, video: OwnVideo) -> OwnVideo:
+    def attach_masks(self, video: OwnVideo) -> OwnVideo:
         """Return `video` with its masks."""
-        own, is_alone = _own_folder(video), len(self.videos) == 1
-        places = beside(video.place) if self.classes or not video.masks() else []
+        own = _own_folder(video)
+        is_alone = len(self.videos) == 1
+        places = beside(video.place) if self.classes or not video.list_masks() else []
         for place in places if self.source is None else [self.source]:
-            if place not in self.drawn:
+            if place not in self.mask_folders:
                 is_beside = self.source is None and place in (video.place, video.place.parent)
-                self.drawn[place] = self._masks_in(place, is_beside)
+                self.mask_folders[place] = self._list_mask_folders(place, is_beside)
             # clip/GT always has the masks of clip/RGB or clip, even if there are other videos
-            is_own = self.source is None and own in (place, place.parent) or place == video.place
-            if folder := _of_video(self.drawn[place], video.name, is_own or is_alone):
-                names = self.drawn[place][folder]
+            is_own = (self.source is None and own in (place, place.parent)) or place == video.place
+            if folder := _of_video(self.mask_folders[place], video.name, is_own or is_alone):
+                names = self.mask_folders[place][folder]
                 # one level up, they may be of anything
                 is_far = self.source is None and own.parent.parent == place.parent
                 if is_alone and video.name not in names and (names or is_far):
@@ -76,12 +77,13 @@ class MaskFinder:
                 return replace(video, unmatched=tuple(pictures(folder)))
         return matched(video, list(video.frames), video.unmatched) if video.unmatched else video
 
-    def _masks_in(self, source: Path, is_beside: bool) -> dict[Path, set[str]]:
-        """Return the value of `drawn` for a source, without masks of videos that lie beside ours.
+    def _list_mask_folders(self, source: Path, is_beside: bool) -> dict[Path, set[str]]:
+        """Return the value of `mask_folders` for a source, without masks of videos that lie beside ours.
 
         Names that no video has are included, but not usual ones, such as masks.
         """
-        target, ours = self.work / f"{len(self.drawn)}-{source.name}", [v.name for v in self.videos]
+        target = self.work / f"{len(self.mask_folders)}-{source.name}"
+        ours = [video.name for video in self.videos]
         files = {video.place for video in self.videos}
         folder = drawn_masks.draw(source, target, self.classes, self.reporter, files, is_beside)
         if folder is None or not is_folder(folder):
@@ -117,15 +119,16 @@ def beside(video: Path) -> list[Path]:
     These are folders or files called `masks` or similar, and the folders of the frames, in which
     labelling tools save their files.
     """
-    endings = {*drawn_masks.LABELS, *drawn_masks.ARRAYS, *images.VIDEO_SUFFIXES, ".zip"}
-    named, exports = [], []
+    suffixes = {*drawn_masks.LABELS, *drawn_masks.ARRAYS, *images.VIDEO_SUFFIXES, ".zip"}
+    named = []
+    exports = []
     for level, folder in enumerate((video, *video.parents[:2])):
         inside = sorted(entries(folder))
         named += [
             path
             for path in inside
             if folders.KIND_OF.get(path.stem.lower()) == "gt"
-            and (path.suffix.lower() in endings or (not path.suffix and is_folder(path)))
+            and (path.suffix.lower() in suffixes or (not path.suffix and is_folder(path)))
         ]
         if level < 2 and any(path.suffix.lower() in drawn_masks.LABELS for path in inside):
             exports.append(folder)
@@ -195,20 +198,20 @@ def by_position(
     )
     notes: list[str] = []
     if tasks := {m: task for m in masks if (task := drawn_masks.TASK.fullmatch(m.stem))}:
-        places, notes = _place_tasks(video, names, tasks)
-        masks = [mask for mask in masks if mask in places or mask not in tasks]
+        positions, notes = _place_tasks(video, names, tasks)
+        masks = [mask for mask in masks if mask in positions or mask not in tasks]
     elif stems and all(map(_CVAT_POSITION.fullmatch, stems)):
-        places = _place_cvat_frames(names, masks)
+        positions = _place_cvat_frames(names, masks)
     elif is_cvat or all(map(_POSITION.fullmatch, stems)):
-        places = {mask: int(mask.stem[-6:]) for mask in masks}
+        positions = {mask: int(mask.stem[-6:]) for mask in masks}
         notes = ["frame_000000 of CVAT is taken as the first frame"] if is_cvat else []
     else:
         return None, []
     files: dict[str, tuple[Path, ...]] = {}
-    for mask, place in sorted(places.items()):
-        if place < len(names):
-            files[names[place]] = (*files.get(names[place], ()), mask)
-    extra = tuple(mask for mask in masks if places.get(mask, len(names)) >= len(names))
+    for mask, position in sorted(positions.items()):
+        if position < len(names):
+            files[names[position]] = (*files.get(names[position], ()), mask)
+    extra = tuple(mask for mask in masks if positions.get(mask, len(names)) >= len(names))
     return frame_names.Beside(files, extra, 0), notes
 
 
@@ -228,11 +231,11 @@ def _place_tasks(
             "names of the frames, and import that file."
         )
     order = {pair: position for position, pair in enumerate(latest.items())}
-    places = {mask: order[pair] for mask, pair in numbers.items() if pair in order}
+    positions = {mask: order[pair] for mask, pair in numbers.items() if pair in order}
     notes = ["the tasks of Label Studio are taken in the order of the frames"]
-    if len(places) < len(tasks):
+    if len(positions) < len(tasks):
         notes.append("of several annotations of a task, the last one is used")
-    return places, notes
+    return positions, notes
 
 
 def _place_cvat_frames(names: Sequence[str], masks: Sequence[Path]) -> dict[Path, int]:
@@ -240,9 +243,11 @@ def _place_cvat_frames(names: Sequence[str], masks: Sequence[Path]) -> dict[Path
 
     A task with a start frame or a step exports only its own frames, named by these numbers.
     """
-    places = {mask: int(mask.stem.removeprefix("cvat-")) for mask in masks}
+    positions = {mask: int(mask.stem.removeprefix("cvat-")) for mask in masks}
     numbers = [int(match[1]) for name in names if (match := _CVAT.fullmatch(name))]
     if len(numbers) < len(names) or numbers == list(range(1, len(names) + 1)):  # as from FFmpeg
-        return places
+        return positions
     position_of = {number: position for position, number in enumerate(numbers)}
-    return {mask: position_of[number] for mask, number in places.items() if number in position_of}
+    return {
+        mask: position_of[number] for mask, number in positions.items() if number in position_of
+    }
