@@ -49,7 +49,7 @@ class Interrupted(VsodpipeError):
     exit_code = 130
 
 
-_NOT_THE_USER = (errno.ENOSPC, errno.EDQUOT, errno.EIO, errno.EMFILE)
+_SYSTEM_ERRNOS = (errno.ENOSPC, errno.EDQUOT, errno.EIO, errno.EMFILE)
 """Write errors that the system causes, not a wrong path."""
 
 
@@ -60,7 +60,7 @@ def unwritable(path: object, error: OSError) -> VsodpipeError:
     message = f"{path}: cannot be written: {reason}."
     if error.errno in (errno.ENOSPC, errno.EDQUOT):
         return VsodpipeError(f"{message} Free some space and run again.")
-    if error.errno in _NOT_THE_USER:
+    if error.errno in _SYSTEM_ERRNOS:
         return VsodpipeError(f"{message} Fix this and run again.")
     if error.errno == errno.ENAMETOOLONG:  # results are named after their input
         return DataError(f"{message} Give the input a shorter name.")
@@ -133,11 +133,11 @@ def shell(*words: object) -> str:
     Every command in a message or record is written with this function.
     """
     return " ".join(
-        shlex.quote(word) if word.isprintable() else _escaped(word) for word in map(str, words)
+        shlex.quote(word) if word.isprintable() else _escape_word(word) for word in map(str, words)
     )
 
 
-def _escaped(word: str) -> str:
+def _escape_word(word: str) -> str:
     """Quote a word as `$'...'`, in which the shell expands escape sequences."""
     characters = (
         chr(byte) if 32 <= byte < 127 and byte not in b"'\\" else f"\\x{byte:02x}"

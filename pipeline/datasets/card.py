@@ -1,6 +1,6 @@
-"""Data set cards: what is known about each published data set, one TOML file each.
+"""Dataset cards: what is known about each published dataset, one TOML file each.
 
-The built-in ones are in `vsodpipe.cards`, your own in the folder `cards` of the data root.
+The built-in ones are in `vsodpipe.cards`, your own in the folder `load_cards` of the data root.
 """
 
 import re
@@ -20,7 +20,7 @@ KINDS = ("video", "image")
 """Kinds of datasets: videos or still images."""
 RULES = ("objects", "soft", "half", "maximum", "union", "lossy", "fbms")
 """The mask rules, described in `importing/mask_rules.py`."""
-PRIVATE = "cards"
+PRIVATE_FOLDER = "cards"
 """Folder of the data root with private cards."""
 _RESERVED_FIELDS = {"key", "file"}
 """Fields of `Card` that come from its file name, not from its text."""
@@ -31,7 +31,7 @@ _RESERVED_FIELDS = {"key", "file"}
 class DownloadLayout:
     """One layout of the official download: path patterns below the folder of a split.
 
-    `{frame}` is the stem of a picture, `{object}` the folder of one of its objects, `{root}` the
+    `{frame}` is the stem of an image, `{object}` the folder of one of its objects, `{root}` the
     name of the split's folder. Other placeholders are parts of the video's name. `.*` matches any
     image extension, `*` any single folder.
     """
@@ -55,7 +55,7 @@ class CardSplit:
     videos: Mapping[str, int | None] = field(default_factory=dict)
     """Videos by name, with their number of frames if known."""
     count: int | None = None
-    """Number of videos, or of still pictures."""
+    """Number of videos, or of still images."""
     frames: int | None = None
     masks: int | None = None
     exclude: tuple[str, ...] = ()
@@ -66,7 +66,7 @@ class CardSplit:
 @with_config(ConfigDict(extra="forbid"))
 @dataclass(frozen=True, slots=True)
 class Card:
-    """What is known about a data set; unknown fields are None or empty."""
+    """What is known about a dataset; unknown fields are None or empty."""
 
     key: str
     name: str
@@ -111,12 +111,12 @@ class Card:
 
     @property
     def auxiliary(self) -> tuple[str, ...]:
-        """The inputs besides the pictures: depth, thermal."""
+        """The inputs besides the images: depth, thermal."""
         kinds = ("depth", "thermal")
         return tuple(k for k in kinds if any(getattr(layout, k) for layout in self.layouts))
 
 
-_CARD = TypeAdapter(Card)
+_CARD_ADAPTER = TypeAdapter(Card)
 
 
 def listed_videos(file: Path, videos: Collection[str]) -> list[str]:
@@ -136,7 +136,7 @@ def listed_videos(file: Path, videos: Collection[str]) -> list[str]:
     return list(dict.fromkeys(names))
 
 
-def parse(key: str, text: str, place: str, file: Path | None = None) -> Card:
+def parse_card(key: str, text: str, place: str, file: Path | None = None) -> Card:
     """Return the card in the TOML `text`. Raises DataError, naming `place` and the field.
 
     The `videos` of a split are a table of names and numbers of frames, or a list of names. `file`
@@ -148,18 +148,20 @@ def parse(key: str, text: str, place: str, file: Path | None = None) -> Card:
             raise DataError(f"{place}: not a valid card: unknown field {reserved}. Remove it.")
         splits = values.get("splits", {})
         if isinstance(splits, dict):
-            values["splits"] = {name: _split(split) for name, split in splits.items()}
-        card = _CARD.validate_python({**values, "key": key, "file": file})
+            values["splits"] = {name: _complete_split(split) for name, split in splits.items()}
+        card = _CARD_ADAPTER.validate_python({**values, "key": key, "file": file})
     except ValidationError as error:
-        raise DataError(f"{place}: not a valid card: {_fault(error)}. Fix the file.") from error
+        raise DataError(
+            f"{place}: not a valid card: {_describe_validation_error(error)}. Fix the file."
+        ) from error
     except (ValueError, RecursionError) as error:  # also an int of 5000 digits
         raise DataError(f"{place}: not a valid card ({error}). Fix the file.") from error
-    if problem := _problem(card):
+    if problem := _find_invalid_value(card):
         raise DataError(f"{place}: not a valid card: {problem}. Fix the file.")
     return card
 
 
-def _split(values: Any) -> Any:
+def _complete_split(values: Any) -> Any:
     """Return the TOML table of a split with `videos` as a dict, and the counts that follow."""
     videos = values.get("videos", {}) if isinstance(values, dict) else None
     if isinstance(videos, list) and all(isinstance(name, str) for name in videos):
@@ -173,7 +175,7 @@ def _split(values: Any) -> Any:
     return {**values, "videos": videos, "count": count, "frames": frames}
 
 
-def _fault(error: ValidationError) -> str:
+def _describe_validation_error(error: ValidationError) -> str:
     """Return the first fault that pydantic found, with its place in the file."""
     first = error.errors(include_url=False, include_input=False)[0]
     where = ".".join(str(step) for step in first["loc"])
@@ -188,7 +190,7 @@ def _fault(error: ValidationError) -> str:
     return f"at {where}: {first['msg']}"
 
 
-def _problem(card: Card) -> str | None:
+def _find_invalid_value(card: Card) -> str | None:
     """Describe the first invalid value of a card; None if all are valid."""
     if card.kind not in KINDS:
         return f"kind {card.kind!r}: expected {' or '.join(KINDS)}"
@@ -222,7 +224,7 @@ def _built_in() -> dict[str, tuple[Card, str]]:
         key, dot, suffix = entry.name.rpartition(".")
         if suffix == "toml" and dot:
             text = entry.read_text(encoding="utf-8")
-            known_cards[key] = parse(key, text, entry.name), text
+            known_cards[key] = parse_card(key, text, entry.name), text
     return dict(sorted(known_cards.items()))
 
 
@@ -230,13 +232,13 @@ def cards(root: Path | None = None) -> dict[str, Card]:
     """Return all cards by key (their file name), including the private ones in `root`/cards.
 
     Raises DataError for an invalid card, for a private card with the name of a built-in one, and
-    for two cards of the same data set.
+    for two cards of the same dataset.
     """
     by_key = {key: card for key, (card, _) in _built_in().items()}
-    for file in sorted(root.glob(f"{PRIVATE}/*.toml")) if root is not None else ():
+    for file in sorted(root.glob(f"{PRIVATE_FOLDER}/*.toml")) if root is not None else ():
         text = read_text(file)
         if file.stem not in _built_in():
-            by_key[file.stem] = parse(file.stem, text, str(file), file)
+            by_key[file.stem] = parse_card(file.stem, text, str(file), file)
         elif _built_in()[file.stem][1] != text:  # a checkout has them there too
             raise DataError(
                 f"{file}: {file.stem} is the name of a built-in card. Rename the file, or install "
@@ -255,7 +257,7 @@ def cards(root: Path | None = None) -> dict[str, Card]:
 
 
 def card_of(dataset: str, root: Path | None = None) -> tuple[Card, str] | None:
-    """Return the card and the split of `dataset`, None if it has no card; `root` as in `cards`."""
+    """Return the card and the split of `dataset`, None if it has no card."""
     return owner(dataset, cards(root))
 
 

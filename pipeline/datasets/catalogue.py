@@ -1,6 +1,6 @@
-"""The data root: its data sets and their frames.
+"""The data root: its datasets and their frames.
 
-A data set is a folder in the data root in one of the layouts below. Frame, mask and flow are paired
+A dataset is a folder in the data root in one of the layouts below. Frame, mask and flow are paired
 by video and frame number, never by their position in a sorted list.
 """
 
@@ -13,7 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.datasets import folders, frame_names
-from vsodpipe.datasets.card import PRIVATE, card_of, cards
+from vsodpipe.datasets.card import PRIVATE_FOLDER, card_of, cards
 from vsodpipe.datasets.folders import NAMES, entries, is_folder, pictures
 from vsodpipe.errors import DataError, UsageError, few, shell, similar
 from vsodpipe.io import images as io_images
@@ -23,7 +23,7 @@ from vsodpipe.io.text import name_key
 
 @dataclass(frozen=True, slots=True)
 class FrameFiles:
-    """One frame of a video, or a still picture; missing inputs are None."""
+    """One frame of a video, or a still image; missing inputs are None."""
 
     name: str
     img: Path
@@ -56,7 +56,7 @@ class VideoFiles:
 
     @property
     def flow_folder(self) -> Path:
-        """The folder of the flow pictures."""
+        """The folder of the flow images."""
         return self.flow_base / self.flow_inner
 
     def flow_beside(self, suffix: str) -> Path:
@@ -78,7 +78,7 @@ class VideoFiles:
 
 @dataclass(frozen=True, slots=True)
 class Dataset:
-    """A data set of the data root (`DAVIS_train`), or an ad-hoc folder or video file."""
+    """A dataset of the data root (`DAVIS_train`), or an ad-hoc folder or video file."""
 
     name: str
     root: Path
@@ -87,7 +87,7 @@ class Dataset:
 
 @dataclass(frozen=True, slots=True)
 class VideoLayout:
-    """Locations of a video's files inside the folder of the data set."""
+    """Locations of a video's files inside the folder of the dataset."""
 
     img: str
     gt: str | None
@@ -104,7 +104,9 @@ class VideoLayout:
         base, inner = _expand_pattern(self.gt, folder, video)
         if is_folder(base):
             return base / inner
-        candidates = sorted(p for p in folders.called(base.parent, "gt") if pictures(p / inner))
+        candidates = sorted(
+            p for p in folders.list_folders_of_kind(base.parent, "gt") if pictures(p / inner)
+        )
         if len(candidates) > 1:
             raise DataError(
                 f"{base.parent}: has masks in {few([path.name for path in candidates])}. Rename "
@@ -119,7 +121,7 @@ class VideoLayout:
         """
         base, inner = _expand_pattern(self.flow, folder, video)
         if not base.exists():
-            alternatives = folders.called(base.parent, "flow")
+            alternatives = folders.list_folders_of_kind(base.parent, "flow")
             base = alternatives[0] if len(alternatives) == 1 else base
         return base, inner
 
@@ -158,7 +160,11 @@ def cards_root(root: str) -> Path:
 
     This is `root` itself if it has any, else the default data root.
     """
-    return Path(root) if "://" not in root and (Path(root) / PRIVATE).is_dir() else data_root(None)
+    return (
+        Path(root)
+        if "://" not in root and (Path(root) / PRIVATE_FOLDER).is_dir()
+        else data_root(None)
+    )
 
 
 def present(root: Path) -> list[str]:
@@ -181,21 +187,21 @@ def find(name: str, root: Path, *, matched: bool = True) -> Dataset:
     list of them. Raises UsageError if nothing is found, DataError if files do not match.
     """
     if not name:
-        raise UsageError("'': expected the name of a data set, or a path.")
+        raise UsageError("'': expected the name of a dataset, or a path.")
     path = Path(name)
     if is_bare(name):
         folder = in_root(path.name, root)
         if is_folder(folder):
-            return _scan(folder, path.name)
+            return _scan_folder(folder, path.name)
     if path.name in ("", ".."):  # these paths do not end in a name
         path = path.resolve()
     if is_folder(path):
-        return _scan(path, path.name, matched)
+        return _scan_folder(path, path.name, matched)
     if os.path.isfile(path):
         # keep the suffix, as clip.avi, clip.mp4 and a folder `clip` may be side by side
         flow = path.with_name(f"{path.name}_FLOW")
         return Dataset(path.stem, path.parent, (VideoFiles(path.stem, flow, file=path),))
-    raise _missing(name, root)
+    raise _make_not_found_error(name, root)
 
 
 def in_root(name: str, root: Path) -> Path:
@@ -207,17 +213,17 @@ def in_root(name: str, root: Path) -> Path:
 
 
 def is_bare(name: str) -> bool:
-    """Return whether `name` may be a data set: a single name, not a path."""
+    """Return whether `name` may be a dataset: a single name, not a path."""
     return name.rstrip("/") == Path(name).name != ".."
 
 
-def _missing(name: str, root: Path) -> UsageError:
+def _make_not_found_error(name: str, root: Path) -> UsageError:
     """Return the error for a dataset that was not found, with the way to get it."""
     if "://" in name:
         return UsageError(f"{name}: expected a local file or folder. Download it first.")
     installed = present(root)
     content = (
-        f"In {root}: {', '.join(installed)}." if installed else f"There are no data sets in {root}."
+        f"In {root}: {', '.join(installed)}." if installed else f"There are no datasets in {root}."
     )
     official: set[str] = set()
     for card in cards(root).values():
@@ -226,7 +232,7 @@ def _missing(name: str, root: Path) -> UsageError:
         if name in datasets or (is_group and datasets.isdisjoint(installed)):
             what = f" ({card.download})" if card.download else ""
             return UsageError(
-                f"data set {name} is not in {root}. Get it from {card.home}{what}, then: "
+                f"dataset {name} is not in {root}. Get it from {card.home}{what}, then: "
                 f"{shell('vsodpipe', 'import', card.key, 'FOLDER')}. {content}"
             )
         official |= datasets
@@ -234,7 +240,7 @@ def _missing(name: str, root: Path) -> UsageError:
         return UsageError(f"{name}: no such file or folder. Check the path. {content}")
     hint = similar(name, sorted(official | set(installed)))
     return UsageError(
-        f"unknown data set {name!r}.{hint} {content} To see all that can be imported, run: "
+        f"unknown dataset {name!r}.{hint} {content} To see all that can be imported, run: "
         "vsodpipe datasets"
     )
 
@@ -247,7 +253,11 @@ def layout_of(folder: Path) -> VideoLayout | None:
     if usual := next((layout for layout in LAYOUTS if video_names(folder, layout)), None):
         return usual
     frames, masks, flow = (
-        [p.name for p in folders.called(folder, kind) if any(map(entries, entries(p)))]
+        [
+            p.name
+            for p in folders.list_folders_of_kind(folder, kind)
+            if any(map(entries, entries(p)))
+        ]
         for kind in ("img", "gt", "flow")
     )
     if len(frames) != 1 or not any(map(pictures, entries(folder / frames[0]))):
@@ -260,11 +270,11 @@ def layout_of(folder: Path) -> VideoLayout | None:
 
 def video_names(folder: Path, layout: VideoLayout) -> list[str]:
     """Return the names of the videos of `layout` in `folder`, in natural order."""
-    names = _names(folder, layout)
+    names = _list_video_folders(folder, layout)
     return [n for n in names if layout.img.format(video=n) not in RESOLUTIONS]
 
 
-def _names(folder: Path, layout: VideoLayout) -> list[str]:
+def _list_video_folders(folder: Path, layout: VideoLayout) -> list[str]:
     """Return the names whose image folder in `layout` exists, in natural order."""
     parent, _, after = layout.img.partition("{video}")
     inner = after.strip("/")
@@ -274,36 +284,36 @@ def _names(folder: Path, layout: VideoLayout) -> list[str]:
     return sorted(names, key=io_images.natural_key)
 
 
-def _scan(folder: Path, name: str, matched: bool = True) -> Dataset:
+def _scan_folder(folder: Path, name: str, matched: bool = True) -> Dataset:
     """Detect the layout of `folder` and return its videos. Raises DataError if it has none."""
     marker = folder / folders.UNFINISHED
     if marker.is_file():
         raise DataError(
             f"{folder}: the import did not finish, so videos may be missing. Run it again, or "
-            f"delete {marker} to use the data set as it is."
+            f"delete {marker} to use the dataset as it is."
         )
     if is_of_pictures(folder, name):
         return Dataset(name, folder, pictures_of(folder))
     if layout := layout_of(folder):
         names = video_names(folder, layout)
-        _check_left_out(folder, layout, names)
+        _check_single_layout(folder, layout, names)
         return Dataset(name, folder, tuple(read_video(folder, layout, v, matched) for v in names))
     if frames := folders.frames(folder):
         return of_frames(folder, frames, name)
-    for layout in LAYOUTS:  # one video of a data set, such as DAVIS_train/bear
+    for layout in LAYOUTS:  # one video of a dataset, such as DAVIS_train/bear
         inner = layout.img.removeprefix("{video}/")
         if inner != layout.img and folders.frames(folder / inner):
             return Dataset(name, folder, (read_video(folder.parent, layout, folder.name),))
     patterns = ", ".join([*(layout.img for layout in LAYOUTS), "frames/{video}"])
     raise DataError(
-        f"{folder}: no frames found. Expected pictures in the folder itself or in {patterns}."
+        f"{folder}: no frames found. Expected images in the folder itself or in {patterns}."
     )
 
 
 def of_frames(folder: Path, frames: dict[str, Path], name: str) -> Dataset:
     """Return the video called `name` with these `frames` of `folder`."""
     flow = folder.with_name(f"{folder.name}_FLOW")
-    files = _frames(frames, folders.sides_of(folder), _flow_files(flow))
+    files = _pair_frame_files(frames, folders.list_auxiliary_images(folder), _list_flow_files(flow))
     return Dataset(name, folder, (VideoFiles(name, flow, frames=files),))
 
 
@@ -320,14 +330,14 @@ def pictures_of(folder: Path) -> tuple[VideoFiles, ...]:
         files = pictures(folder / kind)
         names = {path.stem: path for path in files}
         if len(names) < len(files):
-            raise DataError(f"{folder / kind}: two pictures have the same name. Remove one.")
+            raise DataError(f"{folder / kind}: two images have the same name. Remove one.")
         matches = frame_names.match(inputs.get("RGB", names), names, stills=True).frames
         inputs[kind] = {frame_name: names[name] for name, frame_name in matches.items()}
     with_flow = {path.name for path in entries(folder / "FLOW")}
     videos = []
     for image_name in sorted(inputs["RGB"], key=io_images.natural_key):
         flow_folder = folder / "FLOW" / image_name
-        flow = next(iter(_flow_files(flow_folder)), None) if image_name in with_flow else None
+        flow = next(iter(_list_flow_files(flow_folder)), None) if image_name in with_flow else None
         frame = FrameFiles(
             image_name,
             img=inputs["RGB"][image_name],
@@ -340,22 +350,22 @@ def pictures_of(folder: Path) -> tuple[VideoFiles, ...]:
     return tuple(videos)
 
 
-def _check_left_out(folder: Path, layout: VideoLayout, names: list[str]) -> None:
-    """Raise DataError if there are pictures in other layouts, which would be ignored."""
+def _check_single_layout(folder: Path, layout: VideoLayout, names: list[str]) -> None:
+    """Raise DataError if there are images in other layouts, which would be ignored."""
     read = {layout.img.format(video=name) for name in names}
     places = [
         alternative.img.format(video=n)
         for alternative in LAYOUTS
-        for n in _names(folder, alternative)
+        for n in _list_video_folders(folder, alternative)
         # DAVIS has the same videos in several resolutions
         if n not in names or alternative.img.removesuffix("/{video}") not in RESOLUTIONS
     ]
     if layout.img.startswith("{video}"):
-        siblings = (path for path in entries(folder) if not folders.is_made(path))
+        siblings = (path for path in entries(folder) if not folders.is_mask_or_result(path))
         places += [path.name for path in siblings if path.name not in names]
     if ignored := [place for place in places if place not in read and pictures(folder / place)]:
         raise DataError(
-            f"{folder}: the videos are in {layout.img}, but there are also pictures in "
+            f"{folder}: the videos are in {layout.img}, but there are also images in "
             f"{few(ignored, 3)}. Use one layout for all, or move them away."
         )
 
@@ -370,33 +380,38 @@ def read_video(folder: Path, layout: VideoLayout, name: str, matched: bool = Tru
     if not frames:
         raise DataError(f"{img}: no frames found. Add them, or remove the folder.")
     top = layout.img.split("/")[0]
-    auxiliary = folders.sides_of(img) if top == "{video}" else folders.sides_of(folder / top, name)
+    auxiliary = (
+        folders.list_auxiliary_images(img)
+        if top == "{video}"
+        else folders.list_auxiliary_images(folder / top, name)
+    )
     mask_folder = layout.mask_folder(folder, name)
     masks = pictures(mask_folder) if mask_folder else []
     if matched:
         auxiliary["gt"] = masks
         masks = []
     base, inner = layout.flow_place(folder, name)
-    files = _frames(frames, auxiliary, _flow_files(base / inner))
+    files = _pair_frame_files(frames, auxiliary, _list_flow_files(base / inner))
     return VideoFiles(name, base, inner, files, masks=tuple(masks))
 
 
-def _frames(
+def _pair_frame_files(
     frames: dict[str, Path], auxiliary: dict[str, list[Path]], flows: list[Path]
 ) -> tuple[FrameFiles, ...]:
     """Pair the `frames` of a video with their masks, depth, thermal and flow images."""
-    kinds = {"gt": "mask", "depth": "depth picture", "thermal": "thermal picture"}
+    kinds = {"gt": "mask", "depth": "depth image", "thermal": "thermal image"}
     paired = {
-        kind: frame_names.paired(frames, files, kinds[kind]) for kind, files in auxiliary.items()
+        kind: frame_names.pair_files(frames, files, kinds[kind])
+        for kind, files in auxiliary.items()
     }
-    paired["flow"] = frame_names.paired(frames, flows, "flow picture")
+    paired["flow"] = frame_names.pair_files(frames, flows, "flow image")
     return tuple(
         FrameFiles(name, img, **{kind: files.get(name) for kind, files in paired.items()})
         for name, img in frames.items()
     )
 
 
-def _flow_files(folder: Path) -> list[Path]:
-    """Return the flow pictures of a folder; none if it has no record, as it may be incomplete."""
+def _list_flow_files(folder: Path) -> list[Path]:
+    """Return the flow images of a folder; none if it has no record, as it may be incomplete."""
     files = pictures(folder)
     return files if files and (folder / folders.FLOW_RECORD).is_file() else []

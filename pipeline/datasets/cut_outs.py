@@ -30,7 +30,7 @@ ITERATIONS = 12
 MAX_UNCERTAIN = 0.03
 """Largest fraction of the object's pixels that may be uncertain."""
 MIN_IOU = 0.98
-"""IoU with `read` above which a threshold alone is good enough."""
+"""IoU with `read_cut_out` above which a threshold alone is good enough."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,11 +46,11 @@ def is_lossy(encoding: object) -> bool:
     return (
         isinstance(encoding, masks.Reading)
         and encoding.by == "colour"
-        and encoding.foreground == encoding.background ^ mask_values.EDGE
+        and encoding.foreground == encoding.background ^ mask_values.CUT_OUT_CONTRAST
     )
 
 
-def read(file: str | Path, frame: str | Path, encoding: masks.Reading) -> CutOut:
+def read_cut_out(file: str | Path, frame: str | Path, encoding: masks.Reading) -> CutOut:
     """Return the mask in a cut-out of `frame`. Raises DataError if their sizes differ."""
     cut_out = images.read_image(file)
     image = images.read_image(frame)
@@ -78,7 +78,7 @@ def check_readable(
     files: Sequence[str | Path], frames: Sequence[str | Path], encoding: masks.Reading
 ) -> None:
     """Raise DataError if even their `frames` do not tell where the objects in cut-outs end."""
-    samples = [read(file, frame, encoding) for file, frame in _sample_pairs(files, frames)]
+    samples = [read_cut_out(file, frame, encoding) for file, frame in _sample_pairs(files, frames)]
     area = sum(int(sample.mask.sum()) for sample in samples)
     share = sum(sample.uncertain for sample in samples) / max(area, 1)
     if share > MAX_UNCERTAIN:
@@ -96,7 +96,7 @@ def threshold_iou(
     intersection = union = 0
     for file, frame in _sample_pairs(files, frames):
         rough = masks.read(file, encoding)
-        exact = read(file, frame, encoding).mask
+        exact = read_cut_out(file, frame, encoding).mask
         intersection += int((rough & exact).sum())
         union += int((rough | exact).sum())
     return intersection / union if union else 1.0
@@ -105,4 +105,4 @@ def threshold_iou(
 def _sample_pairs(
     files: Sequence[str | Path], frames: Sequence[str | Path]
 ) -> Sequence[tuple[str | Path, str | Path]]:
-    return images.spaced(list(zip(files, frames, strict=True)), mask_values.COMPARED)
+    return images.spaced(list(zip(files, frames, strict=True)), mask_values.CUT_OUT_SAMPLE_SIZE)

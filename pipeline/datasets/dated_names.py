@@ -24,7 +24,7 @@ _CLOCK = re.compile(
     r"[\s._-]*([ap])\.?\s?m(?![a-z])",
     re.IGNORECASE,
 )
-_HALF_FIRST = re.compile("(?:(上午|午前|오전)|下午|午後|오후) ?([0-9][-.:0-9]*)")
+_LEADING_AM_PM = re.compile("(?:(上午|午前|오전)|下午|午後|오후) ?([0-9][-.:0-9]*)")
 """AM and PM before the time, as in Chinese, Japanese and Korean screenshot names."""
 
 
@@ -39,7 +39,7 @@ class _Timeline:
     dates: dict[str, date]
 
 
-def in_digits(names: Sequence[str]) -> dict[str, str]:
+def make_sortable(names: Sequence[str]) -> dict[str, str]:
     """Map each name to one that starts with its date, as YYYYMMDD, and has a 24-hour time.
 
     Dates or times that only some names have are left alone. Dates may start with the year, month or
@@ -47,21 +47,22 @@ def in_digits(names: Sequence[str]) -> dict[str, str]:
     DataError if two such orders would sort the frames differently.
     """
     texts = {
-        name: _HALF_FIRST.sub(lambda m: f"{m[2]} {'AM' if m[1] else 'PM'}", name) for name in names
+        name: _LEADING_AM_PM.sub(lambda m: f"{m[2]} {'AM' if m[1] else 'PM'}", name)
+        for name in names
     }
     for name, text in texts.items():
         texts[name] = _MONTH.sub(lambda m: f"{_MONTHS.index(m[1].lower()) + 1:02d}", text)
-    return _with_24_hours(_with_dates_first(texts))
+    return _convert_to_24_hours(_move_dates_to_front(texts))
 
 
-def _with_dates_first(texts: dict[str, str]) -> dict[str, str]:
+def _move_dates_to_front(texts: dict[str, str]) -> dict[str, str]:
     """Move the date of each text to its start, as YYYYMMDD, if all texts have one."""
-    matches = {name: match for name, text in texts.items() if (match := _date_in(text))}
+    matches = {name: match for name, text in texts.items() if (match := _find_date(text))}
     if len(matches) < len(texts):
         return texts
     candidates = []
     for order in ("ymd", "dmy", "mdy"):
-        dates = {name: day for name, match in matches.items() if (day := _read(match, order))}
+        dates = {name: day for name, match in matches.items() if (day := _parse_date(match, order))}
         if len(dates) == len(texts) > 0:
             span = (max(dates.values()) - min(dates.values())).days
             candidates.append(_Timeline(span, sorted(dates, key=dates.__getitem__), dates))
@@ -73,20 +74,22 @@ def _with_dates_first(texts: dict[str, str]) -> dict[str, str]:
             f"{best.names[0]}, {best.names[-1]}: the dates in these names may start with the day "
             "or the month. Rename the frames with the year first, such as 2025-12-31."
         )
-    return {name: f"{day:%Y%m%d}|{_without(matches[name])}" for name, day in best.dates.items()}
+    return {
+        name: f"{day:%Y%m%d}|{_remove_match(matches[name])}" for name, day in best.dates.items()
+    }
 
 
-def _date_in(text: str) -> re.Match[str] | None:
+def _find_date(text: str) -> re.Match[str] | None:
     """Return the part that may be a date; if there are several, one with a four-digit year."""
     dates = _DATE.finditer(text)
     return max(dates, key=lambda one: max(len(part or "") for part in one.groups()), default=None)
 
 
-def _without(match: re.Match[str]) -> str:
+def _remove_match(match: re.Match[str]) -> str:
     return f"{match.string[: match.start()]}|{match.string[match.end() :]}"
 
 
-def _read(match: re.Match[str], order: str) -> date | None:
+def _parse_date(match: re.Match[str], order: str) -> date | None:
     """Return the date, with year, month and day in this order; None if it is not valid."""
     digits = match[5]  # eight digits without separators
     first_width = 4 if order == "ymd" else 2
@@ -107,7 +110,7 @@ def _read(match: re.Match[str], order: str) -> date | None:
         return None
 
 
-def _with_24_hours(texts: dict[str, str]) -> dict[str, str]:
+def _convert_to_24_hours(texts: dict[str, str]) -> dict[str, str]:
     """Convert 12-hour times to 24-hour times, if all texts have one."""
     clocks = [clock for text in texts.values() if (clock := _CLOCK.search(text))]
     # `take 3 pm` is only a time if other names have `am`

@@ -17,7 +17,7 @@ Tree = dict[str, list[str]]
 """Folder, such as `JPEGImages/bear/` (at the top: empty) -> names of its files; all in order."""
 
 MAX_DEPTH = 16
-"""Deeper folders are ignored; no data set needs them."""
+"""Deeper folders are ignored; no dataset needs them."""
 _ANY_IMAGE = "|".join(suffix[1:] for suffix in sorted(images.IMAGE_SUFFIXES))
 
 
@@ -30,22 +30,22 @@ def of_folder(folder: Path) -> Tree:
     tree: Tree = {}
     for current, subfolders, files in os.walk(folder, onerror=refuse, followlinks=True):
         path = os.path.relpath(current, folder).replace(os.sep, "/") + "/"
-        tree["" if path == "./" else path] = _in_order(files)
+        tree["" if path == "./" else path] = _sort_visible(files)
         real = f"{os.path.realpath(current)}/"
         subfolders[:] = [  # without links to a folder above
             name
-            for name in _in_order(subfolders)
+            for name in _sort_visible(subfolders)
             if path.count("/") < MAX_DEPTH
             and not real.startswith(f"{os.path.realpath(os.path.join(current, name))}/")
         ]
     return tree
 
 
-def _in_order(names: Iterable[str]) -> list[str]:
+def _sort_visible(names: Iterable[str]) -> list[str]:
     return sorted((name for name in names if not is_hidden(name)), key=images.natural_key)
 
 
-def of_names(names: Iterable[str]) -> Tree:
+def build_tree(names: Iterable[str]) -> Tree:
     """Return the files of an archive, given their paths with forward slashes."""
     tree: Tree = {}
     paths = sorted(names, key=images.natural_key)
@@ -73,11 +73,13 @@ def match(
     stem, dot, suffix = pattern.rpartition(".")
     if not dot or set("}/") & set(suffix):
         stem = pattern
-        ending = ""
+        suffix_regex = ""
     else:
-        ending = rf"\.(?i:{_ANY_IMAGE if suffix == '*' else re.escape(suffix)})"
-    folder_regex = re.compile(re.escape(start) + _regex(pattern[: pattern.rfind("/") + 1], known))
-    file_regex = re.compile(re.escape(start) + _regex(stem, known) + ending)
+        suffix_regex = rf"\.(?i:{_ANY_IMAGE if suffix == '*' else re.escape(suffix)})"
+    folder_regex = re.compile(
+        re.escape(start) + _pattern_to_regex(pattern[: pattern.rfind("/") + 1], known)
+    )
+    file_regex = re.compile(re.escape(start) + _pattern_to_regex(stem, known) + suffix_regex)
     for folder, names in tree.items():
         if not folder_regex.fullmatch(folder):
             continue
@@ -86,7 +88,7 @@ def match(
                 yield {**known, **values.groupdict()}, folder + name
 
 
-def _regex(pattern: str, known: Mapping[str, str]) -> str:
+def _pattern_to_regex(pattern: str, known: Mapping[str, str]) -> str:
     """Return the regular expression for a pattern without its extension."""
     parts = []
     named = set()

@@ -47,7 +47,7 @@ def propose_options(dataset: str, root: Path) -> tuple[str, ...]:
         with suppress(DataError):  # commands that use this dataset report it
             for record in _read_records(root / name):
                 return reproduce_options(record.settings, record.made.get(FILES))
-    return hints.options("flow")
+    return hints.suggest_options("flow")
 
 
 def propose_arguments(dataset: str, root: Path) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""The folders of a data set: their usual names, and the pictures in them."""
+"""The folders of a dataset: their usual names, and the images in them."""
 
 import re
 import stat
@@ -15,19 +15,19 @@ FLOW_RECORD = "flow.json"
 MAPS_RECORD = "maps.json"
 """File in a folder of saliency maps that records how they were made."""
 UNFINISHED = ".unfinished"
-"""File in a data set folder during its import, while videos may be missing."""
+"""File in a dataset folder during its import, while videos may be missing."""
 NAMES = read_toml(Path(__file__).with_name("names.toml"))
 """Common names of the folders and files of datasets."""
 KIND_OF = {name: kind for kind, names in NAMES["folders"].items() for name in names}
-"""Usual names of folders, in lower case -> the kind of the pictures in them."""
-SIDES = ("depth", "thermal")
+"""Usual names of folders, in lower case -> the kind of the images in them."""
+AUXILIARY_KINDS = ("depth", "thermal")
 """The auxiliary modalities, whose images are aligned with the frames."""
-UNSUPPORTED: list[str] = NAMES["endings"]["unsupported"]
-"""Endings of images and masks in formats that are not read."""
-DOCUMENTS: list[str] = NAMES["endings"]["documents"]
-"""Endings of other files that often come with videos."""
-_COPIES = (".lrv", ".thm")
-"""Endings of the proxies and thumbnails that GoPro cameras save beside a film."""
+UNSUPPORTED_SUFFIXES: list[str] = NAMES["endings"]["unsupported"]
+"""Suffixes of images and masks in formats that are not read."""
+DOCUMENT_SUFFIXES: list[str] = NAMES["endings"]["documents"]
+"""Suffixes of other files that often come with videos."""
+_PROXY_SUFFIXES = (".lrv", ".thm")
+"""Suffixes of the proxies and thumbnails that GoPro cameras save beside a video."""
 OVERLAY = ".vsod.mp4"
 """Suffix of the side-by-side videos that `vsodpipe predict` writes."""
 
@@ -39,43 +39,47 @@ def run_of(maps: Path) -> Path | None:
 
 
 def frames(folder: Path) -> dict[str, Path]:
-    """Return the pictures of `folder` by name, in the order of the video.
+    """Return the images of `folder` by name, in the order of the video.
 
     Raises DataError for a file name without a number, and for a repeated number.
     """
     return frame_names.in_order(pictures(folder))
 
 
-def kind_of(path: PurePath) -> str | None:
-    """Return what the pictures in a folder are by its name, such as img or gt; None if unclear."""
+def guess_kind(path: PurePath) -> str | None:
+    """Return what the images in a folder are by its name, such as img or gt; None if unclear."""
     return KIND_OF.get(path.name.lower())
 
 
-def called(folder: Path, kind: str) -> list[Path]:
-    """Return the folders inside `folder` whose names stand for this kind of pictures."""
-    return [path for path in entries(folder) if kind_of(path) == kind]
+def list_folders_of_kind(folder: Path, kind: str) -> list[Path]:
+    """Return the folders inside `folder` whose names stand for this kind of images."""
+    return [path for path in entries(folder) if guess_kind(path) == kind]
 
 
 def frames_of(folder: Path) -> Path | None:
     """Return the folder with the frames of a video: `folder`, or its `RGB` or similar."""
     if pictures(folder):
         return folder
-    named = [path for path in called(folder, "img") if pictures(path)]
+    named = [path for path in list_folders_of_kind(folder, "img") if pictures(path)]
     return named[0] if len(named) == 1 else None
 
 
-def sides_of(frames: Path, video: str = "") -> dict[str, list[Path]]:
-    """Return the depth and thermal pictures in the folders beside `frames`, by kind.
+def list_auxiliary_images(frames: Path, video: str = "") -> dict[str, list[Path]]:
+    """Return the depth and thermal images in the folders beside `frames`, by kind.
 
     If these have a folder for each video, `video` names the one to read.
     """
-    if kind_of(frames) != "img":
+    if guess_kind(frames) != "img":
         return {}
-    folders = [(kind, path) for kind in SIDES for path in called(frames.parent, kind)]
+    folders = [
+        (kind, path)
+        for kind in AUXILIARY_KINDS
+        for path in list_folders_of_kind(frames.parent, kind)
+    ]
     return {kind: files for kind, path in folders if (files := pictures(path / video))}
 
 
-def is_made(path: Path) -> bool:
+def is_mask_or_result(path: Path) -> bool:
     """Return whether a file or folder has masks or results (flow, maps, overlay), not a video."""
     return KIND_OF.get(path.stem.lower()) == "gt" or ".vsod." in path.name or has_record(path)
 
@@ -86,7 +90,7 @@ def copies(paths: Collection[Path]) -> set[Path]:
     def get_recording(path: Path) -> Path:  # GL010001.LRV is a copy of GX010001.MP4 or GH010001.MP4
         return path.with_name(re.sub(r"^G[HLX](?=\w\w\d{4}$)", "", path.stem.upper()))
 
-    proxies = [path for path in paths if path.suffix.lower() in _COPIES]
+    proxies = [path for path in paths if path.suffix.lower() in _PROXY_SUFFIXES]
     videos = {get_recording(path) for path in paths if path.suffix.lower() == ".mp4"}
     return {path for path in proxies if get_recording(path) in videos}
 
@@ -97,14 +101,16 @@ def has_record(folder: Path) -> bool:
 
 
 def pictures(folder: Path) -> list[Path]:
-    """Return the pictures in `folder`, unordered; none if there is no such folder."""
+    """Return the images in `folder`, unordered; none if there is no such folder."""
     return [path for path in entries(folder) if path.suffix.lower() in images.IMAGE_SUFFIXES]
 
 
-def conversion(folder: Path) -> str:
+def suggest_conversion(folder: Path) -> str:
     """Return a remedy for an error message if `folder` has images in unsupported formats."""
-    unsupported = [path.name for path in entries(folder) if path.suffix.lower() in UNSUPPORTED]
-    return f" Convert its pictures, such as {min(unsupported)}, to PNG." if unsupported else ""
+    unsupported = [
+        path.name for path in entries(folder) if path.suffix.lower() in UNSUPPORTED_SUFFIXES
+    ]
+    return f" Convert its images, such as {min(unsupported)}, to PNG." if unsupported else ""
 
 
 def entries(folder: Path) -> list[Path]:

@@ -1,8 +1,8 @@
 """Frame order, and matching masks, flow and maps to frames, by file name only.
 
-A frame has the name of its picture, without the extension. `numbers` puts the frames of a video in
-order, `match` finds the frames that other files belong to. Both need all names of a video, as a
-single one does not show which of its digits are the frame number.
+A frame has the name of its image, without the extension. `parse_frame_numbers` puts the frames of a
+video in order, `match_names` finds the frames that other files belong to. Both need all names of a
+video, as a single one does not show which of its digits are the frame number.
 """
 
 import re
@@ -21,7 +21,7 @@ P = TypeVar("P", bound=PurePath)
 
 _DIGITS = re.compile(r"[0-9]+")
 _PARTS = re.compile(r"([0-9]+)")
-_CUT = re.compile(r"[0-9]\|[0-9]")
+_SPLIT_NUMBER = re.compile(r"[0-9]\|[0-9]")
 """A boundary, written as `|`, in the middle of a number."""
 _SECONDS = re.compile(r"([^0-9]*[0-9]+)(?:\.([0-9]+))?([^0-9]*)")
 """A name with one number, which may have decimals."""
@@ -42,7 +42,7 @@ class Match:
 
 
 @dataclass(frozen=True)
-class Beside(Generic[P]):
+class FileMatch(Generic[P]):
     """Files of one kind, such as masks or flow, matched to the frames of a video."""
 
     files: dict[str, tuple[P, ...]]
@@ -50,7 +50,7 @@ class Beside(Generic[P]):
     extra: tuple[P, ...]
     """Files without a matching frame."""
     shift: int
-    """See `Match`."""
+    """See `NameMatch`."""
 
     def one_each(self) -> dict[str, P]:
         """Return the file of each frame. Raises DataError if a frame has two."""
@@ -80,8 +80,8 @@ def numbers(names: Iterable[str]) -> dict[str, int]:
     several differ, the names are times, such as `100.175304` or `20240131_235958_500`, and all
     groups together are the number.
     """
-    normalised = _same_decimals(dated_names.in_digits(list(dict.fromkeys(names))))
-    groups_of = _changing(normalised.values())
+    normalised = _pad_decimals(dated_names.make_sortable(list(dict.fromkeys(names))))
+    groups_of = _extract_varying_groups(normalised.values())
     widths = [max(map(len, column)) for column in zip(*groups_of.values(), strict=True)]
     numbered = {
         name: int("".join(map(str.zfill, groups_of[text], widths)))
@@ -97,16 +97,18 @@ def are_times(names: Iterable[str]) -> bool:
     That is the case if several groups of digits differ, or if the numbers are as large as the
     seconds since 1970.
     """
-    return any(len(g) > 1 or int(g[0]) >= _MIN_TIMESTAMP for g in _changing(names).values())
+    return any(
+        len(g) > 1 or int(g[0]) >= _MIN_TIMESTAMP for g in _extract_varying_groups(names).values()
+    )
 
 
-def series(names: Sequence[str]) -> tuple[str, str] | None:
+def find_series_boundary(names: Sequence[str]) -> tuple[str, str] | None:
     """Return the last frame of the first series and the first of the second; None for one series.
 
     Names such as `cam1_000`, `cam1_001`, `cam2_000`, `cam2_001` may be from two videos, or from one
     in parts: each value of the first group of digits has the same values of the second.
     """
-    groups_of = _changing(names)
+    groups_of = _extract_varying_groups(names)
     columns = [set(map(int, column)) for column in zip(*groups_of.values(), strict=True)]
     if len(columns) != 2 or len(groups_of) < len(names) or all(map(_SECONDS.fullmatch, names)):
         return None
@@ -132,7 +134,7 @@ def steps(names: Sequence[str], usual: int = 1) -> tuple[int, list[tuple[str, st
     return step, [pair for pair, jump in jumps.items() if jump != step]
 
 
-def _groups(names: Iterable[str]) -> dict[str, list[str]]:
+def _extract_digit_groups(names: Iterable[str]) -> dict[str, list[str]]:
     """Return the groups of digits in each name that has any, except those in random text.
 
     If the text between groups differs, as in `0001_jpg.rf.9c8f` and `0002_jpg.rf.b07d`, only the
@@ -162,20 +164,20 @@ def _groups(names: Iterable[str]) -> dict[str, list[str]]:
     }
 
 
-def _columns(groups: Collection[Sequence[str]]) -> list[int]:
+def _find_varying_columns(groups: Collection[Sequence[str]]) -> list[int]:
     """Return the groups of digits that differ, as negative indices; the last group if none does."""
     columns = range(-min(map(len, groups)), 0)
     return [c for c in columns if len({int(digits[c]) for digits in groups}) > 1] or [-1]
 
 
-def _changing(names: Iterable[str]) -> dict[str, list[str]]:
+def _extract_varying_groups(names: Iterable[str]) -> dict[str, list[str]]:
     """Return the groups of digits that differ between names; the last one if none does."""
-    groups_of = _groups(names)
-    columns = _columns(groups_of.values()) if groups_of else []
+    groups_of = _extract_digit_groups(names)
+    columns = _find_varying_columns(groups_of.values()) if groups_of else []
     return {name: [groups[c] for c in columns] for name, groups in groups_of.items()}
 
 
-def _same_decimals(texts: dict[str, str]) -> dict[str, str]:
+def _pad_decimals(texts: dict[str, str]) -> dict[str, str]:
     """Pad decimals to the same length: `0.5` becomes `0.50` if there is also `0.25`.
 
     Consecutive numbers after a dot, as in `2.9`, `2.10`, are counters and not decimals.
@@ -216,7 +218,7 @@ def in_order(files: Iterable[P]) -> dict[str, P]:
     return {name: stems[name] for name in number_of}
 
 
-def every(names: Sequence[str], stride: int) -> list[str]:
+def subsample_frames(names: Sequence[str], stride: int) -> list[str]:
     """Return the frames whose numbers are `stride` apart; for times, every `stride`-th frame."""
     number_of = numbers(names)
     positions = range(len(number_of)) if are_times(names) else number_of.values()
@@ -234,7 +236,7 @@ def match(frames: Iterable[str], names: Iterable[str], *, stills: bool = False) 
     A file has the name of its frame, possibly with the same text before or after all names
     (`clip_00000`, `00000_sal`, `00000.jpg`), or the same number (`0000`, `img_0`). The rule that
     matches most names is used. If there are as many names as frames, and all numbers are off by
-    one, they are matched with a `shift`. Still pictures (`stills`) are not matched by number.
+    one, they are matched with a `shift`. Still images (`stills`) are not matched by number.
     Unicode normalisation does not matter.
     """
     frame_of = {name_key(frame): frame for frame in frames}
@@ -244,31 +246,31 @@ def match(frames: Iterable[str], names: Iterable[str], *, stills: bool = False) 
     best = {key: key for key in keys if key in frame_of}
     # if some names equal those of frames, names of another form are stray files
     same_text = len({_DIGITS.sub("", key) for key in keys}) == 1
-    for rule in (_by_text,) if stills else (_by_text, _by_number):
+    for rule in (_match_by_text,) if stills else (_match_by_text, _match_by_number):
         if len(best) < len(keys) and (not best or same_text):
-            best = max(best, rule(frame_of, keys), key=_reach)
+            best = max(best, rule(frame_of, keys), key=_rank_match)
     if not stills and 1 < len(frame_of) == len(keys) > len(best):
         for offset in (1, -1):
-            if matches := _shifted(frame_of, keys, offset):
+            if matches := _match_with_shift(frame_of, keys, offset):
                 best = matches
                 shift = offset
     pairs = {name_of[key]: frame_of[frame] for key, frame in best.items()}
     return Match(pairs, tuple(name for name in name_of.values() if name not in pairs), shift)
 
 
-def _reach(matches: Mapping[str, str]) -> tuple[int, int]:
+def _rank_match(matches: Mapping[str, str]) -> tuple[int, int]:
     """Return a sort key: the number of matched frames, then fewer names per frame."""
     return len(set(matches.values())), -len(matches)
 
 
-def _by_text(frames: Collection[str], names: Sequence[str]) -> dict[str, str]:
+def _match_by_text(frames: Collection[str], names: Sequence[str]) -> dict[str, str]:
     """Match names that equal those of the frames, up to a common prefix and suffix."""
     affixes: dict[tuple[str, str], None] = {}
     for name in names[:3]:  # one of them may be a stray file
         ends = range(len(name) + 1)
         parts = ((name[:a], name[a:b], name[b:]) for a in ends for b in ends if a < b)
         for prefix, frame, suffix in parts:
-            if frame in frames and not _CUT.search(f"{prefix[-1:]}|{frame}|{suffix[:1]}"):
+            if frame in frames and not _SPLIT_NUMBER.search(f"{prefix[-1:]}|{frame}|{suffix[:1]}"):
                 affixes[prefix, suffix] = None
     candidates = []
     for prefix, suffix in affixes:
@@ -278,22 +280,22 @@ def _by_text(frames: Collection[str], names: Sequence[str]) -> dict[str, str]:
             if name.startswith(prefix) and name.endswith(suffix)
         }
         candidates.append({name: frame for name, frame in inner.items() if frame in frames})
-    return _clear_best(candidates)
+    return _choose_unique_best(candidates)
 
 
-def _by_number(frames: Collection[str], names: Sequence[str]) -> dict[str, str]:
+def _match_by_number(frames: Collection[str], names: Sequence[str]) -> dict[str, str]:
     """Match names by number: a group of digits, or several adjacent ones for times."""
-    groups = _groups(frames)
+    groups = _extract_digit_groups(frames)
     if not groups:
         return {}
-    columns = _columns(groups.values())
+    columns = _find_varying_columns(groups.values())
     first = columns[0]
     last = columns[-1] + 1 or None
     by_number = {tuple(map(int, digits[first:last])): frame for frame, digits in groups.items()}
     if len(by_number) < len(groups):
         return {}
     length = columns[-1] + 1 - columns[0]
-    runs = _groups(names)
+    runs = _extract_digit_groups(names)
     candidates = []
     for end in range(max(map(len, runs.values()), default=0)):
         keys = {
@@ -302,18 +304,22 @@ def _by_number(frames: Collection[str], names: Sequence[str]) -> dict[str, str]:
             if len(run) >= end + length
         }
         candidates.append({n: by_number[key] for n, key in keys.items() if key in by_number})
-    return _clear_best(candidates)
+    return _choose_unique_best(candidates)
 
 
-def _clear_best(candidates: Sequence[dict[str, str]]) -> dict[str, str]:
+def _choose_unique_best(candidates: Sequence[dict[str, str]]) -> dict[str, str]:
     """Return the match with the most frames; an empty one if two are equally good."""
-    ranked = sorted(candidates, key=_reach, reverse=True)
-    if len(ranked) > 1 and _reach(ranked[0]) == _reach(ranked[1]) and ranked[0] != ranked[1]:
+    ranked = sorted(candidates, key=_rank_match, reverse=True)
+    if (
+        len(ranked) > 1
+        and _rank_match(ranked[0]) == _rank_match(ranked[1])
+        and ranked[0] != ranked[1]
+    ):
         return {}
     return ranked[0] if ranked else {}
 
 
-def _shifted(frames: Collection[str], names: Sequence[str], shift: int) -> dict[str, str]:
+def _match_with_shift(frames: Collection[str], names: Sequence[str], shift: int) -> dict[str, str]:
     """Match names whose numbers are all `shift` higher than those of the frames, or none."""
     if are_times(frames) or are_times(names):
         return {}
@@ -323,8 +329,8 @@ def _shifted(frames: Collection[str], names: Sequence[str], shift: int) -> dict[
     return matches if len(set(matches.values())) == len(names) == len(frames) else {}
 
 
-def beside(frames: Iterable[str], files: Iterable[P]) -> Beside[P]:
-    """Match files of one kind to frames; see `match`."""
+def beside(frames: Iterable[str], files: Iterable[P]) -> FileMatch[P]:
+    """Match files of one kind to frames; see `match_names`."""
     stems: dict[str, tuple[P, ...]] = {}
     for file in files:
         stems[file.stem] = (*stems.get(file.stem, ()), file)
@@ -332,10 +338,12 @@ def beside(frames: Iterable[str], files: Iterable[P]) -> Beside[P]:
     files_of: dict[str, tuple[P, ...]] = {}
     for stem, frame in matches.frames.items():
         files_of[frame] = files_of.get(frame, ()) + stems[stem]
-    return Beside(files_of, tuple(f for stem in matches.extra for f in stems[stem]), matches.shift)
+    return FileMatch(
+        files_of, tuple(f for stem in matches.extra for f in stems[stem]), matches.shift
+    )
 
 
-def paired(frames: Mapping[str, P], files: Iterable[P], kind: str) -> dict[str, P]:
+def pair_files(frames: Mapping[str, P], files: Iterable[P], kind: str) -> dict[str, P]:
     """Return the file, such as the mask, of every frame that has one.
 
     Raises DataError for a file without a frame, for two files of one frame, and for files numbered

@@ -12,14 +12,14 @@ from vsodpipe.errors import DataError, counted, shell
 
 @dataclass(frozen=True)
 class DatasetState:
-    """One split of a card, or a data set without a card, in the data root."""
+    """One split of a card, or a dataset without a card, in the data root."""
 
     dataset: str
     card: str | None
     state: str
     """present, missing or incomplete."""
     videos: int
-    """Videos found; 0 for still pictures."""
+    """Videos found; 0 for still images."""
     frames: int
     masks: int
     expected_videos: int | None
@@ -29,14 +29,14 @@ class DatasetState:
 
 
 def states(root: Path, only: str | None = None) -> list[DatasetState]:
-    """Return the state of the splits of all cards, then of data sets without a card.
+    """Return the state of the splits of all cards, then of datasets without a card.
 
-    With `only`, return those of this card, or this data set. Folders are listed, but files are not
+    With `only`, return those of this card, or this dataset. Folders are listed, but files are not
     opened; the first frame of each video must exist.
     """
     cards = dataset_cards.cards(root)
     rows = [
-        _state(root, card.dataset(name), card, split)
+        _inspect_dataset(root, card.dataset(name), card, split)
         for card in cards.values()
         if only in (None, card.key)
         for name, split in card.splits.items()
@@ -44,11 +44,13 @@ def states(root: Path, only: str | None = None) -> list[DatasetState]:
     names = {state.dataset for state in rows} | {card.name for card in cards.values()}
     if only not in cards:
         own = [name for name in catalogue.present(root) if name not in names]
-        rows += [_state(root, name, None, CardSplit()) for name in own if only in (None, name)]
+        rows += [
+            _inspect_dataset(root, name, None, CardSplit()) for name in own if only in (None, name)
+        ]
     return rows
 
 
-def _state(root: Path, dataset: str, card: Card | None, split: CardSplit) -> DatasetState:
+def _inspect_dataset(root: Path, dataset: str, card: Card | None, split: CardSplit) -> DatasetState:
     """Count what `dataset` has, and compare it with its `split` of the card."""
     key = card.key if card else None
     is_image = card is not None and card.kind == "image"
@@ -90,8 +92,8 @@ def _state(root: Path, dataset: str, card: Card | None, split: CardSplit) -> Dat
 
 
 def describe_own(name: str, root: Path) -> str:
-    """Describe a data set without a card, for the user."""
-    state = _state(root, name, None, CardSplit())
+    """Describe a dataset without a card, for the user."""
+    state = _inspect_dataset(root, name, None, CardSplit())
     problem = f" ({state.problem})" if state.problem else ""
     return (
         f"{root / name}: no card, {state.state}: {counted(state.videos, 'video')}, "
@@ -100,7 +102,7 @@ def describe_own(name: str, root: Path) -> str:
 
 
 def describe(card: Card, root: Path) -> str:
-    """Describe a card and which of its data sets are present, for the user."""
+    """Describe a card and which of its datasets are present, for the user."""
     lines = [f"{card.key}: {card.title}", f"  home        {card.home}"]
     rows = {
         "download": card.download,
@@ -132,9 +134,9 @@ def describe(card: Card, root: Path) -> str:
 
 
 def size(kind: str, videos: int | None, frames: int | None) -> str:
-    """Describe the size of a data set; `frames` is the number of still pictures, too."""
+    """Describe the size of a dataset; `frames` is the number of still images, too."""
     if kind == "image":
-        return "unknown number" if frames is None else counted(frames, "picture")
+        return "unknown number" if frames is None else counted(frames, "image")
     if videos is None:
         return "unknown number"
     return counted(videos, "video") + ("" if frames is None else f", {counted(frames, 'frame')}")

@@ -1,4 +1,4 @@
-"""Detect how the masks of a data set are encoded, from several of its files.
+"""Detect how the masks of a dataset are encoded, from several of its files.
 
 A survey examines a few evenly spaced files: their values, whether these fill areas (objects) or
 thin lines (soft edges), and which value is at the border (the background). If the result is
@@ -14,7 +14,14 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.datasets import cut_outs, mask_values, masks
-from vsodpipe.datasets.mask_values import NEAR, VOID, Look, Table, look, merged
+from vsodpipe.datasets.mask_values import (
+    NOISE_LEVELS,
+    VOID,
+    Histogram,
+    MaskStats,
+    compute_stats,
+    merge_histograms,
+)
 from vsodpipe.datasets.masks import PLAIN, Reading
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
@@ -22,21 +29,21 @@ from vsodpipe.runtime.progress import Reporter
 
 CHOICES = ("white", "black", "objects", "alpha")
 """Values of `--masks-as`: foreground is light, dark, all but the background, or opaque."""
-DARK = "dark background"
+DARK_BACKGROUND = "dark background"
 """Internal choice: detect the encoding, but assume a dark background."""
 FRAMES = 24
 """Number of files to examine."""
-NUMBERS = 31
+MAX_OBJECT_ID = 31
 """Up to this maximum, levels are object numbers, as no soft mask is so dark."""
-CENTRES = 64
+MAX_CENTRES = 64
 """Maximum number of colours that fill areas in a mask; natural images have more."""
 VOID_GREY = 220
 """Grey level of the PASCAL VOC colour for void."""
 VOC_GREYS = frozenset((38, 75, 113, 15, 53, 90, 128, 19, 57, 94, 133, 34, 72, 109, 147))
 """Grey levels of the PASCAL VOC colours for void and for the first 15 objects."""
-FEW = 0.001
+MIN_USUAL_FOREGROUND = 0.001
 """Foreground fraction below which a warning is shown."""
-MANY = 0.6
+MAX_USUAL_FOREGROUND = 0.6
 """Foreground fraction above which a warning is shown."""
 MAX_MISSED_SHARE = 0.1
 """Largest fraction of the examined files in which the detected encoding may miss the object."""
@@ -64,7 +71,7 @@ class Survey:
 
     reading: Reading
     foreground: float
-    """Mean share of foreground pixels."""
+    """Mean fraction of foreground pixels."""
     frames: int
     """Number of examined files."""
     exact: bool
@@ -74,9 +81,9 @@ class Survey:
 
 
 def say(name: str, surveys: Sequence[Survey], reporter: Reporter, what: str = "masks") -> None:
-    """Report how the masks of data set `name` are read, and their share of foreground.
+    """Report how the masks of dataset `name` are read, and their fraction of foreground.
 
-    `surveys` are the surveys of the data set or of its videos. An unusual share is a warning.
+    `surveys` are the surveys of the dataset or of its videos. An unusual share is a warning.
     """
     if not surveys:
         return
@@ -85,7 +92,7 @@ def say(name: str, surveys: Sequence[Survey], reporter: Reporter, what: str = "m
     about = "" if all(part.exact for part in surveys) else "about "
     words = f"{about}{share * 100:.{0 if share >= 0.01 else 2}f} % foreground"
     text = f"{name}: {what}: {', '.join(encodings)}, {words if share else 'all empty'}"
-    if FEW <= share <= MANY:
+    if MIN_USUAL_FOREGROUND <= share <= MAX_USUAL_FOREGROUND:
         reporter.say(text)
     else:
         mask_remedy = "use vsodpipe manifest --masks-as"
@@ -122,91 +129,101 @@ def survey(
     frames: int = FRAMES,
     pictures: Sequence[str | Path] = (),
 ) -> Survey:
-    """Detect how the masks in `files`, of one data set or video, are encoded.
+    """Detect how the masks in `files`, of one dataset or video, are encoded.
 
-    `choice` (one of CHOICES) settles ambiguities. The `expected` reading is used unless it finds no
-    foreground in files that are not empty. `official` data sets have a dark background. `maps` are
-    predictions, with probabilities as grey levels and no void. `pictures` are the frames of the
-    files, if known: masks may be cut-outs from them. Up to `frames` files are examined,
-    and four times as many if these are all empty. Raises DataError if the encoding is ambiguous or
-    differs between files, and for images that are not masks.
+    `choice` (one of CHOICES) settles ambiguities. The `expected` encoding is used unless it finds
+    no foreground in files that are not empty. `official` datasets have a dark background. `maps`
+    are predictions, with probabilities as grey levels and no void. `pictures` are the frames of the
+    files, if known: masks may be cut-outs from them. Up to `frames` files are examined, and four
+    times as many if these are all empty. Raises DataError if the encoding is ambiguous or differs
+    between files, and for images that are not masks.
     """
-    check(choice)
+    check_choice(choice)
     if not files:
         return Survey(PLAIN, 0.0, 0, True)
-    stats = [look(file) for file in images.spaced(files, frames)]
+    stats = [compute_stats(file) for file in images.spaced(files, frames)]
     if len(stats) < len(files) and all(len(file.values.codes) == 1 for file in stats):
-        stats = [look(file) for file in images.spaced(files, 4 * frames)]
-    is_expected = expected is not None and choice is None and not _lost(stats, expected)
+        stats = [compute_stats(file) for file in images.spaced(files, 4 * frames)]
+    is_expected = (
+        expected is not None and choice is None and not _find_missed_files(stats, expected)
+    )
     encoding = expected or PLAIN
     objects = 0
     # masks have few values
-    is_varied = any(len(file.values.codes) > mask_values.COLOURS for file in stats)
+    is_varied = any(len(file.values.codes) > mask_values.MAX_MASK_COLOURS for file in stats)
     may_be_cut = pictures and choice is None and is_varied
-    if not is_expected and may_be_cut and (cut := mask_values.cut_out(files, pictures)):
+    if not is_expected and may_be_cut and (cut := mask_values.detect_cut_outs(files, pictures)):
         encoding = cut
         if cut_outs.is_lossy(cut):
             cut_outs.check_readable(files, pictures, cut)
     elif not is_expected:
         try:
-            encoding, objects = _meant(stats, choice or (DARK if official else None), maps)
+            encoding, objects = _detect_encoding(
+                stats, choice or (DARK_BACKGROUND if official else None), maps
+            )
         except UnclearMasksError as error:
             raise UnclearMasksError(f"{Path(files[0]).parent}: the masks {error}") from error
         if not (choice or maps):
             _check_one_encoding(stats, encoding)
-    return _surveyed(encoding, stats, len(files), objects)
+    return _summarise_survey(encoding, stats, len(files), objects)
 
 
-def _check_one_encoding(stats: Sequence[Look], encoding: Reading) -> None:
+def _check_one_encoding(stats: Sequence[MaskStats], encoding: Reading) -> None:
     """Raise UnclearMasksError if `encoding` misses the object in many files."""
-    missed = _lost(stats, encoding)
+    missed = _find_missed_files(stats, encoding)
     if len(missed) > MAX_MISSED_SHARE * len(stats):
-        kind = described(*_meant(missed[:1], "white", False))
+        kind = described(*_detect_encoding(missed[:1], "white", False))
         raise UnclearMasksError(
             f"{missed[0].file}: this mask is {kind}, but others are {described(encoding)}. "
-            "Import each kind as its own data set: vsodpipe import --own"
+            "Import each kind as its own dataset: vsodpipe import --own"
         )
 
 
 def measure(files: Sequence[str | Path], encoding: Reading) -> Survey:
     """Return the survey of `files` with a known `encoding`."""
-    stats = [look(file) for file in images.spaced(files, FRAMES)]
-    codes = merged([file.get_histogram(encoding.by) for file in stats]).codes
-    inside = masks.of_values(codes, encoding) > masks.CUT
+    stats = [compute_stats(file) for file in images.spaced(files, FRAMES)]
+    codes = merge_histograms([file.get_histogram(encoding.by) for file in stats]).codes
+    inside = masks.values_to_levels(codes, encoding) > masks.CUT
     objects = int(inside.sum()) if encoding.foreground is None else 0
-    return _surveyed(encoding, stats, len(files), objects)
+    return _summarise_survey(encoding, stats, len(files), objects)
 
 
-def _surveyed(encoding: Reading, stats: Sequence[Look], total: int, objects: int) -> Survey:
+def _summarise_survey(
+    encoding: Reading, stats: Sequence[MaskStats], total: int, objects: int
+) -> Survey:
     share = float(np.mean([file.measure_foreground(encoding) for file in stats]))
     return Survey(encoding, share, len(stats), len(stats) == total, objects)
 
 
-def check(choice: str | None) -> None:
+def check_choice(choice: str | None) -> None:
     """Raise UsageError unless `choice` is a value of `--masks-as`."""
     if choice is not None and choice not in CHOICES:
         raise UsageError(f"--masks-as {choice}: expected one of {', '.join(CHOICES)}.")
 
 
-def _meant(stats: Sequence[Look], choice: str | None, maps: bool) -> tuple[Reading, int]:
-    """Return the reading of the files, and the number of different objects."""
-    alpha = merged([file.get_histogram("alpha") for file in stats])
+def _detect_encoding(
+    stats: Sequence[MaskStats], choice: str | None, maps: bool
+) -> tuple[Reading, int]:
+    """Return the encoding of the files, and the number of different objects."""
+    alpha = merge_histograms([file.get_histogram("alpha") for file in stats])
     in_alpha = len(alpha.codes) > 1 and not any(file.has_opaque_mask for file in stats)
-    by_alpha = choice == "alpha" or (choice in (None, DARK) and in_alpha)
+    by_alpha = choice == "alpha" or (choice in (None, DARK_BACKGROUND) and in_alpha)
     if maps:
-        return _of_maps(stats, by_alpha)
+        return _detect_map_encoding(stats, by_alpha)
     if by_alpha:
-        return _by_level("alpha", stats, None)
+        return _detect_level_encoding("alpha", stats, None)
     if any(file.is_coloured for file in stats):
-        return _by_colour(stats, choice)
-    return _by_level("grey", stats, choice)
+        return _detect_colour_encoding(stats, choice)
+    return _detect_level_encoding("grey", stats, choice)
 
 
-def _of_maps(stats: Sequence[Look], by_alpha: bool) -> tuple[Reading, int]:
-    """Return the reading of predictions: probabilities, unless they must be object numbers."""
+def _detect_map_encoding(stats: Sequence[MaskStats], by_alpha: bool) -> tuple[Reading, int]:
+    """Return the encoding of predictions: probabilities, unless they must be object numbers."""
     if not by_alpha and any(file.is_coloured for file in stats):
-        merged_table = merged([file.get_histogram("colour") for file in stats])
-        is_image = _is_mixed(merged_table) or _is_crowded(merged_table, _centres(merged_table))
+        merged_table = merge_histograms([file.get_histogram("colour") for file in stats])
+        is_image = _is_mixed(merged_table) or _is_crowded(
+            merged_table, _find_colour_centres(merged_table)
+        )
         if is_image or 0 not in merged_table.codes:  # a colour map such as viridis has no black
             coloured = next(file.file for file in stats if file.is_coloured)
             raise DataError(
@@ -215,17 +232,17 @@ def _of_maps(stats: Sequence[Look], by_alpha: bool) -> tuple[Reading, int]:
             )
         return Reading("colour"), int((merged_table.codes != 0).sum())
     by: Literal["grey", "alpha"] = "alpha" if by_alpha else "grey"
-    merged_table = merged([file.get_histogram(by) for file in stats])
+    merged_table = merge_histograms([file.get_histogram(by) for file in stats])
     high = int(merged_table.codes[-1])
     # maps with little saliency are dim too, but these levels are not object numbers
     are_numbers = high == 1 or by_alpha or any(file.has_steps for file in stats)
-    if 0 < high <= NUMBERS and are_numbers and _in_areas(merged_table):
+    if 0 < high <= MAX_OBJECT_ID and are_numbers and _fills_areas(merged_table):
         return Reading(by), len(merged_table.codes) - 1
     is_binary = len(merged_table.codes) == 2 and merged_table.codes[0] == 0 and high <= masks.CUT
     return Reading(by, 0, high if is_binary else 255 if high <= 255 else 2**16 - 1), 0
 
 
-def _in_areas(table: Table) -> bool:
+def _fills_areas(table: Histogram) -> bool:
     """Return whether the levels between lowest and highest fill areas, and are thus objects.
 
     Soft edges and noise are thin lines.
@@ -234,53 +251,55 @@ def _in_areas(table: Table) -> bool:
     return bool(table.interior[between].sum() >= MIN_INTERIOR_SHARE * table.pixels[between].sum())
 
 
-def _by_level(
-    by: Literal["grey", "alpha"], stats: Sequence[Look], choice: str | None
+def _detect_level_encoding(
+    by: Literal["grey", "alpha"], stats: Sequence[MaskStats], choice: str | None
 ) -> tuple[Reading, int]:
-    """Return the reading of grey or alpha masks, and the number of objects (0 if unknown)."""
+    """Return the encoding of grey or alpha masks, and the number of objects (0 if unknown)."""
     tables = [file.get_histogram(by) for file in stats]
-    merged_table = merged(tables)
+    merged_table = merge_histograms(tables)
     low, high = int(merged_table.codes[0]), int(merged_table.codes[-1])
     if low == high:  # all empty, or all full
         return Reading(by, 0, low or 255), 0
-    if choice in (None, DARK) and (photo := _photograph(stats, tables)):
+    if choice in (None, DARK_BACKGROUND) and (photo := _find_natural_image(stats, tables)):
         raise DataError(
             f"{photo.file}: looks like a photograph, not a mask. Check the folder of masks. If it "
             "is a mask, use --masks-as white."
         )
-    if choice in (None, DARK, "objects"):
+    if choice in (None, DARK_BACKGROUND, "objects"):
         if not _is_mixed(merged_table):
             is_voc = set(merged_table.codes.tolist()) - {0, VOID_GREY} <= VOC_GREYS
-            has_several = len(merged_table.codes) > 2 and _in_areas(merged_table)
+            has_several = len(merged_table.codes) > 2 and _fills_areas(merged_table)
             has_several = has_several or any(file.is_numbered for file in stats)
-            if choice == "objects" or high <= NUMBERS or is_voc or has_several:
-                return _numbers(by, tables, choice)
+            if choice == "objects" or high <= MAX_OBJECT_ID or is_voc or has_several:
+                return _detect_id_encoding(by, tables, choice)
         elif high <= 255:
-            centres = _centres(merged_table)
+            centres = _find_colour_centres(merged_table)
             if len(centres) > 2:
                 return _detect_soft_objects(by, tables, centres, choice)
-    if low <= NEAR and 255 - NEAR <= high <= 255:
+    if low <= NOISE_LEVELS and 255 - NOISE_LEVELS <= high <= 255:
         low, high = 0, 255
     halves = [t.regroup(np.where(t.codes * 2 > low + high, high, low)) for t in tables]
-    background = _ground(halves, low, choice)
+    background = _find_background(halves, low, choice)
     return Reading(by, background, low + high - background), 0
 
 
 def _detect_soft_objects(
     by: Literal["grey", "alpha"],
-    tables: Sequence[Table],
+    tables: Sequence[Histogram],
     centres: NDArray[np.int64],
     choice: str | None,
 ) -> tuple[Reading, int]:
-    """Return the reading and the number of objects with soft edges around the levels `centres`."""
-    tables = [table.regroup(_nearest(table.codes, centres)) for table in tables]
-    background = _ground(tables, int(centres.min()), choice)
+    """Return the encoding and the number of objects with soft edges around the levels `centres`."""
+    tables = [table.regroup(_snap_to_centres(table.codes, centres)) for table in tables]
+    background = _find_background(tables, int(centres.min()), choice)
     objects = set(centres.tolist()) - {background}
     nearest = min(objects, key=lambda level: abs(level - background))
     return Reading(by, background, nearest), len(objects)
 
 
-def _photograph(stats: Sequence[Look], tables: Sequence[Table]) -> Look | None:
+def _find_natural_image(
+    stats: Sequence[MaskStats], tables: Sequence[Histogram]
+) -> MaskStats | None:
     """Return the first file that looks like a natural image, None if there is none.
 
     Masks have uniform areas, and most pixels of soft or noisy ones are near their two levels.
@@ -296,17 +315,17 @@ def _photograph(stats: Sequence[Look], tables: Sequence[Table]) -> Look | None:
     return None
 
 
-def _numbers(
-    by: Literal["grey", "alpha"], tables: Sequence[Table], choice: str | None
+def _detect_id_encoding(
+    by: Literal["grey", "alpha"], tables: Sequence[Histogram], choice: str | None
 ) -> tuple[Reading, int]:
-    """Return the reading of masks whose levels are object IDs, and the number of objects."""
-    merged_table = merged(tables)
-    background = _ground(tables, int(merged_table.codes[0]), choice)
+    """Return the encoding of masks whose levels are object IDs, and the number of objects."""
+    merged_table = merge_histograms(tables)
+    background = _find_background(tables, int(merged_table.codes[0]), choice)
     objects = set(merged_table.codes.tolist()) - {background}
     void = None
     if choice != "objects":
         last = 2**16 - 1 if 2**16 - 1 in objects else 255
-        if objects - {last} and max(objects - {last}) <= NUMBERS:
+        if objects - {last} and max(objects - {last}) <= MAX_OBJECT_ID:
             void = last
         elif objects - {VOID_GREY} and objects - {VOID_GREY} <= VOC_GREYS:
             void = VOID_GREY
@@ -315,54 +334,58 @@ def _numbers(
     )
 
 
-def _by_colour(stats: Sequence[Look], choice: str | None) -> tuple[Reading, int]:
-    """Return the reading of colour masks, and the number of objects."""
+def _detect_colour_encoding(stats: Sequence[MaskStats], choice: str | None) -> tuple[Reading, int]:
+    """Return the encoding of colour masks, and the number of objects."""
     tables = [file.get_histogram("colour") for file in stats]
-    merged_table = shades = merged(tables)
-    centres = _centres(merged_table)
+    merged_table = shades = merge_histograms(tables)
+    centres = _find_colour_centres(merged_table)
     is_mixed = _is_mixed(merged_table) or _is_crowded(merged_table, centres)
     if is_mixed:
-        if not 0 < len(centres) <= CENTRES:
-            raise _many_colours(stats)
-        tables = [t.regroup(_nearest(t.codes, centres)) for t in tables]
-        merged_table = merged(tables)
-    background = _ground(tables, 0, choice)
+        if not 0 < len(centres) <= MAX_CENTRES:
+            raise _make_natural_image_error(stats)
+        tables = [t.regroup(_snap_to_centres(t.codes, centres)) for t in tables]
+        merged_table = merge_histograms(tables)
+    background = _find_background(tables, 0, choice)
     # the background of a mask has one colour, that of a natural image many
     has_flat_background = (
         shades.pixels[shades.codes == background].sum() > MIN_BACKGROUND_SHARE * shades.pixels.sum()
     )
-    if is_mixed and choice in (None, DARK) and not has_flat_background:
-        raise _many_colours(stats)
+    if is_mixed and choice in (None, DARK_BACKGROUND) and not has_flat_background:
+        raise _make_natural_image_error(stats)
     objects = set(merged_table.codes.tolist()) - {background}
     void = None
     if choice != "objects":
         numbers = frozenset[int]().union(*(file.numbers for file in stats)) - {0, 255}
         last = max(file.last for file in stats)
-        void = last if last and numbers and max(numbers) <= NUMBERS else VOID
+        void = last if last and numbers and max(numbers) <= MAX_OBJECT_ID else VOID
         void = void if objects - {void} and void != background else None
     objects -= {void}
-    nearest = min(objects, key=lambda c: int(masks.distance(np.array(c), background)), default=None)
+    nearest = min(
+        objects,
+        key=lambda c: int(masks.compute_colour_distance(np.array(c), background)),
+        default=None,
+    )
     return Reading("colour", background, nearest if is_mixed else None, void), len(objects)
 
 
-def _many_colours(stats: Sequence[Look]) -> DataError:
+def _make_natural_image_error(stats: Sequence[MaskStats]) -> DataError:
     return DataError(
         f"{stats[0].file}: looks like a photograph, not a mask. Check the folder of masks."
     )
 
 
-def _is_mixed(table: Table) -> bool:
+def _is_mixed(table: Histogram) -> bool:
     """Return whether most colours are only in thin lines, from soft edges or compression."""
     thin = int((table.interior < MAX_THIN_INTERIOR_SHARE * table.pixels).sum())
     return thin > max(3, len(table.codes) - thin)
 
 
-def _is_crowded(table: Table, centres: NDArray[np.int64]) -> bool:
+def _is_crowded(table: Histogram, centres: NDArray[np.int64]) -> bool:
     """Return whether many colours are nearly equal, as in natural images and after compression."""
     return len(table.codes) > 4 * len(centres) + 4
 
 
-def _centres(table: Table) -> NDArray[np.int64]:
+def _find_colour_centres(table: Histogram) -> NDArray[np.int64]:
     """Return the clearly different colours that fill areas, largest area first."""
     order = np.argsort(-table.interior)
     order = order[table.interior[order] > 0]
@@ -370,8 +393,8 @@ def _centres(table: Table) -> NDArray[np.int64]:
     inner = table.interior[order]
     least = MIN_CENTRE_SHARE * inner.sum()
     centres: list[int] = []
-    while len(codes) and len(centres) <= CENTRES:
-        far = masks.distance(codes, int(codes[0])) > 2 * NEAR
+    while len(codes) and len(centres) <= MAX_CENTRES:
+        far = masks.compute_colour_distance(codes, int(codes[0])) > 2 * NOISE_LEVELS
         if inner[~far].sum() > least:
             centres.append(int(codes[0]))
         codes = codes[far]
@@ -379,24 +402,26 @@ def _centres(table: Table) -> NDArray[np.int64]:
     return np.array(centres, np.int64)
 
 
-def _nearest(codes: NDArray[np.int64], centres: NDArray[np.int64]) -> NDArray[np.int64]:
+def _snap_to_centres(codes: NDArray[np.int64], centres: NDArray[np.int64]) -> NDArray[np.int64]:
     """Return the nearest of the colours `centres` for each of `codes`."""
-    return centres[np.argmin([masks.distance(codes, int(centre)) for centre in centres], axis=0)]
+    return centres[
+        np.argmin([masks.compute_colour_distance(codes, int(centre)) for centre in centres], axis=0)
+    ]
 
 
-def _ground(tables: Sequence[Table], default: int, choice: str | None) -> int:
+def _find_background(tables: Sequence[Histogram], default: int, choice: str | None) -> int:
     """Return the value of the background: `default`, unless another one fills the image borders.
 
     Raises UnclearMasksError if the borders are ambiguous.
     """
-    merged_table = merged(tables)
+    merged_table = merge_histograms(tables)
     rest = (merged_table.codes != default) & (merged_table.codes != VOID)
-    if choice in ("white", DARK) or not rest.any():
+    if choice in ("white", DARK_BACKGROUND) or not rest.any():
         return default
     lighter = int(merged_table.codes[rest][np.argmax(merged_table.border[rest])])
     if choice == "black":
         return lighter
-    border_shares = [_around(table, default, lighter) for table in tables]
+    border_shares = [_measure_border_share(table, default, lighter) for table in tables]
     if default not in merged_table.codes:
         return lighter if np.mean([share for share, _ in border_shares]) > 0.5 else default
     both = [share for share, is_both in border_shares if is_both]
@@ -414,14 +439,14 @@ def _ground(tables: Sequence[Table], default: int, choice: str | None) -> int:
     return lighter if light_vote > 0.75 else default
 
 
-def _around(table: Table, default: int, other: int) -> tuple[float, bool]:
-    """Return the share of `other` at the border, and whether the image has both values."""
+def _measure_border_share(table: Histogram, default: int, other: int) -> tuple[float, bool]:
+    """Return the fraction of `other` at the border, and whether the image has both values."""
     least = min(table.pixels[table.codes == code].sum() for code in (default, other))
     at_border = table.border[table.codes == other].sum() / table.border.sum()
-    return float(at_border), least > FEW * table.pixels.sum()
+    return float(at_border), least > MIN_USUAL_FOREGROUND * table.pixels.sum()
 
 
-def _lost(stats: Sequence[Look], encoding: Reading) -> list[Look]:
+def _find_missed_files(stats: Sequence[MaskStats], encoding: Reading) -> list[MaskStats]:
     """Return the files with an object in which `encoding` finds no foreground."""
     with_objects = [file for file in stats if 1 < len(file.get_histogram(encoding.by).codes) <= 4]
     without_void = [f for f in with_objects if not (f.is_coloured and VOID in f.values.codes)]

@@ -15,17 +15,17 @@ from vsodpipe.datasets import masks
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 
-NEAR = 16
+NOISE_LEVELS = 16
 """Differences up to this many levels may come from compression."""
 VOID = 0xE0E0C0
 """The colour of void (255) in the palette of PASCAL VOC, which DAVIS also uses."""
-CLOSE = 24
+CUT_OUT_NOISE_LEVELS = 24
 """Largest difference between a cut-out and its frame, as the cut-out is compressed once more."""
-EDGE = 0x202020
+CUT_OUT_CONTRAST = 0x202020
 """In cut-outs, difference of the foreground from the background; what is nearer is noise."""
-COMPARED = 6
+CUT_OUT_SAMPLE_SIZE = 6
 """Number of cut-outs to compare with their frames."""
-COLOURS = 32
+MAX_MASK_COLOURS = 32
 """A cut-out of a natural image has more distinct colours than this, a mask fewer."""
 MIN_EXPLAINED_SHARE = 0.98
 """Fraction of a cut-out's pixels that must equal the frame or the background colour."""
@@ -37,7 +37,7 @@ MIN_STEP_SHARE = 0.1
 """Fraction of the edge pixels that must be next to 0 for `has_steps`."""
 
 
-class Table(NamedTuple):
+class Histogram(NamedTuple):
     """A histogram: the n distinct values of an image, and their pixel counts; all are (n,)."""
 
     codes: NDArray[np.int64]
@@ -47,23 +47,23 @@ class Table(NamedTuple):
     border: NDArray[np.float64]
     """Number of pixels at the border of the image."""
 
-    def regroup(self, codes: NDArray[Any]) -> Table:
+    def regroup(self, codes: NDArray[Any]) -> Histogram:
         """Replace the values by `codes` (n,), and merge equal ones."""
         unique, inverse = np.unique(codes, return_inverse=True)
         counts = (np.bincount(inverse, column, len(unique)) for column in self[1:])
-        return Table(unique, *(column.astype(np.float64) for column in counts))
+        return Histogram(unique, *(column.astype(np.float64) for column in counts))
 
 
 @dataclass(frozen=True, slots=True)
-class Look:
+class MaskStats:
     """Statistics of one file."""
 
     file: str
     is_coloured: bool
     is_numbered: bool
     """Whether it has a palette in which colours repeat, so that only the numbers matter."""
-    values: Table
-    alpha: Table | None
+    values: Histogram
+    alpha: Histogram | None
     has_opaque_mask: bool
     """Whether the mask is in the colours, not in alpha: the opaque part has both background
     (black or void) and other values."""
@@ -74,46 +74,46 @@ class Look:
     last: int
     """Colour of palette entry 255, if used."""
 
-    def get_histogram(self, by: str) -> Table:
-        """Return the histogram of the values that a reading `by` grey, alpha or colour compares."""
+    def get_histogram(self, by: str) -> Histogram:
+        """Return the histogram of the grey levels, alpha levels or colours, as `by` says."""
         if by == "alpha":
             opaque = np.array([255])
             return self.alpha or self.values.regroup(
                 np.broadcast_to(opaque, self.values.codes.shape)
             )
         if by == "grey" and self.is_coloured:
-            return self.values.regroup(masks.grey_of(self.values.codes))
+            return self.values.regroup(masks.colours_to_grey(self.values.codes))
         if by == "colour" and not self.is_coloured:
             return self.values.regroup(np.minimum(self.values.codes, 255) * 0x010101)
         return self.values
 
     def measure_foreground(self, encoding: masks.Reading) -> float:
-        """Return the share of foreground pixels."""
+        """Return the fraction of foreground pixels."""
         table = self.get_histogram(encoding.by)
-        inside = masks.of_values(table.codes, encoding) > masks.CUT
+        inside = masks.values_to_levels(table.codes, encoding) > masks.CUT
         return float(table.pixels[inside].sum() / table.pixels.sum())
 
 
-def look(file: str | Path) -> Look:
+def compute_stats(file: str | Path) -> MaskStats:
     """Read a mask file and return its statistics."""
     pixels = masks.pixels(file, read_bytes(file))
     is_coloured = _is_coloured(pixels)
     plane, codes = _index_values(pixels, is_coloured)
     if is_coloured and pixels.index is None:  # compression adds noise to a colour image
-        interior = _calm(pixels.values, NEAR)
+        interior = _find_interior(pixels.values, NOISE_LEVELS)
     else:
-        interior = _calm(plane, 0)
-    table = _count(plane, codes, interior)
+        interior = _find_interior(plane, 0)
+    table = _build_histogram(plane, codes, interior)
     alpha = None
     has_opaque_mask = False
     if pixels.alpha is not None:
         opacity = pixels.alpha if pixels.index is None else pixels.alpha[pixels.index]
-        alpha = _count(opacity, np.arange(256), _calm(opacity, 0))
+        alpha = _build_histogram(opacity, np.arange(256), _find_interior(opacity, 0))
         opaque = np.bincount(plane[opacity > masks.CUT], minlength=len(codes))
         opaque_background = opaque[np.isin(codes, (0, VOID))].sum()
         has_opaque_mask = len(table.codes) <= 256 and bool(0 < opaque_background < opaque.sum())
     used = frozenset(np.unique(plane).tolist()) if pixels.index is not None else frozenset()
-    return Look(
+    return MaskStats(
         file=str(file),
         is_coloured=is_coloured,
         is_numbered=pixels.index is not None and not pixels.is_rgb,
@@ -122,7 +122,7 @@ def look(file: str | Path) -> Look:
         has_opaque_mask=has_opaque_mask,
         has_steps=not is_coloured and _has_steps(plane, interior),
         numbers=used,
-        last=int(masks.values_for(pixels, "colour")[255]) if 255 in used else 0,
+        last=int(masks.extract_values(pixels, "colour")[255]) if 255 in used else 0,
     )
 
 
@@ -133,12 +133,12 @@ def _is_coloured(pixels: masks.Pixels) -> bool:
     values = pixels.values
     colours = values if pixels.index is None else values[None, np.unique(pixels.index)]
     red, *others = (np.ascontiguousarray(colours[..., channel]) for channel in range(3))
-    return any(int(cv2.absdiff(red, other).max()) > NEAR for other in others)
+    return any(int(cv2.absdiff(red, other).max()) > NOISE_LEVELS for other in others)
 
 
 def _index_values(pixels: masks.Pixels, is_coloured: bool) -> tuple[NDArray[Any], NDArray[Any]]:
     """Return a plane (H, W) and `codes`, so that n in the plane stands for the value `codes[n]`."""
-    values = masks.values_for(pixels, "colour" if is_coloured else "grey")
+    values = masks.extract_values(pixels, "colour" if is_coloured else "grey")
     if pixels.index is not None:
         return pixels.index, values
     if not is_coloured:
@@ -157,7 +157,7 @@ def _has_steps(plane: NDArray[Any], interior: NDArray[np.bool_]) -> bool:
     return bool((edge & is_next_to_zero).sum() > MIN_STEP_SHARE * edge.sum())
 
 
-def _calm(image: NDArray[Any], noise: int) -> NDArray[np.bool_]:
+def _find_interior(image: NDArray[Any], noise: int) -> NDArray[np.bool_]:
     """Return where pixels differ from their neighbours by at most `noise`, bool (H, W)."""
     kernel = np.ones((3, 3), np.uint8)
     spread = np.atleast_3d(cv2.dilate(image, kernel) - cv2.erode(image, kernel))
@@ -165,27 +165,31 @@ def _calm(image: NDArray[Any], noise: int) -> NDArray[np.bool_]:
     return interior
 
 
-def _count(plane: NDArray[Any], codes: NDArray[Any], inner: NDArray[np.bool_]) -> Table:
+def _build_histogram(
+    plane: NDArray[Any], codes: NDArray[Any], inner: NDArray[np.bool_]
+) -> Histogram:
     """Return the table of `plane` (H, W), in which n stands for the value `codes[n]`."""
     border = np.concatenate([plane[0], plane[-1], plane[1:-1, 0], plane[1:-1, -1]])
     parts = (plane.reshape(-1), plane[inner], border)
     counts = [np.bincount(part, minlength=len(codes)).astype(np.float64) for part in parts]
     used = counts[0] > 0
-    table = Table(codes[used].astype(np.int64), *(column[used] for column in counts))
+    table = Histogram(codes[used].astype(np.int64), *(column[used] for column in counts))
     return table.regroup(table.codes)
 
 
-def merged(tables: Sequence[Table]) -> Table:
+def merge_histograms(tables: Sequence[Histogram]) -> Histogram:
     """Return the table of several images."""
     codes, *counts = (np.concatenate(column) for column in zip(*tables, strict=True))
-    return Table(codes, *counts).regroup(codes)
+    return Histogram(codes, *counts).regroup(codes)
 
 
-def cut_out(files: Sequence[str | Path], frames: Sequence[str | Path]) -> masks.Reading | None:
+def detect_cut_outs(
+    files: Sequence[str | Path], frames: Sequence[str | Path]
+) -> masks.Reading | None:
     """Return how to read `files` if they are cut-outs from `frames`, None if they are not."""
     is_lossy = str(files[0]).lower().endswith((*images.JPEG_SUFFIXES, ".webp"))
     backgrounds = set()
-    sample = slice(None, None, -(-len(files) // COMPARED))
+    sample = slice(None, None, -(-len(files) // CUT_OUT_SAMPLE_SIZE))
     for file, frame in list(zip(files, frames, strict=True))[sample]:
         candidate = images.read_image(file)
         frame_image = images.read_image(frame)
@@ -199,20 +203,22 @@ def cut_out(files: Sequence[str | Path], frames: Sequence[str | Path]) -> masks.
             frame_image = np.clip(
                 candidate, frame_image.min(axis=2)[..., None], frame_image.max(axis=2)[..., None]
             )
-        is_equal = np.abs(candidate.astype(np.int16) - frame_image).max(axis=2) <= CLOSE
-        codes = masks.values_for(masks.Pixels(candidate), "colour")
+        is_equal = (
+            np.abs(candidate.astype(np.int16) - frame_image).max(axis=2) <= CUT_OUT_NOISE_LEVELS
+        )
+        codes = masks.extract_values(masks.Pixels(candidate), "colour")
         surroundings = codes[~is_equal]
         if not len(surroundings):
             return None
         colours, counts = np.unique(surroundings, return_counts=True)
         background = int(colours[np.argmax(counts)])
-        is_background = masks.distance(codes, background) <= CLOSE
+        is_background = masks.compute_colour_distance(codes, background) <= CUT_OUT_NOISE_LEVELS
         if is_lossy:  # compression spares the brightness more than the colours
             brightness = (
                 cv2.cvtColor(image, cv2.COLOR_RGB2GRAY) for image in (candidate, frame_image)
             )
-            is_equal = cv2.absdiff(*brightness) <= CLOSE
-        is_mask = len(np.unique(codes[~is_background])) < COLOURS
+            is_equal = cv2.absdiff(*brightness) <= CUT_OUT_NOISE_LEVELS
+        is_mask = len(np.unique(codes[~is_background])) < MAX_MASK_COLOURS
         min_explained = MIN_EXPLAINED_SHARE_LOSSY if is_lossy else MIN_EXPLAINED_SHARE
         if is_mask or np.mean(is_equal | is_background) < min_explained:
             return None
@@ -222,4 +228,4 @@ def cut_out(files: Sequence[str | Path], frames: Sequence[str | Path]) -> masks.
     if len(backgrounds) != 1:
         return None
     (background,) = backgrounds
-    return masks.Reading("colour", background, background ^ EDGE if is_lossy else None)
+    return masks.Reading("colour", background, background ^ CUT_OUT_CONTRAST if is_lossy else None)

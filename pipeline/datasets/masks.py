@@ -1,11 +1,11 @@
 """Read mask files in any common encoding.
 
-    reading = mask_survey.survey(files).reading      detected once, from several frames
-    mask = masks.read(file, reading)                 bool (H, W), True on the object
+    encoding = mask_survey.survey_masks(files).reading     detected once, from several frames
+    mask = masks.read_mask(file, encoding)                 bool (H, W), True on the object
 
 Masks are stored as black and white, as 0 and 1, as numbers or colours of objects, or in the alpha
 channel. A single file does not show which (255 may be an object or void), so the encoding is
-detected for a whole data set, saved in its manifest, and used by all commands.
+detected for a whole dataset, saved in its manifest, and used by all commands.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from vsodpipe.io.files import read_bytes
 CUT = 128
 """Levels above this are foreground."""
 
-_TEXT = re.compile(
+_ENCODING_TEXT = re.compile(
     r"(grey|alpha|colour) background=(\w{1,6})(?: foreground=(\w{1,6}))?(?: void=(\w{1,6}))?"
 )
 
@@ -37,7 +37,7 @@ Kind = Literal["grey", "alpha", "colour"]
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """How the masks of a data set are encoded.
+    """How the masks of a dataset are encoded.
 
     Values are grey levels, levels of the alpha channel, or colours as 0xRRGGBB.
     """
@@ -60,7 +60,7 @@ class Reading:
     @classmethod
     def parse(cls, text: str) -> Reading:
         """Parse the output of `str`. Raises ValueError for any other text."""
-        match = _TEXT.fullmatch(text)
+        match = _ENCODING_TEXT.fullmatch(text)
         if match is None:
             raise ValueError("expected a mask encoding, such as: grey background=0 void=255")
         by, *values = match.groups()
@@ -75,7 +75,7 @@ class Reading:
 
 
 PLAIN = Reading("grey", 0, 255)
-"""White on black, possibly with soft edges: the most common encoding, and the one vsodpipe writes."""
+"""White on black, possibly with soft edges: the most common encoding, which vsodpipe writes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,7 +101,7 @@ def read(path: str | Path, encoding: Reading) -> NDArray[np.bool_]:
 
 
 def decode(path: str | Path, data: bytes, encoding: Reading) -> NDArray[np.bool_]:
-    """Return the foreground in `data`, the content of `path`; see `read`."""
+    """Return the foreground in `data`, the content of `path`; see `read_mask`."""
     return levels(pixels(path, data), encoding) > CUT
 
 
@@ -111,7 +111,7 @@ def read_soft(path: str | Path, encoding: Reading) -> NDArray[np.uint8]:
 
 
 def is_plain(path: Path) -> bool:
-    """Return whether a mask with encoding `PLAIN` is stored as an 8-bit grey PNG.
+    """Return whether a mask with encoding `WHITE_ON_BLACK` is stored as an 8-bit grey PNG.
 
     Only the header is read. Raises DataError if the file is not an image.
     """
@@ -134,14 +134,14 @@ def pixels(path: str | Path, data: bytes) -> Pixels:
                 "Convert it to an 8-bit PNG."
             )
         if mode == "P":
-            return _of_palette(image)
+            return _decode_palette(image)
         if "a" in mode.lower() or "transparency" in image.info:
             rgba = np.array(image.convert("RGBA"))
             return Pixels(np.ascontiguousarray(rgba[..., :3]), rgba[..., 3].copy())
         return Pixels(np.array(image.convert("L") if mode == "1" else image))
 
 
-def _of_palette(image: Image.Image) -> Pixels:
+def _decode_palette(image: Image.Image) -> Pixels:
     index = np.array(image)
     entries = Image.frombytes("P", (256, 1), bytes(range(256)))
     entries.putpalette((image.getpalette("RGB") or [])[:768])
@@ -161,12 +161,12 @@ def _of_palette(image: Image.Image) -> Pixels:
 
 def levels(decoded: Pixels, encoding: Reading) -> NDArray[np.uint8]:
     """Return decoded pixels as uint8 (H, W), 0 on the background and 255 on the object."""
-    table = of_values(values_for(decoded, encoding.by), encoding)
+    table = values_to_levels(extract_values(decoded, encoding.by), encoding)
     return table if decoded.index is None else table[decoded.index]
 
 
-def values_for(decoded: Pixels, by: str) -> NDArray[Any]:
-    """Return the values that a reading `by` grey, alpha or colour (0xRRGGBB) compares."""
+def extract_values(decoded: Pixels, by: str) -> NDArray[Any]:
+    """Return the values that an encoding `by` grey, alpha or colour (0xRRGGBB) compares."""
     colours = decoded.values
     if by == "colour":
         if not decoded.is_rgb:
@@ -183,18 +183,18 @@ def values_for(decoded: Pixels, by: str) -> NDArray[Any]:
     return np.array(Image.fromarray(flat).convert("L")).reshape(colours.shape[:-1])
 
 
-def grey_of(colours: NDArray[Any]) -> NDArray[np.uint8]:
+def colours_to_grey(colours: NDArray[Any]) -> NDArray[np.uint8]:
     """Return the grey levels of colours 0xRRGGBB (n,)."""
     channels = np.stack([colours >> shift & 255 for shift in (16, 8, 0)], axis=-1)
     return np.array(Image.fromarray(channels[None].astype(np.uint8)).convert("L"))[0]
 
 
-def of_values(values: NDArray[Any], encoding: Reading) -> NDArray[np.uint8]:
+def values_to_levels(values: NDArray[Any], encoding: Reading) -> NDArray[np.uint8]:
     """Convert values to levels: 0 for background, 255 for foreground, others in between."""
-    return (_by_colour if encoding.by == "colour" else _by_level)(values, encoding)
+    return (_classify_colours if encoding.by == "colour" else _rescale_levels)(values, encoding)
 
 
-def _by_level(values: NDArray[Any], encoding: Reading) -> NDArray[np.uint8]:
+def _rescale_levels(values: NDArray[Any], encoding: Reading) -> NDArray[np.uint8]:
     low = encoding.background
     high = encoding.foreground
     if (low, high, encoding.void) == (0, 255, None) and values.dtype == np.uint8:
@@ -209,20 +209,20 @@ def _by_level(values: NDArray[Any], encoding: Reading) -> NDArray[np.uint8]:
     return scaled.astype(np.uint8)[values]
 
 
-def _by_colour(values: NDArray[np.int32], encoding: Reading) -> NDArray[np.uint8]:
+def _classify_colours(values: NDArray[np.int32], encoding: Reading) -> NDArray[np.uint8]:
     if encoding.foreground is None:
         inside = values != encoding.background
         if encoding.void is not None:
             inside &= values != encoding.void
     else:  # edges have mixed colours, or compression changed them
-        half = int(distance(np.array(encoding.foreground), encoding.background)) / 2
-        inside = distance(values, encoding.background) > half
+        half = int(compute_colour_distance(np.array(encoding.foreground), encoding.background)) / 2
+        inside = compute_colour_distance(values, encoding.background) > half
         if encoding.void is not None:
-            inside &= distance(values, encoding.void) > min(half, 16)
+            inside &= compute_colour_distance(values, encoding.void) > min(half, 16)
     return np.where(inside, np.uint8(255), np.uint8(0))
 
 
-def distance(colours: NDArray[Any], other: int) -> NDArray[np.int32]:
+def compute_colour_distance(colours: NDArray[Any], other: int) -> NDArray[np.int32]:
     """Return the distance of colours to another one: the largest difference of a channel."""
     largest = np.zeros(colours.shape, np.int32)
     for shift in (0, 8, 16):

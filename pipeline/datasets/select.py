@@ -1,4 +1,4 @@
-"""Find the videos that the user names: data sets, files, folders, globs and archives."""
+"""Find the videos that the user names: datasets, files, folders, globs and archives."""
 
 import glob
 import itertools
@@ -18,13 +18,13 @@ from vsodpipe.runtime.progress import Reporter
 def find(names: Sequence[str], root: Path, reporter: Reporter | None = None) -> Dataset:
     """Return the videos with these `names`, in order and without duplicates.
 
-    A name is a data set of the data root, or anything that `at_paths` takes: a file, folder, glob
-    (relative to the working folder, else to the data root) or archive, which is unpacked beside
-    itself. Videos with the same name get parts of their path in front. Raises the errors of
-    `catalogue.find` and `at_paths`.
+    A name is a dataset of the data root, or anything that `find_at_paths` takes: a file, folder,
+    glob (relative to the working folder, else to the data root) or archive, which is unpacked
+    beside itself. Videos with the same name get parts of their path in front. Raises the errors of
+    `catalogue.find` and `find_at_paths`.
     """
 
-    def is_path(name: str) -> bool:  # not a data set, or nothing that exists
+    def is_path(name: str) -> bool:  # not a dataset, or nothing that exists
         is_dataset = catalogue.is_bare(name) and (root / name).exists()
         return bool(name) and not is_dataset and (Path(name).exists() or glob.has_magic(name))
 
@@ -33,7 +33,7 @@ def find(names: Sequence[str], root: Path, reporter: Reporter | None = None) -> 
         dataset = root / name
         path = Path(name)
         if dataset.is_dir() and path.exists() and not path.samefile(dataset):
-            reporter.say(f"note: using the data set {dataset}; for the folder here, write ./{name}")
+            reporter.say(f"note: using the dataset {dataset}; for the folder here, write ./{name}")
     datasets: list[Dataset] = []
     for are_paths, group in itertools.groupby(names, is_path):
         if not are_paths:
@@ -44,13 +44,15 @@ def find(names: Sequence[str], root: Path, reporter: Reporter | None = None) -> 
             has_match = Path(name).exists() or glob.glob(name, recursive=True)
             is_there = not has_match and glob.glob(str(root / name), recursive=True)
             paths.append(str(root / name) if is_there else name)
-        datasets += at_paths(paths, reporter, lambda file: file.with_name(f"{file.name}_FILES"))
+        datasets += find_at_paths(
+            paths, reporter, lambda file: file.with_name(f"{file.name}_FILES")
+        )
     if len(datasets) == 1:
         return datasets[0]
     videos = {v.flow_folder.absolute(): (d, v) for d in datasets for v in d.videos}
     pairs = list(videos.values())
     title = names[0] if len(names) == 1 else f"{len(pairs)} videos"
-    named = zip(_distinct(pairs), pairs, strict=True)
+    named = zip(_make_unique_names(pairs), pairs, strict=True)
     return Dataset(title, datasets[0].root, tuple(replace(v, name=n) for n, (_, v) in named))
 
 
@@ -64,7 +66,7 @@ def only(dataset: Dataset, names: Sequence[str]) -> Dataset:
     return replace(dataset, videos=tuple(v for key, v in videos.items() if key in chosen))
 
 
-def _distinct(pairs: Sequence[tuple[Dataset, VideoFiles]]) -> list[str]:
+def _make_unique_names(pairs: Sequence[tuple[Dataset, VideoFiles]]) -> list[str]:
     """Return a unique name for each video, with as many parent folders as needed."""
     names = [video.name for _, video in pairs]
     places = []
@@ -95,7 +97,7 @@ def originals(paths: Sequence[Path], reporter: Reporter) -> list[Path]:
     return [path for path in paths if path not in unwanted]
 
 
-def at_paths(
+def find_at_paths(
     paths: Sequence[str | Path],
     reporter: Reporter,
     unpacked: Callable[[Path], Path],
@@ -104,13 +106,13 @@ def at_paths(
 ) -> list[Dataset]:
     """Return the videos at `paths`, with a Dataset for each file, folder or layout.
 
-    Pictures of one folder that have frame numbers are one video. Archives are unpacked to the
+    Images of one folder that have frame numbers are one video. Archives are unpacked to the
     folder `unpacked(archive)`, again with `force`. What is left out or assumed is reported. Raises
     UsageError for a glob without a match, and DataError for a path without videos.
     """
-    matches = [Path(path).absolute() for source in paths for path in _matching(str(source))]
+    matches = [Path(path).absolute() for source in paths for path in _expand_glob(str(source))]
     matches = originals(matches, reporter)
-    clips = _clips_of_pictures(matches, reporter)
+    clips = _group_images_into_clips(matches, reporter)
     for number, path in enumerate(matches):
         if path.parent in clips and path.suffix.lower() in images.IMAGE_SUFFIXES:
             matches[number] = path.parent
@@ -120,25 +122,27 @@ def at_paths(
             datasets.append(clips[path])
         elif archive.is_archive(path):
             archive.extract(path, unpacked(path), reporter, force=force)
-            datasets += _inside(unpacked(path), archive.stem(path), reporter)
+            datasets += _find_in_folder(unpacked(path), archive.stem(path), reporter)
         elif folders.is_folder(path):
-            datasets += _inside(path, path.name, reporter)
+            datasets += _find_in_folder(path, path.name, reporter)
         else:
             datasets.append(catalogue.find(str(path), path.parent))
     for video in (video for dataset in datasets for video in dataset.videos if video.frames):
         if levels := images.levels(video.frames[0].img):
-            reporter.say(f"note: {video.name}: the pictures {levels}")
+            reporter.say(f"note: {video.name}: the images {levels}")
     return datasets
 
 
-def _matching(source: str) -> list[str]:
+def _expand_glob(source: str) -> list[str]:
     """Return the path `source`, or those that match it as a glob, in natural order."""
     if Path(source).exists():
         return [source]
     if not glob.has_magic(source):
         raise DataError(f"{source}: no such file or folder. Check the path.")
     # skip results that an earlier run wrote next to the videos
-    matches = [p for p in glob.glob(source, recursive=True) if not folders.is_made(Path(p))]
+    matches = [
+        p for p in glob.glob(source, recursive=True) if not folders.is_mask_or_result(Path(p))
+    ]
     if not matches:
         raise UsageError(
             f"{source}: no video or folder matches. Check the path, and quote the glob."
@@ -146,27 +150,27 @@ def _matching(source: str) -> list[str]:
     return sorted(matches, key=images.natural_key)
 
 
-def _is_picture(path: Path) -> bool:
-    """Return whether a file is a picture with a single frame."""
+def _is_still_image(path: Path) -> bool:
+    """Return whether a file is an image with a single frame."""
     is_image = path.suffix.lower() in images.IMAGE_SUFFIXES and path.is_file()
     return is_image and not stacks.is_stack(path)
 
 
-def _clips_of_pictures(paths: Sequence[Path], reporter: Reporter) -> dict[Path, Dataset]:
-    """Return a video for each folder of which several numbered pictures are named."""
+def _group_images_into_clips(paths: Sequence[Path], reporter: Reporter) -> dict[Path, Dataset]:
+    """Return a video for each folder of which several numbered images are named."""
     chosen: dict[Path, list[Path]] = {}
-    for path in filter(_is_picture, dict.fromkeys(paths)):
+    for path in filter(_is_still_image, dict.fromkeys(paths)):
         chosen.setdefault(path.parent, []).append(path)
     clips = {}
     for folder, files in chosen.items():
         count = len(files)
         if count > 1 and len(frame_names.numbers(path.stem for path in files)) == count:
             clips[folder] = catalogue.of_frames(folder, frame_names.in_order(files), folder.name)
-            reporter.say(f"note: {folder}: {count} pictures are read as one video")
+            reporter.say(f"note: {folder}: {count} images are read as one video")
     return clips
 
 
-def _inside(folder: Path, name: str, reporter: Reporter) -> list[Dataset]:
+def _find_in_folder(folder: Path, name: str, reporter: Reporter) -> list[Dataset]:
     """Return the videos of a folder: the one whose frames it has, a known layout, or several.
 
     `name` is that of a video with its frames directly in `folder`. Raises DataError if it has none.
@@ -175,7 +179,7 @@ def _inside(folder: Path, name: str, reporter: Reporter) -> list[Dataset]:
         return [catalogue.find(str(folder), folder.parent)]
     inside = sorted(folders.entries(folder), key=lambda path: images.natural_key(path.name))
     inside = [path for path in inside if not _is_sidecar(path)]
-    stills = [path for path in inside if _is_picture(path)]
+    stills = [path for path in inside if _is_still_image(path)]
     not_videos = {*stills, *folders.copies(inside)}
     suffixes = images.VIDEO_SUFFIXES | images.IMAGE_SUFFIXES
     videos = [
@@ -184,11 +188,11 @@ def _inside(folder: Path, name: str, reporter: Reporter) -> list[Dataset]:
         if path not in not_videos and path.suffix.lower() in suffixes and path.is_file()
     ]
     clips = {path: frames for path in inside if (frames := folders.frames_of(path))}
-    named = [path for path in clips if folders.kind_of(path) == "img"]
+    named = [path for path in clips if folders.guess_kind(path) == "img"]
     frames = folder if stills else named[0] if len(named) == 1 else None
     if frames and len(folders.pictures(frames)) >= len(videos):
         chosen = {*stills, frames}
-        datasets = [_clip(frames, folder, name)]
+        datasets = [_load_clip(frames, folder, name)]
     elif catalogue.layout_of(folder):
         chosen = {*inside}
         datasets = [catalogue.find(str(folder), folder.parent, matched=False)]
@@ -196,7 +200,7 @@ def _inside(folder: Path, name: str, reporter: Reporter) -> list[Dataset]:
     elif videos or clips:
         chosen = {*videos, *clips}
         datasets = [
-            _clip(clips[path], path, path.name)
+            _load_clip(clips[path], path, path.name)
             if path in clips
             else catalogue.find(str(path), folder)
             for path in inside
@@ -205,10 +209,10 @@ def _inside(folder: Path, name: str, reporter: Reporter) -> list[Dataset]:
     else:
         subfolders = [path for path in inside if folders.is_folder(path)]
         if len(subfolders) == 1:  # as in most archives
-            return _inside(subfolders[0], subfolders[0].name, reporter)
+            return _find_in_folder(subfolders[0], subfolders[0].name, reporter)
         raise DataError(
             f"{folder}: no videos found. Expected frames, video files, or folders of frames."
-            f"{folders.conversion(folder)}"
+            f"{folders.suggest_conversion(folder)}"
         )
     if ignored := [path.name for path in inside if path not in chosen]:
         reporter.say(f"note: {folder}: left out: {few(ignored)}. Name them to use them, too.")
@@ -217,12 +221,14 @@ def _inside(folder: Path, name: str, reporter: Reporter) -> list[Dataset]:
 
 def _is_sidecar(path: Path) -> bool:
     """Return whether a file or folder comes with videos but is none: masks, flow, a document."""
-    if folders.is_made(path) or path.suffix.lower() in folders.DOCUMENTS:
+    if folders.is_mask_or_result(path) or path.suffix.lower() in folders.DOCUMENT_SUFFIXES:
         return True
-    return folders.kind_of(path) in ("flow", *folders.SIDES) and folders.is_folder(path)
+    return folders.guess_kind(path) in ("flow", *folders.AUXILIARY_KINDS) and folders.is_folder(
+        path
+    )
 
 
-def _clip(frames: Path, folder: Path, name: str) -> Dataset:
-    """Return the video called `name` in `folder`, whose pictures are in the folder `frames`."""
+def _load_clip(frames: Path, folder: Path, name: str) -> Dataset:
+    """Return the video called `name` in `folder`, whose images are in the folder `frames`."""
     (video,) = catalogue.find(str(frames), folder).videos
     return Dataset(name, folder, (replace(video, name=name),))

@@ -1,4 +1,4 @@
-"""The frames of any video: a file, a folder, or pictures in memory."""
+"""The frames of any video: a file, a folder, or images in memory."""
 
 import os
 from collections.abc import Iterable, Iterator

@@ -22,26 +22,26 @@ MAX_FILES = 5_000_000
 """Limit of entries in an archive."""
 MAX_RATIO = 100
 """Limit of unpacked to packed size; images and videos hardly compress."""
-MAX_PARTS = 32
+MAX_DEPTH = 32
 """Limit of nested folders."""
 RECORD = ".archive.json"
 """File in an unpacked folder that records its archive."""
 
 _Archive = zipfile.ZipFile | tarfile.TarFile
-_MAX_META = 2**20
+_MAX_METADATA_BYTES = 2**20
 """Bytes of a metadata header (long name, extended attributes), which tarfile reads in one piece."""
-_META = {*b"LKNxgXS"}
+_METADATA_TYPES = {*b"LKNxgXS"}
 """Types of these headers."""
 
 
-class _Header(tarfile.TarInfo):
+class _BoundedTarInfo(tarfile.TarInfo):
     """A header with bounded metadata; otherwise a small compressed file could fill the memory."""
 
     @classmethod
     def frombuf(cls, buf: bytes | bytearray, encoding: str, errors: str) -> Self:
         """Return the header in a block. Raises ReadError for more metadata than the limit."""
         header = super().frombuf(buf, encoding, errors)
-        if header.type[0] in _META and header.size > _MAX_META:
+        if header.type[0] in _METADATA_TYPES and header.size > _MAX_METADATA_BYTES:
             raise tarfile.ReadError(f"a header of {header.size} bytes")
         return header
 
@@ -65,7 +65,7 @@ def is_archive(path: Path) -> bool:
 
 def _is_tar(path: Path) -> bool:
     try:
-        tarfile.open(path, "r:*", tarinfo=_Header).close()
+        tarfile.open(path, "r:*", tarinfo=_BoundedTarInfo).close()
     except OSError as error:
         if error.errno is not None:
             raise
@@ -90,8 +90,8 @@ def members(path: Path) -> list[Member]:
     Raises DataError for paths outside the archive, links, devices, duplicates, encrypted files and
     implausible sizes.
     """
-    with _opened(path) as archive:
-        return _checked(path, archive)
+    with _open_archive(path) as archive:
+        return _check_members(path, archive)
 
 
 def extract(path: Path, target: Path, reporter: Reporter, *, force: bool = False) -> None:
@@ -109,8 +109,8 @@ def extract(path: Path, target: Path, reporter: Reporter, *, force: bool = False
     ) as folder:
         if folder is None:
             return
-        with _opened(path) as archive:
-            files = _checked(path, archive)
+        with _open_archive(path) as archive:
+            files = _check_members(path, archive)
             total = sum(file.size for file in files)
             free = shutil.disk_usage(folder).free
             if total > free:
@@ -130,14 +130,14 @@ def extract(path: Path, target: Path, reporter: Reporter, *, force: bool = False
 
 
 @contextmanager
-def _opened(path: Path) -> Iterator[_Archive]:
+def _open_archive(path: Path) -> Iterator[_Archive]:
     """Open a zip or tar file. Raises DataError if it turns out to be damaged during the block."""
     try:
         if zipfile.is_zipfile(path):
             with zipfile.ZipFile(path) as archive:
                 yield archive
         else:
-            with tarfile.open(path, "r:*", tarinfo=_Header) as archive:
+            with tarfile.open(path, "r:*", tarinfo=_BoundedTarInfo) as archive:
                 yield archive
     except (VsodpipeError, MemoryError):
         raise
@@ -149,8 +149,8 @@ def _opened(path: Path) -> Iterator[_Archive]:
         ) from error
 
 
-def _checked(path: Path, archive: _Archive) -> list[Member]:
-    """Return the files in an archive; see `members`."""
+def _check_members(path: Path, archive: _Archive) -> list[Member]:
+    """Return the files in an archive; see `list_members`."""
     files: dict[str, Member] = {}
     total = 0
     limit = min(MAX_BYTES, MAX_RATIO * path.stat().st_size + 2**20)
@@ -163,28 +163,28 @@ def _checked(path: Path, archive: _Archive) -> list[Member]:
             is_folder = entry.is_dir()
             is_regular = stat.S_IFMT(entry.external_attr >> 16) in (0, stat.S_IFREG, stat.S_IFDIR)
             if entry.flag_bits & 1:
-                raise _refused(path, name, "is encrypted")
+                raise _make_refusal_error(path, name, "is encrypted")
         else:
             name = entry.name
             size = entry.size
             is_folder = entry.isdir()
             is_regular = (is_folder or entry.isreg()) and not entry.issparse()
-        name = _safe(path, name)
+        name = _normalise_member_name(path, name)
         if not is_regular:
-            raise _refused(path, name, "is a link or a device")
+            raise _make_refusal_error(path, name, "is a link or a device")
 
         if is_folder:
             continue
         if name in files or not name:
-            raise _refused(path, name, "appears twice")
+            raise _make_refusal_error(path, name, "appears twice")
         total += size
         if total > limit or number >= MAX_FILES:
-            raise _refused(path, name, "exceeds the size limit of an archive")
+            raise _make_refusal_error(path, name, "exceeds the size limit of an archive")
         files[name] = Member(name, size, entry)
     return list(files.values())
 
 
-def _safe(path: Path, name: str) -> str:
+def _normalise_member_name(path: Path, name: str) -> str:
     """Return the normalised path of a member. Raises DataError if it leads outside the archive."""
     parts = [part for part in name.split("/") if part not in ("", ".")]
     if (
@@ -192,14 +192,14 @@ def _safe(path: Path, name: str) -> str:
         or ".." in parts
         or any(c in name for c in "\\\0")
         or (parts and ":" in parts[0])  # a drive
-        or len(parts) > MAX_PARTS
+        or len(parts) > MAX_DEPTH
         or any(len(part.encode(errors="replace")) > 255 for part in parts)
     ):
-        raise _refused(path, name, "leads outside the archive or is not a valid path")
+        raise _make_refusal_error(path, name, "leads outside the archive or is not a valid path")
     return "/".join(parts)
 
 
-def _refused(path: Path, name: str, why: str) -> DataError:
+def _make_refusal_error(path: Path, name: str, why: str) -> DataError:
     return DataError(
         f"{path}: not unpacked, because {name[:100]!r} {why}. If you trust the archive, unpack it "
         "yourself and pass the folder."

@@ -1,4 +1,4 @@
-"""Pictures with more than 8 bits per channel, as cameras, microscopes and depth sensors save them.
+"""Images with more than 8 bits per channel, as cameras, microscopes and depth sensors save them.
 
 A file of 16 bits does not say how many of them its camera used: white is 1023 for one of 10 bits,
 and 65535 for one of 16. All frames of a video are therefore read with one range, which is found
@@ -12,14 +12,14 @@ from typing import Any, Self
 import numpy as np
 from numpy.typing import NDArray
 
-BITS = (8, 10, 12, 14, 16)
+BIT_DEPTHS = (8, 10, 12, 14, 16)
 """Bit depths of common sensors."""
-NARROW = 4
+NARROW_RANGE_DIVISOR = 4
 """Values that span less than 1/4 of the bit range, as in thermal images, are stretched to it."""
 
 
 @dataclass(frozen=True, slots=True)
-class Levels:
+class LevelRange:
     """The levels of black and white in the frames of one video."""
 
     black: int
@@ -32,8 +32,8 @@ class Levels:
         low = int(percentiles[:, 0].min())
         high = int(percentiles[:, 1].max())
         maximum = int(percentiles[:, 2].max())
-        white = next(2**bits - 1 for bits in BITS if maximum < 2**bits)
-        is_narrow = 0 < high - low < (white + 1) / NARROW
+        white = next(2**bits - 1 for bits in BIT_DEPTHS if maximum < 2**bits)
+        is_narrow = 0 < high - low < (white + 1) / NARROW_RANGE_DIVISOR
         return cls(low, high) if is_narrow else cls(0, white)
 
     def __str__(self) -> str:
@@ -41,7 +41,7 @@ class Levels:
         return f"{bits}{self.black} is black and {self.white} is white"
 
     def to_8_bits(self, image: NDArray[Any]) -> NDArray[np.uint8]:
-        """Return the picture with levels from 0 to 255; those outside of the range are clipped."""
+        """Return the image with levels from 0 to 255; those outside of the range are clipped."""
         levels = np.clip(image.astype(np.int32), self.black, self.white)
         if not self.black:  # the upper 8 bits
             return (levels >> (self.white.bit_length() - 8)).astype(np.uint8)

@@ -28,7 +28,7 @@ _BORDER_COLOUR = (205, 209, 214)
 _EMPTY_CELL_COLOUR = (244, 245, 247)
 
 
-def _thumbnail(cell: Cell, height: int, where: str) -> Image.Image | None:
+def _make_thumbnail(cell: Cell, height: int, where: str) -> Image.Image | None:
     """Return the cell as an RGB image of the given height, keeping the aspect ratio."""
     if cell is None:
         return None
@@ -56,8 +56,9 @@ def contact_sheet(
 ) -> NDArray[np.uint8]:
     """Return the sheet as uint8 RGB (H, W, 3), and `write` it to `path` if given.
 
-    Each of the `rows` has a label, which may have several lines, and a cell for each of the `titles`. Images are scaled to
-    `height` pixels, and each column is as wide as its widest image or title.
+    Each of the `rows` has a label, which may have several lines, and a cell for each of the
+    `titles`. Images are scaled to `height` pixels, and each column is as wide as its widest image
+    or title.
     """
     grid = _make_thumbnails(rows, titles, height)
     pixels = np.array(_draw_sheet(grid, [label for label, _ in rows], titles, height))
@@ -80,7 +81,7 @@ def _make_thumbnails(
                 f"got {len(cells)} (row {label!r})."
             )
         places = [f"row {label!r}, column {title!r}" for title in titles]
-        grid.append([_thumbnail(c, height, p) for c, p in zip(cells, places, strict=True)])
+        grid.append([_make_thumbnail(c, height, p) for c, p in zip(cells, places, strict=True)])
     return grid
 
 

@@ -1,6 +1,6 @@
 """Result folders: built once, reused while their inputs are unchanged, with their provenance.
 
-    with derived.draft(folder / RECORD, record, inputs) as draft:
+    with derived.build_result(folder / RECORD, record, inputs) as draft:
         if draft is not None:  # else `folder` has this result already
             (draft / "00000.png").write_bytes(...)
 
@@ -23,7 +23,15 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe.errors import DataError, few
-from vsodpipe.io.files import beside, is_free, locked, partial_of, put, read_json, remove
+from vsodpipe.io.files import (
+    _use_partial_path,
+    is_free,
+    locked,
+    move_into_place,
+    partial_of,
+    read_json,
+    remove,
+)
 
 PLAN = ".plan"
 """File in an unfinished folder: the record of the result that it will be."""
@@ -90,7 +98,8 @@ def draft(
     the files, and the next call for the same record yields them again.
 
     `inputs` reads `record.inputs` once more: a DataError says if they changed meanwhile. For the
-    other arguments and errors see `keeps`; `anew` rebuilds the result even if it is valid.
+    other arguments and errors see `can_reuse_result`; `anew` rebuilds the result even if it is
+    valid.
     """
 
     def is_reusable(say: Callable[[str], None]) -> bool:
@@ -115,7 +124,7 @@ def making(
     part: str = "",
     say: Callable[[str], None] = lambda _: None,
 ) -> Iterator[Path | None]:
-    """Do the same as `draft` for a result that stores its record in another way.
+    """Do the same as `build_result` for a result that stores its record in another way.
 
     `fits` decides whether the result in `path` can stay; its argument reports why not. With `part`,
     only that file of the folder is kept, as `path`.
@@ -137,7 +146,7 @@ def making(
             remove(partial)
             yield None
             return
-        with beside(path, resume):
+        with _use_partial_path(path, resume):
             plan = replace(record, made={}).dump()
             plan_file = partial / PLAN
             if not (resume and plan_file.is_file() and plan_file.read_bytes() == plan):
@@ -148,7 +157,7 @@ def making(
             check_unchanged(path, record, inputs)
             plan_file.unlink()
             (partial / JOURNAL).unlink(missing_ok=True)
-            put(partial / part, path)
+            move_into_place(partial / part, path)
             if part:  # else the name may belong to the next process already
                 remove(partial)
 
@@ -201,7 +210,7 @@ def fits(
     is_whole: Callable[[Record], bool] = lambda _: True,
     say: Callable[[str], None] = lambda _: None,
 ) -> bool:
-    """Do the same as `keeps` for a result in `folder` whose record `found` was read before."""
+    """Do the same as `can_reuse_result` for `folder`, whose record `found` is already read."""
     settings, inputs = json.loads(json.dumps([wanted.settings, wanted.inputs]))  # no tuples
     if settings_changed := differences(found.settings, settings):
         if force:

@@ -12,7 +12,7 @@ from vsodpipe.errors import DataError, unwritable
 from vsodpipe.io import remote
 from vsodpipe.runtime import locks
 
-MAX_JSON = 2**26
+MAX_JSON_BYTES = 2**26
 """Size limit of JSON files in bytes; manifests have their own."""
 
 
@@ -47,7 +47,7 @@ def _read_url(url: str, max_bytes: int) -> bytes:
 def read_json(path: str | Path, remedy: str = "Restore the file and run again.") -> Any:
     """Return the content of a JSON file or URL. Raises DataError, with `remedy`, if invalid."""
     try:
-        return json.loads(read_bytes(path, limit=MAX_JSON))
+        return json.loads(read_bytes(path, limit=MAX_JSON_BYTES))
     except (ValueError, RecursionError) as error:
         raise DataError(f"{path}: not a JSON file ({one_line(error)}). {remedy}") from error
 
@@ -55,9 +55,10 @@ def read_json(path: str | Path, remedy: str = "Restore the file and run again.")
 def write_bytes(path: Path, data: bytes) -> None:
     """Write `data` atomically: `path` appears complete or not at all.
 
-    If several processes write the same file, the last one wins. Raises the errors of `replacing`.
+    If several processes write the same file, the last one wins. Raises the errors of
+    `replace_atomically`.
     """
-    with beside(path) as partial:
+    with _use_partial_path(path) as partial:
         while True:
             partial.touch()
             # FileNotFoundError: another process has just renamed the partial file
@@ -74,21 +75,21 @@ def replacing(path: Path) -> Iterator[Path]:
     Both may be files or folders. Raises DataError if nothing can be written, and VsodpipeError if
     the disk is full.
     """
-    with beside(path) as partial:
+    with _use_partial_path(path) as partial:
         remove(partial)
         yield partial
-        put(partial, path)
+        move_into_place(partial, path)
 
 
-def put(partial: Path, path: Path) -> None:
+def move_into_place(partial: Path, path: Path) -> None:
     """Replace `path` with `partial`, a finished file or folder."""
     if partial.is_dir():  # a rename cannot replace a folder that is not empty
-        remove_whole(path)
+        remove_atomically(path)
     os.replace(partial, path)
 
 
 @contextmanager
-def beside(path: Path, resume: bool = False) -> Iterator[Path]:
+def _use_partial_path(path: Path, resume: bool = False) -> Iterator[Path]:
     """Yield the temporary name beside `path`, and delete it after an error.
 
     With `resume`, only a DataError deletes it; after others, the next run may continue.
@@ -99,7 +100,9 @@ def beside(path: Path, resume: bool = False) -> Iterator[Path]:
         yield partial
     except BaseException as error:
         if not resume or isinstance(error, DataError):
-            with suppress(OSError):  # after two Ctrl-C, threads may still write; see `partial_of`
+            with suppress(
+                OSError
+            ):  # after two Ctrl-C, threads may still write; see `get_partial_path`
                 remove(partial)
         if isinstance(error, OSError):
             raise unwritable(path, error) from error
@@ -115,14 +118,15 @@ def partial_of(path: Path) -> Path:
 def locked(path: Path, say: Callable[[str], None]) -> Iterator[Path]:
     """Lock the temporary name of `path` as a folder, and yield it.
 
-    Other processes that write the same path wait, and report for whom with `say`. The folder may be renamed or deleted during the block.
+    Other processes that write the same path wait, and report for whom with `say`. The folder may be
+    renamed or deleted during the block.
     """
     partial = partial_of(path)
     waits: list[str] = []
 
     def report_wait(_: str) -> None:
         if not waits:  # once, though the lock may pass through several processes
-            waits.append(f"waiting for {locks.holder(partial)}, which is making {path}")
+            waits.append(f"waiting for {locks.describe_holder(partial)}, which is making {path}")
             say(waits[0])
 
     with ExitStack() as stack:
@@ -156,7 +160,7 @@ def is_leftover(name: str) -> bool:
     return name.startswith(".") and name.endswith((".partial", ".old"))
 
 
-def remove_whole(path: Path) -> None:
+def remove_atomically(path: Path) -> None:
     """Delete a file, link or folder; a folder disappears in one step.
 
     The next call, or the next write to `path`, removes leftovers of a killed process.

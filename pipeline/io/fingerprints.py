@@ -20,15 +20,15 @@ from vsodpipe.io.files import unreadable
 
 Stamp = list[int]
 """Size, inode, and the modification and status change times in nanoseconds."""
-Known = dict[str, dict[str, tuple[Stamp, str]]]
+DigestCache = dict[str, dict[str, tuple[Stamp, str]]]
 """Folder -> name -> (stamp, digest)."""
 
-SETTLED = 2.0
+SETTLE_SECONDS = 2.0
 """Seconds after a change before a digest is cached. File system clocks are coarse: a second change
 within that time may leave the same stamp."""
-THREADS = 4
+HASH_THREADS = 4
 """Files that are hashed in parallel."""
-BATCH = 10_000
+FILES_PER_BATCH = 10_000
 """Files looked up at once, to bound the memory."""
 
 
@@ -38,11 +38,11 @@ def fingerprints(groups: Iterable[Mapping[str, Path | str]]) -> list[str]:
     Neither order nor location matters. Raises DataError for a file that cannot be read.
     """
     ahead, groups = tee(groups)
-    contents = _digests(file for files in ahead for file in files.values())
-    return [_of(dict(zip(files, contents, strict=False))) for files in groups]
+    contents = _iter_digests(file for files in ahead for file in files.values())
+    return [_combine_digests(dict(zip(files, contents, strict=False))) for files in groups]
 
 
-def _of(digest_by_name: Mapping[str, str]) -> str:
+def _combine_digests(digest_by_name: Mapping[str, str]) -> str:
     rows = sorted(f"{name}\0{digest}\n" for name, digest in digest_by_name.items())
     return hashlib.sha256("".join(rows).encode(errors="surrogateescape")).hexdigest()[:16]
 
@@ -52,20 +52,20 @@ def digests(files: Iterable[Path | str]) -> list[str]:
 
     Unchanged files are not read again. Raises DataError for a file that cannot be read.
     """
-    return list(_digests(files))
+    return list(_iter_digests(files))
 
 
-def _digests(files: Iterable[Path | str]) -> Iterator[str]:
+def _iter_digests(files: Iterable[Path | str]) -> Iterator[str]:
     remaining = iter(files)
-    while batch := list(islice(remaining, BATCH)):
-        yield from _of_batch(batch)
+    while batch := list(islice(remaining, FILES_PER_BATCH)):
+        yield from _digest_batch(batch)
 
 
-def _of_batch(files: Sequence[Path | str]) -> list[str]:
+def _digest_batch(files: Sequence[Path | str]) -> list[str]:
     """Return the digests of `files`, from the cache where their stamp is unchanged."""
     places = [os.path.split(os.path.abspath(file)) for file in files]
-    cached = _load({folder for folder, _ in places})
-    stamps = [_stamp(file) for file in files]
+    cached = _load_cache({folder for folder, _ in places})
+    stamps = [_read_stamp(file) for file in files]
     contents: list[str] = []
     missing = []
     for number, ((folder, name), stamp) in enumerate(zip(places, stamps, strict=True)):
@@ -74,20 +74,20 @@ def _of_batch(files: Sequence[Path | str]) -> list[str]:
         if cached_stamp != stamp:
             missing.append(number)
     if missing:
-        settled_before = (time.time() - SETTLED) * 1e9
-        new: Known = {}
-        with ThreadPoolExecutor(THREADS) as pool:
-            computed = pool.map(_read, [files[number] for number in missing])
+        settled_before = (time.time() - SETTLE_SECONDS) * 1e9
+        new: DigestCache = {}
+        with ThreadPoolExecutor(HASH_THREADS) as pool:
+            computed = pool.map(_hash_file, [files[number] for number in missing])
             for number, digest in zip(missing, computed, strict=True):
                 contents[number] = digest
                 if max(stamps[number][2:]) < settled_before:
                     folder, name = places[number]
                     new.setdefault(folder, {})[name] = (stamps[number], digest)
-        _keep(new)
+        _update_cache(new)
     return contents
 
 
-def _stamp(file: Path | str) -> Stamp:
+def _read_stamp(file: Path | str) -> Stamp:
     try:
         state = os.stat(file)
     except (OSError, ValueError) as error:
@@ -95,7 +95,7 @@ def _stamp(file: Path | str) -> Stamp:
     return [state.st_size, state.st_ino, state.st_mtime_ns, state.st_ctime_ns]
 
 
-def _read(file: Path | str) -> str:
+def _hash_file(file: Path | str) -> str:
     try:
         with open(file, "rb") as stream:
             return hashlib.file_digest(stream, lambda: hashlib.blake2b(digest_size=16)).hexdigest()
@@ -103,7 +103,7 @@ def _read(file: Path | str) -> str:
         raise unreadable(file, error) from error
 
 
-def _database() -> sqlite3.Connection:
+def _open_cache() -> sqlite3.Connection:
     """Open the cache. Raises OSError or sqlite3.Error if that fails."""
     home = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "vsodpipe"
     home.mkdir(parents=True, exist_ok=True)
@@ -112,12 +112,12 @@ def _database() -> sqlite3.Connection:
     return database
 
 
-def _load(folders: set[str]) -> Known:
+def _load_cache(folders: set[str]) -> DigestCache:
     """Return the cached digests of the files in these folders."""
-    cached: Known = {folder: {} for folder in folders}
+    cached: DigestCache = {folder: {} for folder in folders}
     with (
         suppress(OSError, RuntimeError, sqlite3.Error, ValueError),
-        closing(_database()) as database,
+        closing(_open_cache()) as database,
     ):
         for folder in folders:
             row = database.execute("SELECT files FROM folders WHERE path = ?", (folder,)).fetchone()
@@ -126,11 +126,11 @@ def _load(folders: set[str]) -> Known:
     return cached
 
 
-def _keep(new: Known) -> None:
+def _update_cache(new: DigestCache) -> None:
     """Cache new digests, and drop those of deleted files in the same folders."""
     with (
         suppress(OSError, RuntimeError, sqlite3.Error, ValueError),
-        closing(_database()) as database,
+        closing(_open_cache()) as database,
     ):
         with database:  # one transaction, to keep what other processes add
             database.execute("BEGIN IMMEDIATE")

@@ -1,8 +1,8 @@
 """Reading and writing images as arrays.
 
-Decoding is strict: a damaged picture raises an error that names the file. Images are rotated by
-their EXIF orientation, and sizes are those after rotation. Pictures of 16 bits are read as 8 bits,
-with the range that all pictures of their folder have in common (`bit_depth`).
+Decoding is strict: a damaged image raises an error that names the file. Images are rotated by
+their EXIF orientation, and sizes are those after rotation. Images of 16 bits are read as 8 bits,
+with the range that all images of their folder have in common (`bit_depth`).
 """
 
 import functools
@@ -21,7 +21,7 @@ from numpy.typing import NDArray
 from PIL import Image
 
 from vsodpipe.errors import DataError
-from vsodpipe.io.bit_depth import Levels
+from vsodpipe.io.bit_depth import LevelRange
 from vsodpipe.io.files import one_line, read_bytes, unreadable
 
 T = TypeVar("T")
@@ -42,9 +42,9 @@ SAMPLED = 24
 """Number of images from which the range of a 16-bit folder or video is estimated."""
 _FORMATS = ("BMP", "GIF", "JPEG", "PNG", "PPM", "TIFF", "WEBP")
 """Formats that Pillow may open. It knows more, such as EPS, for which it starts Ghostscript."""
-_ORIENTATION = 0x0112
+_ORIENTATION_TAG = 0x0112
 """The EXIF tag for the orientation."""
-_TURNS = {
+_TRANSPOSES = {
     2: Image.Transpose.FLIP_LEFT_RIGHT,
     3: Image.Transpose.ROTATE_180,
     4: Image.Transpose.FLIP_TOP_BOTTOM,
@@ -54,7 +54,7 @@ _TURNS = {
     8: Image.Transpose.ROTATE_90,
 }
 """EXIF orientation -> transposition that makes the image upright."""
-_AXIS_SWAPS = tuple(_TURNS[orientation] for orientation in (5, 6, 7, 8))
+_AXIS_SWAPS = tuple(_TRANSPOSES[orientation] for orientation in (5, 6, 7, 8))
 """Those that exchange height and width."""
 
 
@@ -83,7 +83,7 @@ def read_image(path: str | Path) -> NDArray[np.uint8]:
 
 def jpeg_size(data: bytes) -> tuple[int, int] | None:
     """Return (height, width) if `data` is an upright RGB or YCbCr JPEG, else None."""
-    if _turn(_exif(data)) is not None:
+    if _parse_orientation(_read_exif(data)) is not None:
         return None
     try:
         height, width, colorspace, _ = simplejpeg.decode_jpeg_header(data)
@@ -102,13 +102,15 @@ def decode_image(path: str | Path, data: bytes, luma: bool = False) -> NDArray[n
             height, width, colorspace, _ = simplejpeg.decode_jpeg_header(data)
             check_pixels(path, height, width)
             if colorspace not in ("CMYK", "YCCK"):
-                return _upright(simplejpeg.decode_jpeg(data, "GRAY" if luma else "RGB"), data)
+                return _apply_orientation(
+                    simplejpeg.decode_jpeg(data, "GRAY" if luma else "RGB"), data
+                )
         except ValueError as error:
-            raise _damaged(path, error) from error
+            raise _make_damage_error(path, error) from error
     with stored(path, io.BytesIO(data)) as image:
         deep = deep_pixels(path, image, data)
         if deep is not None:
-            grey = _levels(path, deep).to_8_bits(deep)
+            grey = _find_level_range(path, deep).to_8_bits(deep)
             return grey if grey.ndim == 3 else np.repeat(grey[..., None], 3, 2)
         return np.array(rotated(image).convert("RGB"))
 
@@ -128,22 +130,22 @@ def decode_map(path: str | Path, data: bytes) -> NDArray[np.uint8]:
 
 
 def decode_depth(path: str | Path, data: bytes) -> NDArray[np.uint8]:
-    """Return the depth picture `data`, the content of `path`, as uint8 (H, W)."""
+    """Return the depth image `data`, the content of `path`, as uint8 (H, W)."""
     with stored(path, io.BytesIO(data)) as image:
         deep = deep_pixels(path, image, data)
     if deep is None:
         return decode_map(path, data)
-    return _levels(path, deep).to_8_bits(deep if deep.ndim == 2 else deep[..., 0])
+    return _find_level_range(path, deep).to_8_bits(deep if deep.ndim == 2 else deep[..., 0])
 
 
-def levels(path: str | Path) -> Levels | None:
+def levels(path: str | Path) -> LevelRange | None:
     """Return the range with which the 16-bit image at `path` is read, None if it has 8 bits."""
     if str(path).lower().endswith(JPEG_SUFFIXES):
         return None
     data = read_bytes(path)
     with stored(path, io.BytesIO(data)) as image:
         deep = deep_pixels(path, image, data)
-    return None if deep is None else _levels(path, deep)
+    return None if deep is None else _find_level_range(path, deep)
 
 
 def deep_pixels(
@@ -168,8 +170,8 @@ def deep_pixels(
         else:
             colours = cv2.imdecode(np.frombuffer(data, np.uint8), cv2.IMREAD_UNCHANGED)
         if colours is None:
-            raise _damaged(path, ValueError("its colours do not decode"))
-        transpose = _TURNS.get(picture.getexif().get(_ORIENTATION, 1))
+            raise _make_damage_error(path, ValueError("its colours do not decode"))
+        transpose = _TRANSPOSES.get(picture.getexif().get(_ORIENTATION_TAG, 1))
         planes = [Image.fromarray(plane) for plane in np.atleast_3d(colours).transpose(2, 0, 1)]
         upright = [
             np.array(plane.transpose(transpose) if transpose else plane) for plane in planes[:3]
@@ -177,26 +179,28 @@ def deep_pixels(
         return np.stack(upright[::-1], 2)
     raise DataError(
         f"{path}: expected 8 or 16 bits per channel, got image mode {picture.mode} with larger "
-        "numbers or fractions. Convert the pictures to 8 bits."
+        "numbers or fractions. Convert the images to 8 bits."
     )
 
 
-def _levels(path: str | Path, deep: NDArray[Any]) -> Levels:
-    """Return the range of the folder of `path`, a picture with the pixels `deep`."""
+def _find_level_range(path: str | Path, deep: NDArray[Any]) -> LevelRange:
+    """Return the range of the folder of `path`, an image with the pixels `deep`."""
     if not (folder := Path(path).parent).is_dir():  # at a URL: all bits are used
-        return Levels(0, 2**16 - 1)
-    folder_range = _levels_in(folder, folder.stat().st_mtime_ns) or Levels.estimate([deep])
+        return LevelRange(0, 2**16 - 1)
+    folder_range = _estimate_folder_range(folder, folder.stat().st_mtime_ns) or LevelRange.estimate(
+        [deep]
+    )
     if not folder_range.black and deep.max(initial=0) > folder_range.white:
         raise DataError(
-            f"{path}: has levels up to {deep.max()}, but the other pictures of its folder {folder_range}. "
-            "Convert all of them to 8 bits with one range."
+            f"{path}: has levels up to {deep.max()}, but the other images of its folder "
+            f"{folder_range}. Convert all of them to 8 bits with one range."
         )
     return folder_range
 
 
 @functools.lru_cache(maxsize=256)
-def _levels_in(folder: Path, _mtime_ns: int) -> Levels | None:
-    """Return the range of the pictures in `folder`, None if those examined have 8 bits."""
+def _estimate_folder_range(folder: Path, _mtime_ns: int) -> LevelRange | None:
+    """Return the range of the images in `folder`, None if those examined have 8 bits."""
     files = sorted(p for p in folder.iterdir() if p.suffix.lower() in IMAGE_SUFFIXES)
     samples = []
     for file in files[:: -(-len(files) // SAMPLED)]:
@@ -204,14 +208,14 @@ def _levels_in(folder: Path, _mtime_ns: int) -> Levels | None:
         with stored(file, io.BytesIO(data)) as image:
             samples.append(deep_pixels(file, image, data))
     deep = [image for image in samples if image is not None]
-    return Levels.estimate(deep) if deep else None
+    return LevelRange.estimate(deep) if deep else None
 
 
 def image_size(path: str | Path) -> tuple[int, int]:
     """Return (height, width) of the image at `path`, from its header alone."""
     is_url = isinstance(path, str) and "://" in path
     with stored(path, io.BytesIO(read_bytes(path)) if is_url else Path(path)) as image:
-        is_on_its_side = _turn(image.info.get("exif")) in _AXIS_SWAPS
+        is_on_its_side = _parse_orientation(image.info.get("exif")) in _AXIS_SWAPS
         return image.size if is_on_its_side else image.size[::-1]
 
 
@@ -233,7 +237,7 @@ def encode_png(image: NDArray[np.uint8]) -> bytes:
     return buffer.tobytes()
 
 
-def _exif(data: bytes) -> bytes:
+def _read_exif(data: bytes) -> bytes:
     """Return the EXIF block of a JPEG, empty if it has none."""
     offset = 2
     while data[offset : offset + 1] == b"\xff" and data[offset + 1 : offset + 2] != b"\xda":
@@ -244,21 +248,21 @@ def _exif(data: bytes) -> bytes:
     return b""
 
 
-def _turn(exif: bytes | None) -> Image.Transpose | None:
+def _parse_orientation(exif: bytes | None) -> Image.Transpose | None:
     """Return the transposition that makes an image with this EXIF block upright, if any."""
     if not exif:
         return None
     tags = Image.Exif()
     try:
         tags.load(exif)
-        return _TURNS.get(tags.get(_ORIENTATION, 1))
+        return _TRANSPOSES.get(tags.get(_ORIENTATION_TAG, 1))
     except Exception:  # damaged EXIF raises anything in Pillow, and viewers ignore it
         return None
 
 
-def _upright(image: NDArray[np.uint8], data: bytes) -> NDArray[np.uint8]:
+def _apply_orientation(image: NDArray[np.uint8], data: bytes) -> NDArray[np.uint8]:
     """Rotate a decoded JPEG (H, W, C) by the EXIF orientation in `data`."""
-    transpose = _turn(_exif(data))
+    transpose = _parse_orientation(_read_exif(data))
     if transpose is None:
         return image
     pil_image = Image.fromarray(image[..., 0] if image.shape[2] == 1 else image)
@@ -277,7 +281,9 @@ def opened(path: str | Path, source: io.BytesIO | Path) -> Iterator[Image.Image]
 
 def rotated(picture: Image.Image) -> Image.Image:
     """Return the PIL image `picture`, rotated upright by its EXIF orientation."""
-    transpose = _turn(picture.info.get("exif"))  # TIFF has none here: Pillow itself rotates it
+    transpose = _parse_orientation(
+        picture.info.get("exif")
+    )  # TIFF has none here: Pillow itself rotates it
     return picture if transpose is None else picture.transpose(transpose)
 
 
@@ -294,7 +300,7 @@ def stored(path: str | Path, source: io.BytesIO | Path) -> Iterator[Image.Image]
 
 @contextmanager
 def explained(path: str | Path) -> Iterator[None]:
-    """Raise DataError if the picture in `path` cannot be opened or decoded during the block."""
+    """Raise DataError if the image in `path` cannot be opened or decoded during the block."""
     try:
         yield
     except (DataError, MemoryError):
@@ -304,7 +310,7 @@ def explained(path: str | Path) -> Iterator[None]:
     except Exception as error:  # damaged files raise anything in Pillow
         if getattr(error, "strerror", None):
             raise unreadable(path, error) from error
-        raise _damaged(path, error) from error
+        raise _make_damage_error(path, error) from error
 
 
 def check_pixels(path: str | Path, height: int, width: int) -> None:
@@ -326,8 +332,8 @@ def check_size(
         raise DataError(f"{place}: expected {width}x{height} {like}, got {w}x{h}. {remedy}")
 
 
-def _damaged(path: str | Path, error: Exception) -> DataError:
+def _make_damage_error(path: str | Path, error: Exception) -> DataError:
     reason = one_line(error)
     if "cannot identify image file" in reason:
         reason = "not an image"
-    return DataError(f"{path}: damaged picture ({reason}). Restore the file and run again.")
+    return DataError(f"{path}: damaged image ({reason}). Restore the file and run again.")

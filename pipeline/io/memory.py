@@ -11,7 +11,7 @@ from vsodpipe.errors import DataError
 Image = NDArray[np.uint8]
 """Levels of 0 to 255: grey (H, W) or RGB (H, W, 3)."""
 
-SLACK = 0.02
+RANGE_TOLERANCE = 0.02
 """Allowed overshoot of 0..1, as resizing may produce."""
 
 
@@ -50,17 +50,17 @@ def to_rgb(image: Any) -> NDArray[np.uint8]:
         array = array[..., None]
     if array.ndim != 3 or array.shape[2] not in (1, 3) or not array.size:
         what = type(image).__name__
-        raise DataError(f"picture: expected (H, W, 3) or (3, H, W), got {array.shape or what}.")
+        raise DataError(f"image: expected (H, W, 3) or (3, H, W), got {array.shape or what}.")
     if array.dtype.kind == "f":
         low, high = float(array.min()), float(array.max())
-        if not (low >= -SLACK and high <= 1 + SLACK):
+        if not (low >= -RANGE_TOLERANCE and high <= 1 + RANGE_TOLERANCE):
             raise DataError(
-                f"picture: expected floats in 0..1, got {low:.3g} to {high:.3g}. Undo the "
+                f"image: expected floats in 0..1, got {low:.3g} to {high:.3g}. Undo the "
                 "normalisation, or convert 0..255 to uint8."
             )
         array = np.rint(array.clip(0, 1) * 255).astype(np.uint8)
     if array.dtype != np.uint8:
-        raise DataError(f"picture: expected uint8 or floats in 0..1, got {array.dtype}.")
+        raise DataError(f"image: expected uint8 or floats in 0..1, got {array.dtype}.")
     return np.ascontiguousarray(np.broadcast_to(array, (*array.shape[:2], 3)))
 
 

@@ -24,12 +24,12 @@ class OutputFolder:
         if "://" not in self.url:
             files.write_bytes(Path(self.url, name), data)
             return
-        with self._opened() as (system, base):
+        with self._open_filesystem() as (system, base):
             system.pipe_file(f"{base}/{name}", data)
 
     def read(self, name: str) -> bytes | None:
         """Return the content of the file `name`, None if it does not exist."""
-        with self._opened() as (system, base):
+        with self._open_filesystem() as (system, base):
             try:
                 return bytes(system.cat_file(f"{base}/{name}"))
             except FileNotFoundError:
@@ -37,7 +37,7 @@ class OutputFolder:
 
     def names(self) -> list[str]:
         """Return the sorted names of all files, including those in subfolders."""
-        with self._opened() as (system, base):
+        with self._open_filesystem() as (system, base):
             system.invalidate_cache()
             try:
                 paths = system.find(base)
@@ -50,7 +50,7 @@ class OutputFolder:
 
     def remove(self, names: list[str]) -> None:
         """Delete files, ignoring missing ones."""
-        with self._opened() as (system, base):
+        with self._open_filesystem() as (system, base):
             if present := sorted(set(names) & set(self.names())):
                 system.rm([f"{base}/{name}" for name in present])
                 # s3fs reports no error for what it may not delete
@@ -73,12 +73,12 @@ class OutputFolder:
             Path(self.url, target).parent.mkdir(parents=True, exist_ok=True)
             os.replace(Path(self.url, name), Path(self.url, target))
             return
-        with self._opened() as (system, base):
+        with self._open_filesystem() as (system, base):
             system.cp_file(f"{base}/{name}", f"{base}/{target}")
             system.rm_file(f"{base}/{name}")
 
     @contextmanager
-    def _opened(self) -> Iterator[tuple[Any, str]]:
+    def _open_filesystem(self) -> Iterator[tuple[Any, str]]:
         """Yield the file system of the URL and the path in it; report remote errors on one line."""
         if "://" not in self.url:
             yield fsspec.filesystem("file"), Path(os.path.abspath(self.url)).as_posix()

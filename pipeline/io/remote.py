@@ -31,7 +31,9 @@ def options(url: str) -> dict[str, Any]:
     VSODPIPE_TOKEN is only sent to the scheme, host and port of VSODPIPE_SERVER.
     """
     server = os.environ.get("VSODPIPE_SERVER", "")
-    if not server.startswith(("http://", "https://")) or _origin(server) != _origin(url):
+    if not server.startswith(("http://", "https://")) or _parse_origin(server) != _parse_origin(
+        url
+    ):
         return {}
     secret = token()
     return {"client_kwargs": {"headers": {"Authorization": f"Bearer {secret}"}}} if secret else {}
@@ -57,7 +59,7 @@ def filesystem(url: str) -> tuple[Any, str]:
     return system, path
 
 
-def _origin(url: str) -> tuple[str, str | None, int]:
+def _parse_origin(url: str) -> tuple[str, str | None, int]:
     parts = urlsplit(url)
     return parts.scheme, parts.hostname, parts.port or (443 if parts.scheme == "https" else 80)
 

@@ -8,7 +8,7 @@ from typing import BinaryIO, cast
 from vsodpipe.errors import DataError
 from vsodpipe.io import remote
 
-WHOLE_BYTES = 16 * 2**20
+MAX_IN_MEMORY_BYTES = 16 * 2**20
 """Size up to which a file is fetched in one request and kept in memory."""
 BLOCK_BYTES = 4 * 2**20
 """Size of a range request for a larger file."""
@@ -34,7 +34,7 @@ class RemoteFile:
     @cached_property
     def content(self) -> bytes | None:
         """The bytes of a small file; None for a large one."""
-        if self.size > WHOLE_BYTES:
+        if self.size > MAX_IN_MEMORY_BYTES:
             return None
         system, path = remote.filesystem(self.url)
         try:

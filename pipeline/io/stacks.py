@@ -1,4 +1,4 @@
-"""Videos in one picture file: stacks of TIFF pages, animated WebP and PNG."""
+"""Videos in one image file: stacks of TIFF pages, animated WebP and PNG."""
 
 import re
 from collections.abc import Callable, Iterator
@@ -10,30 +10,30 @@ from numpy.typing import NDArray
 
 from vsodpipe.errors import DataError
 from vsodpipe.io import images
-from vsodpipe.io.bit_depth import Levels
+from vsodpipe.io.bit_depth import LevelRange
 
 SUFFIXES = frozenset({".png", ".tif", ".tiff", ".webp"})
-"""Endings of pictures that may have several frames."""
-_DESCRIPTION = 270
+"""Suffixes of images that may have several frames."""
+_DESCRIPTION_TAG = 270
 """The TIFF tag ImageDescription."""
-_KIND = 254
+_SUBFILE_TYPE_TAG = 254
 """The TIFF tag NewSubfileType, which is 1 for a thumbnail of another page."""
-_COUNTS = re.compile(r'\b(?:Size)?(images|channels|slices|frames|[CZT])="?(\d+)')
+_PAGE_COUNTS = re.compile(r'\b(?:Size)?(images|channels|slices|frames|[CZT])="?(\d+)')
 """Numbers of pages in descriptions of ImageJ, such as `slices=5`, and of OME: `SizeZ="5"`."""
 
 
 def is_stack(path: Path) -> bool:
-    """Return whether a picture file holds several frames, according to its header."""
-    return path.suffix.lower() in SUFFIXES and length(path) > 1
+    """Return whether an image file holds several frames, according to its header."""
+    return path.suffix.lower() in SUFFIXES and count_frames(path) > 1
 
 
-def length(path: Path) -> int:
-    """Return the number of frames in a picture file."""
+def count_frames(path: Path) -> int:
+    """Return the number of frames in an image file."""
     with images.stored(path, path) as image:
-        return _length(path, image)
+        return _count_pages(path, image)
 
 
-def _length(path: Path, image: Any) -> int:
+def _count_pages(path: Path, image: Any) -> int:
     if image.format == "TIFF":
         _check_planes(path, image)
     if not getattr(image, "is_animated", False):
@@ -41,7 +41,7 @@ def _length(path: Path, image: Any) -> int:
     if image.format == "TIFF":
         size = image.size
         image.seek(1)
-        is_thumbnail = image.size != size or image.tag_v2.get(_KIND) == 1
+        is_thumbnail = image.size != size or image.tag_v2.get(_SUBFILE_TYPE_TAG) == 1
         image.seek(0)
         if is_thumbnail:
             return 1
@@ -50,12 +50,12 @@ def _length(path: Path, image: Any) -> int:
 
 def _check_planes(path: Path, image: Any) -> None:
     """Raise DataError for a microscopy file whose pages are not the frames of one video."""
-    text = str(image.tag_v2.get(_DESCRIPTION))
+    text = str(image.tag_v2.get(_DESCRIPTION_TAG))
     pages = image.n_frames
     # one page of OME may be one of many files
     if not text.startswith("ImageJ=") and (pages == 1 or "<OME " not in text):
         return
-    counts = {key: int(n) for key, n in reversed(_COUNTS.findall(text))}
+    counts = {key: int(n) for key, n in reversed(_PAGE_COUNTS.findall(text))}
     slices = counts.get("slices", counts.get("Z", 1))
     time_points = counts.get("frames", counts.get("T", 1))
     channels = counts.get("channels", counts.get("C", 1) // len(image.getbands()))
@@ -67,20 +67,20 @@ def _check_planes(path: Path, image: Any) -> None:
         )
 
 
-def frames(path: Path) -> Iterator[tuple[float, Callable[[], NDArray[np.uint8]]]]:
-    """Yield the time of each frame of a picture file in seconds, and a function that decodes it.
+def decode_frames(path: Path) -> Iterator[tuple[float, Callable[[], NDArray[np.uint8]]]]:
+    """Yield the time of each frame of an image file in seconds, and a function that decodes it.
 
     Call it before the next frame, for uint8 RGB (H, W, 3). All times are 0 in TIFF files. Raises
     DataError for frames of different sizes.
     """
     with images.stored(path, path) as image:
-        count = _length(path, image)
+        count = _count_pages(path, image)
         size = image.size
         time = 0.0
         if count == 1:
             yield time, lambda: images.read_image(path)
             return
-        levels: Levels | None = None
+        levels: LevelRange | None = None
 
         def decode_frame() -> NDArray[np.uint8]:
             nonlocal levels
@@ -89,7 +89,7 @@ def frames(path: Path) -> Iterator[tuple[float, Callable[[], NDArray[np.uint8]]]
                 if deep is None:
                     return np.array(images.rotated(image).convert("RGB"))
                 if levels is None:
-                    levels = _levels(path, count)
+                    levels = _estimate_level_range(path, count)
                 pixels = levels.to_8_bits(deep)
                 return pixels if pixels.ndim == 3 else np.repeat(pixels[..., None], 3, 2)
 
@@ -98,7 +98,7 @@ def frames(path: Path) -> Iterator[tuple[float, Callable[[], NDArray[np.uint8]]]
             if image.size != size:
                 raise DataError(
                     f"{path}: frame {number} has another size than the first. Save the frames as "
-                    "single pictures, and those of each size in a folder of their own."
+                    "single images, and those of each size in a folder of their own."
                 )
             yield time, decode_frame
             if image.format != "TIFF":
@@ -106,7 +106,7 @@ def frames(path: Path) -> Iterator[tuple[float, Callable[[], NDArray[np.uint8]]]
                 time += float(image.info.get("duration", 0)) / 1000
 
 
-def _levels(path: Path, count: int) -> Levels:
+def _estimate_level_range(path: Path, count: int) -> LevelRange:
     """Return the range of 16-bit frames, from several of them."""
     with images.stored(path, path) as image:
 
@@ -117,4 +117,4 @@ def _levels(path: Path, count: int) -> Levels:
                 if deep is not None:
                     yield deep
 
-        return Levels.estimate(sample_pages())
+        return LevelRange.estimate(sample_pages())

@@ -16,19 +16,19 @@ MAX_BYTES = 2**26
 """Size limit of text files in bytes; manifests have their own."""
 
 LISTS = (".txt", ".csv", ".tsv")
-"""Endings of lists of files."""
+"""Suffixes of lists of files."""
 
-_MARKS = {
+_BYTE_ORDER_MARKS = {
     codecs.BOM_UTF8: "utf-8",
     codecs.BOM_UTF32_LE: "utf-32-le",  # starts with the BOM of UTF-16
     codecs.BOM_UTF32_BE: "utf-32-be",
     codecs.BOM_UTF16_LE: "utf-16-le",
     codecs.BOM_UTF16_BE: "utf-16-be",
 }
-_PLAIN = re.compile(rb"[\t\r\n -~]{12}")
+_ASCII_RUN = re.compile(rb"[\t\r\n -~]{12}")
 """Bytes of ordinary text, which UTF-16 never has in a row unless its words are rare ideograms."""
 
-_NO_ROW = re.compile(r"\s*(#.*|[\s;,]*|sep=.)", re.IGNORECASE)
+_SKIPPED_ROW = re.compile(r"\s*(#.*|[\s;,]*|sep=.)", re.IGNORECASE)
 """Rows of a list to skip: comments, empty rows, and the `sep=;` of spreadsheets."""
 
 
@@ -37,9 +37,9 @@ def read_text(path: str | Path, limit: int = MAX_BYTES, *, file_names: bool = Fa
 
     UTF-8 and UTF-16 are read, with or without a byte-order mark, and all kinds of line ends. Raises
     DataError for anything else. With `file_names`, other bytes are kept as in the names of files,
-    which can have any encoding; use `unreadable` if there is no such file.
+    which can have any encoding; use `make_encoding_error` if there is no such file.
     """
-    return decode(read_bytes(path, limit=limit), path, file_names=file_names)
+    return decode_text(read_bytes(path, limit=limit), path, file_names=file_names)
 
 
 def read_toml(path: str | Path) -> dict[str, Any]:
@@ -56,10 +56,10 @@ def parse_toml(text: str, name: object) -> dict[str, Any]:
         raise DataError(f"{name}: not a valid TOML file: {one_line(error)}. {remedy}") from error
 
 
-def decode(data: bytes, name: object, *, file_names: bool = False) -> str:
+def decode_text(data: bytes, name: object, *, file_names: bool = False) -> str:
     """Return the text in `data`, the content of the file `name`; see `read_text`."""
-    bom = next((bom for bom in _MARKS if data.startswith(bom)), b"")
-    encoding = _MARKS.get(bom) or _unmarked(data)
+    bom = next((bom for bom in _BYTE_ORDER_MARKS if data.startswith(bom)), b"")
+    encoding = _BYTE_ORDER_MARKS.get(bom) or _guess_encoding(data)
     if encoding == "utf-8":
         if b"\0" in data:
             raise DataError(f"{name}: not a text file. Check the path.")
@@ -69,7 +69,7 @@ def decode(data: bytes, name: object, *, file_names: bool = False) -> str:
             raise unreadable(name, data.count(b"\n", 0, len(bom) + error.start) + 1) from error
     else:
         text = data[len(bom) :].decode(encoding, "replace")
-        if "\0" in text or "\ufffd" in text or _PLAIN.search(data):
+        if "\0" in text or "\ufffd" in text or _ASCII_RUN.search(data):
             raise DataError(
                 f"{name}: begins as {encoding[:6].upper()} but goes on in another encoding, as "
                 "`>>` of Windows PowerShell leaves it. Save all of it as UTF-8."
@@ -77,7 +77,7 @@ def decode(data: bytes, name: object, *, file_names: bool = False) -> str:
     return text.replace("\r\n", "\n").replace("\r", "\n")
 
 
-def _unmarked(data: bytes) -> str:
+def _guess_encoding(data: bytes) -> str:
     """Return the encoding of text without a BOM: in UTF-16, every ASCII character has a zero."""
     even = data[:4096:2].count(0)
     odd = data[1:4096:2].count(0)
@@ -100,7 +100,7 @@ def rows(text: str) -> Iterator[tuple[int, str]]:
     Spreadsheets write empty rows as separators, and may name theirs in a first row `sep=;`.
     """
     for number, row in enumerate(text.split("\n"), 1):
-        if not _NO_ROW.fullmatch(row):
+        if not _SKIPPED_ROW.fullmatch(row):
             yield number, row.strip()
 
 

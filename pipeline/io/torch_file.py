@@ -17,16 +17,16 @@ from torch.storage import TypedStorage
 
 from vsodpipe.errors import WeightsError, few
 
-WRAPPERS = ("state_dict", "model", "model_state_dict", "net", "network", "weights", "params")
+STATE_DICT_KEYS = ("state_dict", "model", "model_state_dict", "net", "network", "weights", "params")
 """Common keys of the state dict in checkpoint files."""
-PREFIXES = ("module.", "_orig_mod.")
+WRAPPER_PREFIXES = ("module.", "_orig_mod.")
 """Key prefixes of DataParallel and torch.compile."""
-INSIDE = "model."
+SUBMODULE_PREFIX = "model."
 """Key prefix of a network inside another module."""
-_OLD_FORMAT = 0x1950A86A20F9469CFC6C
+_LEGACY_MAGIC = 0x1950A86A20F9469CFC6C
 """The number at the start of files from before torch 1.6."""
 _MAX_NESTING = 3
-"""Levels of `WRAPPERS` around a state dict; the deepest known."""
+"""Levels of `STATE_DICT_KEYS` around a state dict; the deepest known."""
 
 
 class PackedError(ValueError):
@@ -47,7 +47,7 @@ def load(file: Path) -> Any:
         warnings.simplefilter("ignore")  # about unusual pickles; callers check the content
         if not zipfile.is_zipfile(file):
             with file.open("rb") as stream:
-                return _load_old_format(stream)
+                return _load_legacy_format(stream)
         with zipfile.ZipFile(file) as archive:
             if any(part.compress_type != zipfile.ZIP_STORED for part in archive.infolist()):
                 raise PackedError("it has compressed entries, which torch.save never writes")
@@ -65,20 +65,22 @@ def plain_state(content: object) -> dict[str, Tensor] | None:
     """Return the state dict in `content`, without prefixes; None if there is none."""
     for _ in range(_MAX_NESTING):
         inner = content if isinstance(content, Mapping) else {}
-        content = next((inner[n] for n in WRAPPERS if isinstance(inner.get(n), Mapping)), content)
+        content = next(
+            (inner[n] for n in STATE_DICT_KEYS if isinstance(inner.get(n), Mapping)), content
+        )
     if not isinstance(content, Mapping) or not content:
         return None
     if not all(isinstance(tensor, Tensor) for tensor in content.values()):
         return None
     state = {bare(str(key)): tensor for key, tensor in content.items()}
-    if all(key.startswith(INSIDE) for key in state):
-        return {key.removeprefix(INSIDE): tensor for key, tensor in state.items()}
+    if all(key.startswith(SUBMODULE_PREFIX) for key in state):
+        return {key.removeprefix(SUBMODULE_PREFIX): tensor for key, tensor in state.items()}
     return state
 
 
 def bare(key: str) -> str:
     """Return `key` without wrapper prefixes."""
-    while prefix := next((p for p in PREFIXES if key.startswith(p)), None):
+    while prefix := next((p for p in WRAPPER_PREFIXES if key.startswith(p)), None):
         key = key.removeprefix(prefix)
     return key
 
@@ -163,7 +165,7 @@ def check(network: nn.Module, state: Mapping[str, Tensor], what: str, remedy: st
         raise WeightsError(f"{what}: {'; '.join(problems)}. {remedy}")
 
 
-class _OldFormat(Unpickler):
+class _LegacyUnpickler(Unpickler):
     """Reads files from before torch 1.6, as many published weights are.
 
     Since 2.16 torch itself loads them only with `weights_only=False`, which can run code.
@@ -186,12 +188,12 @@ class _OldFormat(Unpickler):
         return self.storages[key]
 
 
-def _load_old_format(stream: BufferedReader) -> Any:
+def _load_legacy_format(stream: BufferedReader) -> Any:
     storages: dict[str, TypedStorage] = {}
     magic, _version, _c_types, content, order = (
-        _OldFormat(stream, storages).load() for _ in range(5)
+        _LegacyUnpickler(stream, storages).load() for _ in range(5)
     )
-    if magic != _OLD_FORMAT:
+    if magic != _LEGACY_MAGIC:
         raise UnpicklingError("not a file from torch.save")
     for key in order:
         count = int.from_bytes(stream.read(8), "little")

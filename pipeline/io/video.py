@@ -2,7 +2,7 @@
 
 Frames come as a player shows them: upright, with the colours that the tags specify, without the
 parts that an edit list cuts. Each stored frame comes once, whatever the frame rate. Non-square
-pixels, interlacing and transparency are left as they are. `stacks` reads files of several pictures.
+pixels, interlacing and transparency are left as they are. `stacks` reads files of several images.
 """
 
 import functools
@@ -24,11 +24,11 @@ from av.video.stream import VideoStream
 
 from vsodpipe.errors import DataError, shell
 from vsodpipe.io import images, stacks
-from vsodpipe.io.bit_depth import Levels
+from vsodpipe.io.bit_depth import LevelRange
 from vsodpipe.io.files import one_line
 from vsodpipe.io.memory import Image
 from vsodpipe.io.remote_file import RemoteFile
-from vsodpipe.io.video_colour import Converter, deep_grey
+from vsodpipe.io.video_colour import RgbConverter, read_deep_grey
 
 Warn = Callable[[str], None]
 Location = str | Path | RemoteFile
@@ -42,12 +42,14 @@ def ignore(_: str) -> None:
     """Ignore damage, as `warn` of a second pass over a video whose damage was already reported."""
 
 
-_LISTS = {"concat", "concatf", "dash", "hls", "imf", "rtsp", "sdp", "image2", "tty"}
+_PLAYLIST_FORMATS = {"concat", "concatf", "dash", "hls", "imf", "rtsp", "sdp", "image2", "tty"}
 """FFmpeg formats that refer to other files or accept any text."""
-_FORMATS = ",".join(sorted(av.formats_available - _LISTS))
-_STILL = Disposition.attached_pic | Disposition.timed_thumbnails | Disposition.dependent
+_FORMATS = ",".join(sorted(av.formats_available - _PLAYLIST_FORMATS))
+_STILL_DISPOSITIONS = (
+    Disposition.attached_pic | Disposition.timed_thumbnails | Disposition.dependent
+)
 """Streams that are no video; `dependent` are the tiles of HEIC photos."""
-_BROADCAST = frozenset({"mpeg", "mpegts"})
+_BROADCAST_FORMATS = frozenset({"mpeg", "mpegts"})
 """Formats of recordings that may start before the first complete frame."""
 _DEFAULT_FPS = 24.0
 """Frame rate of files whose header has none."""
@@ -87,30 +89,34 @@ def decode_lazily(
 ) -> Generator[tuple[float, LazyImage], None, None]:
     """Yield each frame's time and a function that converts it to RGB; arguments as in `frames`."""
     if is_stack(path):
-        yield from stacks.frames(Path(str(path)))
+        yield from stacks.decode_frames(Path(str(path)))
         return
-    convert: Converter | None = None
+    convert: RgbConverter | None = None
     for frame in decode(path, warn):
         if convert is None:
             convert = make_converter(path, frame)
         yield frame.time if frame.time is not None else np.nan, functools.partial(convert, frame)
 
 
-def make_converter(path: Location, first: VideoFrame) -> Converter:
+def make_converter(path: Location, first: VideoFrame) -> RgbConverter:
     """Return the converter to RGB for the video `path`, given its `first` frame."""
-    if deep_grey(first) is None:
-        return Converter(str(path), first)
+    if read_deep_grey(first) is None:
+        return RgbConverter(str(path), first)
     if isinstance(path, RemoteFile):  # a copy without the bytes, which the cache would keep
-        return Converter(path.url, first, _levels(RemoteFile(path.url, path.size), 0))
-    return Converter(path, first, _levels(Path(path), Path(path).stat().st_mtime_ns))
+        return RgbConverter(
+            path.url, first, _estimate_level_range(RemoteFile(path.url, path.size), 0)
+        )
+    return RgbConverter(
+        path, first, _estimate_level_range(Path(path), Path(path).stat().st_mtime_ns)
+    )
 
 
 @functools.lru_cache(maxsize=256)
-def _levels(path: Path | RemoteFile, _mtime_ns: int) -> Levels:
+def _estimate_level_range(path: Path | RemoteFile, _mtime_ns: int) -> LevelRange:
     """Return the range of a grey video of more than 8 bits, from several of its frames."""
     step = max(1, -(-length(path) // images.SAMPLED))
-    sample = map(deep_grey, itertools.islice(decode(path, ignore), 0, None, step))
-    return Levels.estimate(levels for levels in sample if levels is not None)
+    sample = map(read_deep_grey, itertools.islice(decode(path, ignore), 0, None, step))
+    return LevelRange.estimate(levels for levels in sample if levels is not None)
 
 
 def check_end(path: str | Path) -> int:
@@ -119,12 +125,12 @@ def check_end(path: str | Path) -> int:
     Raises DataError if the file ends well before the length in its header.
     """
     if is_stack(path):
-        return stacks.length(Path(path))
+        return stacks.count_frames(Path(path))
     with open_stream(path) as (container, stream):
         end = 0.0
         count = 0
-        for packet in _packets(container, stream):
-            end = max(end, _end(packet, stream))
+        for packet in _demux_packets(container, stream):
+            end = max(end, _get_packet_end(packet, stream))
             count += packet.stream is stream and packet.size > 0
         _check_end(path, container, stream, end, count)
     return count
@@ -144,13 +150,13 @@ def is_stack(path: Location) -> bool:
 def length(path: Location) -> int:
     """Return the number of frames of `path` estimated from its header, 0 if unknown."""
     if is_stack(path):
-        return stacks.length(Path(str(path)))
+        return stacks.count_frames(Path(str(path)))
     with open_stream(path) as (container, stream):
         return _estimate_length(container, stream)
 
 
 def _estimate_length(container: InputContainer, stream: VideoStream) -> int:
-    estimate = round(_seconds(container, stream) * _rate(stream))
+    estimate = round(_get_duration(container, stream) * _get_frame_rate(stream))
     count = min(stream.frames, estimate) if estimate > 0 else stream.frames
     count = count or estimate
     return count if 0 < count < 2**31 else 0
@@ -167,7 +173,7 @@ def rate(path: Location) -> float:
     if is_stack(path):
         return _DEFAULT_FPS
     with open_stream(path) as (_, stream):
-        fps = _rate(stream)
+        fps = _get_frame_rate(stream)
         return fps if 1 <= fps <= _MAX_FPS else _DEFAULT_FPS
 
 
@@ -181,14 +187,16 @@ def pixel(path: str | Path) -> Fraction:
         return 1 / shape if is_rotated else shape
 
 
-def _rate(stream: VideoStream) -> float:
+def _get_frame_rate(stream: VideoStream) -> float:
     return float(stream.average_rate or stream.guessed_rate or 0)
 
 
-def _seconds(container: InputContainer, stream: VideoStream) -> float:
+def _get_duration(container: InputContainer, stream: VideoStream) -> float:
     """Return the duration of the video in the header, else that of the file, else 0."""
-    if container.format.name == "avi" and stream.frames and _rate(stream):
-        return stream.frames / _rate(stream)  # FFmpeg would estimate it from the file size
+    if container.format.name == "avi" and stream.frames and _get_frame_rate(stream):
+        return stream.frames / _get_frame_rate(
+            stream
+        )  # FFmpeg would estimate it from the file size
     if stream.duration and stream.time_base:
         return float(stream.duration * stream.time_base)
     return (container.duration or 0) / av.time_base
@@ -220,7 +228,7 @@ def open_stream(path: Location) -> Iterator[tuple[InputContainer, VideoStream]]:
 
 def shown(path: str | Path, container: InputContainer) -> VideoStream:
     """Return the stream that a player shows of `container`, the opened `path`; no cover image."""
-    videos = [s for s in container.streams.video if not s.disposition & _STILL]
+    videos = [s for s in container.streams.video if not s.disposition & _STILL_DISPOSITIONS]
     if not videos:
         still = "only a cover image, or tiles of a photo (save it as PNG)"
         what = still if container.streams.video else "no video"
@@ -236,7 +244,7 @@ def shown(path: str | Path, container: InputContainer) -> VideoStream:
 def decode(path: Location, warn: Warn | None, limit: int | None = None) -> Iterator[VideoFrame]:
     """Yield the decoded frames of `path`, not yet converted to RGB; `warn` as in `frames`.
 
-    Corruption spreads to all frames predicted from a corrupt one, up to the next key frame. Raises
+    Corruption spreads to all frames predicted from a corrupt one, up to the next keyframe. Raises
     DataError for more than `limit` frames, at once if the header tells.
     """
     count = 0
@@ -246,11 +254,11 @@ def decode(path: Location, warn: Warn | None, limit: int | None = None) -> Itera
     pending_pts: set[int] = set()  # times of packets that gave no frame yet
     with open_stream(path) as (container, stream):
         _check_limit(path, _estimate_length(container, stream), limit)
-        is_broadcast = container.format.name in _BROADCAST
+        is_broadcast = container.format.name in _BROADCAST_FORMATS
         stream.thread_type = "AUTO"
         stream.codec_context.options = {"max_pixels": str(images.MAX_PIXELS)}
-        for packet in _packets(container, stream):
-            end = max(end, _end(packet, stream))
+        for packet in _demux_packets(container, stream):
+            end = max(end, _get_packet_end(packet, stream))
             if packet.stream is not stream:
                 continue
             if packet.pts is not None and not packet.is_discard:
@@ -293,7 +301,7 @@ def _check_limit(path: Location, frames: int, limit: int | None) -> None:
         raise DataError(f"{path}: has more than {limit} frames, the limit of a video. Split it.")
 
 
-def _end(packet: Packet, stream: VideoStream) -> float:
+def _get_packet_end(packet: Packet, stream: VideoStream) -> float:
     """Return the time in seconds at which a packet ends, 0 if it does not count."""
     if packet.pts is None or not packet.time_base:
         return 0.0
@@ -306,13 +314,13 @@ def _check_end(
     path: Location, container: InputContainer, stream: VideoStream, end: float, frames: int
 ) -> None:
     """Raise DataError if a file with this many `frames` ends too early, at `end` seconds."""
-    expected = _seconds(container, stream)
-    fps = _rate(stream) or _DEFAULT_FPS
+    expected = _get_duration(container, stream)
+    fps = _get_frame_rate(stream) or _DEFAULT_FPS
     # some headers give the rate of a clock, with few frames on its ticks
     slack = max(0.01 * expected, 2 / fps, 2 * end / max(frames, 1))
     is_truncated = end < expected - slack
     if "matroska" in container.format.name:  # its header may count a longer last frame
-        is_truncated = _lacks_bytes(path)
+        is_truncated = _is_matroska_truncated(path)
     if is_truncated:
         raise DataError(
             f"{path}: expected {round(expected * fps)} frames, only {frames} could "
@@ -321,13 +329,13 @@ def _check_end(
         )
 
 
-def _packets(container: InputContainer, stream: VideoStream) -> Iterator[Packet]:
+def _demux_packets(container: InputContainer, stream: VideoStream) -> Iterator[Packet]:
     """Yield the packets of video and audio; some headers only give their common length."""
     with suppress(IndexError):  # raised by PyAV at the end if a stream appeared late
         yield from container.demux([stream, *container.streams.audio])
 
 
-def _lacks_bytes(path: Location) -> bool:
+def _is_matroska_truncated(path: Location) -> bool:
     """Return whether a Matroska or WebM file is shorter than its header says."""
     with path.open() if isinstance(path, RemoteFile) else open(path, "rb") as file:
         head = file.read(4096)

@@ -16,14 +16,14 @@ from numpy.typing import NDArray
 
 from vsodpipe.errors import DataError, shell
 from vsodpipe.io import images
-from vsodpipe.io.bit_depth import Levels
+from vsodpipe.io.bit_depth import LevelRange
 from vsodpipe.io.files import one_line
 
 GAMMA = 2.4
 """Display gamma of BT.1886."""
-WHITE = 203.0
+REFERENCE_WHITE = 203.0
 """Reference white of HDR video in cd/m2, from BT.2408."""
-KNEE = 0.7
+HIGHLIGHT_KNEE = 0.7
 """Fraction of white above which HDR highlights are compressed."""
 
 _UNTAGGED = frozenset({0, 2, 3})
@@ -44,20 +44,22 @@ _TO_BT709: dict[int, tuple[tuple[float, float, float], ...]] = {
 _HDR = frozenset({ColorTrc.SMPTE2084, ColorTrc.ARIB_STD_B67})
 """Transfer functions of HDR video: PQ and HLG."""
 
-_Turn = Callable[[NDArray[np.uint8]], NDArray[np.uint8]]
+_Rotation = Callable[[NDArray[np.uint8]], NDArray[np.uint8]]
 
 
-class Converter:
+class RgbConverter:
     """Converts the frames of one video to uint8 RGB (H, W, 3), with the size of the first.
 
-    `levels` is the range of frames that `deep_grey` reads.
+    `levels` is the range of frames that `read_deep_grey` reads.
     """
 
-    def __init__(self, path: str | Path, first: VideoFrame, levels: Levels | None = None) -> None:
+    def __init__(
+        self, path: str | Path, first: VideoFrame, levels: LevelRange | None = None
+    ) -> None:
         self._path = path
         self._size = first.height, first.width
         images.check_pixels(path, *self._size)
-        self._rotate = _turn(first)
+        self._rotate = _make_rotation(first)
         self._reformatter = VideoReformatter()
         is_yuv = not first.format.is_rgb
         # untagged video: choose the matrix as players do
@@ -71,7 +73,7 @@ class Converter:
     def __call__(self, frame: VideoFrame) -> NDArray[np.uint8]:
         """Return the image. Raises DataError if FFmpeg cannot convert the frame."""
         height, width = self._size
-        if self._levels and (deep := deep_grey(frame)) is not None:
+        if self._levels and (deep := read_deep_grey(frame)) is not None:
             frame = VideoFrame.from_ndarray(self._levels.to_8_bits(deep), "gray")
         try:
             converted = self._reformatter.reformat(
@@ -90,17 +92,17 @@ class Converter:
             ) from error
         image: Any = converted.to_ndarray()
         if self._is_wide_gamut:
-            image = _narrowed(image, frame.color_primaries, frame.color_trc)
+            image = _convert_to_bt709(image, frame.color_primaries, frame.color_trc)
         return np.ascontiguousarray(self._rotate(image))
 
 
-def deep_grey(frame: VideoFrame) -> NDArray[np.uint16] | None:
+def read_deep_grey(frame: VideoFrame) -> NDArray[np.uint16] | None:
     """Return the levels (H, W) of a grey frame of 9 to 16 bits, None for other frames."""
     is_deep = re.fullmatch(r"gray(9|1\d)[bl]e", frame.format.name)
     return frame.to_ndarray().astype(np.uint16, copy=False) if is_deep else None
 
 
-def _turn(frame: VideoFrame) -> _Turn:
+def _make_rotation(frame: VideoFrame) -> _Rotation:
     """Return the function that rotates an image by the display matrix of the video."""
     data = frame.side_data.get(SideData.DISPLAYMATRIX)
     if data is None:
@@ -113,30 +115,34 @@ def _turn(frame: VideoFrame) -> _Turn:
     return lambda image: image  # other angles are not corrected
 
 
-def _narrowed(image: NDArray[np.uint16], primaries: int, transfer: int) -> NDArray[np.uint8]:
+def _convert_to_bt709(
+    image: NDArray[np.uint16], primaries: int, transfer: int
+) -> NDArray[np.uint8]:
     """Convert RGB (H, W, 3) in wide primaries or HDR to BT.709, compressing highlights."""
-    light = _light(transfer)[image]
+    light = _make_linear_light_table(transfer)[image]
     if transfer == ColorTrc.ARIB_STD_B67:  # system gamma of BT.2100 for a 1000 cd/m2 display
         luminance = light @ np.array((0.2627, 0.6780, 0.0593), np.float32)
-        light *= (1000 / WHITE) * cv2.pow(luminance, 0.2)[..., None]
+        light *= (1000 / REFERENCE_WHITE) * cv2.pow(luminance, 0.2)[..., None]
     if matrix := _TO_BT709.get(primaries):
         light = np.asarray(cv2.transform(light, np.array(matrix, np.float32)), np.float32)
     if transfer in _HDR:
-        brightest = np.maximum(light.max(axis=2), KNEE)
-        compressed = 1 - (1 - KNEE) * np.exp((KNEE - brightest) / (1 - KNEE))
+        brightest = np.maximum(light.max(axis=2), HIGHLIGHT_KNEE)
+        compressed = 1 - (1 - HIGHLIGHT_KNEE) * np.exp(
+            (HIGHLIGHT_KNEE - brightest) / (1 - HIGHLIGHT_KNEE)
+        )
         light *= (compressed / brightest)[..., None]
     levels = cv2.pow(light.clip(0, 1), 1 / GAMMA)
     return np.rint(levels * 255).astype(np.uint8)
 
 
 @functools.lru_cache(maxsize=2)
-def _light(transfer: int) -> NDArray[np.float32]:
+def _make_linear_light_table(transfer: int) -> NDArray[np.float32]:
     """Return the linear light of each 16-bit level; 1 is white (scene light for HLG)."""
     level = np.linspace(0, 1, 2**16)
     if transfer == ColorTrc.SMPTE2084:
         root = level ** (32 / 2523)
         ratio = (root - 3424 / 4096).clip(0) / (2413 / 128 - 2392 / 128 * root)
-        light = 10_000 / WHITE * ratio ** (16384 / 2610)
+        light = 10_000 / REFERENCE_WHITE * ratio ** (16384 / 2610)
     elif transfer == ColorTrc.ARIB_STD_B67:
         bright = (np.exp((level - 0.55991073) / 0.17883277) + 0.28466892) / 12
         light = np.where(level <= 0.5, level**2 / 3, bright)

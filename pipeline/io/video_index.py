@@ -57,7 +57,7 @@ def index_video(location: Location, thumbnail: tuple[int, int], limit: int) -> V
     Raises DataError for a damaged video, and for one of more than `limit` frames.
     """
     if video.is_stack(location):
-        return index_images(stacks.frames(Path(str(location))), thumbnail)
+        return index_images(stacks.decode_frames(Path(str(location))), thumbnail)
     times: list[float] = []
     changes: list[float] = []
     points: list[SeekPoint] = []
@@ -74,7 +74,7 @@ def index_video(location: Location, thumbnail: tuple[int, int], limit: int) -> V
         is_seekable &= frame.pts is not None and (last_pts is None or frame.pts > last_pts)
         last_pts = frame.pts
         is_due = number - (points[-1].frame if points else 0) >= MIN_SEEK_DISTANCE
-        if is_seekable and is_due and frame.key_frame and _looks_alike(frame, first):
+        if is_seekable and is_due and frame.key_frame and _has_same_format(frame, first):
             points.append(SeekPoint(number, int(frame.pts or 0), _compute_checksum(frame)))
         small = reformatter.reformat(frame, *thumbnail[::-1], "gray", interpolation="AREA")
         grey = small.to_ndarray().astype(np.int16)
@@ -150,7 +150,7 @@ def _decode_from(location: Location, point: SeekPoint | None) -> video.NumberedF
         yield from ((number, load) for number, (_, load) in enumerate(timed))
 
 
-def _looks_alike(frame: VideoFrame, first: VideoFrame) -> bool:
+def _has_same_format(frame: VideoFrame, first: VideoFrame) -> bool:
     """Return whether a converter made for `frame` does what the one of the `first` frame does."""
     keys = ("height", "width", "colorspace", "color_primaries", "color_trc", "rotation")
     return all(getattr(frame, key) == getattr(first, key) for key in keys)

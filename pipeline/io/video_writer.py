@@ -20,10 +20,10 @@ from vsodpipe.runtime.background import read_ahead
 
 CODECS = ("libx264", "libopenh264")
 """H.264 encoders, best first; PyAV's wheels include libx264."""
-QUALITY = {"crf": "22", "preset": "superfast", "bf": "0"}
+X264_OPTIONS = {"crf": "22", "preset": "superfast", "bf": "0"}
 """libx264 settings: visually close to the source, and fast. With B-frames, mp4 files with uneven
 frame times would end too early."""
-WITH_ALPHA = {
+ALPHA_FORMATS = {
     "mov": ("prores_ks", {"profile": "4444", "alpha_bits": "16"}, "yuva444p10le"),
     "webm": (
         "libvpx-vp9",
@@ -31,18 +31,18 @@ WITH_ALPHA = {
         "yuva420p",
     ),
 }
-"""File format -> encoder, settings and pixel format for pictures with transparency."""
-TICKS = 120_000
+"""File format -> encoder, settings and pixel format for images with transparency."""
+TICKS_PER_SECOND = 120_000
 """Ticks of the video clock per second; a frame at any usual rate lasts a whole number of them."""
 NTSC_TOLERANCE = 1e-4
 """Relative difference up to which a rate such as 23.976 means 24000/1001."""
-JITTER = 0.001
+MAX_JITTER_SECONDS = 0.001
 """Seconds by which a frame may miss an even rate because its container rounds times."""
 BT709 = 1
 """FFmpeg's code for the matrix, primaries and transfer function of BT.709."""
-COPIED = frozenset({"aac", "ac3", "alac", "eac3", "flac", "mp2", "mp3", "opus"})
+MP4_AUDIO_CODECS = frozenset({"aac", "ac3", "alac", "eac3", "flac", "mp2", "mp3", "opus"})
 """Audio codecs that fit in an mp4 file."""
-AHEAD = 64
+AUDIO_READ_AHEAD = 64
 """Audio packets to read ahead."""
 
 
@@ -76,7 +76,7 @@ def comment(file: Path) -> str:
         return ""
 
 
-class Sound:
+class AudioTrack:
     """The audio of an open video file, copied without re-encoding; times start at frame 0."""
 
     def __init__(self, container: InputContainer) -> None:
@@ -87,7 +87,9 @@ class Sound:
         packets = (p for p in container.demux(self.stream) if p.dts is not None)
         self._stack = ExitStack()
         self._stack.enter_context(container)
-        self._packets: Iterator[Any] = self._stack.enter_context(read_ahead(packets, AHEAD))
+        self._packets: Iterator[Any] = self._stack.enter_context(
+            read_ahead(packets, AUDIO_READ_AHEAD)
+        )
         self._next = next(self._packets, None)
 
     def read_until(self, time: float) -> Iterator[Packet]:
@@ -104,7 +106,7 @@ class Sound:
         self._stack.close()
 
 
-def sound(file: Path | None) -> Sound | None:
+def sound(file: Path | None) -> AudioTrack | None:
     """Return the audio of a video file; None if it has none, or for a folder of frames.
 
     Raises DataError for a codec that mp4 does not support.
@@ -114,8 +116,8 @@ def sound(file: Path | None) -> Sound | None:
     container = av.open(str(file.absolute()))
     for stream in container.streams.audio[:1]:
         name = stream.codec_context.codec.canonical_name  # decoders have names such as mp3float
-        if name in COPIED:
-            return Sound(container)
+        if name in MP4_AUDIO_CODECS:
+            return AudioTrack(container)
         container.close()
         raise DataError(
             f"{file}: mp4 files cannot hold its {name} audio. Leave out --audio, or convert it: "
@@ -125,7 +127,7 @@ def sound(file: Path | None) -> Sound | None:
     return None
 
 
-def exact_rate(rate: float) -> Fraction:
+def to_exact_rate(rate: float) -> Fraction:
     """Return a frame rate as a fraction, such as 24000/1001 for 23.976."""
     ntsc = Fraction(round(rate * 1.001) * 1000, 1001)
     is_ntsc = abs(ntsc - rate) < NTSC_TOLERANCE * rate
@@ -135,9 +137,9 @@ def exact_rate(rate: float) -> Fraction:
 class VideoWriter:
     """A video of about `rate` frames per second, with `comment` in its header.
 
-    This is an H.264 mp4 file or, for pictures with transparency, `form` mov (ProRes 4444) or webm
-    (VP9). `pixel` is the pixel aspect ratio, and `sound` the audio to copy. Call `finish` after the last frame,
-    and always `close`.
+    This is an H.264 mp4 file or, for images with transparency, `form` mov (ProRes 4444) or webm
+    (VP9). `pixel` is the pixel aspect ratio, and `sound` the audio to copy. Call `finish` after the
+    last frame, and always `close`.
     """
 
     def __init__(
@@ -146,19 +148,21 @@ class VideoWriter:
         size: tuple[int, int],
         rate: float = 24.0,
         comment: str = "",
-        sound: Sound | None = None,
+        sound: AudioTrack | None = None,
         form: str = "mp4",
         pixel: Fraction = Fraction(1),
     ) -> None:
-        self._rate = exact_rate(min(240.0, max(1.0, rate)))
-        self._frame_ticks = math.ceil(TICKS / self._rate.numerator) * self._rate.denominator
+        self._rate = to_exact_rate(min(240.0, max(1.0, rate)))
+        self._frame_ticks = (
+            math.ceil(TICKS_PER_SECOND / self._rate.numerator) * self._rate.denominator
+        )
         self._time_base = 1 / (self._frame_ticks * self._rate)
-        if form in WITH_ALPHA:
-            name, options, self._pixel_format = WITH_ALPHA[form]
+        if form in ALPHA_FORMATS:
+            name, options, self._pixel_format = ALPHA_FORMATS[form]
         else:
             name = codec()
             self._pixel_format = "yuv420p"
-            options = QUALITY if name == "libx264" else {}
+            options = X264_OPTIONS if name == "libx264" else {}
             size = (size[0] + size[0] % 2, size[1] + size[1] % 2)  # as H.264 needs
         self._size = size
         # index first, so that browsers can start playing early
@@ -203,7 +207,7 @@ class VideoWriter:
         # ProRes stores these in every frame, and takes them from there
         frame.color_primaries = frame.color_trc = BT709
         ticks = self._frame_count * self._frame_ticks
-        if time is not None and abs(time - ticks * self._time_base) > JITTER:
+        if time is not None and abs(time - ticks * self._time_base) > MAX_JITTER_SECONDS:
             ticks = round(time / self._time_base)
         self._ticks = max(ticks, self._ticks + 1)
         frame.pts = self._ticks

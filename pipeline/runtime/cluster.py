@@ -81,8 +81,8 @@ class Cluster(ExitStack):
         if not tasks:
             return
         if self._client is None:
-            self._client = self.enter_context(_client(self._where, self._say))
-        with _explained(self._client, self._where):
+            self._client = self.enter_context(_connect_client(self._where, self._say))
+        with _translate_cluster_errors(self._client, self._where):
             yield from _run_tasks(self._client, function, tasks, advance)
 
 
@@ -95,7 +95,7 @@ def _run_tasks(
     inputs: list[Any] = [items]
     task = function
     if advance is not None:
-        task = partial(_reporting, function, _follow(client, advance))
+        task = partial(_run_with_progress, function, _subscribe_to_progress(client, advance))
         inputs.insert(0, range(len(items)))  # tells whose progress is reported
     futures = client.map(task, *inputs, key="vsodpipe", pure=False)
     try:
@@ -111,7 +111,7 @@ def _run_tasks(
 
 
 @contextmanager
-def _explained(client: Client, cluster: str) -> Iterator[None]:
+def _translate_cluster_errors(client: Client, cluster: str) -> Iterator[None]:
     """Raise VsodpipeError, with a remedy, for errors of the cluster itself."""
     from dask.distributed import KilledWorker
 
@@ -136,7 +136,7 @@ def _explained(client: Client, cluster: str) -> Iterator[None]:
         raise
 
 
-def _follow(client: Client, advance: Advance) -> str:
+def _subscribe_to_progress(client: Client, advance: Advance) -> str:
     """Return a new topic; `advance` is called for the progress that tasks report there."""
     topic = f"vsodpipe-{secrets.token_hex(8)}"
     counts: dict[int, int] = {}
@@ -151,7 +151,7 @@ def _follow(client: Client, advance: Advance) -> str:
     return topic
 
 
-def _reporting(function: Callable[..., R], topic: str, number: int, item: Any) -> R:
+def _run_with_progress(function: Callable[..., R], topic: str, number: int, item: Any) -> R:
     """Run a task on a worker, and report its progress from there."""
     from dask.distributed import get_worker
 
@@ -193,17 +193,17 @@ def worker_number() -> int | None:
 
 def cores_and_workers(cluster: str) -> tuple[int | None, int]:
     """Return the cores per worker and N for `local:N`; None and 1 for other clusters."""
-    workers = local_workers(cluster)
+    workers = parse_local_workers(cluster)
     return (None, 1) if workers is None else (max(1, core_count() // workers), workers)
 
 
 def check(cluster: str | None) -> None:
     """Raise UsageError for a `cluster` that `map_unordered` does not accept."""
     if cluster is not None:
-        local_workers(cluster)
+        parse_local_workers(cluster)
 
 
-def local_workers(cluster: str) -> int | None:
+def parse_local_workers(cluster: str) -> int | None:
     """Return N for `local:N`, None for an address. Raises UsageError for anything else."""
     kind, _, rest = cluster.partition(":")
     if kind == "local" and re.fullmatch("[1-9][0-9]{0,3}", rest):
@@ -214,12 +214,12 @@ def local_workers(cluster: str) -> int | None:
 
 
 @contextmanager
-def _client(cluster: str, say: Callable[[str], None]) -> Iterator[Client]:
+def _connect_client(cluster: str, say: Callable[[str], None]) -> Iterator[Client]:
     """Yield a dask client: start a local cluster, or connect to a scheduler."""
     import dask
     from dask.distributed import Client, LocalCluster
 
-    if count := local_workers(cluster):
+    if count := parse_local_workers(cluster):
         settings = {
             # busy workers would count as dead, and their tasks would run twice
             "distributed.scheduler.worker-ttl": None,
@@ -241,7 +241,8 @@ def _client(cluster: str, say: Callable[[str], None]) -> Iterator[Client]:
             Client(local) as client,
         ):
             client.register_worker_callbacks(partial(ignore_interrupt, 0))  # the parent handles it
-            say(f"{counted(count, 'worker')} of {local.scheduler_address}{_dashboard(client)}")
+            dashboard = _describe_dashboard(client)
+            say(f"{counted(count, 'worker')} of {local.scheduler_address}{dashboard}")
             yield client
         return
     logging.getLogger("distributed.client").setLevel(logging.CRITICAL)  # reported below
@@ -255,12 +256,12 @@ def _client(cluster: str, say: Callable[[str], None]) -> Iterator[Client]:
         ) from error
     with client:
         workers = len(client.scheduler_info(n_workers=-1)["workers"])
-        say(f"{counted(workers, 'worker')} of {cluster}{_dashboard(client)}")
+        say(f"{counted(workers, 'worker')} of {cluster}{_describe_dashboard(client)}")
         if not workers:
             say(f"waiting for workers. Start some: dask worker {cluster}")
         yield client
 
 
-def _dashboard(client: Client) -> str:
+def _describe_dashboard(client: Client) -> str:
     # the dashboard needs bokeh on the scheduler; assume the same packages as here
     return f", dashboard {client.dashboard_link}" if find_spec("bokeh") else ""

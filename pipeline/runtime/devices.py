@@ -19,7 +19,7 @@ _THREADS = torch.get_num_threads()
 
 ACCELERATORS = ("cuda", "xpu", "mps")
 """Types of GPU, in the order that `auto` tries: NVIDIA and AMD, Intel, Apple."""
-KNOWN = "auto, cpu, cuda, cuda:1, xpu, mps"
+KNOWN_DEVICES = "auto, cpu, cuda, cuda:1, xpu, mps"
 
 _OUT_OF_MEMORY_MESSAGES = (
     "out of memory",  # CUDA, HIP, XPU, MPS
@@ -56,7 +56,7 @@ def resolve(name: str | torch.device) -> str:
     except RuntimeError:
         device = torch.device("meta")
     if device.type not in ("cpu", *ACCELERATORS):
-        raise UsageError(f"unknown device {name!r}. Known: {KNOWN}.")
+        raise UsageError(f"unknown device {name!r}. Known: {KNOWN_DEVICES}.")
     if device.type != "cpu" and (device.index or 0) >= (available := count(device.type)):
         kind = device.type.upper()
         raise UsageError(
@@ -134,7 +134,7 @@ class _Tf32Switch:
         with self._changed:
             self._changed.wait_for(lambda: not self._holders or self._tf32 == tf32)
             if not self._holders:
-                self._restore.enter_context(_cudnn_tf32(tf32))
+                self._restore.enter_context(_set_cudnn_tf32(tf32))
                 self._tf32 = tf32
             self._holders.add(threading.get_ident())
 
@@ -154,7 +154,7 @@ _TF32_SWITCH = _Tf32Switch()
 
 
 @contextmanager
-def _cudnn_tf32(tf32: bool) -> Iterator[None]:
+def _set_cudnn_tf32(tf32: bool) -> Iterator[None]:
     cudnn: Any = torch.backends.cudnn
     # before torch 2.9, `allow_tf32`; since then, that fails in programs that set `fp32_precision`
     conv = getattr(cudnn, "conv", None)
@@ -181,7 +181,7 @@ def use_threads(pixels: int) -> None:
     torch.set_num_threads(1 if pixels < ONE_THREAD_PIXELS else _THREADS)
 
 
-_lock = threading.Lock()
+_thread_count_lock = threading.Lock()
 _previous_thread_counts: list[int] = []
 """Torch's number of threads before each open block; the first is restored at the end."""
 
@@ -200,7 +200,7 @@ def torch_thread_pool(count: int, name: str, each: int = 1) -> Iterator[ThreadPo
         torch.set_num_threads(each)
         ready.wait()
 
-    with _lock:
+    with _thread_count_lock:
         _previous_thread_counts.append(torch.get_num_threads())
     pool = ThreadPoolExecutor(count, name)
     try:
@@ -210,7 +210,7 @@ def torch_thread_pool(count: int, name: str, each: int = 1) -> Iterator[ThreadPo
         yield pool
     finally:
         pool.shutdown(cancel_futures=True)
-        with _lock:
+        with _thread_count_lock:
             number = _previous_thread_counts.pop()  # only the last one is used
             if not _previous_thread_counts:
                 torch.set_num_threads(number)

@@ -36,7 +36,7 @@ _TRANSIENT_STATUSES = {
 _DISK_FULL = (errno.ENOSPC, errno.EDQUOT)
 _NOT_WRITABLE = (errno.EACCES, errno.EPERM, errno.EROFS, errno.ENOTDIR, errno.EEXIST)
 # by name, as the hub's client uses requests or httpx, depending on its version
-_DROPPED = {
+_DROPPED_CONNECTION_ERRORS = {
     "ChunkedEncodingError",
     "ConnectionResetError",
     "IncompleteRead",
@@ -60,11 +60,11 @@ class DownloadError(Exception):
 def sha256(file: Path) -> str:
     """Return the SHA-256 of a file; a process reads an unchanged file only once."""
     status = file.stat()
-    return _sha256(file, status.st_ino, status.st_size, status.st_mtime_ns)
+    return _compute_sha256_cached(file, status.st_ino, status.st_size, status.st_mtime_ns)
 
 
 @cache
-def _sha256(file: Path, *_identity: int) -> str:
+def _compute_sha256_cached(file: Path, *_identity: int) -> str:
     with file.open("rb") as stream:
         return hashlib.file_digest(stream, "sha256").hexdigest()
 
@@ -79,7 +79,7 @@ def retry(download: Callable[[int], T], endpoint: str, folder: Path, variable: s
         try:
             return download(attempt)
         except Exception as error:  # each HTTP library has its own
-            failure = diagnose(error, endpoint, folder, variable)
+            failure = diagnose_failure(error, endpoint, folder, variable)
             if attempt + 1 >= failure.attempts:
                 count = f" ({attempt + 1} attempts)" if attempt else ""
                 raise DownloadError(f"{failure}{count}", failure.remedy) from error
@@ -89,11 +89,11 @@ def retry(download: Callable[[int], T], endpoint: str, folder: Path, variable: s
     raise AssertionError("unreachable")
 
 
-def diagnose(error: Exception, endpoint: str, folder: Path, variable: str) -> DownloadError:
+def diagnose_failure(error: Exception, endpoint: str, folder: Path, variable: str) -> DownloadError:
     """Return the cause of a failed download, its remedy, and whether to try again."""
     if isinstance(error, DownloadError):
         return error
-    causes = _causes(error)
+    causes = _list_causes(error)
     kinds = {kind.__name__ for cause in causes for kind in type(cause).__mro__}
     reason = str(causes[-1]).strip().partition("\n")[0].rstrip(".") or type(causes[-1]).__name__
     retry_remedy = "Try again later."
@@ -110,7 +110,7 @@ def diagnose(error: Exception, endpoint: str, folder: Path, variable: str) -> Do
     status = http_status(error)
     if status in _TRANSIENT_STATUSES:
         cause = f"{endpoint} answered HTTP {status}, {_TRANSIENT_STATUSES[status]}"
-        return DownloadError(cause, retry_remedy, ATTEMPTS, _retry_after(causes))
+        return DownloadError(cause, retry_remedy, ATTEMPTS, _read_retry_after(causes))
     if status is not None:
         remedy = "Check the address of the server, and your proxy and access token."
         return DownloadError(f"{endpoint} answered HTTP {status}", remedy)
@@ -118,20 +118,20 @@ def diagnose(error: Exception, endpoint: str, folder: Path, variable: str) -> Do
         return DownloadError(
             f"{endpoint} is too slow: {reason}", retry_remedy, TIMEOUT_ATTEMPTS, 0.0
         )
-    if kinds & _DROPPED or "Consistency check failed" in reason:
+    if kinds & _DROPPED_CONNECTION_ERRORS or "Consistency check failed" in reason:
         return DownloadError(f"{endpoint} dropped the connection: {reason}", retry_remedy, ATTEMPTS)
     return DownloadError(f"cannot connect to {endpoint}: {reason}", offline_remedy)
 
 
 def http_status(error: BaseException) -> int | None:
     """Return the HTTP status behind an error; None if the server did not answer with one."""
-    response = _response(_causes(error))
+    response = _find_response(_list_causes(error))
     if response is None:
         return None
     return int(response.code if isinstance(response, HTTPError) else response.status_code)
 
 
-def _causes(error: BaseException) -> list[BaseException]:
+def _list_causes(error: BaseException) -> list[BaseException]:
     """Return an error and those that led to it, the original one last."""
     causes = [error]
     while True:
@@ -153,7 +153,7 @@ def _has_errno(causes: list[BaseException], numbers: tuple[int, ...]) -> bool:
     )
 
 
-def _response(causes: list[BaseException]) -> Any:
+def _find_response(causes: list[BaseException]) -> Any:
     for cause in causes:
         response = cause if isinstance(cause, HTTPError) else getattr(cause, "response", None)
         if response is not None:
@@ -161,6 +161,6 @@ def _response(causes: list[BaseException]) -> Any:
     return None
 
 
-def _retry_after(causes: list[BaseException]) -> float | None:
-    seconds = str(_response(causes).headers.get("Retry-After", ""))
+def _read_retry_after(causes: list[BaseException]) -> float | None:
+    seconds = str(_find_response(causes).headers.get("Retry-After", ""))
     return min(float(seconds), LONGEST_PAUSE_SECONDS) if seconds.isdecimal() else None

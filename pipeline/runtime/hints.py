@@ -5,7 +5,7 @@ import shutil
 from functools import cache
 from pathlib import Path
 
-_ON_A_CPU = {"flow": ("--engine", "dis")}
+_CPU_OPTIONS = {"flow": ("--engine", "dis")}
 """Without a GPU, RAFT needs hours for a dataset."""
 
 
@@ -17,6 +17,6 @@ def has_gpu() -> bool:
     return is_apple or any(map(Path.exists, drivers)) or shutil.which("nvidia-smi") is not None
 
 
-def options(command: str) -> tuple[str, ...]:
+def suggest_options(command: str) -> tuple[str, ...]:
     """Return the options to propose for `command`, such as `--engine dis` without a GPU."""
-    return () if has_gpu() else _ON_A_CPU.get(command, ())
+    return () if has_gpu() else _CPU_OPTIONS.get(command, ())

@@ -28,11 +28,11 @@ def exclusive(path: Path, say: Callable[[str], None] = lambda _: None) -> Iterat
     While another process holds it, wait and name that process with `say`. If `path` is replaced in
     the meantime, lock the new one. Raises FileNotFoundError if it does not exist.
     """
-    release = _lock(path)
+    release = _acquire_lock(path)
     if release is None:
-        say(f"waiting for {holder(path)}, which is using {path}")
+        say(f"waiting for {describe_holder(path)}, which is using {path}")
     while release is None:
-        release = _lock(path, wait=True)
+        release = _acquire_lock(path, wait=True)
     try:
         yield
     finally:
@@ -40,20 +40,20 @@ def exclusive(path: Path, say: Callable[[str], None] = lambda _: None) -> Iterat
 
 
 def exclusive_or(path: Path, error: Callable[[str], Exception]) -> AbstractContextManager[None]:
-    """Like `exclusive`, but raise `error(holder)` instead of waiting."""
+    """Like `hold_lock`, but raise `error(holder)` instead of waiting."""
 
     def refuse(_: str) -> None:
-        raise error(holder(path))
+        raise error(describe_holder(path))
 
     return exclusive(path, refuse)
 
 
-def _lock(path: Path, wait: bool = False) -> Release | None:
+def _acquire_lock(path: Path, wait: bool = False) -> Release | None:
     """Lock `path` and return what releases it; None if another process holds or replaced it."""
     try:
         import fcntl
     except ImportError:
-        return _lock_by_name(path, wait)
+        return _acquire_sqlite_lock(path, wait)
     # NFS only locks what is open for writing
     writable = not path.is_dir() and os.access(path, os.W_OK)
     handle = os.open(path, os.O_RDWR if writable else os.O_RDONLY)
@@ -65,9 +65,9 @@ def _lock(path: Path, wait: bool = False) -> Release | None:
         pass
     except OSError as error:
         # NFS needs a handle that is open for writing, which a folder cannot have
-        if error.errno == errno.EBADF and path.is_dir() and (file := _beside(path)):
+        if error.errno == errno.EBADF and path.is_dir() and (file := _create_lock_file(path)):
             os.close(handle)
-            return _lock(file, wait)
+            return _acquire_lock(file, wait)
         return partial(os.close, handle)  # not supported by this file system
     except BaseException:  # Ctrl-C while waiting
         os.close(handle)
@@ -76,8 +76,8 @@ def _lock(path: Path, wait: bool = False) -> Release | None:
     return None
 
 
-def _lock_by_name(path: Path, wait: bool) -> Release | None:
-    """Do the same as `_lock` without `fcntl`.
+def _acquire_sqlite_lock(path: Path, wait: bool) -> Release | None:
+    """Do the same as `_acquire_lock` without `fcntl`.
 
     Windows cannot open a folder, nor rename a file that is open. So an empty temporary file stands
     for the path, and SQLite locks it: the one portable file lock of the standard library.
@@ -123,7 +123,7 @@ def _lock_by_name(path: Path, wait: bool) -> Release | None:
     return release
 
 
-def _beside(folder: Path) -> Path | None:
+def _create_lock_file(folder: Path) -> Path | None:
     """Create the file that is locked instead of a folder; None if that is not possible."""
     folder = folder.absolute()
     # beside it, so that the folder can be deleted during the lock; named like a leftover
@@ -135,7 +135,7 @@ def _beside(folder: Path) -> Path | None:
     return file
 
 
-def holder(path: Path) -> str:
+def describe_holder(path: Path) -> str:
     """Return the process that holds the lock of `path`, if the system tells, as text."""
     try:
         inode = os.stat(path).st_ino

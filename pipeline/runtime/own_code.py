@@ -11,20 +11,20 @@ from types import ModuleType
 
 from vsodpipe.errors import UsageError
 
-_FILE = re.compile(r"(?P<file>.+\.py)(?::(?P<name>\w*))?")
+_FILE_SPEC = re.compile(r"(?P<file>.+\.py)(?::(?P<name>\w*))?")
 _PREFIX = "vsodpipe_own_"
 """Prefix of their module names, so that a file json.py does not replace the json module."""
-_LEVELS = 4
+_MAX_PACKAGE_DEPTH = 4
 """Folders that a relative import can reach: that of the file, and three above it."""
-_folders: list[str] = []
+_added_folders: list[str] = []
 """Folders in `sys.path` for the last file."""
-_neighbours: set[str] = set()
+_local_modules: set[str] = set()
 """Modules that the last file imported from them."""
 
 
 def parse(word: str) -> tuple[Path, str | None] | None:
     """Return the file and name if `word` is `FILE.py` or `FILE.py:NAME`, else None."""
-    match = _FILE.fullmatch(word)
+    match = _FILE_SPEC.fullmatch(word)
     return (Path(match["file"]), match["name"] or None) if match else None
 
 
@@ -39,7 +39,7 @@ def absolute(word: str) -> str:
 
 def is_own_module(name: str) -> bool:
     """Return whether a module is one of the user's files, which other processes cannot import."""
-    return name.startswith(_PREFIX) or name.partition(".")[0] in _neighbours
+    return name.startswith(_PREFIX) or name.partition(".")[0] in _local_modules
 
 
 def load(file: Path) -> ModuleType:
@@ -50,28 +50,36 @@ def load(file: Path) -> ModuleType:
     """
     if not file.is_file():
         raise UsageError(f"{file}: no such file. Check the path.")
-    return _load(file, file.resolve(), file.stat().st_mtime_ns)
+    return _import_file_cached(file, file.resolve(), file.stat().st_mtime_ns)
 
 
 @cache
-def _load(file: Path, path: Path, _mtime_ns: int) -> ModuleType:
+def _import_file_cached(file: Path, path: Path, _mtime_ns: int) -> ModuleType:
     """Import a user's file; the modification time is only part of the cache key."""
-    _forget_neighbours()
+    _unload_local_modules()
     earlier = {*sys.modules}
     try:
-        is_relative = _find_neighbours(path)
-        name = f"{_package(path.parent)}.{path.stem}" if is_relative else _PREFIX + path.stem
+        is_relative = _extend_sys_path(path)
+        name = (
+            f"{_import_parent_packages(path.parent)}.{path.stem}"
+            if is_relative
+            else _PREFIX + path.stem
+        )
         if name in sys.modules and name not in earlier:  # its package imports it
             return sys.modules[name]
-        return _run(name, path)
+        return _exec_module(name, path)
     except (Exception, SystemExit) as error:
-        raise UsageError(f"{file}{_line(error, file)}: {_message(error)}") from error
+        raise UsageError(
+            f"{file}{_format_error_line(error, file)}: {_describe_import_error(error)}"
+        ) from error
     finally:
         names = {name.partition(".")[0] for name in sys.modules.keys() - earlier}
-        _neighbours.update(n for n in names if any(_is_in(Path(f), [n]) for f in _folders))
+        _local_modules.update(
+            n for n in names if any(_has_module(Path(f), [n]) for f in _added_folders)
+        )
 
 
-def _run(name: str, path: Path, folders: list[str] | None = None) -> ModuleType:
+def _exec_module(name: str, path: Path, folders: list[str] | None = None) -> ModuleType:
     """Run a file, if it exists, as module `name`; with `folders` it is a package."""
     spec = importlib.util.spec_from_file_location(name, path, submodule_search_locations=folders)
     assert spec is not None and spec.loader is not None
@@ -85,7 +93,7 @@ def _run(name: str, path: Path, folders: list[str] | None = None) -> ModuleType:
     return module
 
 
-def _find_neighbours(path: Path) -> bool:
+def _extend_sys_path(path: Path) -> bool:
     """Add the folders to `sys.path` from which a file imports modules of its repository.
 
     Returns whether it also imports relatively, as in `from .blocks import`.
@@ -94,23 +102,25 @@ def _find_neighbours(path: Path) -> bool:
     names = [alias.name for node in nodes if isinstance(node, ast.Import) for alias in node.names]
     from_imports = [node for node in nodes if isinstance(node, ast.ImportFrom)]
     names += [node.module for node in from_imports if node.module and not node.level]
-    _folders.append(str(path.parent))
+    _added_folders.append(str(path.parent))
     for parts in (name.split(".") for name in names):
         if not _is_installed(parts):
-            _folders.extend([str(folder) for folder in path.parents if _is_in(folder, parts)][:1])
-    sys.path[:0] = _folders
+            _added_folders.extend(
+                [str(folder) for folder in path.parents if _has_module(folder, parts)][:1]
+            )
+    sys.path[:0] = _added_folders
     return any(node.level for node in from_imports)
 
 
-def _forget_neighbours() -> None:
+def _unload_local_modules() -> None:
     """Forget the modules of the last file, because another repository may use the same names."""
-    for name in [name for name in sys.modules if name.partition(".")[0] in _neighbours]:
+    for name in [name for name in sys.modules if name.partition(".")[0] in _local_modules]:
         del sys.modules[name]
-    for folder in _folders:
+    for folder in _added_folders:
         if folder in sys.path:
             sys.path.remove(folder)
-    _neighbours.clear()
-    _folders.clear()
+    _local_modules.clear()
+    _added_folders.clear()
 
 
 def _is_installed(parts: list[str]) -> bool:
@@ -122,30 +132,30 @@ def _is_installed(parts: list[str]) -> bool:
     folders = getattr(loaded, "__path__", None) or (spec and spec.submodule_search_locations) or ()
     if len(parts) == 1:
         return bool(loaded or spec)
-    return any(_is_in(Path(folder), parts[1:]) for folder in folders)
+    return any(_has_module(Path(folder), parts[1:]) for folder in folders)
 
 
-def _is_in(folder: Path, parts: list[str]) -> bool:
+def _has_module(folder: Path, parts: list[str]) -> bool:
     """Return whether a folder has the module with these parts of its name."""
     path = folder.joinpath(*parts)
     return path.is_dir() or path.with_name(f"{path.name}.py").is_file()
 
 
-def _package(folder: Path) -> str:
+def _import_parent_packages(folder: Path) -> str:
     """Import a folder and those above it as packages, for relative imports; return its name."""
     name = ""
-    for part in [*reversed(folder.parents), folder][-_LEVELS:]:
+    for part in [*reversed(folder.parents), folder][-_MAX_PACKAGE_DEPTH:]:
         # a name of its own, because many repositories call their packages models or utils
         if name:
             name += f".{part.name.replace('.', '_')}"
         else:
             name = f"{_PREFIX}{part}".replace(".", "_")
         if name not in sys.modules:
-            _run(name, part / "__init__.py", [str(part)])
+            _exec_module(name, part / "__init__.py", [str(part)])
     return name
 
 
-def _message(error: BaseException) -> str:
+def _describe_import_error(error: BaseException) -> str:
     if isinstance(error, ModuleNotFoundError):
         return f"{error}. Install it, or put it beside the file."
     if isinstance(error, SystemExit):
@@ -154,7 +164,7 @@ def _message(error: BaseException) -> str:
     return f"{type(error).__name__}: {words}. Fix the file."
 
 
-def _line(error: BaseException, file: Path) -> str:
+def _format_error_line(error: BaseException, file: Path) -> str:
     """Return `, line N` for the line of `file` that caused an error, if known."""
     if isinstance(error, SyntaxError) and error.filename == str(file.resolve()):
         return f", line {error.lineno}"

@@ -16,17 +16,18 @@ def found(group: str, kind: str, own: Iterable[str]) -> dict[str, EntryPoint]:
     owners = dict.fromkeys(own, "vsodpipe")
     points: dict[str, EntryPoint] = {}
     for point in entry_points(group=group):
+        package = get_package_name(point)
         if point.name in owners:
             raise VsodpipeError(
-                f"{kind} {point.name}: offered by both {owners[point.name]} and {package(point)}. "
+                f"{kind} {point.name}: offered by both {owners[point.name]} and {package}. "
                 f"Uninstall one of them, or rename the {kind} in the entry points {group}."
             )
-        owners[point.name] = package(point)
+        owners[point.name] = package
         points[point.name] = point
     return points
 
 
-def package(point: EntryPoint) -> str:
+def get_package_name(point: EntryPoint) -> str:
     """Return the name of the package that an entry point belongs to."""
     return point.dist.name if point.dist else point.value
 
@@ -37,7 +38,7 @@ def load(point: EntryPoint, kind: str) -> Any:
         return point.load()
     except Exception as error:  # another package's code can raise anything
         raise VsodpipeError(
-            f"{kind} {point.name} of package {package(point)}: could not be imported "
+            f"{kind} {point.name} of package {get_package_name(point)}: could not be imported "
             f"({type(error).__name__}: {error})."
         ) from error
 
@@ -45,6 +46,6 @@ def load(point: EntryPoint, kind: str) -> Any:
 def unsuitable(point: EntryPoint, kind: str, expected: str) -> VsodpipeError:
     """Return the error for an entry point that names something else than `expected`."""
     return VsodpipeError(
-        f"{kind} {point.name} of package {package(point)}: expected {expected}, or a module with "
-        f"it, got {point.value}."
+        f"{kind} {point.name} of package {get_package_name(point)}: expected {expected}, "
+        f"or a module with it, got {point.value}."
     )

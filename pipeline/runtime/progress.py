@@ -110,7 +110,7 @@ class Reporter:
         if self.quiet:
             yield counter
         elif self._json:
-            counter.show = partial(_json_line, counter)
+            counter.show = partial(_print_json_line, counter)
             counter.every = JSON_SECONDS
             counter.show()
             try:
@@ -123,7 +123,7 @@ class Reporter:
                 progress.BarColumn(),
                 progress.MofNCompleteColumn(),
                 progress.TimeElapsedColumn(),
-                _Status(),
+                _StatusColumn(),
             )
             with progress.Progress(*columns, console=self.console) as bar:
                 title = escape(counter.title)
@@ -132,19 +132,19 @@ class Reporter:
                 counter.every = 0
                 yield counter
         else:
-            counter.show = partial(_plain_line, counter)
+            counter.show = partial(_print_plain_line, counter)
             counter.every = FIRST_PLAIN_SECONDS
             yield counter
             if counter.done > counter.resumed_at:
                 counter.show()
 
 
-def _json_line(counter: Counter) -> None:
+def _print_json_line(counter: Counter) -> None:
     counter.printed = time.monotonic()
     print(json.dumps({"progress": counter.record()}), file=sys.stderr, flush=True)
 
 
-def _plain_line(counter: Counter) -> None:
+def _print_plain_line(counter: Counter) -> None:
     counter.printed = time.monotonic()
     counter.every = PLAIN_SECONDS
     note = f", {counter.note}" if counter.note else ""
@@ -152,7 +152,7 @@ def _plain_line(counter: Counter) -> None:
     print(f"{line} ({counter.status()}{note})", file=sys.stderr, flush=True)
 
 
-class _Status(progress.ProgressColumn):
+class _StatusColumn(progress.ProgressColumn):
     def render(self, task: progress.Task) -> Text:
         counter: Counter = task.fields["counter"]
         return Text(f"{counter.status()}  {counter.note}")

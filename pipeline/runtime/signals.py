@@ -13,8 +13,8 @@ from types import FrameType
 
 NOTICES = (signal.SIGUSR1,) if hasattr(signal, "SIGUSR1") else ()
 """Signals with which schedulers announce the end of a job; Windows has none."""
-SIGNALS = (signal.SIGINT, signal.SIGTERM, *NOTICES)
-ECHO = 0.5
+STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, *NOTICES)
+DOUBLE_TAP_SECONDS = 0.5
 """Seconds within which a second Ctrl-C belongs to the first: a double tap, or a launcher that
 passes on what the terminal has sent already."""
 
@@ -28,7 +28,7 @@ class CtrlC:
 
     def __call__(self, number: int, frame: FrameType | None) -> None:
         """Raise KeyboardInterrupt, or exit at once if the command is already over."""
-        if time.monotonic() < self.pressed + ECHO:
+        if time.monotonic() < self.pressed + DOUBLE_TAP_SECONDS:
             return
         self.pressed = time.monotonic()
         if self.exit_code is None:
@@ -58,9 +58,9 @@ def stopping(say: Callable[[str], None]) -> Iterator[Stop]:
     if threading.current_thread() is not threading.main_thread():
         yield stop  # only the main thread may handle signals
         return
-    handlers = {number: signal.getsignal(number) for number in SIGNALS}
+    handlers = {number: signal.getsignal(number) for number in STOP_SIGNALS}
 
-    def restore_handlers(numbers: Iterable[signal.Signals] = SIGNALS) -> None:
+    def restore_handlers(numbers: Iterable[signal.Signals] = STOP_SIGNALS) -> None:
         for number in numbers:
             signal.signal(number, handlers[number])
 
@@ -74,7 +74,7 @@ def stopping(say: Callable[[str], None]) -> Iterator[Stop]:
             ctrl_c.pressed = time.monotonic()  # so that a double tap does not prevent the saving
         say("stopping after this step; everything is saved (press Ctrl-C again to stop at once)")
 
-    for number in SIGNALS:
+    for number in STOP_SIGNALS:
         signal.signal(number, request_stop)
     try:
         yield stop

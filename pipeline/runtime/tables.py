@@ -8,7 +8,7 @@ from rich.console import Console
 from rich.markup import escape
 from rich.table import Table
 
-_UNLIMITED = 100_000
+_UNLIMITED_WIDTH = 100_000
 """Characters per line in a file or pipe."""
 
 
@@ -27,4 +27,4 @@ def make_table(title: str, texts: Sequence[str], numbers: Sequence[str]) -> Tabl
 
 def print_tables(*tables: Table) -> None:
     """Print tables as wide as the terminal, or as wide as needed in a file or pipe."""
-    Console(width=None if sys.stdout.isatty() else _UNLIMITED).print(*tables)
+    Console(width=None if sys.stdout.isatty() else _UNLIMITED_WIDTH).print(*tables)

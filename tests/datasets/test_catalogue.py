@@ -1,4 +1,4 @@
-"""Cards, layouts, matching files by number, and errors for missing data sets."""
+"""Cards, layouts, matching files by number, and errors for missing datasets."""
 
 from pathlib import Path
 
@@ -107,7 +107,7 @@ def test_a_folder_has_the_same_name_for_any_spelling_of_its_path(
     assert found.videos[0].flow_folder.resolve() == (tmp_path / "my_FLOW").resolve()
 
 
-def test_a_data_set_may_end_in_a_slash(tmp_path: Path) -> None:
+def test_a_dataset_may_end_in_a_slash(tmp_path: Path) -> None:
     touch(tmp_path, "S/v/RGB/1.jpg")
     assert catalogue.find("S/", tmp_path) == catalogue.find("S", tmp_path)
 
@@ -130,9 +130,9 @@ def test_a_video_may_be_called_like_a_resolution(tmp_path: Path, img: str) -> No
         ("JPEGImages/bear", "JPEGImages/480p"),
     ],
 )
-def test_pictures_in_another_layout_are_an_error(tmp_path: Path, taken: str, left: str) -> None:
+def test_images_in_another_layout_are_an_error(tmp_path: Path, taken: str, left: str) -> None:
     touch(tmp_path, f"S/{taken}/1.jpg", f"S/{left}/1.jpg")
-    with pytest.raises(DataError, match=f"also pictures in {left}"):
+    with pytest.raises(DataError, match=f"also images in {left}"):
         catalogue.find("S", tmp_path)
     (tmp_path / "S" / left / "1.jpg").rename(tmp_path / "S" / left / "note.txt")
     assert len(catalogue.find("S", tmp_path).videos) == 1
@@ -164,7 +164,7 @@ def test_hidden_files_are_ignored(tmp_path: Path) -> None:
     assert folders.frames(tmp_path / "none") == {}
 
 
-def test_still_pictures_are_recognised_by_their_card(tmp_path: Path) -> None:
+def test_still_images_are_recognised_by_their_card(tmp_path: Path) -> None:
     kinds = ("RGB/b.jpg", "RGB/a_10.jpg", "RGB/a_9.jpg", "GT/b.png", "DEPTH/b.png", "FLOW/b/b.jpg")
     touch(tmp_path, *(f"LFSD_test/{name}" for name in kinds))
     videos = catalogue.find("LFSD_test", tmp_path).videos
@@ -181,11 +181,11 @@ def test_still_pictures_are_recognised_by_their_card(tmp_path: Path) -> None:
     assert frame.flow == tmp_path / "LFSD_test/FLOW/b/b.jpg"
     assert catalogue.present(tmp_path) == ["LFSD_test"]
     touch(tmp_path, "LFSD_test/RGB/b.png")
-    with pytest.raises(DataError, match="two pictures have the same name"):
+    with pytest.raises(DataError, match="two images have the same name"):
         catalogue.find("LFSD_test", tmp_path)
 
 
-def test_a_path_is_not_a_data_set_name(tmp_path: Path) -> None:
+def test_a_path_is_not_a_dataset_name(tmp_path: Path) -> None:
     with pytest.raises(UsageError, match="^clips/surf: no such file or folder. Check the path"):
         catalogue.find("clips/surf", tmp_path)
     with pytest.raises(UsageError, match="'': expected the name"):
@@ -200,7 +200,7 @@ def test_a_link_to_itself_is_ignored(tmp_path: Path) -> None:
     assert file_tree.of_folder(tmp_path) == {"": [], "a/": ["round", "1.jpg"]}
 
 
-def test_missing_data_sets_are_explained(tmp_path: Path) -> None:
+def test_missing_datasets_are_explained(tmp_path: Path) -> None:
     touch(tmp_path, "MINE_train/v/RGB/1.jpg")
     with pytest.raises(UsageError) as error:
         catalogue.find("DAVIS_trian", tmp_path)
@@ -213,10 +213,10 @@ def test_missing_data_sets_are_explained(tmp_path: Path) -> None:
     with pytest.raises(UsageError, match="vsodpipe import davis"):
         catalogue.find("DAVIS_train", tmp_path)
     for name in ("davis", "DAVIS"):
-        with pytest.raises(UsageError, match=f"^data set {name} is not in .* Get it from https://"):
+        with pytest.raises(UsageError, match=f"^dataset {name} is not in .* Get it from https://"):
             catalogue.find(name, tmp_path)
     touch(tmp_path, "DAVIS_test/v/RGB/1.jpg")
-    with pytest.raises(UsageError, match=r"^unknown data set 'davis'. Did you mean DAVIS_test\?"):
+    with pytest.raises(UsageError, match=r"^unknown dataset 'davis'. Did you mean DAVIS_test\?"):
         catalogue.find("davis", tmp_path)
 
 

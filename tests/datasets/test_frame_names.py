@@ -60,8 +60,8 @@ def test_the_number_is_the_part_that_differs() -> None:
     assert frame_names.numbers(["cover"]) == {}
     assert not frame_names.are_times(["v2_007", "v2_011"])
     assert frame_names.are_times(["1.25", "2.50"]) and frame_names.are_times(["1706745599123"])
-    assert frame_names.every(["3", "5", "6", "9"], 3) == ["3", "6", "9"]
-    assert frame_names.every(["1.25", "2.50", "3.10"], 2) == ["1.25", "3.10"]
+    assert frame_names.subsample_frames(["3", "5", "6", "9"], 3) == ["3", "6", "9"]
+    assert frame_names.subsample_frames(["1.25", "2.50", "3.10"], 2) == ["1.25", "3.10"]
 
 
 @pytest.mark.parametrize(
@@ -96,9 +96,9 @@ def test_ambiguous_dates_are_an_error() -> None:
 
 def test_two_series_in_one_folder_are_recognised() -> None:
     names = [f"cam{c}_{t:03d}" for c in (1, 2) for t in range(4)]
-    assert frame_names.series(names) == ("cam1_003", "cam2_000")
-    assert frame_names.series(names[:4]) is None
-    assert frame_names.series(["0.0", "0.5", "1.0", "1.5"]) is None
+    assert frame_names.find_series_boundary(names) == ("cam1_003", "cam2_000")
+    assert frame_names.find_series_boundary(names[:4]) is None
+    assert frame_names.find_series_boundary(["0.0", "0.5", "1.0", "1.5"]) is None
 
 
 def test_ambiguous_names_have_no_frame() -> None:
@@ -115,10 +115,10 @@ def test_ambiguous_names_have_no_frame() -> None:
 def test_files_that_do_not_match_are_named() -> None:
     frames = {name: Path("img", f"{name}.jpg") for name in FRAMES}
     with pytest.raises(DataError, match=r"00099\.png: 1 masks match no frame.*frame 00000"):
-        frame_names.paired(frames, [Path("00001.png"), Path("00099.png")], "mask")
+        frame_names.pair_files(frames, [Path("00001.png"), Path("00099.png")], "mask")
     with pytest.raises(DataError, match="the masks are numbered from 1 and the frames from 0"):
-        frame_names.paired(frames, [Path("gt", f"{t + 1:05d}.png") for t in range(12)], "mask")
+        frame_names.pair_files(frames, [Path("gt", f"{t + 1:05d}.png") for t in range(12)], "mask")
     with pytest.raises(DataError, match="frame 00001 has two files"):
-        frame_names.paired(frames, [Path("00001.png"), Path("00001.bmp")], "mask")
+        frame_names.pair_files(frames, [Path("00001.png"), Path("00001.bmp")], "mask")
     with pytest.raises(DataError, match="frame 1 appears twice"):
         frame_names.in_order([Path("left_1.png"), Path("right_1.png"), Path("left_2.png")])

@@ -184,10 +184,10 @@ EXPORTS: dict[str, Callable[[Path], None]] = {
     "LabelMe masks": lambda folder: labelme(folder, "mask"),
     "COCO outlines": lambda folder: coco(folder, lambda m: [np.ravel(corners(m)).tolist()]),
     "COCO runs": lambda folder: coco(folder, lambda m: {"size": [H, W], "counts": runs(m.T)}),
-    "CVAT pictures": lambda folder: cvat(folder, by_track=False),
+    "CVAT images": lambda folder: cvat(folder, by_track=False),
     "CVAT video": lambda folder: cvat(folder, by_track=True),
     "Label Studio": label_studio,
-    "Label Studio pictures": task_pictures,
+    "Label Studio images": task_pictures,
     "VOC classes": classes_by_colour,
 }
 
@@ -283,7 +283,7 @@ def test_a_gif_for_each_mask(frames: Path) -> None:
 
 def test_the_compressed_runs_of_coco() -> None:
     """The text is from the reference implementation, for these runs."""
-    assert label_files.coco_runs("54b0") == [5, 4, 18]
+    assert label_files.parse_coco_rle("54b0") == [5, 4, 18]
 
 
 @pytest.mark.parametrize("text", ['{"shapes": [{}], "imageHeight": 4}', "[{"])
@@ -293,10 +293,10 @@ def test_damaged_exports_are_named(frames: Path, text: str) -> None:
         imported(frames, frames.parent / "export")
 
 
-def test_picture_in_base64() -> None:
+def test_image_in_base64() -> None:
     buffer = io.BytesIO()
     Image.fromarray(white(DOGS[0])).save(buffer, "PNG")
-    found = label_files.of_picture(base64.b64encode(buffer.getvalue()).decode())
+    found = label_files.decode_base64_png(base64.b64encode(buffer.getvalue()).decode())
     np.testing.assert_array_equal(found, DOGS[0])
 
 
@@ -318,7 +318,7 @@ def test_picture_in_base64() -> None:
 )
 def test_polygons_equal_those_of_pycocotools(vertices, counts):
     """The RLE is from pycocotools 2.0.11: centres on an edge, fractions, parts outside."""
-    lengths = label_files.coco_runs(counts)
+    lengths = label_files.parse_coco_rle(counts)
     expected = np.repeat(np.arange(len(lengths)) % 2 == 1, lengths).reshape(W, H).T
     mask = np.zeros((H, W), np.uint8)
     polygons.fill_polygon(mask, np.reshape(vertices, (-1, 2)).astype(float))

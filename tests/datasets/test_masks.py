@@ -168,7 +168,7 @@ def test_every_object_is_foreground_and_void_is_not(tmp_path: Path, kind: str) -
 
 
 def smooth(picture: Image.Image) -> Image.Image:
-    """Return a picture with soft edges, by scaling it down and up again."""
+    """Return an image with soft edges, by scaling it down and up again."""
     small = picture.resize((W // 2, H // 2), Image.Resampling.BILINEAR)
     return small.resize((W, H), Image.Resampling.BILINEAR)
 
@@ -304,7 +304,9 @@ def test_a_colour_image_is_not_a_saliency_map(tmp_path: Path) -> None:
 def test_a_survey_opens_few_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (file,) = saved(tmp_path, grey(255, 255), frames=1)
     opened = []
-    monkeypatch.setattr(mask_survey, "look", lambda f: opened.append(f) or mask_values.look(f))
+    monkeypatch.setattr(
+        mask_survey, "compute_stats", lambda f: opened.append(f) or mask_values.compute_stats(f)
+    )
     found = mask_survey.survey([file] * 100_000)
     assert len(opened) == mask_survey.FRAMES and not found.exact
 

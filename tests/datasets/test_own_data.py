@@ -14,7 +14,7 @@ from PIL import Image
 from helpers import ROOT, files_below, write_video
 from vsodpipe import synthetic
 from vsodpipe.datasets import card, catalogue, inventory, masks
-from vsodpipe.datasets.importing.data_folder import Imported, ImportSettings
+from vsodpipe.datasets.importing.data_folder import ImportedDataset, ImportSettings
 from vsodpipe.datasets.importing.official import import_dataset
 from vsodpipe.datasets.importing.own import import_own
 from vsodpipe.datasets.masks import PLAIN
@@ -45,7 +45,7 @@ def write_masks(folder: Path, clip: synthetic.MadeClip, frames: list[int]) -> No
         write_bytes(folder / f"{t:03d}.png", images.encode_png(mask))
 
 
-def own(root: Path, *sources: object, **options: object) -> Imported:
+def own(root: Path, *sources: object, **options: object) -> ImportedDataset:
     quiet = Reporter(quiet=True)
     return import_own("mine", [str(s) for s in sources], root, quiet, ImportSettings(**options))  # type: ignore[arg-type]
 
@@ -304,11 +304,11 @@ def test_errors_name_the_file_and_leave_nothing(tmp_path: Path) -> None:
         own(root, file, masks=tmp_path / "m")
     write_bytes(tmp_path / "other_tool.json", b"{}")
     for nothing in ("in", "other_tool.json"):
-        with pytest.raises(DataError, match="no masks found.*a folder of pictures for each video"):
+        with pytest.raises(DataError, match="no masks found.*a folder of images for each video"):
             own(root, file, masks=tmp_path / nothing)
     for source, words in (
         (tmp_path / "none", "no such file or folder"),
-        (tmp_path / "m/a/000.png", "is a single picture"),
+        (tmp_path / "m/a/000.png", "is a single image"),
         (tmp_path, "no videos found"),
     ):
         with pytest.raises(DataError, match=words):
@@ -325,13 +325,13 @@ def test_errors_name_the_file_and_leave_nothing(tmp_path: Path) -> None:
     write_file(tmp_path / "b/a.avi", 2, 2)
     with pytest.raises(UsageError, match="two videos are called a"):
         own(root, file, tmp_path / "b/a.avi")
-    with pytest.raises(UsageError, match="nothing matches"):
+    with pytest.raises(UsageError, match="no video or folder matches"):
         own(root, tmp_path / "*.mp4")
     assert files_below(root) == set()
 
 
 @pytest.mark.parametrize("name", ["../x", "", ".x", "a/b", "cards"])
-def test_invalid_data_set_names(tmp_path: Path, quiet: Reporter, name: str) -> None:
+def test_invalid_dataset_names(tmp_path: Path, quiet: Reporter, name: str) -> None:
     with pytest.raises(UsageError, match="expected a name of letters"):
         import_own(name, ["x"], tmp_path, quiet)
 
@@ -344,7 +344,7 @@ def test_the_commands(vsodpipe: Run, tmp_path: Path) -> None:
     code, _, err = vsodpipe("import", "davs", "holiday.avi")
     assert code == 2 and "Did you mean davis?" in err
     code, _, err = vsodpipe("import", "--own", "davis", "holiday.avi")
-    assert code == 2 and "davis is a known data set" in err
+    assert code == 2 and "davis is a known dataset" in err
     code, _, err = vsodpipe("import", "davis", "holiday.avi", "--masks", "m")
     assert code == 2 and "Add --own" in err
     code, _, err = vsodpipe("import", "davis", "a.zip", "b.zip")
@@ -414,7 +414,7 @@ def test_a_private_card_that_lists_no_video_takes_any(tmp_path: Path, quiet: Rep
     assert (done.dataset, done.videos, done.frames) == ("Lab_train", 1, 4)
 
 
-def test_still_pictures_of_a_private_card(tmp_path: Path, quiet: Reporter) -> None:
+def test_still_images_of_a_private_card(tmp_path: Path, quiet: Reporter) -> None:
     text = CARD.replace("[[layouts]]", 'kind = "image"\n[[layouts]]').replace("{video}/", "")
     root = tmp_path / "datasets"
     lab(root, text.replace("videos = { one = 4 }", ""))
@@ -555,7 +555,7 @@ def test_a_failed_import_is_marked_as_unfinished(tmp_path: Path) -> None:
     assert list(held(root)) == ["a", "b"], "complete videos are kept"
 
 
-def test_pictures_of_other_formats_are_named(tmp_path: Path) -> None:
+def test_images_of_other_formats_are_named(tmp_path: Path) -> None:
     write_video(tmp_path / "clip", 1, 3)
     for name in ("photos/IMG_1.HEIC", "m/00000.tga"):
         write_bytes(tmp_path / name, b"any")

@@ -1,4 +1,4 @@
-"""Import a miniature download for every card: matching, mask rules, counts, wrong data sets."""
+"""Import a miniature download for every card: matching, mask rules, counts, wrong datasets."""
 
 import json
 import os
@@ -195,7 +195,7 @@ def test_names_of_the_benchmark_copy_become_official(tmp_path: Path, quiet: Repo
     assert [v.name for v in videos] == ["select_0606", "select_0616_1"]
 
 
-def test_pictures_of_two_sizes_are_left_out_and_counted(tmp_path: Path, quiet: Reporter) -> None:
+def test_images_of_two_sizes_are_left_out_and_counted(tmp_path: Path, quiet: Reporter) -> None:
     raw = next(r for r in RAW if r.dataset == "DUTS_train")
     raw.write(tmp_path)
     other = grey(box(0, 1, (4, 4)))
@@ -203,7 +203,7 @@ def test_pictures_of_two_sizes_are_left_out_and_counted(tmp_path: Path, quiet: R
     write_bytes(tmp_path / "DUTS-TR/DUTS-TR-Mask/003.png", other)
     (done,) = import_dataset("duts", tmp_path, tmp_path / "data", quiet)
     assert done.frames == 2
-    assert any("1 pictures are left out" in n and "003.png" in n for n in done.notes)
+    assert any("1 images are left out" in n and "003.png" in n for n in done.notes)
 
 
 @pytest.mark.parametrize(
@@ -220,7 +220,7 @@ def test_pictures_of_two_sizes_are_left_out_and_counted(tmp_path: Path, quiet: R
         ("DAVSOD_val", "fbms", "Try davsod (split val)"),
     ],
 )
-def test_downloads_of_other_data_sets_are_recognised(
+def test_downloads_of_other_datasets_are_recognised(
     tmp_path: Path, quiet: Reporter, raw: str, key: str, fits: str
 ) -> None:
     next(r for r in RAW if r.dataset == raw).write(tmp_path / "raw")
@@ -237,13 +237,13 @@ def test_a_split_in_the_folder_of_another_one(tmp_path: Path, quiet: Reporter) -
         import_dataset("davsod", tmp_path / "Normal-25", tmp_path / "data", quiet)
 
 
-def test_still_pictures_are_recognised_by_name_and_number(tmp_path: Path, quiet: Reporter) -> None:
+def test_still_images_are_recognised_by_name_and_number(tmp_path: Path, quiet: Reporter) -> None:
     for k in range(100):
         for folder in ("image", "mask", "depth"):
             file = tmp_path / f"SSD/{folder}/{k:03d}.png"
             file.parent.mkdir(parents=True, exist_ok=True)
             file.write_bytes(b"x")
-    with pytest.raises(DataError, match=r"100 pictures instead of 80. Try lfsd"):
+    with pytest.raises(DataError, match=r"100 images instead of 80. Try lfsd"):
         import_dataset("ssd", tmp_path, tmp_path / "data", quiet)
     next(r for r in RAW if r.dataset == "HKU-IS_test").write(tmp_path / "a")
     (tmp_path / "a/HKU-IS/imgs").rename(tmp_path / "a/HKU-IS/images")
@@ -265,7 +265,7 @@ def test_videos_without_a_split_are_reported(
     assert "1 videos belong to no split: 277" in printed and "VOS_val is left out" in printed
 
 
-def test_a_folder_of_still_pictures_may_have_any_name(tmp_path: Path, quiet: Reporter) -> None:
+def test_a_folder_of_still_images_may_have_any_name(tmp_path: Path, quiet: Reporter) -> None:
     for k in TWO:
         write_bytes(tmp_path / f"mine/{k}.jpg", raw_sets.FRAME)
         write_bytes(tmp_path / f"mine/{k}.png", grey(box(0, 1)))
@@ -333,7 +333,7 @@ def test_cards_have_the_known_facts() -> None:
 )
 def test_invalid_cards(text: str) -> None:
     with pytest.raises(DataError, match="mine.toml: not a valid"):
-        card.parse("mine", text, "mine.toml")
+        card.parse_card("mine", text, "mine.toml")
 
 
 def test_the_table_of_cards_is_up_to_date() -> None:

@@ -1,4 +1,4 @@
-"""Depth and thermal pictures of videos: from the import to the samples for training."""
+"""Depth and thermal images of videos: from the import to the samples for training."""
 
 from collections.abc import Callable
 from pathlib import Path

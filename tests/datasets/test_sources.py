@@ -1,4 +1,4 @@
-"""Video names on the command line: data sets, paths and globs, without duplicates."""
+"""Video names on the command line: datasets, paths and globs, without duplicates."""
 
 import shutil
 import zipfile
@@ -67,7 +67,7 @@ def test_equal_names_get_parts_of_their_path(tmp_path: Path) -> None:
     assert [name for name, _ in videos] == ["a-clip.mp4", "b-clip.mp4", "other"]
 
 
-def test_globs_of_folders_and_data_sets(data_root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_globs_of_folders_and_datasets(data_root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     names = ["ball", "cube", "dice"]
     assert [n for n, _ in found(["TINY_train", "TINY_test"], data_root)] == names
     assert {n for n, _ in found(["TINY_*"], data_root)} == set(names), "a glob of the data root"
@@ -84,7 +84,7 @@ def test_flow_folders_are_not_videos(tmp_path: Path) -> None:
 
 
 def test_nothing_matches(tmp_path: Path, data_root: Path) -> None:
-    with pytest.raises(UsageError, match="none/\\*.mp4: nothing matches"):
+    with pytest.raises(UsageError, match="none/\\*.mp4: no video or folder matches"):
         dataset_select.find(["none/*.mp4"], tmp_path)
     with pytest.raises(UsageError, match="Did you mean ball?"):
         dataset_select.only(dataset_select.find(["TINY_train"], data_root), ["bal"])
@@ -102,7 +102,7 @@ def test_a_folder_of_folders_of_frames(tmp_path: Path) -> None:
     ]
 
 
-def test_a_data_set_and_a_folder_with_the_same_name(
+def test_a_dataset_and_a_folder_with_the_same_name(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -111,7 +111,7 @@ def test_a_data_set_and_a_folder_with_the_same_name(
     assert found(["cam"], root) == [("v", "FLOW")]
     assert found(["./cam"], root) == [("cam", "cam_FLOW")]
     assert notes(["./cam"], root, capsys) == ""
-    assert "data set datasets/cam; for the folder here, write ./cam" in notes(["cam"], root, capsys)
+    assert "dataset datasets/cam; for the folder here, write ./cam" in notes(["cam"], root, capsys)
 
 
 def notes(paths: list[str], root: Path, capsys: pytest.CaptureFixture[str]) -> str:
@@ -121,14 +121,14 @@ def notes(paths: list[str], root: Path, capsys: pytest.CaptureFixture[str]) -> s
     return capsys.readouterr().err
 
 
-def test_jfif_pictures_are_read_as_jpeg(tmp_path: Path) -> None:
+def test_jfif_images_are_read_as_jpeg(tmp_path: Path) -> None:
     for number in range(3):
         write_bytes(tmp_path / f"v/{number}.jfif", encode_jpeg(np.zeros((8, 8, 3), np.uint8)))
     (video,) = dataset_select.find([str(tmp_path / "v")], tmp_path).videos
     assert [frame.name for frame in video.frames] == ["0", "1", "2"]
 
 
-def test_numbered_pictures_of_a_folder_are_one_video(
+def test_numbered_images_of_a_folder_are_one_video(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     clips(tmp_path, *(f"{name}/{n}.jpg" for name in "ab" for n in (9, 10, 11)), "c/beach.jpg")
@@ -137,7 +137,7 @@ def test_numbered_pictures_of_a_folder_are_one_video(
     (video,) = dataset_select.find(each, tmp_path).videos
     assert [frame.name for frame in video.frames] == ["9", "10", "11"]
     assert [name for name, _ in found([f"{tmp_path}/?/*.jpg"], tmp_path)] == ["a", "b", "beach"]
-    assert "3 pictures are read as one video" in notes([f"{tmp_path}/a/*"], tmp_path, capsys)
+    assert "3 images are read as one video" in notes([f"{tmp_path}/a/*"], tmp_path, capsys)
 
 
 def test_an_archive_of_a_mac_with_a_text(tmp_path: Path) -> None:
@@ -164,10 +164,10 @@ def test_a_folder_with_every_kind_of_video(
     assert "left out: more, song.mp3. Name them" in notes([f"{tmp_path}/all"], tmp_path, capsys)
 
 
-def test_the_range_of_deep_pictures_is_said(
+def test_the_range_of_deep_images_is_said(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     for number in range(3):
         write_bytes(tmp_path / f"cam/{number}.png", b"")
         Image.fromarray(np.full((4, 4), 4000, np.uint16)).save(tmp_path / f"cam/{number}.png")
-    assert "cam: the pictures use 12 of 16 bits" in notes([f"{tmp_path}/cam"], tmp_path, capsys)
+    assert "cam: the images use 12 of 16 bits" in notes([f"{tmp_path}/cam"], tmp_path, capsys)

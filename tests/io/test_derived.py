@@ -65,16 +65,20 @@ def test_a_copy_has_the_same_fingerprint_and_a_change_another(
 def test_files_that_did_not_change_are_not_read_again(
     files: dict[str, Path], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(fingerprints, "SETTLED", -60.0)  # the times of status are those of now
+    monkeypatch.setattr(
+        fingerprints, "SETTLE_SECONDS", -60.0
+    )  # the times of status are those of now
     first = fingerprint(files)
-    monkeypatch.setattr(fingerprints, "_read", lambda file: pytest.fail(f"{file} is read"))
+    monkeypatch.setattr(fingerprints, "_hash_file", lambda file: pytest.fail(f"{file} is read"))
     assert fingerprint(files) == first
 
 
 def test_recent_files_are_read_again(files: dict[str, Path]) -> None:
     """Two changes within the resolution of the clock give the same timestamp."""
     first = fingerprint(files)
-    assert fingerprints._load({str(files["a.jpg"].parent)}) == {str(files["a.jpg"].parent): {}}
+    assert fingerprints._load_cache({str(files["a.jpg"].parent)}) == {
+        str(files["a.jpg"].parent): {}
+    }
     assert fingerprint(files) == first
 
 

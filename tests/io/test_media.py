@@ -50,7 +50,7 @@ def test_damaged_images_are_named(tmp_path: Path, suffix: str, keep: float) -> N
     cv2.imwrite(str(file), GRID)
     data = file.read_bytes()
     file.write_bytes(data[: int(len(data) * keep)])
-    with pytest.raises(DataError, match="damaged picture") as error:
+    with pytest.raises(DataError, match="damaged image") as error:
         images.read_image(file)
     assert str(file) in str(error.value)
 
@@ -63,7 +63,7 @@ def test_a_jpeg_damaged_in_the_middle_is_named(tmp_path: Path) -> None:
     data = bytearray(file.read_bytes())
     data[2000:2400] = b"\x13\x37" * 200
     file.write_bytes(bytes(data))
-    with pytest.raises(DataError, match="damaged picture"):
+    with pytest.raises(DataError, match="damaged image"):
         images.read_image(file)
 
 

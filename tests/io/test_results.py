@@ -161,7 +161,7 @@ KINDS = {
         foreign="is not a store",
         repeats=True,
     ),
-    "pictures of foreign flow": Kind(
+    "images of foreign flow": Kind(
         begin=write_frames_and_flows,
         make=lambda root, reporter, *_: others.find(catalogue.find("S_train", root), reporter),
         change=lambda root: write_flows(root, length=2),
@@ -267,13 +267,13 @@ def test_files_of_others_stay(kind: Kind, tmp_path: Path) -> None:
 def test_two_at_once_make_it_once(
     kind: Kind, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    writes, beside = [], derived.beside
+    writes, beside = [], derived._use_partial_path
 
     def counted(path: Path, *options: Any) -> AbstractContextManager[Path]:
         writes.append(path)
         return beside(path, *options)
 
-    monkeypatch.setattr(derived, "beside", counted)
+    monkeypatch.setattr(derived, "_use_partial_path", counted)
     second, running = Observer(), list[Future[object]]()
     with ThreadPoolExecutor(1) as pool:
 

@@ -28,7 +28,7 @@ def _box(sheet: NDArray[np.uint8], colour: tuple[int, int, int]) -> tuple[int, i
     return x, y, width, height
 
 
-def test_cells_hold_the_pictures_at_one_height() -> None:
+def test_cells_hold_the_images_at_one_height() -> None:
     green = (10, 160, 60)
     rows: list[tuple[str, list[Cell]]] = [
         ("dog\n00000", [_plain(50, 80, RED), _plain(300, 300, BLUE)]),

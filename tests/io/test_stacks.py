@@ -1,4 +1,4 @@
-"""Pictures of 16 bits, and picture files that hold a whole video."""
+"""Images of 16 bits, and image files that hold a whole video."""
 
 from contextlib import nullcontext
 from fractions import Fraction
@@ -46,7 +46,7 @@ def test_thermal_levels_far_from_black_keep_their_contrast(tmp_path: Path) -> No
 
 
 @pytest.mark.parametrize("name, codec, form", [("a.mkv", "ffv1", "le"), ("a.mov", "png", "be")])
-def test_grey_videos_of_16_bits_are_read_as_pictures_are(
+def test_grey_videos_of_16_bits_are_read_as_images_are(
     tmp_path: Path, name: str, codec: str, form: str
 ) -> None:
     """Its camera used 12 of the 16 bits, and the first frame is dark."""
@@ -67,7 +67,7 @@ def test_a_frame_above_the_range_of_the_others_is_an_error(tmp_path: Path) -> No
     for number in range(50):
         level = 60_000 if number == 1 else 900
         cv2.imwrite(str(tmp_path / f"{number:02d}.png"), np.full((4, 4), level, np.uint16))
-    with pytest.raises(DataError, match="levels up to 60000, but the other pictures"):
+    with pytest.raises(DataError, match="levels up to 60000, but the other images"):
         images.read_image(tmp_path / "01.png")
 
 
@@ -78,7 +78,7 @@ def test_fractions_are_refused(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["a.tif", "a.webp", "a.png"])
-def test_a_picture_with_several_frames_is_a_video(tmp_path: Path, name: str) -> None:
+def test_an_image_with_several_frames_is_a_video(tmp_path: Path, name: str) -> None:
     first, *others = map(Image.fromarray, FRAMES)
     options = {} if name == "a.tif" else {"duration": 40, "lossless": True}
     first.save(tmp_path / name, save_all=True, append_images=others, **options)

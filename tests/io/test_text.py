@@ -32,8 +32,8 @@ def test_every_way_of_saving_gives_the_same_text(tmp_path, mark, encoding, line_
 
 @pytest.mark.parametrize("words", ["", "a", "ab", "猫", "猫\n", "\n"])
 def test_short_texts(words):
-    assert text.decode(words.encode(), "x") == words
-    assert text.decode(words.encode("utf-16"), "x") == words
+    assert text.decode_text(words.encode(), "x") == words
+    assert text.decode_text(words.encode("utf-16"), "x") == words
 
 
 @pytest.mark.parametrize(
@@ -49,13 +49,13 @@ def test_short_texts(words):
 )
 def test_other_encodings_are_named(data, cause):
     with pytest.raises(DataError, match=f"^list.txt: .*{cause}"):
-        text.decode(data, "list.txt")
+        text.decode_text(data, "list.txt")
 
 
 def test_names_of_files_keep_their_bytes():
-    assert text.decode(b"d\xefce\n", "x", file_names=True).encode(errors="surrogateescape") == (
-        b"d\xefce\n"
-    )
+    assert text.decode_text(b"d\xefce\n", "x", file_names=True).encode(
+        errors="surrogateescape"
+    ) == (b"d\xefce\n")
 
 
 def test_toml(tmp_path):

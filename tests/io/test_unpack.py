@@ -65,7 +65,7 @@ def test_an_archive_is_imported_like_its_folder(
     (video,) = catalogue.find("DAVSOD_easy35", root).videos
     assert all(frame.gt and frame.gt.exists() for frame in video.frames)
     assert catalogue.present(root) == ["DAVSOD_easy35"], (
-        "the unpacked archive is listed as a data set"
+        "the unpacked archive is listed as a dataset"
     )
     before = files_below(root)
     inode = (root / ".sources/davsod/Easy-35/select_0606/Imgs/0390.png").stat().st_ino
@@ -77,7 +77,7 @@ def test_an_archive_is_imported_like_its_folder(
     assert files_below(root) == before
 
 
-def test_an_archive_of_another_data_set_is_not_unpacked(tmp_path: Path, quiet: Reporter) -> None:
+def test_an_archive_of_another_dataset_is_not_unpacked(tmp_path: Path, quiet: Reporter) -> None:
     entries = [(f"{v}/Imgs/{v}_00000.jpg", FRAME) for v in ("Ball", "Hall2", "Stair")]
     archive = zipped(tmp_path / "ViSal.zip", [*entries])
     with pytest.raises(DataError, match=r"Try mcl \(split test\): vsodpipe import mcl"):
@@ -138,7 +138,7 @@ def test_a_tar_with_a_wrong_size(tmp_path: Path) -> None:
     info = tar_info("cat/00001.jpg")
     info.size = 2**45
     (tmp_path / "ViSal.tar").write_bytes(info.tobuf() + b"\0" * 2048)
-    refused(tmp_path / "ViSal.tar", tmp_path / "data", "exceeds the size limit|damaged")
+    refused(tmp_path / "ViSal.tar", tmp_path / "data", "exceeds the size limit|damaged archive")
 
 
 @pytest.mark.filterwarnings("ignore:Duplicate name")
@@ -153,7 +153,7 @@ def test_broken_archives(tmp_path: Path, quiet: Reporter) -> None:
     whole = bytearray(archive.read_bytes())
     whole[200:260] = b"\xff" * 60
     archive.write_bytes(whole)
-    with pytest.raises(DataError, match="damaged"):
+    with pytest.raises(DataError, match="damaged archive"):
         import_dataset("visal", archive, tmp_path / "data", quiet)
     assert not list((tmp_path / "data").rglob("*.jpg")), "partly unpacked files are left"
     (tmp_path / "note.zip").write_text("hello")
@@ -183,7 +183,7 @@ def test_the_command_prints_one_line(vsodpipe: Run, tmp_path: Path) -> None:
 def test_no_name_can_lead_outside(name: str) -> None:
     place = Path("/somewhere/inside")
     try:
-        safe = io_archive._safe(Path("a.zip"), name)
+        safe = io_archive._normalise_member_name(Path("a.zip"), name)
     except DataError:
         return
     target = Path(str(place / safe)).resolve() if "\0" not in safe else None

@@ -12,7 +12,7 @@ import pytest
 
 from vsodpipe.errors import DataError
 from vsodpipe.io import video
-from vsodpipe.io.video_colour import Converter
+from vsodpipe.io.video_colour import RgbConverter
 
 PATCHES = np.array(
     [(255, 0, 0), (0, 255, 0), (0, 0, 255), (255, 255, 255), (0, 0, 0), (200, 120, 60)], np.uint8
@@ -117,7 +117,7 @@ def test_colours_follow_the_tags(
         ("a.avi", "mjpeg", "yuvj420p"),
     ],
 )
-def test_other_kinds_of_pictures(tmp_path: Path, name: str, codec: str, form: str) -> None:
+def test_other_kinds_of_images(tmp_path: Path, name: str, codec: str, form: str) -> None:
     grey = np.full((50, 70, 3), 90, np.uint8)
     tags = {"color_range": 2} if form != "bgr24" else {}
     file = write(tmp_path / name, [grey] * 3, codec, form, "ITU601", tags=tags)
@@ -134,7 +134,7 @@ def test_hdr_is_mapped_to_standard_range(curve: int) -> None:
             plane.update(np.full(plane.buffer_size // 2, value, "<u2").tobytes())
         frame.colorspace = frame.color_primaries = 9
         frame.color_trc, frame.color_range = curve, 1
-        return Converter("a.mp4", frame)(frame)[5, 5].tolist()
+        return RgbConverter("a.mp4", frame)(frame)[5, 5].tolist()
 
     white = {16: 573, 18: 721}[curve]  # 203 cd/m2: 58 % of PQ, 75 % of HLG
     black, paper, brightest = shown(64), shown(white), shown(940)

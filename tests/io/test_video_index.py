@@ -49,7 +49,7 @@ def test_a_seek_point_spares_the_frames_before_it_unless_it_is_wrong(tmp_path, m
 @pytest.mark.parametrize("whole_bytes", [0, 2**20])
 @pytest.mark.parametrize("name", ["a.mp4", "a.mkv"])
 def test_a_video_at_a_url_reads_as_the_file(tmp_path, monkeypatch, whole_bytes, name):
-    monkeypatch.setattr(remote_file, "WHOLE_BYTES", whole_bytes)
+    monkeypatch.setattr(remote_file, "MAX_IN_MEMORY_BYTES", whole_bytes)
     file = write_file(tmp_path / name, render_shot(0, 20))
     url = f"memory://{tmp_path.name}/{name}"
     fsspec.filesystem("memory").pipe_file(url, file.read_bytes())

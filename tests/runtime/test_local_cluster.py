@@ -12,7 +12,7 @@ def listening(process):
 
 def test_a_local_cluster_listens_on_loopback_only():
     earlier = listening(psutil.Process())
-    with cluster._client("local:1", lambda _: None) as client:
+    with cluster._connect_client("local:1", lambda _: None) as client:
         (worker,) = client.run(lambda: psutil.Process().pid).values()
         addresses = listening(psutil.Process()) - earlier | listening(psutil.Process(worker))
     assert len(addresses) >= 3

@@ -20,7 +20,7 @@ def command(**_):
         print("cleaned up", flush=True)
         return 130
 
-signals.ECHO, main.app = {echo}, command
+signals.DOUBLE_TAP_SECONDS, main.app = {echo}, command
 main.program()
 """
 
@@ -53,7 +53,7 @@ def command(**_):
         print("saved", stop.requested, flush=True)
     return 130
 
-signals.ECHO, main.app = {echo}, command
+signals.DOUBLE_TAP_SECONDS, main.app = {echo}, command
 main.program()
 """
 

@@ -1,4 +1,4 @@
-"""The folder of an imported data set: links to its frames, masks in white on black, and records."""
+"""The folder of an imported dataset: links to its frames, masks in white on black, and records."""
 
 import json
 import os
@@ -11,7 +11,7 @@ from vsodpipe.datasets import cut_outs, folders
 from vsodpipe.datasets.importing import mask_rules
 from vsodpipe.errors import DataError
 from vsodpipe.io import derived, images
-from vsodpipe.io.files import link, read_json, remove_whole, replacing, write_bytes
+from vsodpipe.io.files import link, read_json, remove_atomically, replacing, write_bytes
 from vsodpipe.io.fingerprints import digests, fingerprints
 from vsodpipe.runtime import locks
 from vsodpipe.runtime.progress import Reporter
@@ -26,7 +26,7 @@ MASKS_RECORD = ".import.json"
 
 @dataclass(frozen=True, kw_only=True)
 class ImportSettings:
-    """How to import a data set. The first three are only for own videos."""
+    """How to import a dataset. The first three are only for own videos."""
 
     masks: Path | None = None
     """A folder, archive, video, array or export of a labelling tool."""
@@ -42,18 +42,18 @@ class ImportSettings:
     """Replace what was imported before."""
 
 
-USUAL = ImportSettings()
+DEFAULT_SETTINGS = ImportSettings()
 
 
 @dataclass(frozen=True, slots=True)
 class ImportFrame:
-    """A frame or still picture to import."""
+    """A frame or still image to import."""
 
     img: Path
     masks: tuple[Path, ...] = ()
     """One, or one for each object; in FBMS, the mask and the index of its regions."""
     sides: Mapping[str, Path] = field(default_factory=dict)
-    """Its depth and thermal picture, by kind."""
+    """Its depth and thermal image, by kind."""
 
     def describe_size_mismatch(self) -> str | None:
         """Describe a mask that differs in size from the frame; None if there is none."""
@@ -62,25 +62,28 @@ class ImportFrame:
         for mask in masks:
             mask_height, mask_width = images.image_size(mask)
             if (mask_height, mask_width) != (height, width):
-                return f"{mask}: mask of {mask_width}x{mask_height} for a frame of {width}x{height} ({self.img})"
+                return (
+                    f"{mask}: mask of {mask_width}x{mask_height} for a frame of "
+                    f"{width}x{height} ({self.img})"
+                )
         return None
 
 
 @dataclass(frozen=True)
-class Imported:
-    """An imported data set."""
+class ImportedDataset:
+    """An imported dataset."""
 
     dataset: str
     folder: Path
     videos: int
-    """0 for still pictures."""
+    """0 for still images."""
     frames: int
     notes: tuple[str, ...]
     """Differences from the card, and what was assumed."""
 
 
 @contextmanager
-def held(root: Path, reporter: Reporter) -> Iterator[None]:
+def lock_data_root(root: Path, reporter: Reporter) -> Iterator[None]:
     """Lock the data root against other imports during the block; creates it if necessary."""
     is_new = not root.exists()
     root.mkdir(parents=True, exist_ok=True)
@@ -95,10 +98,10 @@ def held(root: Path, reporter: Reporter) -> Iterator[None]:
 
 
 @contextmanager
-def unfinished(folder: Path, force: bool) -> Iterator[None]:
-    """Mark the data set in `folder` as unfinished during the block.
+def mark_unfinished(folder: Path, force: bool) -> Iterator[None]:
+    """Mark the dataset in `folder` as unfinished during the block.
 
-    After an error, the mark stays unless the data set is unchanged.
+    After an error, the mark stays unless the dataset is unchanged.
     """
     marker = folder / folders.UNFINISHED
     earlier = {path.name for path in folders.entries(folder)}
@@ -140,7 +143,7 @@ def import_video(
     # frames last: without RGB, the folder does not count as a video
     files_of["RGB"] = {frame.img.name: frame.img for frame in frames}
     for kind, files in files_of.items():
-        if force or not stands(target / kind, files):
+        if force or not has_exact_files(target / kind, files):
             with replacing(target / kind) as partial:
                 partial.mkdir()
                 for name, file in files.items():
@@ -163,7 +166,7 @@ def import_masks(
     masked = {f"{frame.img.stem}.png": frame for frame in frames if frame.masks}
     if not masked:
         if force:
-            remove_whole(gt)
+            remove_atomically(gt)
         return
 
     def fingerprint_inputs() -> dict[str, str]:
@@ -189,7 +192,7 @@ def import_masks(
                 (draft / name).write_bytes(images.encode_png(mask))
 
 
-def stands(folder: Path, files: Mapping[str, Path]) -> bool:
+def has_exact_files(folder: Path, files: Mapping[str, Path]) -> bool:
     """Return whether `folder` holds exactly `files`, each as a link or a copy."""
     if not folder.is_dir() or {path.name for path in folder.iterdir()} != files.keys():
         return False
@@ -207,12 +210,12 @@ def _is_placed(file: Path, source: Path) -> bool:
 
 
 def is_imported(folder: Path) -> bool:
-    """Return whether a data set was imported; its masks are then white on black."""
+    """Return whether a dataset was imported; its masks are then white on black."""
     return (folder / RECORD).is_file()
 
 
 def write_record(folder: Path, card: str | None, source: Path, stride: int) -> None:
-    """Write the record of an import to the folder of the data set."""
+    """Write the record of an import to the folder of the dataset."""
     record = {"card": card, "source": str(source.resolve()), "stride": stride}
     write_bytes(folder / RECORD, json.dumps(record, indent=1).encode() + b"\n")
 
@@ -224,7 +227,7 @@ def recorded_stride(folder: Path) -> int | None:
     """
     if not is_imported(folder):
         return None
-    record = read_json(folder / RECORD, "Delete it, or import the data set again.")
+    record = read_json(folder / RECORD, "Delete it, or import the dataset again.")
     stride = record.get("stride") if isinstance(record, dict) else None
     if not isinstance(stride, int) or stride < 1:
         raise DataError(f"{folder / RECORD}: not a valid import record. Delete it or import again.")

@@ -49,7 +49,7 @@ def name_frames(locations: Iterable[str]) -> dict[str, str]:
         is_upload = _UPLOAD_FOLDER.search(str(path.parent)) is not None
         code = _UPLOAD_CODE.match(path.stem) if is_upload or has_codes else None
         is_project = code is not None and path.parent.name.isdigit()
-        parents[path] = () if is_upload or is_project else _video_folders(path.parent)
+        parents[path] = () if is_upload or is_project else _extract_video_folders(path.parent)
         stems[path] = path.stem[code.end() :] if code else path.stem
     tails = _shorten_folders(set(parents.values()))
     names = {path: "/".join((*tails[parents[path]], stems[path])) for path in parents}
@@ -62,9 +62,9 @@ def name_frames(locations: Iterable[str]) -> dict[str, str]:
     return {location: names[path] for location, path in paths.items()}
 
 
-def _video_folders(folder: PurePosixPath) -> tuple[str, ...]:
+def _extract_video_folders(folder: PurePosixPath) -> tuple[str, ...]:
     """Return the parts of a path that may name a video: not `RGB`, `images`, `..` or a drive."""
-    if folders.kind_of(folder) and folder.parent.name.lower() in _SPLITS:
+    if folders.guess_kind(folder) and folder.parent.name.lower() in _SPLITS:
         return ()  # train/images and valid/images divide the frames of the same video
     names = (part for part in folder.parts if part != ".." and not part.endswith(("/", ":")))
     return tuple(name for name in names if folders.KIND_OF.get(name.lower()) not in ("img", "gt"))

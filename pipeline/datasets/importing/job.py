@@ -1,4 +1,4 @@
-"""Import a data set: an official download, or the user's own videos."""
+"""Import a dataset: an official download, or the user's own videos."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -21,7 +21,7 @@ class ImportOptions(ImportSettings):
     name: str
     """A card, such as davis; with `own`, a new name."""
     source: Sequence[str]
-    """The official download, or anything that `select.at_paths` takes."""
+    """The official download, or anything that `select.find_at_paths` takes."""
     data: Path | None = None
     """The data root (default: `catalogue.data_root`)."""
     own: bool = False
@@ -29,7 +29,7 @@ class ImportOptions(ImportSettings):
 
 
 def run(options: ImportOptions, reporter: Reporter) -> Outcome:
-    """Import a data set into the data root. See `import_dataset` and `import_own` for errors."""
+    """Import a dataset into the data root. See `import_dataset` and `import_own` for errors."""
     root = catalogue.data_root(options.data)
     name = options.name
     card = None
@@ -41,7 +41,7 @@ def run(options: ImportOptions, reporter: Reporter) -> Outcome:
         card = cards(root)[name]
     lines = []
     for split in imported:
-        count = counted(split.frames, "frame" if split.videos else "picture")
+        count = counted(split.frames, "frame" if split.videos else "image")
         if split.videos:
             count = f"{counted(split.videos, 'video')}, {count}"
         lines += [f"{split.folder}: {count}", *(f"  note: {note}" for note in split.notes)]

@@ -26,7 +26,7 @@ from vsodpipe.io.files import one_line
 MAX_BYTES = 2**30
 """Size limit of an export in bytes."""
 CVAT_SHAPES = ("polygon", "ellipse", "mask")
-FINE = 4
+SUBPIXEL_BITS = 4
 """Fractional bits of the coordinates when LabelMe's polygons are rasterised: 1/16 pixel."""
 MAX_COORDINATE = 2**20
 """Largest absolute coordinate of a polygon, in pixels."""
@@ -57,8 +57,8 @@ class LabelledFrame:
         """Add an object whose boundary pixels (n, 2) belong to it, as in LabelMe's own masks."""
         self.has_objects = True
         if label in self.classes:
-            fine = np.rint(points * 2**FINE).astype(np.int32)
-            cv2.fillPoly(self.mask, [fine], 255, shift=FINE)
+            fine = np.rint(points * 2**SUBPIXEL_BITS).astype(np.int32)
+            cv2.fillPoly(self.mask, [fine], 255, shift=SUBPIXEL_BITS)
 
     def add_bitmap(self, label: str, bitmap: NDArray[np.bool_], x: int = 0, y: int = 0) -> None:
         """Add an object with a bitmap, whose upper left pixel is in column `x` and row `y`."""
@@ -70,27 +70,27 @@ class LabelledFrame:
 
 
 Masks = Iterator[tuple[str | int, LabelledFrame]]
-"""Path of a picture without its ending, or position in the video from 0, and the mask."""
+"""Path of an image without its suffix, or position in the video from 0, and the mask."""
 
 
-def read(file: Path, classes: Container[str]) -> Masks:
+def read_export(file: Path, classes: Container[str]) -> Masks:
     """Yield the labelled frames in `file`, none if it is not the export of a known tool.
 
     Only objects of these `classes` are foreground. Raises DataError for a damaged export.
     """
-    parsed = _parsed(file)
+    parsed = _parse_file(file)
     try:
         if isinstance(parsed, ElementTree.Element):
             if parsed.tag == "annotations" and parsed.find("meta") is not None:
-                yield from _cvat(parsed, classes)
+                yield from _read_cvat(parsed, classes)
         elif isinstance(parsed, dict):
             if "shapes" in parsed and "imageHeight" in parsed:
-                yield from _labelme(parsed, file.stem, classes)
+                yield from _read_labelme(parsed, file.stem, classes)
             elif {"images", "annotations", "categories"} <= parsed.keys():
-                yield from _coco(parsed, classes)
+                yield from _read_coco(parsed, classes)
         elif isinstance(parsed, list) and parsed and isinstance(parsed[0], dict):
             if {"data", "annotations"} <= parsed[0].keys():
-                yield from _label_studio(parsed, classes)
+                yield from _read_label_studio(parsed, classes)
     except AmbiguousExportError as error:
         raise DataError(f"{file}: {error}") from error
     except (KeyError, IndexError, TypeError, ValueError, AttributeError, OverflowError) as error:
@@ -100,7 +100,7 @@ def read(file: Path, classes: Container[str]) -> Masks:
         ) from error
 
 
-def _parsed(file: Path) -> Any:
+def _parse_file(file: Path) -> Any:
     """Return the content of a JSON or XML file, None if it is neither."""
     content = text.read_text(file, MAX_BYTES)
     try:
@@ -112,26 +112,26 @@ def _parsed(file: Path) -> Any:
         return None
 
 
-def _labelme(parsed: dict[str, Any], stem: str, classes: Container[str]) -> Masks:
-    """Yield the frame of a file that LabelMe saved beside its picture."""
+def _read_labelme(parsed: dict[str, Any], stem: str, classes: Container[str]) -> Masks:
+    """Yield the frame of a file that LabelMe saved beside its image."""
     frame = LabelledFrame(parsed["imageHeight"], parsed["imageWidth"], classes)
     for shape in parsed["shapes"]:
-        points = _outline(shape["points"])
+        points = _parse_polygon(shape["points"])
         label = shape["label"]
         kind = shape.get("shape_type") or "polygon"
         if kind == "mask":
             x, y = (round(float(coordinate)) for coordinate in points[0])
-            frame.add_bitmap(label, of_picture(shape["mask"]), x, y)
+            frame.add_bitmap(label, decode_base64_png(shape["mask"]), x, y)
         elif kind == "circle":
             radius = float(np.hypot(*(points[1] - points[0])))
-            frame.add_contour(label, _ellipse(points[0], (radius, radius)))
+            frame.add_contour(label, _ellipse_to_polygon(points[0], (radius, radius)))
         elif kind == "polygon":
             frame.add_contour(label, points)
     if frame.has_objects:
         yield stem, frame
 
 
-def _coco(parsed: dict[str, Any], classes: Container[str]) -> Masks:
+def _read_coco(parsed: dict[str, Any], classes: Container[str]) -> Masks:
     """Yield the frames of a COCO file, with polygons or RLE."""
     labels = {kind["id"]: kind["name"] for kind in parsed["categories"]}
     objects: dict[Any, list[Any]] = {}
@@ -148,26 +148,26 @@ def _coco(parsed: dict[str, Any], classes: Container[str]) -> Masks:
             label = labels[entry["category_id"]]
             if isinstance(shape, dict):
                 runs = shape["counts"]
-                runs = coco_runs(runs) if isinstance(runs, str) else runs
-                frame.add_bitmap(label, _of_runs(runs, *shape["size"], by_column=True))
+                runs = parse_coco_rle(runs) if isinstance(runs, str) else runs
+                frame.add_bitmap(label, _decode_rle(runs, *shape["size"], by_column=True))
             else:
-                frame.add_polygons(label, *map(_outline, shape))
+                frame.add_polygons(label, *map(_parse_polygon, shape))
         yield names[image["file_name"]], frame
 
 
-def _cvat(parsed: ElementTree.Element, classes: Container[str]) -> Masks:
-    """Yield the frames of `annotations.xml`: pictures by name, and tracks by position."""
+def _read_cvat(parsed: ElementTree.Element, classes: Container[str]) -> Masks:
+    """Yield the frames of `annotations.xml`: images by name, and tracks by position."""
     names = image_names.name_frames(image.attrib["name"] for image in parsed.iter("image"))
     for image in parsed.iter("image"):
         frame = LabelledFrame(int(image.attrib["height"]), int(image.attrib["width"]), classes)
         for shape in image:
-            _add_cvat(frame, shape, shape.attrib.get("label", ""))
+            _add_cvat_shape(frame, shape, shape.attrib.get("label", ""))
         if frame.has_objects:
             yield names[image.attrib["name"]], frame
-    yield from _cvat_tracks(parsed, classes)
+    yield from _read_cvat_tracks(parsed, classes)
 
 
-def _cvat_tracks(parsed: ElementTree.Element, classes: Container[str]) -> Masks:
+def _read_cvat_tracks(parsed: ElementTree.Element, classes: Container[str]) -> Masks:
     """Yield the frames of a video on which a track has a shape.
 
     An entry with `outside="1"` only ends a track, and CVAT adds one after every single shape. It
@@ -194,30 +194,30 @@ def _cvat_tracks(parsed: ElementTree.Element, classes: Container[str]) -> Masks:
     for position, shapes in sorted(tracked.items()):
         frame = LabelledFrame(height, width, classes)
         for shape, label in shapes:
-            _add_cvat(frame, shape, label)
+            _add_cvat_shape(frame, shape, label)
         yield position, frame
 
 
-def _add_cvat(frame: LabelledFrame, shape: ElementTree.Element, label: str) -> None:
+def _add_cvat_shape(frame: LabelledFrame, shape: ElementTree.Element, label: str) -> None:
     """Add a CVAT shape to `frame`; shapes that are not in CVAT_SHAPES are ignored."""
     values = shape.attrib
     if shape.tag == "polygon":
         pairs = (point.split(",") for point in values["points"].split(";"))
-        frame.add_polygons(label, _outline(pairs))
+        frame.add_polygons(label, _parse_polygon(pairs))
     elif shape.tag == "ellipse":
         x, y, radius_x, radius_y = (float(values[key]) for key in ("cx", "cy", "rx", "ry"))
         rotation = float(values.get("rotation", 0))
-        frame.add_polygons(label, _ellipse((x, y), (radius_x, radius_y), rotation))
+        frame.add_polygons(label, _ellipse_to_polygon((x, y), (radius_x, radius_y), rotation))
     elif shape.tag == "mask":
         left, top, width, height = (int(values[k]) for k in ("left", "top", "width", "height"))
         runs = [int(run) for run in values["rle"].split(",")]
-        frame.add_bitmap(label, _of_runs(runs, height, width, by_column=False), left, top)
+        frame.add_bitmap(label, _decode_rle(runs, height, width, by_column=False), left, top)
 
 
-def _label_studio(parsed: list[Any], classes: Container[str]) -> Masks:
+def _read_label_studio(parsed: list[Any], classes: Container[str]) -> Masks:
     """Yield the frames of a JSON export; of several annotations of a task, the last one counts."""
-    labelled = [(task, regions) for task in parsed if (regions := _regions_of_task(task))]
-    locations = [_image_of_task(task, regions) for task, regions in labelled]
+    labelled = [(task, regions) for task in parsed if (regions := _list_task_regions(task))]
+    locations = [_find_task_image(task, regions) for task, regions in labelled]
     names = image_names.name_frames(locations)
     for location, (_, regions) in zip(locations, labelled, strict=True):
         frame = None
@@ -229,19 +229,19 @@ def _label_studio(parsed: list[Any], classes: Container[str]) -> Masks:
             label = next(iter(shape.get(kind) or [""]))
             scale = (width / 100, height / 100)  # coordinates are percentages
             if shape.get("format") == "rle":
-                frame.add_bitmap(label, _of_brush(shape["rle"], height, width))
+                frame.add_bitmap(label, _decode_brush_rle(shape["rle"], height, width))
             elif kind.startswith("polygon"):
-                frame.add_polygons(label, _outline(shape["points"]) * scale)
+                frame.add_polygons(label, _parse_polygon(shape["points"]) * scale)
             else:
                 x, radius_x = (shape[key] * width / 100 for key in ("x", "radiusX"))
                 y, radius_y = (shape[key] * height / 100 for key in ("y", "radiusY"))
-                points = _ellipse((x, y), (radius_x, radius_y), shape.get("rotation", 0))
+                points = _ellipse_to_polygon((x, y), (radius_x, radius_y), shape.get("rotation", 0))
                 frame.add_polygons(label, points)
         if frame:
             yield names[location], frame
 
 
-def _regions_of_task(task: dict[str, Any]) -> list[dict[str, Any]]:
+def _list_task_regions(task: dict[str, Any]) -> list[dict[str, Any]]:
     """Return the brush strokes, polygons and ellipses in the last annotation of a task."""
     entries = [entry for entry in task["annotations"] if not entry.get("was_cancelled")]
     return [
@@ -252,7 +252,7 @@ def _regions_of_task(task: dict[str, Any]) -> list[dict[str, Any]]:
     ]
 
 
-def _image_of_task(task: dict[str, Any], regions: Sequence[dict[str, Any]]) -> str:
+def _find_task_image(task: dict[str, Any], regions: Sequence[dict[str, Any]]) -> str:
     """Return the path or URL of the image on which the `regions` of a task were annotated."""
     fields = {key: value for key, value in task["data"].items() if isinstance(value, str)}
     targets = {region.get("to_name", "image") for region in regions}
@@ -268,7 +268,7 @@ def _image_of_task(task: dict[str, Any], regions: Sequence[dict[str, Any]]) -> s
     return candidates[0]
 
 
-def _outline(numbers: Iterable[Any]) -> NDArray[np.float64]:
+def _parse_polygon(numbers: Iterable[Any]) -> NDArray[np.float64]:
     """Return the polygon (n, 2) in `x, y, x, y, ...` or in pairs of these."""
     points = np.array(list(numbers), np.float64).reshape(-1, 2)
     if not np.isfinite(points).all() or np.abs(points).max(initial=0) > MAX_COORDINATE:
@@ -276,7 +276,7 @@ def _outline(numbers: Iterable[Any]) -> NDArray[np.float64]:
     return points
 
 
-def _ellipse(
+def _ellipse_to_polygon(
     centre: Sequence[float], axes: Sequence[float], degrees: float = 0
 ) -> NDArray[np.float64]:
     """Return the polygon of an ellipse; `axes` are half its width and height."""
@@ -293,7 +293,9 @@ def _ellipse(
     )
 
 
-def _of_runs(runs: Sequence[int], height: int, width: int, *, by_column: bool) -> NDArray[np.bool_]:
+def _decode_rle(
+    runs: Sequence[int], height: int, width: int, *, by_column: bool
+) -> NDArray[np.bool_]:
     """Return the bitmap (H, W) whose pixels are `runs` of background and object in turn."""
     if sum(runs) != height * width or min(runs, default=0) < 0:
         raise ValueError(f"runs that do not fill {width}x{height} pixels")
@@ -301,7 +303,7 @@ def _of_runs(runs: Sequence[int], height: int, width: int, *, by_column: bool) -
     return pixels.reshape(width, height).T if by_column else pixels.reshape(height, width)
 
 
-def coco_runs(text: str) -> list[int]:
+def parse_coco_rle(text: str) -> list[int]:
     """Return the run lengths in COCO's compressed RLE: 5 bits per character, as differences."""
     runs: list[int] = []
     number = shift = 0
@@ -316,7 +318,7 @@ def coco_runs(text: str) -> list[int]:
     return runs
 
 
-def _of_brush(code: Sequence[int], height: int, width: int) -> NDArray[np.bool_]:
+def _decode_brush_rle(code: Sequence[int], height: int, width: int) -> NDArray[np.bool_]:
     """Return the bitmap (H, W) of a brush in Label Studio, whose code holds RGBA pixels."""
     bits = "".join(f"{byte:08b}" for byte in code)
     offset = 0
@@ -343,7 +345,7 @@ def _of_brush(code: Sequence[int], height: int, width: int) -> NDArray[np.bool_]
     return values.reshape(height, width, 4)[..., 3] > 0
 
 
-def of_picture(text: str) -> NDArray[np.bool_]:
+def decode_base64_png(text: str) -> NDArray[np.bool_]:
     """Return the bitmap in a PNG in base64, as in LabelMe."""
     with Image.open(io.BytesIO(base64.b64decode(text)), formats=["PNG"]) as image:
         return np.array(image.convert("L")) > 0

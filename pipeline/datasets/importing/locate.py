@@ -1,4 +1,4 @@
-"""Find the videos of a data set card in a download, and check that it is the right data set.
+"""Find the videos of a dataset card in a download, and check that it is the right dataset.
 
 Only names are used, so archives can be checked before they are unpacked.
 """
@@ -14,7 +14,7 @@ from vsodpipe.errors import DataError, few, shell
 from vsodpipe.io import images
 
 Files = dict[str, tuple[str, ...]]
-"""Stem of a picture -> its files, relative to the source."""
+"""Stem of an image -> its files, relative to the source."""
 MAX_BASE_DEPTH = 5
 """Levels of nested folders in which the dataset is searched."""
 MIN_KNOWN_SHARE = 0.5
@@ -22,11 +22,11 @@ MIN_KNOWN_SHARE = 0.5
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class SplitFiles:
     """The files of one split in a download."""
 
     base: str
-    """Folder of the data set in the source."""
+    """Folder of the dataset in the source."""
     root: str
     """Folder of the split below `base`; empty if its files are in `base` itself."""
     layout: DownloadLayout
@@ -46,18 +46,20 @@ class Found:
         return sum(len(kinds["img"]) for kinds in self.videos.values())
 
 
-def splits(card: Card, source: Tree, name: str) -> dict[str, Found]:
+def find_splits(card: Card, source: Tree, name: str) -> dict[str, SplitFiles]:
     """Return the files of each split of `card` in `source`, a folder or archive called `name`."""
-    for base in _bases(card, source):
-        files = {key: _split(card, split, source, base, name) for key, split in card.splits.items()}
+    for base in _iter_base_folders(card, source):
+        files = {
+            key: _find_split(card, split, source, base, name) for key, split in card.splits.items()
+        }
         present = {key: split for key, split in files.items() if split}
         if present:  # prefer splits with their own folder to files found in the base folder
             return {key: split for key, split in present.items() if not split.is_shared} or present
     return {}
 
 
-def _bases(card: Card, source: Tree) -> Iterator[str]:
-    """Yield the folders to search: the source, then nested folders named like the data set."""
+def _iter_base_folders(card: Card, source: Tree) -> Iterator[str]:
+    """Yield the folders to search: the source, then nested folders named like the dataset."""
     path = ""
     labels = {name.lower() for name in (card.name, *card.folders)}
     for _ in range(MAX_BASE_DEPTH):
@@ -70,7 +72,9 @@ def _bases(card: Card, source: Tree) -> Iterator[str]:
         path = f"{path}{(named or folders)[0]}/"
 
 
-def _split(card: Card, split: CardSplit, source: Tree, base: str, name: str) -> Found | None:
+def _find_split(
+    card: Card, split: CardSplit, source: Tree, base: str, name: str
+) -> SplitFiles | None:
     """Return the files of a split, in the first layout with masks or else the first with frames."""
     lists = (p for file in split.lists for _, p in file_tree.match(source, file, {}, base))
     listed = next(lists, None)
@@ -82,7 +86,7 @@ def _split(card: Card, split: CardSplit, source: Tree, base: str, name: str) -> 
         for path in (f"{base}{root}/" if root else base, *([base] if is_split_folder else [])):
             without_masks = None
             for layout in card.layouts:
-                files = _videos(card, layout, source, path, last or card.name)
+                files = _collect_videos(card, layout, source, path, last or card.name)
                 videos = {
                     video: kinds
                     for video, kinds in files.items()
@@ -91,7 +95,7 @@ def _split(card: Card, split: CardSplit, source: Tree, base: str, name: str) -> 
                 skipped = tuple(video for video in files if video not in videos)
                 shared = not root and len(card.splits) > 1 and card.kind == "video"
                 names = frozenset(card.names() if shared or listed else split.videos)
-                files_found = Found(base, root, layout, videos, skipped, shared, listed, names)
+                files_found = SplitFiles(base, root, layout, videos, skipped, shared, listed, names)
                 if any(kinds["gt"] for kinds in videos.values()):
                     return files_found
                 without_masks = without_masks or (files_found if videos else None)
@@ -100,7 +104,7 @@ def _split(card: Card, split: CardSplit, source: Tree, base: str, name: str) -> 
     return None
 
 
-def _videos(
+def _collect_videos(
     card: Card, layout: DownloadLayout, source: Tree, path: str, root: str
 ) -> dict[str, dict[str, Files]]:
     """Return the files of each video in the folder `path`, by kind."""
@@ -118,12 +122,17 @@ def _videos(
     return files_of
 
 
-def check(
-    card: Card, found: dict[str, Found], source: Tree, name: str, place: str, cards: Iterable[Card]
+def check_download(
+    card: Card,
+    found: dict[str, SplitFiles],
+    source: Tree,
+    name: str,
+    place: str,
+    cards: Iterable[Card],
 ) -> None:
-    """Raise DataError if the download is not the data set of `card`; suggests others of `cards`.
+    """Raise DataError if the download is not the dataset of `card`; suggests others of `cards`.
 
-    Videos are recognised by the names on the card, else by its pattern for names, still pictures by
+    Videos are recognised by the names on the card, else by its pattern for names, still images by
     their number. Without a list of videos in the download, the names of all splits are accepted.
     """
     others = [c for c in cards if c is not card]
@@ -131,10 +140,14 @@ def check(
         fits = fitting(source, name, others)
         remedy = f"Unpack {card.download} from {card.home}" if card.download else f"See {card.home}"
         hint = (
-            f"It looks like {_either(fits, place)}." if fits else f"{remedy} and pass its folder."
+            f"It looks like {_suggest_cards(fits, place)}."
+            if fits
+            else f"{remedy} and pass its folder."
         )
         expected = [e for s in card.splits.values() for e in s.lists] or [
-            f"{root}/{layout.img}".lstrip("/") for layout in card.layouts for root in _roots(card)
+            f"{root}/{layout.img}".lstrip("/")
+            for layout in card.layouts
+            for root in _list_roots(card)
         ]
         raise DataError(
             f"{place}: not the official {card.name} folder: it has none of {few(expected, 4)}. "
@@ -143,20 +156,20 @@ def check(
     for key, split in found.items():
         if card.kind == "image":
             label = split.base.rstrip("/").rpartition("/")[2] or name
-            problem = _other_pictures(card, key, split.count_frames(), label, others)
+            problem = _diagnose_images(card, key, split.count_frames(), label, others)
         else:
-            problem = _other_videos(card, split, others)
+            problem = _diagnose_videos(card, split, others)
         if problem:
             reason, fits = problem
-            hint = f"Try {_either(fits, place)}." if fits else "Check the download."
+            hint = f"Try {_suggest_cards(fits, place)}." if fits else "Check the download."
             raise DataError(f"{place}: not {card.dataset(key)}: {reason}. {hint}")
 
 
-def _roots(card: Card) -> list[str]:
+def _list_roots(card: Card) -> list[str]:
     return list(dict.fromkeys(root for split in card.splits.values() for root in split.roots))
 
 
-def _either(fits: list[str], place: str) -> str:
+def _suggest_cards(fits: list[str], place: str) -> str:
     command = shell("vsodpipe", "import", fits[0].split(" ")[0], place)
     return f"{' or '.join(fits)}: {command}"
 
@@ -165,18 +178,20 @@ def fitting(source: Tree, name: str, cards: Iterable[Card]) -> list[str]:
     """Return the keys of the `cards` that match `source`, a folder called `name`."""
     keys = []
     for card in cards:
-        files = splits(card, source, name)
+        files = find_splits(card, source, name)
         if card.kind == "video":
-            fits = bool(files) and all(_share(card, f) >= MIN_KNOWN_SHARE for f in files.values())
-        else:  # many data sets use the same folder names: compare also the number of pictures
+            fits = bool(files) and all(
+                _measure_known_share(card, f) >= MIN_KNOWN_SHARE for f in files.values()
+            )
+        else:  # many datasets use the same folder names: compare also the number of images
             fits = any(f.root or f.count_frames() == card.splits[k].count for k, f in files.items())
         if fits:
             keys.append(card.key)
     return keys
 
 
-def _share(card: Card, found: Found) -> float:
-    """Return the share of videos that belong to this split by the names or pattern on the card."""
+def _measure_known_share(card: Card, found: SplitFiles) -> float:
+    """Return the fraction of videos that match the names or the pattern on the card."""
     names = found.videos.keys()
     if found.official:
         return len(names & found.official) / len(names)
@@ -185,13 +200,15 @@ def _share(card: Card, found: Found) -> float:
     return 1.0
 
 
-def _other_videos(card: Card, found: Found, others: Sequence[Card]) -> tuple[str, list[str]] | None:
+def _diagnose_videos(
+    card: Card, found: SplitFiles, others: Sequence[Card]
+) -> tuple[str, list[str]] | None:
     """Return why `found` is not this split, and the cards that match; None if it may be right."""
     names = set(found.videos)
     official = found.official
     if card.file is not None and not official and not card.pattern:
         return None  # a private card that names no video takes any
-    own_share = _share(card, found)
+    own_share = _measure_known_share(card, found)
     shares = {
         f"{c.key} (split {k})": len(names & split.videos.keys()) / len(names)
         for c in (card, *others)
@@ -214,10 +231,10 @@ def _other_videos(card: Card, found: Found, others: Sequence[Card]) -> tuple[str
     return None
 
 
-def _other_pictures(
+def _diagnose_images(
     card: Card, key: str, count: int, label: str, others: Sequence[Card]
 ) -> tuple[str, list[str]] | None:
-    """Do the same as `_other_videos` for `count` still pictures in a folder called `label`."""
+    """Do the same as `_diagnose_videos` for `count` still images in a folder called `label`."""
     image_cards = [c for c in (card, *others) if c.kind == "image"]
     split = card.splits[key]
     fits = [
@@ -227,10 +244,10 @@ def _other_pictures(
         if s.count == count and not s.unsure and c.auxiliary == card.auxiliary
     ]
     if fits and count != split.count and not split.unsure:
-        return f"it has {count} pictures instead of {split.count}", fits
+        return f"it has {count} images instead of {split.count}", fits
     named = []
     for c in image_cards:
-        roots = (root.rpartition("/")[2] for root in _roots(c) if root)
+        roots = (root.rpartition("/")[2] for root in _list_roots(c) if root)
         if label.lower() in {name.lower() for name in (c.name, *c.folders, *roots)}:
             named.append(c.key)
     return (f"the folder is called {label}", named) if named and card.key not in named else None

@@ -1,4 +1,4 @@
-"""Mask rules: convert the annotations of each data set to white foreground on black.
+"""Mask rules: convert the annotations of each dataset to white foreground on black.
 
     objects   detect how the files are encoded (`mask_survey`): all objects, but not void
     soft      grey with soft edges, which are kept
@@ -8,7 +8,7 @@
     lossy     JPEG, foreground from 128, resized to the frame by nearest neighbour (YouTube-Objects)
     fbms      the regions listed in a `*Def.dat`
 
-Source: documentation and public loaders of the data sets.
+Source: documentation and public loaders of the datasets.
 """
 
 import os
@@ -30,7 +30,7 @@ Levels = NDArray[np.uint8]
 T = TypeVar("T", bound=np.generic)
 
 LOSSLESS = (".png", ".bmp", ".tif", ".tiff", ".pgm", ".ppm")
-"""Endings of formats in which intermediate levels are soft edges, not compression noise."""
+"""Suffixes of formats in which intermediate levels are soft edges, not compression noise."""
 
 FBMS_BACKGROUND = {"marple2": (0, 2, 4), "marple7": (0, 2), "marple10": (0, 2), "marple13": (0, 2)}
 """Background regions by video; in all others, this is only region 0."""
@@ -43,7 +43,7 @@ Rule = str | masks.Reading
 def linked(rule: Rule, files: tuple[Path, ...]) -> bool:
     """Return whether the mask in `files` can be linked: one PNG, by its `rule` white on black.
 
-    Raises DataError for a file that is not a picture.
+    Raises DataError for a file that is not an image.
     """
     return rule == masks.PLAIN and len(files) == 1 and masks.is_plain(files[0])
 
@@ -51,7 +51,9 @@ def linked(rule: Rule, files: tuple[Path, ...]) -> bool:
 def read_for_frame(rule: Rule, files: tuple[Path, ...], frame: Path) -> Levels:
     """Return the mask in `files` of the image `frame`; see `read`."""
     if isinstance(rule, masks.Reading) and cut_outs.is_lossy(rule):
-        return _white(np.logical_or.reduce([cut_outs.read(f, frame, rule).mask for f in files]))
+        return _mask_to_levels(
+            np.logical_or.reduce([cut_outs.read_cut_out(f, frame, rule).mask for f in files])
+        )
     return read(rule, files, image_size(frame))
 
 
@@ -64,36 +66,40 @@ def read(rule: Rule, files: tuple[Path, ...], size: tuple[int, int]) -> Levels:
     if rule == "union":
         union = np.zeros(size, bool)
         for path in files:
-            union |= _fitting(path, _channel(path) > 128, size)
-        return _white(union)
+            union |= _require_size(path, _read_first_channel(path) > 128, size)
+        return _mask_to_levels(union)
     if isinstance(rule, masks.Reading):
-        return np.maximum.reduce([_levels(rule, path, size) for path in files])
+        return np.maximum.reduce([_read_levels(rule, path, size) for path in files])
     path, *further = files
     if rule == "fbms":
-        return _white(_fitting(path, np.isin(_regions(path), _moving(*further)), size))
+        return _mask_to_levels(
+            _require_size(path, np.isin(_regions(path), _read_foreground_regions(*further)), size)
+        )
     if further:
         raise DataError(f"{path}: second mask of this frame: {further[0].name}. Remove one.")
-    values = _channel(path)
+    values = _read_first_channel(path)
     if rule == "lossy":
         h, w = size
-        mask = cv2.resize(_white(values >= 128), (w, h), interpolation=cv2.INTER_NEAREST_EXACT)
+        mask = cv2.resize(
+            _mask_to_levels(values >= 128), (w, h), interpolation=cv2.INTER_NEAREST_EXACT
+        )
         return mask.astype(np.uint8)
     threshold = 128 if rule == "half" else max(1, int(values.max(initial=0))) // 2 + 1
-    return _white(_fitting(path, values >= threshold, size))
+    return _mask_to_levels(_require_size(path, values >= threshold, size))
 
 
-def _levels(encoding: masks.Reading, path: Path, size: tuple[int, int]) -> Levels:
-    levels = _fitting(path, masks.read_soft(path, encoding), size)
+def _read_levels(encoding: masks.Reading, path: Path, size: tuple[int, int]) -> Levels:
+    levels = _require_size(path, masks.read_soft(path, encoding), size)
     # in lossy files, levels between black and white are noise
-    return levels if path.suffix.lower() in LOSSLESS else _white(levels > masks.CUT)
+    return levels if path.suffix.lower() in LOSSLESS else _mask_to_levels(levels > masks.CUT)
 
 
-def _white(mask: Mask) -> Levels:
+def _mask_to_levels(mask: Mask) -> Levels:
     return np.where(mask, np.uint8(255), np.uint8(0))
 
 
-def _channel(path: Path) -> Levels:
-    """Return the first channel of a picture; palettes are converted to colours."""
+def _read_first_channel(path: Path) -> Levels:
+    """Return the first channel of an image; palettes are converted to colours."""
     pixels = masks.pixels(path, read_bytes(path))
     values = pixels.values[..., 0] if pixels.is_rgb else pixels.values
     if values.dtype != np.uint8:
@@ -101,7 +107,7 @@ def _channel(path: Path) -> Levels:
     return np.ascontiguousarray(values if pixels.index is None else values[pixels.index])
 
 
-def _fitting(path: Path, mask: NDArray[T], size: tuple[int, int]) -> NDArray[T]:
+def _require_size(path: Path, mask: NDArray[T], size: tuple[int, int]) -> NDArray[T]:
     check_size(path, mask.shape, size, "like its frame", "Restore the files.")
     return mask
 
@@ -111,7 +117,7 @@ def fbms_files(dat: Path, frames: int) -> dict[int, Path]:
 
     Raises DataError for positions beyond the number of `frames`, and for missing masks.
     """
-    text = _dat(dat)
+    text = _read_dat(dat)
     blocks = re.findall(r"Frame number:\s*(\d{1,9})\s*File name:[ \t]*\r?\n?[ \t]*([^\r\n]+)", text)
     stated = re.search(r"Total number of labell?ed frames[^:]*:\s*(\d{1,9})", text)
     if not stated or int(stated[1]) != len(blocks):
@@ -134,12 +140,12 @@ def fbms_files(dat: Path, frames: int) -> dict[int, Path]:
     return files
 
 
-def _moving(dat: Path) -> list[int]:
+def _read_foreground_regions(dat: Path) -> list[int]:
     """Return the numbers of the foreground regions in a `*Def.dat`: all except the background.
 
     Colours without a region belong to region 0.
     """
-    scales = [int(n) for n in re.findall(r"Scale of region \d+:\s*(\d{1,9})", _dat(dat))]
+    scales = [int(n) for n in re.findall(r"Scale of region \d+:\s*(\d{1,9})", _read_dat(dat))]
     if not scales:
         raise DataError(f"{dat}: has no scales of regions. Restore the file.")
     background = FBMS_BACKGROUND.get(dat.name.removesuffix("Def.dat"), (0,))
@@ -149,9 +155,9 @@ def _moving(dat: Path) -> list[int]:
 def _regions(file: Path) -> NDArray[np.int32]:
     """Return the number of each pixel's region: R*65536 + G*256 + B, or the grey value."""
     pixels = masks.pixels(file, read_bytes(file))
-    values = masks.values_for(pixels, "colour" if pixels.is_rgb else "grey")
+    values = masks.extract_values(pixels, "colour" if pixels.is_rgb else "grey")
     return (values if pixels.index is None else values[pixels.index]).astype(np.int32)
 
 
-def _dat(dat: Path) -> str:
+def _read_dat(dat: Path) -> str:
     return read_bytes(dat).decode("latin-1")

@@ -8,45 +8,56 @@ from vsodpipe.datasets import card as dataset_cards
 from vsodpipe.datasets import file_tree, frame_names, mask_survey
 from vsodpipe.datasets.card import Card, CardSplit
 from vsodpipe.datasets.importing import data_folder, locate, mask_rules
-from vsodpipe.datasets.importing.data_folder import USUAL, Imported, ImportFrame, ImportSettings
-from vsodpipe.datasets.importing.locate import Files, Found
+from vsodpipe.datasets.importing.data_folder import (
+    DEFAULT_SETTINGS,
+    ImportedDataset,
+    ImportFrame,
+    ImportSettings,
+)
+from vsodpipe.datasets.importing.locate import Files, SplitFiles
 from vsodpipe.datasets.masks import PLAIN
 from vsodpipe.errors import DataError, UsageError, few, shell, unknown
 from vsodpipe.io import archive, images
 from vsodpipe.runtime.progress import Reporter
 
-SHOWN = 5
+MAX_NAMED_VIDEOS = 5
 """Videos named for each kind of difference from the card."""
-LOOKS = 4
+MASKS_PER_VIDEO = 4
 """Masks to examine per video; few, as there may be thousands of videos."""
 Videos = dict[str, list[ImportFrame]]
-"""The frames of each video; still pictures are one video without a name."""
+"""The frames of each video; still images are one video without a name."""
 
 
 def import_dataset(
-    key: str, source: Path, root: Path, reporter: Reporter, settings: ImportSettings = USUAL
-) -> list[Imported]:
+    key: str,
+    source: Path,
+    root: Path,
+    reporter: Reporter,
+    settings: ImportSettings = DEFAULT_SETTINGS,
+) -> list[ImportedDataset]:
     """Import the official download `source` of card `key`, with one folder per split.
 
     `source` is a folder, or a zip or tar archive, which is unpacked below the data root. Frames are
     linked, and so are masks that are white on black; other masks are converted. Videos appear only
     when complete, and complete ones are kept unless `settings.force`. Splits without videos in
     `source` are left out, with a note. Raises UsageError for an unknown card, and DataError if
-    `source` is another data set or its files do not match.
+    `source` is another dataset or its files do not match.
     """
     cards = dataset_cards.cards(root)
     if key not in cards:
         own = f"For your own videos: {shell('vsodpipe', 'import', '--own', key, source)}"
-        raise UsageError(f"{unknown('data set card', key, cards)} {own}")
+        raise UsageError(f"{unknown('dataset card', key, cards)} {own}")
     card = cards[key]
     stride = settings.stride
     if stride is not None and (card.kind == "image" or stride < 1):
-        raise UsageError(f"--stride {stride}: expected at least 1, and a data set of videos.")
+        raise UsageError(f"--stride {stride}: expected at least 1, and a dataset of videos.")
     step = stride or card.step
     imported = []
-    with data_folder.held(root, reporter):
-        base, downloads = _downloaded(card, cards, source, root, reporter, settings.force)
-        splits = {name: _split(card, name, files, base, step) for name, files in downloads.items()}
+    with data_folder.lock_data_root(root, reporter):
+        base, downloads = _open_download(card, cards, source, root, reporter, settings.force)
+        splits = {
+            name: _collect_split(card, name, files, base, step) for name, files in downloads.items()
+        }
         listed = {video for videos, _ in splits.values() for video in videos}
         if not listed:
             raise DataError(
@@ -63,23 +74,23 @@ def import_dataset(
             if not videos:
                 reporter.say(f"note: {folder.name} is left out: {source} has none of its videos")
                 continue
-            _write(videos, downloads[name].layout.mask, folder, reporter, settings)
+            _write_split(videos, downloads[name].layout.mask, folder, reporter, settings)
             if card.kind == "video":
                 data_folder.write_record(folder, key, source, step)
             count = len(videos) if card.kind == "video" else 0
             frames = sum(map(len, videos.values()))
-            imported.append(Imported(folder.name, folder, count, frames, notes))
+            imported.append(ImportedDataset(folder.name, folder, count, frames, notes))
     return imported
 
 
-def _downloaded(
+def _open_download(
     card: Card, cards: Mapping[str, Card], source: Path, root: Path, reporter: Reporter, force: bool
-) -> tuple[Path, dict[str, Found]]:
+) -> tuple[Path, dict[str, SplitFiles]]:
     """Return the folder of a download and its splits; an archive is unpacked after a check."""
     is_archive = archive.is_archive(source)
     if is_archive:
         name = archive.stem(source)
-        tree = file_tree.of_names(member.name for member in archive.members(source))
+        tree = file_tree.build_tree(member.name for member in archive.members(source))
     elif source.is_dir():
         name = source.resolve().name
         tree = file_tree.of_folder(source)
@@ -89,8 +100,8 @@ def _downloaded(
             f"{source}: {problem}. Get {card.download or card.name} from {card.home}, or check the "
             "path."
         )
-    splits = locate.splits(card, tree, name)
-    locate.check(card, splits, tree, name, str(source), cards.values())
+    splits = locate.find_splits(card, tree, name)
+    locate.check_download(card, splits, tree, name, str(source), cards.values())
     if not is_archive:
         return source, splits
     base = root / data_folder.UNPACKED / card.key / name
@@ -98,8 +109,8 @@ def _downloaded(
     return base, splits
 
 
-def _split(
-    card: Card, key: str, found: Found, base: Path, step: int
+def _collect_split(
+    card: Card, key: str, found: SplitFiles, base: Path, step: int
 ) -> tuple[Videos, tuple[str, ...]]:
     """Return the videos of one split, after reading the headers of their files, and notes."""
     split = card.splits[key]
@@ -112,9 +123,9 @@ def _split(
     for video in (name for name in names if name in found.videos):
         kinds = found.videos[video]
         if card.kind == "image":
-            frames, remarks = _pictures(kinds, base)
+            frames, remarks = _collect_stills(kinds, base)
         else:
-            frames, remarks = _frames(rule, video, kinds, base, step)
+            frames, remarks = _collect_frames(rule, video, kinds, base, step)
         notes += remarks
         if frames:
             videos[video] = frames
@@ -129,11 +140,11 @@ def _split(
         if step > 1:
             notes.append(f"only frames whose numbers are {step} apart are imported (--stride)")
         expected = split if step == card.step == 1 else replace(split, frames=None)
-        notes = [*_differences(card, expected, videos), *notes]
+        notes = [*_compare_with_card(card, expected, videos), *notes]
     return videos, tuple(notes)
 
 
-def _frames(
+def _collect_frames(
     rule: str, video: str, kinds: dict[str, Files], base: Path, step: int
 ) -> tuple[list[ImportFrame], list[str]]:
     """Return the frames of a video with their masks, and notes on them."""
@@ -159,7 +170,7 @@ def _frames(
         masks_of = masks.files
     chosen = [
         ImportFrame(frames[name], masks_of.get(name, ()))
-        for name in frame_names.every(list(frames), step)
+        for name in frame_names.subsample_frames(list(frames), step)
     ]
     for frame in chosen:
         if rule != "lossy" and (wrong := frame.describe_size_mismatch()):
@@ -167,8 +178,8 @@ def _frames(
     return chosen, notes
 
 
-def _pictures(kinds: dict[str, Files], base: Path) -> tuple[list[ImportFrame], list[str]]:
-    """Return still pictures with masks and other inputs, paired by file stem, and notes."""
+def _collect_stills(kinds: dict[str, Files], base: Path) -> tuple[list[ImportFrame], list[str]]:
+    """Return still images with masks and other inputs, paired by file stem, and notes."""
     stills = []
     mismatches = []
     for stem, paths in kinds["img"].items():
@@ -187,23 +198,23 @@ def _pictures(kinds: dict[str, Files], base: Path) -> tuple[list[ImportFrame], l
         else:
             stills.append(still)
     missing = {kind: len(kinds["img"].keys() - files.keys()) for kind, files in kinds.items()}
-    notes = [f"{count} pictures have no {kind}" for kind, count in missing.items() if count]
+    notes = [f"{count} images have no {kind}" for kind, count in missing.items() if count]
     if mismatches:
         notes.append(
-            f"{len(mismatches)} pictures are left out, because their masks have another size "
+            f"{len(mismatches)} images are left out, because their masks have another size "
             f"(first: {mismatches[0]})"
         )
     return stills, notes
 
 
-def _differences(
+def _compare_with_card(
     card: Card, split: CardSplit, videos: Mapping[str, list[ImportFrame]]
 ) -> Iterator[str]:
     """Yield the differences from the card; only the first few videos are named."""
     if card.kind == "image":
         count = len(videos[""])
         if split.count not in (None, count):
-            yield f"{count} pictures instead of {split.count}"
+            yield f"{count} images instead of {split.count}"
         return
     missing = [video for video in split.videos if video not in videos]
     if missing:
@@ -213,14 +224,14 @@ def _differences(
     if split.videos and (foreign := [video for video in videos if video not in split.videos]):
         yield f"not in the official split: {few(foreign)}"
     if split.frames:
-        yield from _first(
+        yield from _truncate_notes(
             f"{video} has {len(frames)} frames instead of {split.videos[video]}"
             for video, frames in videos.items()
             if split.videos.get(video) not in (None, len(frames))
         )
     masks = {video: sum(bool(f.masks) for f in frames) for video, frames in videos.items()}
     if card.annotation == "dense":
-        yield from _first(
+        yield from _truncate_notes(
             f"{video}: {len(frames) - masks[video]} frames have no mask"
             for video, frames in videos.items()
             if masks[video] < len(frames)
@@ -232,23 +243,23 @@ def _differences(
         yield f"without any mask: {few(without_masks)}"
 
 
-def _first(notes: Iterator[str]) -> Iterator[str]:
+def _truncate_notes(notes: Iterator[str]) -> Iterator[str]:
     lines = list(notes)
-    yield from lines[:SHOWN]
-    if len(lines) > SHOWN:
-        yield f"and {len(lines) - SHOWN} more videos like these"
+    yield from lines[:MAX_NAMED_VIDEOS]
+    if len(lines) > MAX_NAMED_VIDEOS:
+        yield f"and {len(lines) - MAX_NAMED_VIDEOS} more videos like these"
 
 
-def _write(
+def _write_split(
     videos: Videos, rule: str, folder: Path, reporter: Reporter, settings: ImportSettings
 ) -> None:
     """Write the videos of a split to `folder`; their masks follow a `rule` of `mask_rules`."""
     surveys = []
     are_stills = "" in videos
-    sample_size = mask_survey.FRAMES if are_stills else LOOKS
+    sample_size = mask_survey.FRAMES if are_stills else MASKS_PER_VIDEO
     unit = "folder" if are_stills else "video"
     with (
-        data_folder.unfinished(folder, settings.force),
+        data_folder.mark_unfinished(folder, settings.force),
         reporter.task(f"import {folder.name}", len(videos), unit) as counter,
     ):
         for video, frames in videos.items():

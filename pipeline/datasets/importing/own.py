@@ -1,4 +1,4 @@
-"""Import your own videos, without a data set card: link frames, and decode video files.
+"""Import your own videos, without a dataset card: link frames, and decode video files.
 
 vsodpipe import --own holiday my_clips/ --masks my_masks/
 datasets/holiday/surf/RGB/00000.jpg
@@ -14,8 +14,13 @@ from pathlib import Path
 
 from vsodpipe.datasets import card as dataset_cards
 from vsodpipe.datasets import catalogue, folders, frame_names, mask_survey, select
-from vsodpipe.datasets.importing import data_folder, drawn_masks, own_masks
-from vsodpipe.datasets.importing.data_folder import USUAL, Imported, ImportFrame, ImportSettings
+from vsodpipe.datasets.importing import annotation_masks, data_folder, own_masks
+from vsodpipe.datasets.importing.data_folder import (
+    DEFAULT_SETTINGS,
+    ImportedDataset,
+    ImportFrame,
+    ImportSettings,
+)
 from vsodpipe.datasets.importing.own_masks import MaskFinder, OwnVideo
 from vsodpipe.datasets.masks import Reading
 from vsodpipe.errors import DataError, UsageError, few, shell
@@ -35,42 +40,46 @@ def import_own(
     places: Sequence[str],
     root: Path,
     reporter: Reporter,
-    settings: ImportSettings = USUAL,
-) -> Imported:
-    """Import videos with their masks as data set `name` of the data root.
+    settings: ImportSettings = DEFAULT_SETTINGS,
+) -> ImportedDataset:
+    """Import videos with their masks as dataset `name` of the data root.
 
-    A place is anything that `select.at_paths` takes; archives are unpacked below the data root.
-    Frames are linked; video files are decoded to JPEG (quality 95, full chroma), numbered from 0.
+    A place is anything that `select.find_at_paths` takes; archives are unpacked below the data
+    root. Frames are linked; video files are decoded to JPEG (quality 95, full chroma), numbered
+    from 0.
 
     Masks come from `settings.masks`, else from the layout, else from a folder or file `masks`, `GT`
     or similar beside the videos. It has a folder per video, or the masks of the only video; exports
-    of labelling tools, videos and arrays are converted to mask images first (`drawn_masks`). Masks are
-    matched to frames by name or number (`frame_names`) and written as white on black. Their
-    encoding is detected for each video (`mask_survey`), or given by `settings.masks_as`.
+    of labelling tools, videos and arrays are converted to mask images first (`annotation_masks`).
+    Masks are matched to frames by name or number (`frame_names`) and written as white on black.
+    Their encoding is detected for each video (`mask_survey`), or given by `settings.masks_as`.
 
     Existing videos are kept; if one has other frames, this is an error unless `settings.force`.
     Raises UsageError for invalid names, and DataError if files do not match or are damaged.
     """
     check_name(name, root)
-    mask_survey.check(settings.masks_as)
+    mask_survey.check_choice(settings.masks_as)
     if settings.masks is not None and not settings.masks.exists():
         raise DataError(f"--masks {settings.masks}: no such file or folder. Check the path.")
     work = root / data_folder.UNPACKED / name
     step = settings.stride or 1
-    with data_folder.held(root, reporter), _temporary(work / drawn_masks.FOLDER) as mask_folder:
-        videos = _find(places, root / name, work, reporter, settings.force)
+    with (
+        data_folder.lock_data_root(root, reporter),
+        _remove_afterwards(work / annotation_masks.FOLDER) as mask_folder,
+    ):
+        videos = _find_videos(places, root / name, work, reporter, settings.force)
         finder = MaskFinder(settings.masks, mask_folder, settings.classes, videos, reporter)
         videos = [*map(finder.attach_masks, videos)]
         _check_masks(videos, settings)
         for number, video in enumerate(videos):  # leave out the frames in between
-            chosen = frame_names.every([*video.frames], step)
+            chosen = frame_names.subsample_frames([*video.frames], step)
             videos[number] = replace(video, frames={n: video.frames[n] for n in chosen})
         total = sum(len(v.frames) or video_files.length(v.place) for v in videos)
         with (
-            data_folder.unfinished(root / name, settings.force),
+            data_folder.mark_unfinished(root / name, settings.force),
             reporter.task(f"import {name}", total, "frame") as counter,
         ):
-            writer = _Writer(settings, reporter, counter)
+            writer = _VideoImporter(settings, reporter, counter)
             imported = [writer.import_video(video, root / name / video.name) for video in videos]
             data_folder.write_record(root / name, None, Path(places[0]), step)
     mask_survey.say(name, writer.surveys, reporter)
@@ -81,11 +90,11 @@ def import_own(
     if masked and (without_masks := [video for video, count in masks.items() if not count]):
         notes.append(f"without any mask: {few(without_masks)}")
     notes += [video.note for video in imported if video.note]
-    return Imported(name, root / name, len(videos), frames, tuple(notes))
+    return ImportedDataset(name, root / name, len(videos), frames, tuple(notes))
 
 
 @contextmanager
-def _temporary(folder: Path) -> Iterator[Path]:
+def _remove_afterwards(folder: Path) -> Iterator[Path]:
     """Yield `folder`, and remove it after the block, with folders above it that are then empty."""
     try:
         yield folder
@@ -101,12 +110,12 @@ def _check_masks(videos: Sequence[OwnVideo], settings: ImportSettings) -> None:
     if any(video.list_masks() for video in videos):
         return
     if settings.masks is not None:
-        remedy = folders.conversion(settings.masks)
+        remedy = folders.suggest_conversion(settings.masks)
         if not remedy and any(path.suffix == ".txt" for path in folders.entries(settings.masks)):
             remedy = " Text labels, such as YOLO's, are not read: export them as COCO."
         raise DataError(
-            f"{settings.masks}: no masks found. Expected a folder of pictures for each video "
-            f"({few([video.name for video in videos])}), or the pictures of the only video.{remedy}"
+            f"{settings.masks}: no masks found. Expected a folder of images for each video "
+            f"({few([video.name for video in videos])}), or the images of the only video.{remedy}"
         )
     if settings.classes:
         raise UsageError(
@@ -115,15 +124,15 @@ def _check_masks(videos: Sequence[OwnVideo], settings: ImportSettings) -> None:
 
 
 def check_name(name: str, root: Path) -> None:
-    """Raise UsageError if `name` is not possible for the user's own data set."""
-    if not re.fullmatch(r"\w[\w.-]*", name) or name == dataset_cards.PRIVATE:
+    """Raise UsageError if `name` is not possible for the user's own dataset."""
+    if not re.fullmatch(r"\w[\w.-]*", name) or name == dataset_cards.PRIVATE_FOLDER:
         raise UsageError(f"{name!r}: expected a name of letters, digits, _, - and dots.")
     for card in dataset_cards.cards(root).values():
         names = {card.key, card.name, *(card.dataset(split) for split in card.splits)}
         if name.lower() in {n.lower() for n in names}:
             raise UsageError(
-                f"{name} is a known data set. Choose another name for your videos, or import the "
-                f"official data set: {shell('vsodpipe', 'import', card.key, 'FOLDER')}"
+                f"{name} is a known dataset. Choose another name for your videos, or import the "
+                f"official dataset: {shell('vsodpipe', 'import', card.key, 'FOLDER')}"
             )
     layout = catalogue.layout_of(root / name) or catalogue.LAYOUTS[0]
     if layout != catalogue.LAYOUTS[0]:
@@ -132,7 +141,7 @@ def check_name(name: str, root: Path) -> None:
         )
 
 
-def _find(
+def _find_videos(
     places: Sequence[str], target: Path, work: Path, reporter: Reporter, force: bool
 ) -> list[OwnVideo]:
     """Return the videos at `places`, with the masks of known layouts.
@@ -143,30 +152,30 @@ def _find(
     if any(Path(place).resolve() == target.resolve() for place in places):
         raise UsageError(f"{target}: is already in the data root, so there is nothing to import.")
     videos: dict[str, OwnVideo] = {}
-    datasets = select.at_paths(
+    datasets = select.find_at_paths(
         places, reporter, lambda file: work / archive.stem(file), force=force
     )
-    for video in (_own_video(video) for dataset in datasets for video in dataset.videos):
+    for video in (_to_own_video(video) for dataset in datasets for video in dataset.videos):
         first = videos.setdefault(video.name, video)
         if first.place != video.place:
             raise UsageError(
                 f"two videos are called {video.name}: {first.place} and {video.place}. Rename "
-                "one, or import them as two data sets."
+                "one, or import them as two datasets."
             )
     return list(videos.values())
 
 
-def _own_video(video: catalogue.VideoFiles) -> OwnVideo:
+def _to_own_video(video: catalogue.VideoFiles) -> OwnVideo:
     """Convert a video of the catalogue. Raises DataError for a single still image."""
     if video.file is not None:
         if video.file.suffix.lower() in images.IMAGE_SUFFIXES and not is_stack(video.file):
-            raise DataError(f"{video.file}: is a single picture. Choose the folder with frames.")
+            raise DataError(f"{video.file}: is a single image. Choose the folder with frames.")
         return OwnVideo(video.name, video.file, {})
     frames = {
         f.name: ImportFrame(
             f.img,
             (f.gt,) if f.gt else (),
-            {kind: file for kind in folders.SIDES if (file := getattr(f, kind))},
+            {kind: file for kind in folders.AUXILIARY_KINDS if (file := getattr(f, kind))},
         )
         for f in video.frames
     }
@@ -174,7 +183,7 @@ def _own_video(video: catalogue.VideoFiles) -> OwnVideo:
 
 
 @dataclass
-class _Writer:
+class _VideoImporter:
     """Writes videos to the data root."""
 
     settings: ImportSettings
@@ -188,7 +197,7 @@ class _Writer:
 
         Its masks there are kept if there are no new ones.
         """
-        if series := frame_names.series(list(video.frames)):
+        if series := frame_names.find_series_boundary(list(video.frames)):
             self.reporter.warn(
                 f"{video.place}: frame {series[0]} is followed by {series[1]}. If these are two "
                 "videos, put each into its own folder."
@@ -211,7 +220,9 @@ class _Writer:
         rgb = target / "RGB"
         force = self.settings.force
         frames = list(video.frames.values())
-        is_linked = data_folder.stands(rgb, {frame.img.name: frame.img for frame in frames})
+        is_linked = data_folder.has_exact_files(
+            rgb, {frame.img.name: frame.img for frame in frames}
+        )
         if not is_linked and not force and rgb.is_dir():
             links = [file for file in folders.pictures(rgb) if file.is_symlink()]
             place = os.path.realpath(video.place)
@@ -221,7 +232,7 @@ class _Writer:
                     f"gone. To use those in {video.place}, add --force."
                 )
             if not links or any(os.path.dirname(os.readlink(file)) != place for file in links):
-                raise _other(video, rgb)
+                raise _make_conflict_error(video, rgb)
             self.reporter.say(
                 f"{rgb}: recreating it, because frames in {video.place} were added or removed."
             )
@@ -237,10 +248,10 @@ class _Writer:
         settings = self.settings
         step = settings.stride or 1
         earlier = derived.read(rgb / RECORD)
-        record = _record(video, step, earlier)
+        record = _make_record(video, step, earlier)
         is_other = earlier is None or earlier.inputs.keys() != record.inputs.keys()
         if rgb.is_dir() and is_other and not settings.force:
-            raise _other(video, rgb)
+            raise _make_conflict_error(video, rgb)
 
         def refuse(damage: str) -> None:
             raise DataError(f"{damage} Get the file again, or import it anyway with --damaged.")
@@ -248,7 +259,7 @@ class _Writer:
         with derived.draft(
             rgb / RECORD,
             record,
-            lambda: _record(video, step, earlier).inputs,
+            lambda: _make_record(video, step, earlier).inputs,
             anew=settings.force,
             is_whole=lambda old: len(folders.pictures(rgb)) == old.made.get("frames"),
             say=say,
@@ -264,7 +275,7 @@ class _Writer:
                         (draft / f"{length:05d}.jpg").write_bytes(images.encode_jpeg(image))
                     length += 1
                     self.counter.advance()
-            video = _decoded(video, length, draft or rgb)
+            video = _attach_decoded_frames(video, length, draft or rgb)
             record.made.update(frames=len(video.frames), length=length)
             encoding = self._survey_masks(video)
             _check_sizes(video)
@@ -277,24 +288,23 @@ def _check_sizes(video: OwnVideo) -> None:
     """Raise DataError if frames or masks have different sizes."""
     size = images.image_size(next(iter(video.frames.values())).img)
     like = f"like the first frame of {video.name}"
-    card = (
-        f"Your own still pictures need a card: {dataset_cards.PRIVATE}/NAME.toml in the data root."
-    )
+    card_file = f"{dataset_cards.PRIVATE_FOLDER}/NAME.toml"
+    remedy = f"Resize it. Your own still images need a card: {card_file} in the data root."
     for frame in video.frames.values():
         other = images.image_size(frame.img)
-        images.check_size(frame.img, other, size, like, f"Resize it. {card}")
+        images.check_size(frame.img, other, size, like, remedy)
         if mismatch := frame.describe_size_mismatch():
             raise DataError(f"{mismatch}. Resize one of them.")
 
 
-def _other(video: OwnVideo, rgb: Path) -> UsageError:
+def _make_conflict_error(video: OwnVideo, rgb: Path) -> UsageError:
     return UsageError(
         f"{rgb}: already exists, with other frames than {video.place}. Choose another name, or "
         "replace it with --force."
     )
 
 
-def _record(video: OwnVideo, stride: int, earlier: derived.Record | None) -> derived.Record:
+def _make_record(video: OwnVideo, stride: int, earlier: derived.Record | None) -> derived.Record:
     """Return the record of a video file; one that was only moved keeps its recorded path."""
     (digest,) = digests([video.place])
     names = [name for name, old in earlier.inputs.items() if old == digest] if earlier else []
@@ -302,7 +312,7 @@ def _record(video: OwnVideo, stride: int, earlier: derived.Record | None) -> der
     return derived.Record("vsodpipe import", {"stride": stride}, inputs)
 
 
-def _decoded(video: OwnVideo, length: int, rgb: Path) -> OwnVideo:
+def _attach_decoded_frames(video: OwnVideo, length: int, rgb: Path) -> OwnVideo:
     """Return a video file of `length` frames with those in the folder `rgb`, and their masks.
 
     Masks may be numbered from 0 or from 1. If the first is 1, they are numbered from 1 if this
@@ -310,7 +320,7 @@ def _decoded(video: OwnVideo, length: int, rgb: Path) -> OwnVideo:
     """
     files = {mask.stem: mask for mask in video.unmatched}
     names = [f"{number:05d}" for number in range(length)]
-    positions, _ = own_masks.by_position(video, names, video.unmatched)
+    positions, _ = own_masks.match_by_position(video, names, video.unmatched)
     numbers = {} if positions else frame_names.numbers(files)
     first = min(numbers.values(), default=0)
     last = max(numbers.values(), default=0)
@@ -324,7 +334,7 @@ def _decoded(video: OwnVideo, length: int, rgb: Path) -> OwnVideo:
         )
     names = [f"{number + start:05d}" for number in range(length)]
     frames = {names[int(name)]: ImportFrame(img) for name, img in folders.frames(rgb).items()}
-    decoded = own_masks.matched(replace(video, frames=frames), names, video.unmatched)
+    decoded = own_masks.match_masks(replace(video, frames=frames), names, video.unmatched)
     if not first:
         return decoded
     file = files[list(numbers)[-1 if start else 0]]

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from vsodpipe.datasets import file_tree, folders, frame_names
 from vsodpipe.datasets.folders import entries, is_folder, pictures
-from vsodpipe.datasets.importing import drawn_masks
+from vsodpipe.datasets.importing import annotation_masks
 from vsodpipe.datasets.importing.data_folder import ImportFrame
 from vsodpipe.errors import DataError, few
 from vsodpipe.io import images
@@ -16,9 +16,9 @@ from vsodpipe.runtime.progress import Reporter
 
 _POSITION = re.compile(r"position-(\d+)")
 _CVAT_POSITION = re.compile(r"cvat-(\d+)")
-_CVAT = re.compile(r"frame_(\d{6})")
+_CVAT_FRAME = re.compile(r"frame_(\d{6})")
 """Names that CVAT gives to the frames of a video, by position."""
-CLASSES = "SegmentationClass"
+VOC_CLASS_FOLDER = "SegmentationClass"
 """The folder of masks in exports as PASCAL VOC."""
 
 
@@ -56,7 +56,7 @@ class MaskFinder:
 
     def attach_masks(self, video: OwnVideo) -> OwnVideo:
         """Return `video` with its masks."""
-        own = _own_folder(video)
+        own = _get_video_path(video)
         is_alone = len(self.videos) == 1
         places = beside(video.place) if self.classes or not video.list_masks() else []
         for place in places if self.source is None else [self.source]:
@@ -65,7 +65,9 @@ class MaskFinder:
                 self.mask_folders[place] = self._list_mask_folders(place, is_beside)
             # clip/GT always has the masks of clip/RGB or clip, even if there are other videos
             is_own = (self.source is None and own in (place, place.parent)) or place == video.place
-            if folder := _of_video(self.mask_folders[place], video.name, is_own or is_alone):
+            if folder := _choose_mask_folder(
+                self.mask_folders[place], video.name, is_own or is_alone
+            ):
                 names = self.mask_folders[place][folder]
                 # one level up, they may be of anything
                 is_far = self.source is None and own.parent.parent == place.parent
@@ -73,44 +75,48 @@ class MaskFinder:
                     origin = folder if folder.is_relative_to(place) else place
                     self.reporter.say(f"note: {video.name}: taking the masks in {origin}")
                 if video.frames:
-                    return matched(video, list(video.frames), pictures(folder))
+                    return match_masks(video, list(video.frames), pictures(folder))
                 return replace(video, unmatched=tuple(pictures(folder)))
-        return matched(video, list(video.frames), video.unmatched) if video.unmatched else video
+        return match_masks(video, list(video.frames), video.unmatched) if video.unmatched else video
 
     def _list_mask_folders(self, source: Path, is_beside: bool) -> dict[Path, set[str]]:
-        """Return the value of `mask_folders` for a source, without masks of videos that lie beside ours.
+        """Return the entry of `mask_folders` for `source`, without masks of neighbouring videos.
 
         Names that no video has are included, but not usual ones, such as masks.
         """
         target = self.work / f"{len(self.mask_folders)}-{source.name}"
         ours = [video.name for video in self.videos]
         files = {video.place for video in self.videos}
-        folder = drawn_masks.draw(source, target, self.classes, self.reporter, files, is_beside)
+        folder = annotation_masks.convert_annotations(
+            source, target, self.classes, self.reporter, files, is_beside
+        )
         if folder is None or not is_folder(folder):
             return {}
         neighbours = {
             path.stem if path.suffix.lower() in images.VIDEO_SUFFIXES else path.name
-            for parent in {_own_folder(video).parent for video in self.videos}
+            for parent in {_get_video_path(video).parent for video in self.videos}
             for path in (() if parent.is_relative_to(folder.absolute()) else entries(parent))
         } - {*ours, source.stem}
         places: dict[Path, list[str]] = {}
         for path in map(Path, file_tree.of_folder(folder)):
             # exports have the masks of classes and of objects, and sometimes the frames
             is_mask = (
-                folders.kind_of(path) in (None, "gt") and "SegmentationObject" not in path.parts
+                folders.guess_kind(path) in (None, "gt") and "SegmentationObject" not in path.parts
             )
             if is_mask and pictures(folder / path):
-                names = [part for part in path.parts if folders.kind_of(Path(part)) is None]
-                places[folder / path] = [n for n in names if n not in (source.stem, CLASSES)]
+                names = [part for part in path.parts if folders.guess_kind(Path(part)) is None]
+                places[folder / path] = [
+                    n for n in names if n not in (source.stem, VOC_CLASS_FOLDER)
+                ]
         parts = dict.fromkeys(chain.from_iterable(places.values()))
         video_of = frame_names.match([*ours, *neighbours], parts, stills=True).frames
         named = {path: {video_of.get(n, n) for n in names} for path, names in places.items()}
         return {path: names for path, names in named.items() if names.isdisjoint(neighbours)}
 
 
-def _own_folder(video: OwnVideo) -> Path:
+def _get_video_path(video: OwnVideo) -> Path:
     """Return the file or folder of a video, not that of its frames, such as `clip/RGB`."""
-    return video.place.parent if folders.kind_of(video.place) == "img" else video.place
+    return video.place.parent if folders.guess_kind(video.place) == "img" else video.place
 
 
 def beside(video: Path) -> list[Path]:
@@ -119,7 +125,12 @@ def beside(video: Path) -> list[Path]:
     These are folders or files called `masks` or similar, and the folders of the frames, in which
     labelling tools save their files.
     """
-    suffixes = {*drawn_masks.LABELS, *drawn_masks.ARRAYS, *images.VIDEO_SUFFIXES, ".zip"}
+    suffixes = {
+        *annotation_masks.LABEL_SUFFIXES,
+        *annotation_masks.ARRAY_SUFFIXES,
+        *images.VIDEO_SUFFIXES,
+        ".zip",
+    }
     named = []
     exports = []
     for level, folder in enumerate((video, *video.parents[:2])):
@@ -130,12 +141,14 @@ def beside(video: Path) -> list[Path]:
             if folders.KIND_OF.get(path.stem.lower()) == "gt"
             and (path.suffix.lower() in suffixes or (not path.suffix and is_folder(path)))
         ]
-        if level < 2 and any(path.suffix.lower() in drawn_masks.LABELS for path in inside):
+        if level < 2 and any(
+            path.suffix.lower() in annotation_masks.LABEL_SUFFIXES for path in inside
+        ):
             exports.append(folder)
     return [*named, *exports]
 
 
-def _of_video(places: Mapping[Path, set[str]], name: str, belongs: bool) -> Path | None:
+def _choose_mask_folder(places: Mapping[Path, set[str]], name: str, belongs: bool) -> Path | None:
     """Return the folder with the masks of the video `name`, the one whose path has its name.
 
     If all masks in these `places` belong to the video, it may also have another name. Raises
@@ -152,12 +165,12 @@ def _of_video(places: Mapping[Path, set[str]], name: str, belongs: bool) -> Path
     return None
 
 
-def matched(video: OwnVideo, names: Sequence[str], masks: Sequence[Path]) -> OwnVideo:
+def match_masks(video: OwnVideo, names: Sequence[str], masks: Sequence[Path]) -> OwnVideo:
     """Return `video` with `masks` matched to its frames by `names`, and a note on assumptions.
 
     Raises DataError for masks without a frame, and if it is not certain which frame they show.
     """
-    numbered, notes = by_position(video, names, masks)
+    numbered, notes = match_by_position(video, names, masks)
     matches = numbered or frame_names.beside(names, masks)
     if matches.extra:
         raise DataError(
@@ -184,20 +197,22 @@ def matched(video: OwnVideo, names: Sequence[str], masks: Sequence[Path]) -> Own
     return replace(video, frames=frames, unmatched=(), note=note)
 
 
-def by_position(
+def match_by_position(
     video: OwnVideo, names: Sequence[str], masks: Sequence[Path]
-) -> tuple[frame_names.Beside[Path] | None, list[str]]:
+) -> tuple[frame_names.FileMatch[Path] | None, list[str]]:
     """Match masks that labelling tools number by position or task, not by the names of frames."""
     stems = {mask.stem for mask in masks}
     # probably by CVAT, for a video whose frames had no names
     is_cvat = bool(stems) and not stems & set(names)
     is_cvat = is_cvat and all(
-        _CVAT.fullmatch(mask.stem)
-        and (mask.parent.name == CLASSES or drawn_masks.FOLDER in mask.parts)
+        _CVAT_FRAME.fullmatch(mask.stem)
+        and (mask.parent.name == VOC_CLASS_FOLDER or annotation_masks.FOLDER in mask.parts)
         for mask in masks
     )
     notes: list[str] = []
-    if tasks := {m: task for m in masks if (task := drawn_masks.TASK.fullmatch(m.stem))}:
+    if tasks := {
+        m: task for m in masks if (task := annotation_masks.LABEL_STUDIO_NAME.fullmatch(m.stem))
+    }:
         positions, notes = _place_tasks(video, names, tasks)
         masks = [mask for mask in masks if mask in positions or mask not in tasks]
     elif stems and all(map(_CVAT_POSITION.fullmatch, stems)):
@@ -212,7 +227,7 @@ def by_position(
         if position < len(names):
             files[names[position]] = (*files.get(names[position], ()), mask)
     extra = tuple(mask for mask in masks if positions.get(mask, len(names)) >= len(names))
-    return frame_names.Beside(files, extra, 0), notes
+    return frame_names.FileMatch(files, extra, 0), notes
 
 
 def _place_tasks(
@@ -244,7 +259,7 @@ def _place_cvat_frames(names: Sequence[str], masks: Sequence[Path]) -> dict[Path
     A task with a start frame or a step exports only its own frames, named by these numbers.
     """
     positions = {mask: int(mask.stem.removeprefix("cvat-")) for mask in masks}
-    numbers = [int(match[1]) for name in names if (match := _CVAT.fullmatch(name))]
+    numbers = [int(match[1]) for name in names if (match := _CVAT_FRAME.fullmatch(name))]
     if len(numbers) < len(names) or numbers == list(range(1, len(names) + 1)):  # as from FFmpeg
         return positions
     position_of = {number: position for position, number in enumerate(numbers)}

@@ -27,25 +27,25 @@ MAX_GREY_SPREAD = 16
 """A frame of a mask video is grey if its channels differ by at most this many levels."""
 FOLDER = "drawn"
 """Name of the temporary folder."""
-LABELS = (".json", ".xml")
-"""Endings of the exports of labelling tools."""
-ARRAYS = (".npy", ".npz")
-"""Endings of masks in numpy arrays."""
-POSITION = "position-{:06d}"
+LABEL_SUFFIXES = (".json", ".xml")
+"""Suffixes of the exports of labelling tools."""
+ARRAY_SUFFIXES = (".npy", ".npz")
+"""Suffixes of masks in numpy arrays."""
+POSITION_NAME = "position-{:06d}"
 """Name of the mask for the frame at this position, from 0."""
-CVAT_POSITION = "cvat-{:06d}"
+CVAT_POSITION_NAME = "cvat-{:06d}"
 """Name of the mask for the frame with this number in CVAT, which counts a video from 0."""
-TASK = re.compile(
+LABEL_STUDIO_NAME = re.compile(
     r"task-(?P<task>\d+)-annotation-(?P<annotation>\d+)-by-(?:[^@]*@)?[^-]*-(?P<layer>.+?)(?:-\d+)?"
 )
 """Names of the masks that Label Studio exports as images or arrays; a layer is `CONTROL-CLASS`."""
 
-Drawn = Iterator[tuple[str, NDArray[Any]]]
-"""The path of each mask without its ending, and its pixels (H, W) or (H, W, 3)."""
+NamedMasks = Iterator[tuple[str, NDArray[Any]]]
+"""The path of each mask without its suffix, and its pixels (H, W) or (H, W, 3)."""
 
 
 @dataclass(frozen=True)
-class Classes:
+class ClassFilter:
     """The classes that the user has chosen; all if there are none."""
 
     chosen: Sequence[str] = ()
@@ -54,23 +54,25 @@ class Classes:
 
     def __contains__(self, label: object) -> bool:
         self.seen.add(str(label))
-        return not self.chosen or _key(str(label)) in map(_key, self.chosen)
+        return not self.chosen or _normalise_label(str(label)) in map(_normalise_label, self.chosen)
 
     def check(self, source: Path, reporter: Reporter) -> None:
         """Report the classes in `source`. Raises DataError if none of the chosen ones is there."""
         seen = sorted(self.seen - {""})
-        if self.chosen and not set(map(_key, self.chosen)) & set(map(_key, seen)):
+        if self.chosen and not set(map(_normalise_label, self.chosen)) & set(
+            map(_normalise_label, seen)
+        ):
             classes = f"only {few(seen)}" if seen else "no names of classes"
             raise DataError(f"--class {' '.join(self.chosen)}: {source} has {classes}.")
         if len(seen) > 1 and not self.chosen:
             reporter.say(f"note: {source}: objects of {few(seen)}. To use only one, add --class.")
 
 
-def _key(label: str) -> str:
+def _normalise_label(label: str) -> str:
     return text.name_key(label).casefold()
 
 
-def draw(
+def convert_annotations(
     source: Path,
     target: Path,
     chosen: Sequence[str],
@@ -78,14 +80,14 @@ def draw(
     skip: Container[Path],
     beside: bool,
 ) -> Path | None:
-    """Return a folder of mask pictures for `source`: a folder, an archive or a file.
+    """Return a folder of mask images for `source`: a folder, an archive or a file.
 
-    That is a folder itself if it has such pictures, else `target`. Only objects of the `chosen`
+    That is a folder itself if it has such images, else `target`. Only objects of the `chosen`
     classes are foreground; all if there are none. Files in `skip` are ignored. In a folder `beside`
     the frames, only exports of labelling tools are masks; the result is None if it has none. Raises
     DataError for a damaged file, and for classes that `source` does not have.
     """
-    if source.suffix.lower() not in ARRAYS and archive.is_archive(source):  # npz is a zip
+    if source.suffix.lower() not in ARRAY_SUFFIXES and archive.is_archive(source):  # npz is a zip
         # imported masks may be links, so no other archive may take its place
         name = f"masks-{archive.stem(source)}-{digests([source])[0][-8:]}"
         archive.extract(source, target.parent.with_name(name), reporter)
@@ -98,18 +100,24 @@ def draw(
         tree = file_tree.of_folder(source)
         files = [source / (folder + name) for folder, names in tree.items() for name in names]
     files = sorted(file for file in files if file not in skip)
-    classes = Classes(chosen)
-    readers = (_of_labels,) if beside else (_of_labels, _of_pictures, _of_arrays, _of_videos)
+    classes = ClassFilter(chosen)
+    readers = (
+        (_read_label_exports,)
+        if beside
+        else (_read_label_exports, _read_class_images, _read_arrays, _read_mask_videos)
+    )
     for reader in readers:
         named_masks = reader(files, source, classes)
         if first := next(named_masks, None):
             with replacing(target) as partial:
                 partial.mkdir()
                 for name, mask in chain([first], named_masks):
-                    _write(partial / name, mask, ".webp" if reader is _of_videos else ".tif")
+                    _write_mask(
+                        partial / name, mask, ".webp" if reader is _read_mask_videos else ".tif"
+                    )
                 classes.check(source, reporter)
             return target
-        if reader is _of_pictures and any(map(_is_mask, files)):
+        if reader is _read_class_images and any(map(_is_mask, files)):
             break
     if chosen:
         classes.check(source, reporter)
@@ -117,16 +125,16 @@ def draw(
 
 
 def _is_mask(file: Path) -> bool:
-    """Return whether a file is a mask picture, not a frame that an export also has."""
+    """Return whether a file is a mask image, not a frame that an export also has."""
     is_image = file.suffix.lower() in images.IMAGE_SUFFIXES
-    return is_image and folders.kind_of(file.parent) != "img" and not stacks.is_stack(file)
+    return is_image and folders.guess_kind(file.parent) != "img" and not stacks.is_stack(file)
 
 
-def _write(path: Path, mask: NDArray[Any], suffix: str) -> None:
+def _write_mask(path: Path, mask: NDArray[Any], suffix: str) -> None:
     """Write a mask; several of the same frame are joined.
 
-    The import links PNG, but copies TIFF, so this file can be deleted afterwards. WebP is lossless here, but
-    counts as lossy: the levels in compressed videos are noise.
+    The import links PNG, but copies TIFF, so this file can be deleted afterwards. WebP is lossless
+    here, but counts as lossy: the levels in compressed videos are noise.
     """
     path.parent.mkdir(parents=True, exist_ok=True)
     file = path.with_name(path.name + suffix)
@@ -140,71 +148,75 @@ def _write(path: Path, mask: NDArray[Any], suffix: str) -> None:
     file.write_bytes(buffer.getvalue())
 
 
-def _of_labels(files: Sequence[Path], source: Path, classes: Classes) -> Drawn:
+def _read_label_exports(files: Sequence[Path], source: Path, classes: ClassFilter) -> NamedMasks:
     """Yield the masks in the exports of labelling tools."""
-    for file in (file for file in files if file.suffix.lower() in LABELS):
-        for name, frame in label_files.read(file, classes):
+    for file in (file for file in files if file.suffix.lower() in LABEL_SUFFIXES):
+        for name, frame in label_files.read_export(file, classes):
             if isinstance(name, int):
                 # every export is called annotations.xml, so its folder tells the video
-                inside = [] if file == source else _folders_below(source, file)
-                name = "/".join((*inside[-1:], file.stem, CVAT_POSITION.format(name)))
-            yield _placed(name, file, source), frame.mask
+                inside = [] if file == source else _list_video_folders(source, file)
+                name = "/".join((*inside[-1:], file.stem, CVAT_POSITION_NAME.format(name)))
+            yield _prefix_video_folder(name, file, source), frame.mask
 
 
-def _placed(name: str, file: Path, source: Path) -> str:
+def _prefix_video_folder(name: str, file: Path, source: Path) -> str:
     """Return the path of a mask: in the folder of its video, if the name or `file` has one."""
     if "/" in name or source in (file, file.parent):
         return name
-    return "/".join((*_folders_below(source, file)[-1:], name))
+    return "/".join((*_list_video_folders(source, file)[-1:], name))
 
 
-def _folders_below(source: Path, file: Path) -> list[str]:
+def _list_video_folders(source: Path, file: Path) -> list[str]:
     """Return the folders between `source` and a file that may name a video: not `annotations`."""
     names = file.relative_to(source).parts[:-1]
     return [name for name in names if folders.KIND_OF.get(name.lower()) not in ("img", "gt")]
 
 
-def _task_classes(files: Sequence[Path], classes: Classes) -> dict[Path, str]:
+def _parse_task_classes(files: Sequence[Path], classes: ClassFilter) -> dict[Path, str]:
     """Return the class of each mask among `files` that Label Studio has named.
 
     Control and class may both contain hyphens. The name of the control ends at the first one,
     unless only a longer name, which all files share, leaves a chosen class.
     """
-    layers = {f: task["layer"].split("-") for f in files if (task := TASK.fullmatch(f.stem))}
+    layers = {
+        f: task["layer"].split("-") for f in files if (task := LABEL_STUDIO_NAME.fullmatch(f.stem))
+    }
     candidates = [{file: "-".join(words[1:]) for file, words in layers.items()}]
     for length in range(2, min(map(len, layers.values()), default=0)):
         if len({tuple(words[:length]) for words in layers.values()}) == 1:
             candidates.append({file: "-".join(words[length:]) for file, words in layers.items()})
-    chosen = set(map(_key, classes.chosen))
-    fitting = (labels for labels in candidates if chosen & set(map(_key, labels.values())))
+    chosen = set(map(_normalise_label, classes.chosen))
+    fitting = (
+        labels for labels in candidates if chosen & set(map(_normalise_label, labels.values()))
+    )
     return next(fitting, candidates[0])
 
 
-def _of_pictures(files: Sequence[Path], source: Path, classes: Classes) -> Drawn:
-    """Yield the masks of the chosen classes in pictures: by name, or by the colours of a list."""
+def _read_class_images(files: Sequence[Path], source: Path, classes: ClassFilter) -> NamedMasks:
+    """Yield the masks of the chosen classes in images: by name, or by the colours of a list."""
     colours: dict[str, list[int]] = {}
     for file in (file for file in files if file.name == "labelmap.txt" and classes.chosen):
         rows = [row.split(":") for row in text.read_text(file).splitlines() if row[:1] != "#"]
         colours |= {row[0]: [int(n) for n in row[1].split(",")] for row in rows if len(row) > 1}
-    labels = _task_classes(files, classes)
+    labels = _parse_task_classes(files, classes)
     for file in filter(_is_mask, files if classes.chosen else ()):
         if file in labels:
             # a task with other classes only is labelled too, and keeps its place in the order
             levels = masks.read_soft(file, masks.PLAIN)
-            yield _placed(file.stem, file, source), levels * (labels[file] in classes)
+            yield _prefix_video_folder(file.stem, file, source), levels * (labels[file] in classes)
         elif colours and file.parent.name != "SegmentationObject":
             with images.opened(file, io.BytesIO(read_bytes(file))) as image:
                 pixels = np.array(image.convert("RGB"))
             chosen = [colour for label, colour in colours.items() if label in classes]
             inside = [(pixels == colour).all(axis=2) for colour in chosen]
             mask = np.any(inside, axis=0) if inside else np.zeros(pixels.shape[:2], bool)
-            yield _placed(file.stem, file, source), mask.astype(np.uint8) * 255
+            yield _prefix_video_folder(file.stem, file, source), mask.astype(np.uint8) * 255
 
 
-def _of_arrays(files: Sequence[Path], source: Path, classes: Classes) -> Drawn:
+def _read_arrays(files: Sequence[Path], source: Path, classes: ClassFilter) -> NamedMasks:
     """Yield the masks in files of numpy: one array (H, W) per frame, or (frame, H, W)."""
-    labels = _task_classes(files, classes)
-    for file in (file for file in files if file.suffix.lower() in ARRAYS):
+    labels = _parse_task_classes(files, classes)
+    for file in (file for file in files if file.suffix.lower() in ARRAY_SUFFIXES):
         try:
             loaded = np.load(file, allow_pickle=False)
             arrays = dict(loaded) if isinstance(loaded, np.lib.npyio.NpzFile) else {"": loaded}
@@ -212,14 +224,14 @@ def _of_arrays(files: Sequence[Path], source: Path, classes: Classes) -> Drawn:
             raise DataError(f"{file}: not an array of numbers. Save it with numpy.save.") from error
         for key, array in arrays.items():
             stem = file.stem if len(arrays) == 1 else key
-            levels = _levels(file, array) * (file not in labels or labels[file] in classes)
+            levels = _array_to_levels(file, array) * (file not in labels or labels[file] in classes)
             if levels.ndim == 2:
-                yield _placed(stem, file, source), levels
+                yield _prefix_video_folder(stem, file, source), levels
             for position, mask in enumerate(levels if levels.ndim == 3 else ()):
-                yield f"{stem}/{POSITION.format(position)}", mask
+                yield f"{stem}/{POSITION_NAME.format(position)}", mask
 
 
-def _levels(file: Path, array: NDArray[Any]) -> NDArray[np.uint8]:
+def _array_to_levels(file: Path, array: NDArray[Any]) -> NDArray[np.uint8]:
     """Return masks in an array as grey levels (H, W) or (frame, H, W)."""
     if array.ndim == 4 and 1 in (array.shape[1], array.shape[3]):
         array = array.squeeze(1 if array.shape[1] == 1 else 3)
@@ -234,7 +246,7 @@ def _levels(file: Path, array: NDArray[Any]) -> NDArray[np.uint8]:
     return np.rint(array).astype(np.uint8)
 
 
-def _of_videos(files: Sequence[Path], source: Path, _: Classes) -> Drawn:
+def _read_mask_videos(files: Sequence[Path], source: Path, _: ClassFilter) -> NamedMasks:
     """Yield the frames of videos that show masks."""
     suffixes = images.VIDEO_SUFFIXES | stacks.SUFFIXES
     for file in (file for file in files if file.suffix.lower() in suffixes):
@@ -244,6 +256,6 @@ def _of_videos(files: Sequence[Path], source: Path, _: Classes) -> Drawn:
             is_grey = int(np.ptp(frame, axis=2).max()) <= MAX_GREY_SPREAD
             mask = np.ascontiguousarray(frame[..., 1] if is_grey else frame)
             if len(start) == 1:  # a GIF for each frame
-                yield _placed(file.stem, file, source), mask
+                yield _prefix_video_folder(file.stem, file, source), mask
             else:
-                yield f"{file.stem}/{POSITION.format(position)}", mask
+                yield f"{file.stem}/{POSITION_NAME.format(position)}", mask

@@ -1,4 +1,4 @@
-"""A data set of synthetic training clips in the data root: `vsodpipe synthetic`."""
+"""A dataset of synthetic training clips in the data root: `vsodpipe synthetic`."""
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -9,12 +9,12 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.datasets.drawn_from_images import SourceImages, find_images, render_clip
 from vsodpipe.datasets.folders import entries
-from vsodpipe.datasets.importing.data_folder import unfinished
+from vsodpipe.datasets.importing.data_folder import mark_unfinished
 from vsodpipe.datasets.importing.own import check_name
+from vsodpipe.datasets.synthetic_from_images import SourceImages, find_images, render_clip
 from vsodpipe.io import derived
-from vsodpipe.io.files import remove, remove_whole, replacing, write_bytes
+from vsodpipe.io.files import remove, remove_atomically, replacing, write_bytes
 from vsodpipe.io.images import encode_jpeg, encode_png
 from vsodpipe.runtime import cluster, locks
 from vsodpipe.runtime.progress import Reporter
@@ -22,15 +22,15 @@ from vsodpipe.synthetic.textures import BANK, Bank, fill_bank
 from vsodpipe.synthetic.training import training_clip
 
 RECORD = ".synthetic.json"
-"""File in the data set folder with the settings of its clips."""
+"""File in the dataset folder with the settings of its clips."""
 
 Clip = tuple[NDArray[np.uint8], NDArray[np.bool_]]
 """Three frames, and the mask of the middle one."""
 
 
 @dataclass(frozen=True)
-class DrawnDataset:
-    """Result of `draw`."""
+class SyntheticDataset:
+    """Result of `render_dataset`."""
 
     folder: Path
     videos: int
@@ -39,7 +39,7 @@ class DrawnDataset:
     """Videos rendered by this run. The name is a key of the JSON output."""
 
 
-def draw(
+def render_dataset(
     name: str,
     videos: int,
     root: Path,
@@ -49,13 +49,14 @@ def draw(
     images: str | None = None,
     processes: int = 1,
     force: bool = False,
-) -> DrawnDataset:
+) -> SyntheticDataset:
     """Render `videos` training clips as the dataset `name` in the data root `root`.
 
     Each clip has three frames, and a mask for the middle one. With `images`, the name of a dataset,
-    its objects move through the clips. `processes` is the number of workers. Existing clips are kept, so the same call continues an
-    interrupted one or adds more. Raises UsageError if the name is taken, and DataError if the
-    folder has other files or, unless `force`, clips of another seed or of other images.
+    its objects move through the clips. `processes` is the number of workers. Existing clips are
+    kept, so the same call continues an interrupted one or adds more. Raises UsageError if the name
+    is taken, and DataError if the folder has other files or, unless `force`, clips of another seed
+    or of other images.
     """
     check_name(name, root)
     source = None if images is None else find_images(images, root)
@@ -66,21 +67,21 @@ def draw(
         record = derived.Record("vsodpipe synthetic", settings, {})
         if not derived.keeps(folder / RECORD, record, force=force) or force:
             for path in entries(folder):
-                remove_whole(path)
+                remove_atomically(path)
             write_bytes(folder / RECORD, record.dump())
         existing = {path.name for path in entries(folder)}
         missing = [number for number in range(videos) if f"{number:06d}" not in existing]
-        with unfinished(folder, force=False):
+        with mark_unfinished(folder, force=False):
             if missing:
                 where = f"local:{processes}" if processes > 1 else None
                 with (
                     _prepare_renderer(source, seed, folder, reporter) as render,
                     reporter.task(f"render {folder.name}", len(missing), "video") as counter,
                 ):
-                    task = partial(_write, folder, render)
+                    task = partial(_write_video, folder, render)
                     for _ in cluster.map_unordered(task, missing, where, say=reporter.say):
                         counter.advance()
-        return DrawnDataset(folder, len(entries(folder)), len(missing))
+        return SyntheticDataset(folder, len(entries(folder)), len(missing))
 
 
 @contextmanager
@@ -91,12 +92,12 @@ def _prepare_renderer(
     if source is not None:
         yield partial(render_clip, source, seed)
         return
-    with _textures(folder, reporter) as textures:
+    with _render_textures(folder, reporter) as textures:
         yield partial(_render_shapes, textures, seed)
 
 
 @contextmanager
-def _textures(folder: Path, reporter: Reporter) -> Iterator[Path]:
+def _render_textures(folder: Path, reporter: Reporter) -> Iterator[Path]:
     """Yield a file with the textures, which all processes share, and remove it afterwards."""
     file = folder / ".textures.partial"
     try:
@@ -110,16 +111,16 @@ def _textures(folder: Path, reporter: Reporter) -> Iterator[Path]:
 
 
 @cache
-def _read(textures: Path) -> Bank:
+def _load_textures(textures: Path) -> Bank:
     bank: Bank = np.load(textures, mmap_mode="r")
     return bank
 
 
 def _render_shapes(textures: Path, seed: int, number: int) -> Clip:
-    return training_clip(seed, number, _read(textures))
+    return training_clip(seed, number, _load_textures(textures))
 
 
-def _write(folder: Path, render: Callable[[int], Clip], number: int) -> None:
+def _write_video(folder: Path, render: Callable[[int], Clip], number: int) -> None:
     """Write one video; its folder appears only when complete."""
     frames, mask = render(number)
     with replacing(folder / f"{number:06d}") as partial_folder:

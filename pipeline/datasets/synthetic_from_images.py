@@ -18,9 +18,9 @@ from vsodpipe.synthetic.layers import WIDTH
 IMAGES_PER_CLIP = 6
 """Images from which a clip takes its moving object and its distractors."""
 ARTICULATED_SHARE = 0.15
-"""Share of the clips in which the object stays in place and only a part of it moves."""
+"""Fraction of the clips in which the object stays in place and only a part of it moves."""
 CLOSE_UP_SHARE = 0.15
-"""Share of the clips with an object as large as in its image; in videos, most are smaller."""
+"""Fraction of the clips with an object as large as in its image; in videos, most are smaller."""
 MAX_SIDE = 2 * WIDTH
 """Longer side in pixels to which larger images are reduced."""
 

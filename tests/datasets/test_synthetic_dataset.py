@@ -1,4 +1,4 @@
-"""`vsodpipe synthetic` writes an ordinary data set, and can be interrupted."""
+"""`vsodpipe synthetic` writes an ordinary dataset, and can be interrupted."""
 
 import json
 from pathlib import Path
@@ -7,7 +7,7 @@ import pytest
 from typer.testing import CliRunner
 
 from vsodpipe.__main__ import app
-from vsodpipe.datasets import catalogue, drawn
+from vsodpipe.datasets import catalogue, synthetic_dataset
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io.images import read_image, read_map
 from vsodpipe.runtime.progress import Reporter
@@ -17,11 +17,11 @@ NAME = "MADE_train"
 
 @pytest.fixture(autouse=True)
 def _few_textures(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(drawn, "BANK", (3, *drawn.BANK[1:]))
+    monkeypatch.setattr(synthetic_dataset, "BANK", (3, *synthetic_dataset.BANK[1:]))
 
 
-def draw(root: Path, videos: int, **options: int) -> drawn.DrawnDataset:
-    return drawn.draw(NAME, videos, root, Reporter(quiet=True), **options)
+def render(root: Path, videos: int, **options: int) -> synthetic_dataset.SyntheticDataset:
+    return synthetic_dataset.render_dataset(NAME, videos, root, Reporter(quiet=True), **options)
 
 
 def content(folder: Path) -> dict[str, bytes]:
@@ -47,17 +47,19 @@ def test_videos_have_three_frames_and_one_mask(tmp_path: Path) -> None:
 
 
 def test_a_run_continues_with_any_number_of_processes(tmp_path: Path) -> None:
-    assert draw(tmp_path / "once", 3) == drawn.DrawnDataset(tmp_path / "once" / NAME, 3, 3)
-    assert draw(tmp_path / "twice", 1).drawn == 1
-    assert draw(tmp_path / "twice", 3, processes=2).drawn == 2
+    assert render(tmp_path / "once", 3) == synthetic_dataset.SyntheticDataset(
+        tmp_path / "once" / NAME, 3, 3
+    )
+    assert render(tmp_path / "twice", 1).drawn == 1
+    assert render(tmp_path / "twice", 3, processes=2).drawn == 2
     assert content(tmp_path / "once") == content(tmp_path / "twice")
-    assert draw(tmp_path / "twice", 3).drawn == 0
+    assert render(tmp_path / "twice", 3).drawn == 0
 
 
 def test_an_interrupted_run_leaves_complete_videos(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    whole = drawn.encode_png
+    whole = synthetic_dataset.encode_png
     masks = iter([whole])
 
     def interrupted(mask: object) -> bytes:
@@ -66,47 +68,47 @@ def test_an_interrupted_run_leaves_complete_videos(
         except StopIteration:
             raise KeyboardInterrupt from None
 
-    monkeypatch.setattr(drawn, "encode_png", interrupted)
+    monkeypatch.setattr(synthetic_dataset, "encode_png", interrupted)
     with pytest.raises(KeyboardInterrupt):
-        draw(tmp_path, 3)
+        render(tmp_path, 3)
     left = {path.name for path in (tmp_path / NAME).iterdir()}
-    assert left == {"000000", drawn.RECORD, ".unfinished"}
+    assert left == {"000000", synthetic_dataset.RECORD, ".unfinished"}
     with pytest.raises(DataError, match="did not finish"):
         catalogue.find(NAME, tmp_path)
-    monkeypatch.setattr(drawn, "encode_png", whole)
-    assert draw(tmp_path, 1).drawn == 0, "all that is asked for is there"
+    monkeypatch.setattr(synthetic_dataset, "encode_png", whole)
+    assert render(tmp_path, 1).drawn == 0, "all that is asked for is there"
     assert len(catalogue.find(NAME, tmp_path).videos) == 1
-    assert draw(tmp_path, 3).drawn == 2
+    assert render(tmp_path, 3).drawn == 2
     assert len(catalogue.find(NAME, tmp_path).videos) == 3
 
 
 def test_another_seed_is_never_mixed_with_existing_clips(tmp_path: Path) -> None:
-    draw(tmp_path, 2)
+    render(tmp_path, 2)
     before = content(tmp_path / NAME)
     with pytest.raises(DataError, match="seed 0 instead of 1"):
-        draw(tmp_path, 2, seed=1)
+        render(tmp_path, 2, seed=1)
     assert content(tmp_path / NAME) == before
-    assert draw(tmp_path, 1, seed=1, force=True).videos == 1
+    assert render(tmp_path, 1, seed=1, force=True).videos == 1
     assert content(tmp_path / NAME)["000000/RGB/00000.jpg"] != before["000000/RGB/00000.jpg"]
 
 
-def test_other_data_sets_are_left_alone(tmp_path: Path) -> None:
+def test_other_datasets_are_left_alone(tmp_path: Path) -> None:
     (tmp_path / NAME / "surf" / "RGB").mkdir(parents=True)
     with pytest.raises(DataError, match="did not write"):
-        draw(tmp_path, 1, force=True)
-    with pytest.raises(UsageError, match="known data set"):
-        drawn.draw("DAVIS_train", 1, tmp_path, Reporter(quiet=True))
+        render(tmp_path, 1, force=True)
+    with pytest.raises(UsageError, match="known dataset"):
+        synthetic_dataset.render_dataset("DAVIS_train", 1, tmp_path, Reporter(quiet=True))
 
 
 def test_objects_of_still_images_move_through_the_clips(data_root: Path) -> None:
     quiet = Reporter(quiet=True)
-    drawn.draw(NAME, 2, data_root, quiet, images="TINY_train")
+    synthetic_dataset.render_dataset(NAME, 2, data_root, quiet, images="TINY_train")
     first, second = (video.frames for video in catalogue.find(NAME, data_root).videos)
     assert read_map(first[1].gt).any() and read_image(first[1].img).shape == (256, 448, 3)
     assert first[1].img.read_bytes() != second[1].img.read_bytes()
     with pytest.raises(DataError, match="other settings: images"):
-        drawn.draw(NAME, 2, data_root, quiet, images="TINY_test")
+        synthetic_dataset.render_dataset(NAME, 2, data_root, quiet, images="TINY_test")
     for mask in data_root.glob("TINY_test/*/GT/*"):
         mask.unlink()
     with pytest.raises(DataError, match="has no masks"):
-        drawn.draw("OTHER_train", 1, data_root, quiet, images="TINY_test")
+        synthetic_dataset.render_dataset("OTHER_train", 1, data_root, quiet, images="TINY_test")
