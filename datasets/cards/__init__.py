@@ -1,1 +1,1 @@
-"""One TOML file for each data set that is known by name. See README.md for a new one."""
+"""One TOML file for each dataset that is known by name. See README.md for a new one."""

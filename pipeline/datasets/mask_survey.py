@@ -83,7 +83,7 @@ class Survey:
 def say(name: str, surveys: Sequence[Survey], reporter: Reporter, what: str = "masks") -> None:
     """Report how the masks of dataset `name` are read, and their fraction of foreground.
 
-    `surveys` are the surveys of the dataset or of its videos. An unusual share is a warning.
+    `surveys` are those of the dataset or of its videos. An unusual fraction is a warning.
     """
     if not surveys:
         return
@@ -108,7 +108,8 @@ def described(encoding: Reading, objects: int = 0) -> str:
         part = "the opaque part" if encoding.background == 0 else "the transparent part"
         return f"{part} (alpha channel)"
     if encoding.by == "grey" and encoding.foreground is not None:
-        if encoding == PLAIN or (encoding.background, encoding.foreground) == (0, 2**16 - 1):
+        is_16_bit = (encoding.background, encoding.foreground) == (0, 2**16 - 1)
+        if encoding == PLAIN or is_16_bit:
             return "white on black"
         if encoding.background > encoding.foreground:
             return "black on white"
@@ -220,108 +221,112 @@ def _detect_encoding(
 def _detect_map_encoding(stats: Sequence[MaskStats], by_alpha: bool) -> tuple[Reading, int]:
     """Return the encoding of predictions: probabilities, unless they must be object numbers."""
     if not by_alpha and any(file.is_coloured for file in stats):
-        merged_table = merge_histograms([file.get_histogram("colour") for file in stats])
-        is_image = _is_mixed(merged_table) or _is_crowded(
-            merged_table, _find_colour_centres(merged_table)
-        )
-        if is_image or 0 not in merged_table.codes:  # a colour map such as viridis has no black
+        merged = merge_histograms([file.get_histogram("colour") for file in stats])
+        centres = _find_colour_centres(merged)
+        is_image = _is_mixed(merged) or _is_crowded(merged, centres)
+        if is_image or 0 not in merged.codes:  # a colour map such as viridis has no black
             coloured = next(file.file for file in stats if file.is_coloured)
             raise DataError(
                 f"{coloured}: expected a grey map, got a colour image. Save maps in grey, with "
                 'matplotlib: imsave(..., cmap="gray", vmin=0, vmax=1).'
             )
-        return Reading("colour"), int((merged_table.codes != 0).sum())
+        return Reading("colour"), int((merged.codes != 0).sum())
     by: Literal["grey", "alpha"] = "alpha" if by_alpha else "grey"
-    merged_table = merge_histograms([file.get_histogram(by) for file in stats])
-    high = int(merged_table.codes[-1])
+    merged = merge_histograms([file.get_histogram(by) for file in stats])
+    high = int(merged.codes[-1])
     # maps with little saliency are dim too, but these levels are not object numbers
     are_numbers = high == 1 or by_alpha or any(file.has_steps for file in stats)
-    if 0 < high <= MAX_OBJECT_ID and are_numbers and _fills_areas(merged_table):
-        return Reading(by), len(merged_table.codes) - 1
-    is_binary = len(merged_table.codes) == 2 and merged_table.codes[0] == 0 and high <= masks.CUT
-    return Reading(by, 0, high if is_binary else 255 if high <= 255 else 2**16 - 1), 0
+    if 0 < high <= MAX_OBJECT_ID and are_numbers and _fills_areas(merged):
+        return Reading(by), len(merged.codes) - 1
+    is_binary = len(merged.codes) == 2 and merged.codes[0] == 0 and high <= masks.CUT
+    white = 255 if high <= 255 else 2**16 - 1
+    return Reading(by, 0, high if is_binary else white), 0
 
 
-def _fills_areas(table: Histogram) -> bool:
+def _fills_areas(histogram: Histogram) -> bool:
     """Return whether the levels between lowest and highest fill areas, and are thus objects.
 
     Soft edges and noise are thin lines.
     """
     between = slice(1, -1)
-    return bool(table.interior[between].sum() >= MIN_INTERIOR_SHARE * table.pixels[between].sum())
+    return bool(
+        histogram.interior[between].sum() >= MIN_INTERIOR_SHARE * histogram.pixels[between].sum()
+    )
 
 
 def _detect_level_encoding(
     by: Literal["grey", "alpha"], stats: Sequence[MaskStats], choice: str | None
 ) -> tuple[Reading, int]:
     """Return the encoding of grey or alpha masks, and the number of objects (0 if unknown)."""
-    tables = [file.get_histogram(by) for file in stats]
-    merged_table = merge_histograms(tables)
-    low, high = int(merged_table.codes[0]), int(merged_table.codes[-1])
+    histograms = [file.get_histogram(by) for file in stats]
+    merged = merge_histograms(histograms)
+    low, high = int(merged.codes[0]), int(merged.codes[-1])
     if low == high:  # all empty, or all full
         return Reading(by, 0, low or 255), 0
-    if choice in (None, DARK_BACKGROUND) and (photo := _find_natural_image(stats, tables)):
+    if choice in (None, DARK_BACKGROUND) and (photo := _find_natural_image(stats, histograms)):
         raise DataError(
             f"{photo.file}: looks like a photograph, not a mask. Check the folder of masks. If it "
             "is a mask, use --masks-as white."
         )
     if choice in (None, DARK_BACKGROUND, "objects"):
-        if not _is_mixed(merged_table):
-            is_voc = set(merged_table.codes.tolist()) - {0, VOID_GREY} <= VOC_GREYS
-            has_several = len(merged_table.codes) > 2 and _fills_areas(merged_table)
+        if not _is_mixed(merged):
+            is_voc = set(merged.codes.tolist()) - {0, VOID_GREY} <= VOC_GREYS
+            has_several = len(merged.codes) > 2 and _fills_areas(merged)
             has_several = has_several or any(file.is_numbered for file in stats)
             if choice == "objects" or high <= MAX_OBJECT_ID or is_voc or has_several:
-                return _detect_id_encoding(by, tables, choice)
+                return _detect_id_encoding(by, histograms, choice)
         elif high <= 255:
-            centres = _find_colour_centres(merged_table)
+            centres = _find_colour_centres(merged)
             if len(centres) > 2:
-                return _detect_soft_objects(by, tables, centres, choice)
+                return _detect_soft_objects(by, histograms, centres, choice)
     if low <= NOISE_LEVELS and 255 - NOISE_LEVELS <= high <= 255:
         low, high = 0, 255
-    halves = [t.regroup(np.where(t.codes * 2 > low + high, high, low)) for t in tables]
+    halves = [t.regroup(np.where(t.codes * 2 > low + high, high, low)) for t in histograms]
     background = _find_background(halves, low, choice)
     return Reading(by, background, low + high - background), 0
 
 
 def _detect_soft_objects(
     by: Literal["grey", "alpha"],
-    tables: Sequence[Histogram],
+    histograms: Sequence[Histogram],
     centres: NDArray[np.int64],
     choice: str | None,
 ) -> tuple[Reading, int]:
     """Return the encoding and the number of objects with soft edges around the levels `centres`."""
-    tables = [table.regroup(_snap_to_centres(table.codes, centres)) for table in tables]
-    background = _find_background(tables, int(centres.min()), choice)
+    histograms = [
+        histogram.regroup(_snap_to_centres(histogram.codes, centres)) for histogram in histograms
+    ]
+    background = _find_background(histograms, int(centres.min()), choice)
     objects = set(centres.tolist()) - {background}
     nearest = min(objects, key=lambda level: abs(level - background))
     return Reading(by, background, nearest), len(objects)
 
 
 def _find_natural_image(
-    stats: Sequence[MaskStats], tables: Sequence[Histogram]
+    stats: Sequence[MaskStats], histograms: Sequence[Histogram]
 ) -> MaskStats | None:
     """Return the first file that looks like a natural image, None if there is none.
 
     Masks have uniform areas, and most pixels of soft or noisy ones are near their two levels.
     """
-    for file, table in zip(stats, tables, strict=True):
-        codes = table.codes
-        total = table.pixels.sum()
+    for file, histogram in zip(stats, histograms, strict=True):
+        codes = histogram.codes
+        total = histogram.pixels.sum()
         margin = (codes[-1] - codes[0]) / 16
         ends = (codes <= codes[0] + margin) | (codes >= codes[-1] - margin)
-        is_textured = table.interior.sum() < MAX_PHOTO_INTERIOR_SHARE * total
-        if is_textured and table.pixels[ends].sum() < MAX_PHOTO_EXTREME_SHARE * total:
+        is_textured = histogram.interior.sum() < MAX_PHOTO_INTERIOR_SHARE * total
+        if is_textured and histogram.pixels[ends].sum() < MAX_PHOTO_EXTREME_SHARE * total:
             return file
     return None
 
 
 def _detect_id_encoding(
-    by: Literal["grey", "alpha"], tables: Sequence[Histogram], choice: str | None
+    by: Literal["grey", "alpha"], histograms: Sequence[Histogram], choice: str | None
 ) -> tuple[Reading, int]:
     """Return the encoding of masks whose levels are object IDs, and the number of objects."""
-    merged_table = merge_histograms(tables)
-    background = _find_background(tables, int(merged_table.codes[0]), choice)
-    objects = set(merged_table.codes.tolist()) - {background}
+    merged = merge_histograms(histograms)
+    background = _find_background(histograms, int(merged.codes[0]), choice)
+    objects = set(merged.codes.tolist()) - {background}
     void = None
     if choice != "objects":
         last = 2**16 - 1 if 2**16 - 1 in objects else 255
@@ -329,30 +334,29 @@ def _detect_id_encoding(
             void = last
         elif objects - {VOID_GREY} and objects - {VOID_GREY} <= VOC_GREYS:
             void = VOID_GREY
-    return Reading(by, background, None, void if void != background else None), len(
-        objects - {void}
-    )
+    encoding = Reading(by, background, None, void if void != background else None)
+    return encoding, len(objects - {void})
 
 
 def _detect_colour_encoding(stats: Sequence[MaskStats], choice: str | None) -> tuple[Reading, int]:
     """Return the encoding of colour masks, and the number of objects."""
-    tables = [file.get_histogram("colour") for file in stats]
-    merged_table = shades = merge_histograms(tables)
-    centres = _find_colour_centres(merged_table)
-    is_mixed = _is_mixed(merged_table) or _is_crowded(merged_table, centres)
+    histograms = [file.get_histogram("colour") for file in stats]
+    merged = shades = merge_histograms(histograms)
+    centres = _find_colour_centres(merged)
+    is_mixed = _is_mixed(merged) or _is_crowded(merged, centres)
     if is_mixed:
         if not 0 < len(centres) <= MAX_CENTRES:
             raise _make_natural_image_error(stats)
-        tables = [t.regroup(_snap_to_centres(t.codes, centres)) for t in tables]
-        merged_table = merge_histograms(tables)
-    background = _find_background(tables, 0, choice)
+        histograms = [t.regroup(_snap_to_centres(t.codes, centres)) for t in histograms]
+        merged = merge_histograms(histograms)
+    background = _find_background(histograms, 0, choice)
     # the background of a mask has one colour, that of a natural image many
     has_flat_background = (
         shades.pixels[shades.codes == background].sum() > MIN_BACKGROUND_SHARE * shades.pixels.sum()
     )
     if is_mixed and choice in (None, DARK_BACKGROUND) and not has_flat_background:
         raise _make_natural_image_error(stats)
-    objects = set(merged_table.codes.tolist()) - {background}
+    objects = set(merged.codes.tolist()) - {background}
     void = None
     if choice != "objects":
         numbers = frozenset[int]().union(*(file.numbers for file in stats)) - {0, 255}
@@ -374,23 +378,23 @@ def _make_natural_image_error(stats: Sequence[MaskStats]) -> DataError:
     )
 
 
-def _is_mixed(table: Histogram) -> bool:
+def _is_mixed(histogram: Histogram) -> bool:
     """Return whether most colours are only in thin lines, from soft edges or compression."""
-    thin = int((table.interior < MAX_THIN_INTERIOR_SHARE * table.pixels).sum())
-    return thin > max(3, len(table.codes) - thin)
+    thin = int((histogram.interior < MAX_THIN_INTERIOR_SHARE * histogram.pixels).sum())
+    return thin > max(3, len(histogram.codes) - thin)
 
 
-def _is_crowded(table: Histogram, centres: NDArray[np.int64]) -> bool:
+def _is_crowded(histogram: Histogram, centres: NDArray[np.int64]) -> bool:
     """Return whether many colours are nearly equal, as in natural images and after compression."""
-    return len(table.codes) > 4 * len(centres) + 4
+    return len(histogram.codes) > 4 * len(centres) + 4
 
 
-def _find_colour_centres(table: Histogram) -> NDArray[np.int64]:
+def _find_colour_centres(histogram: Histogram) -> NDArray[np.int64]:
     """Return the clearly different colours that fill areas, largest area first."""
-    order = np.argsort(-table.interior)
-    order = order[table.interior[order] > 0]
-    codes = table.codes[order]
-    inner = table.interior[order]
+    order = np.argsort(-histogram.interior)
+    order = order[histogram.interior[order] > 0]
+    codes = histogram.codes[order]
+    inner = histogram.interior[order]
     least = MIN_CENTRE_SHARE * inner.sum()
     centres: list[int] = []
     while len(codes) and len(centres) <= MAX_CENTRES:
@@ -409,20 +413,20 @@ def _snap_to_centres(codes: NDArray[np.int64], centres: NDArray[np.int64]) -> ND
     ]
 
 
-def _find_background(tables: Sequence[Histogram], default: int, choice: str | None) -> int:
+def _find_background(histograms: Sequence[Histogram], default: int, choice: str | None) -> int:
     """Return the value of the background: `default`, unless another one fills the image borders.
 
     Raises UnclearMasksError if the borders are ambiguous.
     """
-    merged_table = merge_histograms(tables)
-    rest = (merged_table.codes != default) & (merged_table.codes != VOID)
+    merged = merge_histograms(histograms)
+    rest = (merged.codes != default) & (merged.codes != VOID)
     if choice in ("white", DARK_BACKGROUND) or not rest.any():
         return default
-    lighter = int(merged_table.codes[rest][np.argmax(merged_table.border[rest])])
+    lighter = int(merged.codes[rest][np.argmax(merged.border[rest])])
     if choice == "black":
         return lighter
-    border_shares = [_measure_border_share(table, default, lighter) for table in tables]
-    if default not in merged_table.codes:
+    border_shares = [_measure_border_share(histogram, default, lighter) for histogram in histograms]
+    if default not in merged.codes:
         return lighter if np.mean([share for share, _ in border_shares]) > 0.5 else default
     both = [share for share, is_both in border_shares if is_both]
     if not both:
@@ -439,11 +443,11 @@ def _find_background(tables: Sequence[Histogram], default: int, choice: str | No
     return lighter if light_vote > 0.75 else default
 
 
-def _measure_border_share(table: Histogram, default: int, other: int) -> tuple[float, bool]:
+def _measure_border_share(histogram: Histogram, default: int, other: int) -> tuple[float, bool]:
     """Return the fraction of `other` at the border, and whether the image has both values."""
-    least = min(table.pixels[table.codes == code].sum() for code in (default, other))
-    at_border = table.border[table.codes == other].sum() / table.border.sum()
-    return float(at_border), least > MIN_USUAL_FOREGROUND * table.pixels.sum()
+    least = min(histogram.pixels[histogram.codes == code].sum() for code in (default, other))
+    at_border = histogram.border[histogram.codes == other].sum() / histogram.border.sum()
+    return float(at_border), least > MIN_USUAL_FOREGROUND * histogram.pixels.sum()
 
 
 def _find_missed_files(stats: Sequence[MaskStats], encoding: Reading) -> list[MaskStats]:

@@ -77,10 +77,8 @@ class MaskStats:
     def get_histogram(self, by: str) -> Histogram:
         """Return the histogram of the grey levels, alpha levels or colours, as `by` says."""
         if by == "alpha":
-            opaque = np.array([255])
-            return self.alpha or self.values.regroup(
-                np.broadcast_to(opaque, self.values.codes.shape)
-            )
+            opaque = np.full(self.values.codes.shape, 255)
+            return self.alpha or self.values.regroup(opaque)
         if by == "grey" and self.is_coloured:
             return self.values.regroup(masks.colours_to_grey(self.values.codes))
         if by == "colour" and not self.is_coloured:

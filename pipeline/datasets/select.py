@@ -223,9 +223,8 @@ def _is_sidecar(path: Path) -> bool:
     """Return whether a file or folder comes with videos but is none: masks, flow, a document."""
     if folders.is_mask_or_result(path) or path.suffix.lower() in folders.DOCUMENT_SUFFIXES:
         return True
-    return folders.guess_kind(path) in ("flow", *folders.AUXILIARY_KINDS) and folders.is_folder(
-        path
-    )
+    kind = folders.guess_kind(path)
+    return kind in ("flow", *folders.AUXILIARY_KINDS) and folders.is_folder(path)
 
 
 def _load_clip(frames: Path, folder: Path, name: str) -> Dataset:

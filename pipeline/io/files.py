@@ -100,9 +100,8 @@ def _use_partial_path(path: Path, resume: bool = False) -> Iterator[Path]:
         yield partial
     except BaseException as error:
         if not resume or isinstance(error, DataError):
-            with suppress(
-                OSError
-            ):  # after two Ctrl-C, threads may still write; see `get_partial_path`
+            # after two Ctrl-C, threads may still write; the next run finds the leftovers
+            with suppress(OSError):
                 remove(partial)
         if isinstance(error, OSError):
             raise unwritable(path, error) from error

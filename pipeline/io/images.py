@@ -185,11 +185,12 @@ def deep_pixels(
 
 def _find_level_range(path: str | Path, deep: NDArray[Any]) -> LevelRange:
     """Return the range of the folder of `path`, an image with the pixels `deep`."""
-    if not (folder := Path(path).parent).is_dir():  # at a URL: all bits are used
+    folder = Path(path).parent
+    if not folder.is_dir():  # at a URL: all bits are used
         return LevelRange(0, 2**16 - 1)
-    folder_range = _estimate_folder_range(folder, folder.stat().st_mtime_ns) or LevelRange.estimate(
-        [deep]
-    )
+    folder_range = _estimate_folder_range(folder, folder.stat().st_mtime_ns)
+    if folder_range is None:
+        folder_range = LevelRange.estimate([deep])
     if not folder_range.black and deep.max(initial=0) > folder_range.white:
         raise DataError(
             f"{path}: has levels up to {deep.max()}, but the other images of its folder "
@@ -281,9 +282,8 @@ def opened(path: str | Path, source: io.BytesIO | Path) -> Iterator[Image.Image]
 
 def rotated(picture: Image.Image) -> Image.Image:
     """Return the PIL image `picture`, rotated upright by its EXIF orientation."""
-    transpose = _parse_orientation(
-        picture.info.get("exif")
-    )  # TIFF has none here: Pillow itself rotates it
+    # TIFF has no EXIF block here: Pillow itself rotates it
+    transpose = _parse_orientation(picture.info.get("exif"))
     return picture if transpose is None else picture.transpose(transpose)
 
 

@@ -31,9 +31,8 @@ def options(url: str) -> dict[str, Any]:
     VSODPIPE_TOKEN is only sent to the scheme, host and port of VSODPIPE_SERVER.
     """
     server = os.environ.get("VSODPIPE_SERVER", "")
-    if not server.startswith(("http://", "https://")) or _parse_origin(server) != _parse_origin(
-        url
-    ):
+    is_http = server.startswith(("http://", "https://"))
+    if not is_http or _parse_origin(server) != _parse_origin(url):
         return {}
     secret = token()
     return {"client_kwargs": {"headers": {"Authorization": f"Bearer {secret}"}}} if secret else {}

@@ -194,9 +194,8 @@ def _get_frame_rate(stream: VideoStream) -> float:
 def _get_duration(container: InputContainer, stream: VideoStream) -> float:
     """Return the duration of the video in the header, else that of the file, else 0."""
     if container.format.name == "avi" and stream.frames and _get_frame_rate(stream):
-        return stream.frames / _get_frame_rate(
-            stream
-        )  # FFmpeg would estimate it from the file size
+        # FFmpeg would estimate it from the file size
+        return stream.frames / _get_frame_rate(stream)
     if stream.duration and stream.time_base:
         return float(stream.duration * stream.time_base)
     return (container.duration or 0) / av.time_base

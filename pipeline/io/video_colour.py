@@ -87,8 +87,8 @@ class RgbConverter:
             )
         except (av.FFmpegError, ValueError) as error:
             raise DataError(
-                f"{self._path}: its colours cannot be converted ({one_line(error)}). Convert it: "
-                f"{shell('ffmpeg', '-i', self._path, '-pix_fmt', 'yuv420p', 'out.mp4')}"
+                f"{self._path}: its colours cannot be converted ({one_line(error)}). "
+                f"Convert it: {shell('ffmpeg', '-i', self._path, '-pix_fmt', 'yuv420p', 'out.mp4')}"
             ) from error
         image: Any = converted.to_ndarray()
         if self._is_wide_gamut:
@@ -127,9 +127,8 @@ def _convert_to_bt709(
         light = np.asarray(cv2.transform(light, np.array(matrix, np.float32)), np.float32)
     if transfer in _HDR:
         brightest = np.maximum(light.max(axis=2), HIGHLIGHT_KNEE)
-        compressed = 1 - (1 - HIGHLIGHT_KNEE) * np.exp(
-            (HIGHLIGHT_KNEE - brightest) / (1 - HIGHLIGHT_KNEE)
-        )
+        headroom = 1 - HIGHLIGHT_KNEE
+        compressed = 1 - headroom * np.exp((HIGHLIGHT_KNEE - brightest) / headroom)
         light *= (compressed / brightest)[..., None]
     levels = cv2.pow(light.clip(0, 1), 1 / GAMMA)
     return np.rint(levels * 255).astype(np.uint8)

@@ -42,9 +42,8 @@ class Counter:
         self.done += units
         self.note = printable(note)
         is_due = time.monotonic() - self.printed >= self.every
-        if not self.every or (
-            is_due and self.done < self.total
-        ):  # the end is shown by the reporter
+        # the reporter shows the end
+        if not self.every or (is_due and self.done < self.total):
             self.show()
 
     @property

@@ -59,9 +59,8 @@ class ClassFilter:
     def check(self, source: Path, reporter: Reporter) -> None:
         """Report the classes in `source`. Raises DataError if none of the chosen ones is there."""
         seen = sorted(self.seen - {""})
-        if self.chosen and not set(map(_normalise_label, self.chosen)) & set(
-            map(_normalise_label, seen)
-        ):
+        chosen = set(map(_normalise_label, self.chosen))
+        if chosen and chosen.isdisjoint(map(_normalise_label, seen)):
             classes = f"only {few(seen)}" if seen else "no names of classes"
             raise DataError(f"--class {' '.join(self.chosen)}: {source} has {classes}.")
         if len(seen) > 1 and not self.chosen:

@@ -172,6 +172,7 @@ def import_masks(
     def fingerprint_inputs() -> dict[str, str]:
         files = ({str(n): file for n, file in enumerate(f.masks)} for f in masked.values())
         encoding = f"{rule}, compared with the frames" if cut_outs.is_lossy(rule) else str(rule)
+        # the key is stored in records
         return {"their reading": encoding, **dict(zip(masked, fingerprints(files), strict=True))}
 
     def is_whole(_: derived.Record) -> bool:

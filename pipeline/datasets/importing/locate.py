@@ -180,9 +180,8 @@ def fitting(source: Tree, name: str, cards: Iterable[Card]) -> list[str]:
     for card in cards:
         files = find_splits(card, source, name)
         if card.kind == "video":
-            fits = bool(files) and all(
-                _measure_known_share(card, f) >= MIN_KNOWN_SHARE for f in files.values()
-            )
+            shares = (_measure_known_share(card, split) for split in files.values())
+            fits = bool(files) and all(share >= MIN_KNOWN_SHARE for share in shares)
         else:  # many datasets use the same folder names: compare also the number of images
             fits = any(f.root or f.count_frames() == card.splits[k].count for k, f in files.items())
         if fits:

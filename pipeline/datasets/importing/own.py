@@ -111,7 +111,8 @@ def _check_masks(videos: Sequence[OwnVideo], settings: ImportSettings) -> None:
         return
     if settings.masks is not None:
         remedy = folders.suggest_conversion(settings.masks)
-        if not remedy and any(path.suffix == ".txt" for path in folders.entries(settings.masks)):
+        has_text = any(path.suffix == ".txt" for path in folders.entries(settings.masks))
+        if has_text and not remedy:
             remedy = " Text labels, such as YOLO's, are not read: export them as COCO."
         raise DataError(
             f"{settings.masks}: no masks found. Expected a folder of images for each video "

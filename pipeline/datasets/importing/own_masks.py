@@ -65,9 +65,8 @@ class MaskFinder:
                 self.mask_folders[place] = self._list_mask_folders(place, is_beside)
             # clip/GT always has the masks of clip/RGB or clip, even if there are other videos
             is_own = (self.source is None and own in (place, place.parent)) or place == video.place
-            if folder := _choose_mask_folder(
-                self.mask_folders[place], video.name, is_own or is_alone
-            ):
+            folder = _choose_mask_folder(self.mask_folders[place], video.name, is_own or is_alone)
+            if folder is not None:
                 names = self.mask_folders[place][folder]
                 # one level up, they may be of anything
                 is_far = self.source is None and own.parent.parent == place.parent
@@ -141,9 +140,8 @@ def beside(video: Path) -> list[Path]:
             if folders.KIND_OF.get(path.stem.lower()) == "gt"
             and (path.suffix.lower() in suffixes or (not path.suffix and is_folder(path)))
         ]
-        if level < 2 and any(
-            path.suffix.lower() in annotation_masks.LABEL_SUFFIXES for path in inside
-        ):
+        has_export = any(path.suffix.lower() in annotation_masks.LABEL_SUFFIXES for path in inside)
+        if level < 2 and has_export:
             exports.append(folder)
     return [*named, *exports]
 
