@@ -1,6 +1,6 @@
-"""The data root: its data sets and their frames.
+"""The data root: its datasets and their frames.
 
-A data set is a folder in the data root in one of the layouts below. Frame, mask and flow are paired
+A dataset is a folder in the data root in one of the layouts below. Frame, mask and flow are paired
 by video and frame number, never by their position in a sorted list.
 """
 
@@ -13,7 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.datasets import folders, frame_names
-from vsodpipe.datasets.card import PRIVATE, card_of, cards
+from vsodpipe.datasets.card import PRIVATE_FOLDER, card_of, cards
 from vsodpipe.datasets.folders import NAMES, entries, is_folder, pictures
 from vsodpipe.errors import DataError, UsageError, few, shell, similar
 from vsodpipe.io import images as io_images
@@ -23,7 +23,7 @@ from vsodpipe.io.text import name_key
 
 @dataclass(frozen=True, slots=True)
 class FrameFiles:
-    """One frame of a video, or a still picture; missing inputs are None."""
+    """One frame of a video, or a still image; missing inputs are None."""
 
     name: str
     img: Path
@@ -56,11 +56,11 @@ class VideoFiles:
 
     @property
     def flow_folder(self) -> Path:
-        """The folder of the flow pictures."""
+        """The folder of the flow images."""
         return self.flow_base / self.flow_inner
 
     def flow_beside(self, suffix: str) -> Path:
-        """Return the folder of another flow format, such as `_FLO`."""
+        """Return the folder of another flow format, given its `suffix`, such as `_FLO`."""
         if self.flow_is_here:
             return self.flow_folder
         return self.flow_base.with_name(self.flow_base.name + suffix) / self.flow_inner
@@ -78,7 +78,7 @@ class VideoFiles:
 
 @dataclass(frozen=True, slots=True)
 class Dataset:
-    """A data set of the data root (`DAVIS_train`), or an ad-hoc folder or video file."""
+    """A dataset of the data root (`DAVIS_train`), or an ad-hoc folder or video file."""
 
     name: str
     root: Path
@@ -87,7 +87,7 @@ class Dataset:
 
 @dataclass(frozen=True, slots=True)
 class VideoLayout:
-    """Locations of a video's files inside the folder of the data set."""
+    """Locations of a video's files inside the folder of the dataset."""
 
     img: str
     gt: str | None
@@ -101,13 +101,12 @@ class VideoLayout:
         """
         if self.gt is None:
             return None
-        first, _, rest = self.gt.partition("/")
-        base, inner = folder / first, rest.format(video=video)
-        if first == "{video}":
-            base, inner = folder / video / rest, ""
+        base, inner = _expand_pattern(self.gt, folder, video)
         if is_folder(base):
             return base / inner
-        candidates = sorted(p for p in folders.called(base.parent, "gt") if pictures(p / inner))
+        candidates = sorted(
+            p for p in folders.list_folders_of_kind(base.parent, "gt") if pictures(p / inner)
+        )
         if len(candidates) > 1:
             raise DataError(
                 f"{base.parent}: has masks in {few([path.name for path in candidates])}. Rename "
@@ -120,18 +119,23 @@ class VideoLayout:
 
         If the usual folder does not exist, one with a similar name is used, such as `optical_flow`.
         """
-        first, _, rest = self.flow.partition("/")
-        base, inner = folder / first, rest.format(video=video)
-        if first == "{video}":
-            base, inner = folder / video / rest, ""
+        base, inner = _expand_pattern(self.flow, folder, video)
         if not base.exists():
-            alternatives = folders.called(base.parent, "flow")
+            alternatives = folders.list_folders_of_kind(base.parent, "flow")
             base = alternatives[0] if len(alternatives) == 1 else base
         return base, inner
 
 
+def _expand_pattern(pattern: str, folder: Path, video: str) -> tuple[Path, str]:
+    """Return the folder named after the kind of files, such as GT, and the video's path in it."""
+    first, _, rest = pattern.partition("/")
+    if first == "{video}":
+        return folder / video / rest, ""
+    return folder / first, rest.format(video=video)
+
+
 LAYOUTS = tuple(VideoLayout(**layout) for layout in NAMES["layouts"])
-"""The usual ones; the first is ours."""
+"""The common layouts; vsodpipe writes the first."""
 
 RESOLUTIONS = ("JPEGImages/480p", "JPEGImages/Full-Resolution", "JPEGImages/1080p")
 """Folders of DAVIS that hold the videos, and are not videos themselves."""
@@ -145,10 +149,10 @@ def data_root(data: Path | None) -> Path:
 
 
 def data_option(root: str | Path) -> tuple[str, ...]:
-    """Return the option that leads a proposed command to a data root, () for the usual one."""
+    """Return the `--data` option for a suggested command, () if `root` is the default."""
     root = str(root)
-    usual = "://" in root or Path(root).resolve() == data_root(None).resolve()
-    return () if usual else ("--data", root)
+    is_default = "://" in root or Path(root).resolve() == data_root(None).resolve()
+    return () if is_default else ("--data", root)
 
 
 def cards_root(root: str) -> Path:
@@ -156,11 +160,15 @@ def cards_root(root: str) -> Path:
 
     This is `root` itself if it has any, else the default data root.
     """
-    return Path(root) if "://" not in root and (Path(root) / PRIVATE).is_dir() else data_root(None)
+    return (
+        Path(root)
+        if "://" not in root and (Path(root) / PRIVATE_FOLDER).is_dir()
+        else data_root(None)
+    )
 
 
 def present(root: Path) -> list[str]:
-    """Return the names of the data sets in the data root, in natural order."""
+    """Return the names of the datasets in the data root `root`, in natural order."""
     names = []
     for path in entries(root):
         try:
@@ -173,29 +181,31 @@ def present(root: Path) -> list[str]:
 
 
 def find(name: str, root: Path, *, matched: bool = True) -> Dataset:
-    """Return the data set `name` of the data root, or else the folder or video file at this path.
+    """Return the dataset `name` in `root`, or else the folder or video file at this path.
 
     `./cam` is always the path. Unless masks are to be `matched` to frames, each video only has a
     list of them. Raises UsageError if nothing is found, DataError if files do not match.
     """
     if not name:
-        raise UsageError("'': expected the name of a data set, or a path.")
+        raise UsageError("'': expected the name of a dataset, or a path.")
     path = Path(name)
-    if is_bare(name) and is_folder(folder := in_root(path.name, root)):
-        return _scan(folder, path.name)
+    if is_bare(name):
+        folder = in_root(path.name, root)
+        if is_folder(folder):
+            return _scan_folder(folder, path.name)
     if path.name in ("", ".."):  # these paths do not end in a name
         path = path.resolve()
     if is_folder(path):
-        return _scan(path, path.name, matched)
+        return _scan_folder(path, path.name, matched)
     if os.path.isfile(path):
         # keep the suffix, as clip.avi, clip.mp4 and a folder `clip` may be side by side
         flow = path.with_name(f"{path.name}_FLOW")
         return Dataset(path.stem, path.parent, (VideoFiles(path.stem, flow, file=path),))
-    raise _missing(name, root)
+    raise _make_not_found_error(name, root)
 
 
 def in_root(name: str, root: Path) -> Path:
-    """Return the folder of data set `name`; its accents may be composed in another way."""
+    """Return the folder of the dataset `name` in `root`, whatever its Unicode normalisation."""
     if name.isascii() or (root / name).exists():
         return root / name
     alike = (path for path in entries(root) if name_key(path.name) == name_key(name))
@@ -203,16 +213,17 @@ def in_root(name: str, root: Path) -> Path:
 
 
 def is_bare(name: str) -> bool:
-    """Return whether `name` may be a data set: a single name, not a path."""
+    """Return whether `name` may be a dataset: a single name, not a path."""
     return name.rstrip("/") == Path(name).name != ".."
 
 
-def _missing(name: str, root: Path) -> UsageError:
+def _make_not_found_error(name: str, root: Path) -> UsageError:
+    """Return the error for a dataset that was not found, with the way to get it."""
     if "://" in name:
         return UsageError(f"{name}: expected a local file or folder. Download it first.")
     installed = present(root)
     content = (
-        f"In {root}: {', '.join(installed)}." if installed else f"There are no data sets in {root}."
+        f"In {root}: {', '.join(installed)}." if installed else f"There are no datasets in {root}."
     )
     official: set[str] = set()
     for card in cards(root).values():
@@ -221,7 +232,7 @@ def _missing(name: str, root: Path) -> UsageError:
         if name in datasets or (is_group and datasets.isdisjoint(installed)):
             what = f" ({card.download})" if card.download else ""
             return UsageError(
-                f"data set {name} is not in {root}. Get it from {card.home}{what}, then: "
+                f"dataset {name} is not in {root}. Get it from {card.home}{what}, then: "
                 f"{shell('vsodpipe', 'import', card.key, 'FOLDER')}. {content}"
             )
         official |= datasets
@@ -229,7 +240,7 @@ def _missing(name: str, root: Path) -> UsageError:
         return UsageError(f"{name}: no such file or folder. Check the path. {content}")
     hint = similar(name, sorted(official | set(installed)))
     return UsageError(
-        f"unknown data set {name!r}.{hint} {content} To see all that can be imported, run: "
+        f"unknown dataset {name!r}.{hint} {content} To see all that can be imported, run: "
         "vsodpipe datasets"
     )
 
@@ -242,7 +253,11 @@ def layout_of(folder: Path) -> VideoLayout | None:
     if usual := next((layout for layout in LAYOUTS if video_names(folder, layout)), None):
         return usual
     frames, masks, flow = (
-        [p.name for p in folders.called(folder, kind) if any(map(entries, entries(p)))]
+        [
+            p.name
+            for p in folders.list_folders_of_kind(folder, kind)
+            if any(map(entries, entries(p)))
+        ]
         for kind in ("img", "gt", "flow")
     )
     if len(frames) != 1 or not any(map(pictures, entries(folder / frames[0]))):
@@ -254,12 +269,12 @@ def layout_of(folder: Path) -> VideoLayout | None:
 
 
 def video_names(folder: Path, layout: VideoLayout) -> list[str]:
-    """Return the names of the videos in `folder`, in natural order."""
-    names = _names(folder, layout)
+    """Return the names of the videos of `layout` in `folder`, in natural order."""
+    names = _list_video_folders(folder, layout)
     return [n for n in names if layout.img.format(video=n) not in RESOLUTIONS]
 
 
-def _names(folder: Path, layout: VideoLayout) -> list[str]:
+def _list_video_folders(folder: Path, layout: VideoLayout) -> list[str]:
     """Return the names whose image folder in `layout` exists, in natural order."""
     parent, _, after = layout.img.partition("{video}")
     inner = after.strip("/")
@@ -269,86 +284,94 @@ def _names(folder: Path, layout: VideoLayout) -> list[str]:
     return sorted(names, key=io_images.natural_key)
 
 
-def _scan(folder: Path, name: str, matched: bool = True) -> Dataset:
-    if (mark := folder / folders.UNFINISHED).is_file():
+def _scan_folder(folder: Path, name: str, matched: bool = True) -> Dataset:
+    """Detect the layout of `folder` and return its videos. Raises DataError if it has none."""
+    marker = folder / folders.UNFINISHED
+    if marker.is_file():
         raise DataError(
             f"{folder}: the import did not finish, so videos may be missing. Run it again, or "
-            f"delete {mark} to use the data set as it is."
+            f"delete {marker} to use the dataset as it is."
         )
     if is_of_pictures(folder, name):
         return Dataset(name, folder, pictures_of(folder))
     if layout := layout_of(folder):
         names = video_names(folder, layout)
-        _check_left_out(folder, layout, names)
+        _check_single_layout(folder, layout, names)
         return Dataset(name, folder, tuple(read_video(folder, layout, v, matched) for v in names))
     if frames := folders.frames(folder):
         return of_frames(folder, frames, name)
-    for layout in LAYOUTS:  # one video of a data set, such as DAVIS_train/bear
+    for layout in LAYOUTS:  # one video of a dataset, such as DAVIS_train/bear
         inner = layout.img.removeprefix("{video}/")
         if inner != layout.img and folders.frames(folder / inner):
             return Dataset(name, folder, (read_video(folder.parent, layout, folder.name),))
     patterns = ", ".join([*(layout.img for layout in LAYOUTS), "frames/{video}"])
     raise DataError(
-        f"{folder}: no frames found. Expected pictures in the folder itself or in {patterns}."
+        f"{folder}: no frames found. Expected images in the folder itself or in {patterns}."
     )
 
 
 def of_frames(folder: Path, frames: dict[str, Path], name: str) -> Dataset:
     """Return the video called `name` with these `frames` of `folder`."""
     flow = folder.with_name(f"{folder.name}_FLOW")
-    files = _frames(frames, folders.sides_of(folder), _flow_files(flow))
+    files = _pair_frame_files(frames, folders.list_auxiliary_images(folder), _list_flow_files(flow))
     return Dataset(name, folder, (VideoFiles(name, flow, frames=files),))
 
 
 def is_of_pictures(folder: Path, name: str) -> bool:
-    """Return whether `folder` has still pictures, according to its card."""
+    """Return whether `folder` has still images, according to the card of the dataset `name`."""
     owner = card_of(name, folder.parent)
     return owner is not None and owner[0].kind == "image" and bool(pictures(folder / "RGB"))
 
 
 def pictures_of(folder: Path) -> tuple[VideoFiles, ...]:
-    """Return each still picture as a video of one frame, since each has its own size and flow."""
+    """Return each still image in `folder` as a video of one frame, with its own size and flow."""
     inputs: dict[str, dict[str, Path]] = {}
     for kind in ("RGB", "GT", "DEPTH", "THERMAL"):
         files = pictures(folder / kind)
         names = {path.stem: path for path in files}
         if len(names) < len(files):
-            raise DataError(f"{folder / kind}: two pictures have the same name. Remove one.")
+            raise DataError(f"{folder / kind}: two images have the same name. Remove one.")
         matches = frame_names.match(inputs.get("RGB", names), names, stills=True).frames
-        inputs[kind] = {picture: names[name] for name, picture in matches.items()}
-    gt, depth, thermal = inputs["GT"], inputs["DEPTH"], inputs["THERMAL"]
+        inputs[kind] = {frame_name: names[name] for name, frame_name in matches.items()}
     with_flow = {path.name for path in entries(folder / "FLOW")}
     videos = []
-    for n in sorted(inputs["RGB"], key=io_images.natural_key):
-        place = folder / "FLOW" / n
-        flow = next(iter(_flow_files(place)), None) if n in with_flow else None
-        frame = FrameFiles(n, inputs["RGB"][n], gt.get(n), flow, depth.get(n), thermal.get(n))
-        videos.append(VideoFiles(n, folder / "FLOW", n, (frame,)))
+    for image_name in sorted(inputs["RGB"], key=io_images.natural_key):
+        flow_folder = folder / "FLOW" / image_name
+        flow = next(iter(_list_flow_files(flow_folder)), None) if image_name in with_flow else None
+        frame = FrameFiles(
+            image_name,
+            img=inputs["RGB"][image_name],
+            gt=inputs["GT"].get(image_name),
+            flow=flow,
+            depth=inputs["DEPTH"].get(image_name),
+            thermal=inputs["THERMAL"].get(image_name),
+        )
+        videos.append(VideoFiles(image_name, folder / "FLOW", image_name, (frame,)))
     return tuple(videos)
 
 
-def _check_left_out(folder: Path, layout: VideoLayout, names: list[str]) -> None:
-    """Raise DataError if there are pictures in other layouts, which would be ignored."""
+def _check_single_layout(folder: Path, layout: VideoLayout, names: list[str]) -> None:
+    """Raise DataError if there are images in other layouts, which would be ignored."""
     read = {layout.img.format(video=name) for name in names}
     places = [
         alternative.img.format(video=n)
         for alternative in LAYOUTS
-        for n in _names(folder, alternative)
+        for n in _list_video_folders(folder, alternative)
         # DAVIS has the same videos in several resolutions
         if n not in names or alternative.img.removesuffix("/{video}") not in RESOLUTIONS
     ]
     if layout.img.startswith("{video}"):
-        siblings = (path for path in entries(folder) if not folders.is_made(path))
+        siblings = (path for path in entries(folder) if not folders.is_mask_or_result(path))
         places += [path.name for path in siblings if path.name not in names]
     if ignored := [place for place in places if place not in read and pictures(folder / place)]:
         raise DataError(
-            f"{folder}: the videos are in {layout.img}, but there are also pictures in "
+            f"{folder}: the videos are in {layout.img}, but there are also images in "
             f"{few(ignored, 3)}. Use one layout for all, or move them away."
         )
 
 
 def read_video(folder: Path, layout: VideoLayout, name: str, matched: bool = True) -> VideoFiles:
-    """Return one video of the data set in `folder`; see `find`.
+    """Return the video `name` of the dataset in `folder`, which has `layout`; see `find`.
 
     Raises DataError if its files do not match.
     """
@@ -357,29 +380,38 @@ def read_video(folder: Path, layout: VideoLayout, name: str, matched: bool = Tru
     if not frames:
         raise DataError(f"{img}: no frames found. Add them, or remove the folder.")
     top = layout.img.split("/")[0]
-    sides = folders.sides_of(img) if top == "{video}" else folders.sides_of(folder / top, name)
+    auxiliary = (
+        folders.list_auxiliary_images(img)
+        if top == "{video}"
+        else folders.list_auxiliary_images(folder / top, name)
+    )
     mask_folder = layout.mask_folder(folder, name)
     masks = pictures(mask_folder) if mask_folder else []
     if matched:
-        sides["gt"], masks = masks, []
+        auxiliary["gt"] = masks
+        masks = []
     base, inner = layout.flow_place(folder, name)
-    files = _frames(frames, sides, _flow_files(base / inner))
+    files = _pair_frame_files(frames, auxiliary, _list_flow_files(base / inner))
     return VideoFiles(name, base, inner, files, masks=tuple(masks))
 
 
-def _frames(
-    frames: dict[str, Path], sides: dict[str, list[Path]], flows: list[Path]
+def _pair_frame_files(
+    frames: dict[str, Path], auxiliary: dict[str, list[Path]], flows: list[Path]
 ) -> tuple[FrameFiles, ...]:
-    kinds = {"gt": "mask", "depth": "depth picture", "thermal": "thermal picture"}
-    beside = {kind: frame_names.paired(frames, files, kinds[kind]) for kind, files in sides.items()}
-    beside["flow"] = frame_names.paired(frames, flows, "flow picture")
+    """Pair the `frames` of a video with their masks, depth, thermal and flow images."""
+    kinds = {"gt": "mask", "depth": "depth image", "thermal": "thermal image"}
+    paired = {
+        kind: frame_names.pair_files(frames, files, kinds[kind])
+        for kind, files in auxiliary.items()
+    }
+    paired["flow"] = frame_names.pair_files(frames, flows, "flow image")
     return tuple(
-        FrameFiles(name, img, **{kind: files.get(name) for kind, files in beside.items()})
+        FrameFiles(name, img, **{kind: files.get(name) for kind, files in paired.items()})
         for name, img in frames.items()
     )
 
 
-def _flow_files(folder: Path) -> list[Path]:
-    """Return the flow pictures of a folder; none if it has no record, as it may be incomplete."""
+def _list_flow_files(folder: Path) -> list[Path]:
+    """Return the flow images of a folder; none if it has no record, as it may be incomplete."""
     files = pictures(folder)
     return files if files and (folder / folders.FLOW_RECORD).is_file() else []

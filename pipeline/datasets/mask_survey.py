@@ -1,4 +1,4 @@
-"""Detect how the masks of a data set are encoded, from several of its files.
+"""Detect how the masks of a dataset are encoded, from several of its files.
 
 A survey examines a few evenly spaced files: their values, whether these fill areas (objects) or
 thin lines (soft edges), and which value is at the border (the background). If the result is
@@ -14,7 +14,14 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.datasets import cut_outs, mask_values, masks
-from vsodpipe.datasets.mask_values import NEAR, VOID, Look, Table, look, merged
+from vsodpipe.datasets.mask_values import (
+    NOISE_LEVELS,
+    VOID,
+    Histogram,
+    MaskStats,
+    compute_stats,
+    merge_histograms,
+)
 from vsodpipe.datasets.masks import PLAIN, Reading
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
@@ -22,19 +29,36 @@ from vsodpipe.runtime.progress import Reporter
 
 CHOICES = ("white", "black", "objects", "alpha")
 """Values of `--masks-as`: foreground is light, dark, all but the background, or opaque."""
-DARK = "dark background"
+DARK_BACKGROUND = "dark background"
 """Internal choice: detect the encoding, but assume a dark background."""
 FRAMES = 24
 """Number of files to examine."""
-NUMBERS = 31
+MAX_OBJECT_ID = 31
 """Up to this maximum, levels are object numbers, as no soft mask is so dark."""
-CENTRES = 64
-"""Maximum number of colours that fill areas in a mask; photographs have more."""
+MAX_CENTRES = 64
+"""Maximum number of colours that fill areas in a mask; natural images have more."""
 VOID_GREY = 220
+"""Grey level of the PASCAL VOC colour for void."""
 VOC_GREYS = frozenset((38, 75, 113, 15, 53, 90, 128, 19, 57, 94, 133, 34, 72, 109, 147))
 """Grey levels of the PASCAL VOC colours for void and for the first 15 objects."""
-FEW, MANY = 0.001, 0.6
-"""Usual range of the share of foreground; a warning is shown outside of it."""
+MIN_USUAL_FOREGROUND = 0.001
+"""Foreground fraction below which a warning is shown."""
+MAX_USUAL_FOREGROUND = 0.6
+"""Foreground fraction above which a warning is shown."""
+MAX_MISSED_SHARE = 0.1
+"""Largest fraction of the examined files in which the detected encoding may miss the object."""
+MIN_INTERIOR_SHARE = 0.3
+"""Fraction of their pixels that must be interior for levels to be objects, not soft edges."""
+MAX_THIN_INTERIOR_SHARE = 0.1
+"""A colour with a smaller fraction of interior pixels occurs only in thin lines."""
+MAX_PHOTO_INTERIOR_SHARE = 0.2
+"""A natural image has a smaller fraction of its pixels in uniform areas."""
+MAX_PHOTO_EXTREME_SHARE = 0.8
+"""A natural image has a smaller fraction of its pixels near its lowest and highest level."""
+MIN_BACKGROUND_SHARE = 0.1
+"""Fraction of the pixels of a noisy colour mask that must have exactly the background colour."""
+MIN_CENTRE_SHARE = 0.002
+"""Fraction of the interior pixels that a colour needs to count as an object or the background."""
 
 
 class UnclearMasksError(DataError):
@@ -47,7 +71,7 @@ class Survey:
 
     reading: Reading
     foreground: float
-    """Mean share of foreground pixels."""
+    """Mean fraction of foreground pixels."""
     frames: int
     """Number of examined files."""
     exact: bool
@@ -56,43 +80,44 @@ class Survey:
     """Number of different objects, if they have their own numbers or colours."""
 
 
-def say(name: str, found: Sequence[Survey], reporter: Reporter, what: str = "masks") -> None:
-    """Report how the masks of data set `name` are read, and their share of foreground.
+def say(name: str, surveys: Sequence[Survey], reporter: Reporter, what: str = "masks") -> None:
+    """Report how the masks of dataset `name` are read, and their fraction of foreground.
 
-    `found` are the surveys of the data set or of its videos. An unusual share is a warning.
+    `surveys` are those of the dataset or of its videos. An unusual fraction is a warning.
     """
-    if not found:
+    if not surveys:
         return
-    ways = dict.fromkeys(described(part.reading, part.objects) for part in found)
-    share = float(np.average([s.foreground for s in found], weights=[s.frames for s in found]))
-    about = "" if all(part.exact for part in found) else "about "
+    encodings = dict.fromkeys(described(part.reading, part.objects) for part in surveys)
+    share = float(np.average([s.foreground for s in surveys], weights=[s.frames for s in surveys]))
+    about = "" if all(part.exact for part in surveys) else "about "
     words = f"{about}{share * 100:.{0 if share >= 0.01 else 2}f} % foreground"
-    text = f"{name}: {what}: {', '.join(ways)}, {words if share else 'all empty'}"
-    if FEW <= share <= MANY:
+    text = f"{name}: {what}: {', '.join(encodings)}, {words if share else 'all empty'}"
+    if MIN_USUAL_FOREGROUND <= share <= MAX_USUAL_FOREGROUND:
         reporter.say(text)
     else:
-        of_masks = "use vsodpipe manifest --masks-as"
-        remedy = "write white objects on black" if what == "maps" else of_masks
+        mask_remedy = "use vsodpipe manifest --masks-as"
+        remedy = "write white objects on black" if what == "maps" else mask_remedy
         reporter.warn(f"{text}. If that is wrong, {remedy}.")
 
 
-def described(reading: Reading, objects: int = 0) -> str:
-    """Describe a reading; `objects` is the number of different ones, 0 if unknown."""
-    if cut_outs.is_lossy(reading):
+def described(encoding: Reading, objects: int = 0) -> str:
+    """Describe `encoding`; `objects` is the number of different ones, 0 if unknown."""
+    if cut_outs.is_lossy(encoding):
         return "the objects themselves, cut out of the frames"
-    if reading.by == "alpha":
-        way = "the opaque part" if reading.background == 0 else "the transparent part"
-        return f"{way} (alpha channel)"
-    if reading.by == "grey" and reading.foreground is not None:
-        if reading == PLAIN or (reading.background, reading.foreground) == (0, 2**16 - 1):
+    if encoding.by == "alpha":
+        part = "the opaque part" if encoding.background == 0 else "the transparent part"
+        return f"{part} (alpha channel)"
+    if encoding.by == "grey" and encoding.foreground is not None:
+        is_16_bit = (encoding.background, encoding.foreground) == (0, 2**16 - 1)
+        if encoding == PLAIN or is_16_bit:
             return "white on black"
-        if reading.background > reading.foreground:
+        if encoding.background > encoding.foreground:
             return "black on white"
         if objects > 1:
             return f"{objects} objects by grey level"
-        return f"level {reading.foreground} on {reading.background}"
+        return f"level {encoding.foreground} on {encoding.background}"
     count = f"{objects} object{'s' if objects > 1 else ''}" if objects else "objects"
-    return f"{count} by {'colour' if reading.by == 'colour' else 'number'}"
+    return f"{count} by {'colour' if encoding.by == 'colour' else 'number'}"
 
 
 def survey(
@@ -105,274 +130,328 @@ def survey(
     frames: int = FRAMES,
     pictures: Sequence[str | Path] = (),
 ) -> Survey:
-    """Detect how the masks in `files`, of one data set or video, are encoded.
+    """Detect how the masks in `files`, of one dataset or video, are encoded.
 
-    `choice` (one of CHOICES) settles ambiguities. The `expected` reading is used unless it finds no
-    foreground in files that are not empty. `official` data sets have a dark background. `maps` are
-    predictions, with probabilities as grey levels and no void. `pictures` are the frames of the
-    files, if known: masks may be cut-outs from them. Up to `frames` files are examined,
-    and four times as many if these are all empty. Raises DataError if the encoding is ambiguous or
-    differs between files, and for images that are not masks.
+    `choice` (one of CHOICES) settles ambiguities. The `expected` encoding is used unless it finds
+    no foreground in files that are not empty. `official` datasets have a dark background. `maps`
+    are predictions, with probabilities as grey levels and no void. `pictures` are the frames of the
+    files, if known: masks may be cut-outs from them. Up to `frames` files are examined, and four
+    times as many if these are all empty. Raises DataError if the encoding is ambiguous or differs
+    between files, and for images that are not masks.
     """
-    check(choice)
+    check_choice(choice)
     if not files:
         return Survey(PLAIN, 0.0, 0, True)
-    looks = [look(file) for file in images.spaced(files, frames)]
-    if len(looks) < len(files) and all(len(file.values.codes) == 1 for file in looks):
-        looks = [look(file) for file in images.spaced(files, 4 * frames)]
-    is_expected = expected is not None and choice is None and not _lost(looks, expected)
-    reading, objects = expected or PLAIN, 0
+    stats = [compute_stats(file) for file in images.spaced(files, frames)]
+    if len(stats) < len(files) and all(len(file.values.codes) == 1 for file in stats):
+        stats = [compute_stats(file) for file in images.spaced(files, 4 * frames)]
+    is_expected = (
+        expected is not None and choice is None and not _find_missed_files(stats, expected)
+    )
+    encoding = expected or PLAIN
+    objects = 0
     # masks have few values
-    is_varied = any(len(file.values.codes) > mask_values.COLOURS for file in looks)
+    is_varied = any(len(file.values.codes) > mask_values.MAX_MASK_COLOURS for file in stats)
     may_be_cut = pictures and choice is None and is_varied
-    if not is_expected and may_be_cut and (cut := mask_values.cut_out(files, pictures)):
-        reading = cut
+    if not is_expected and may_be_cut and (cut := mask_values.detect_cut_outs(files, pictures)):
+        encoding = cut
         if cut_outs.is_lossy(cut):
             cut_outs.check_readable(files, pictures, cut)
     elif not is_expected:
         try:
-            reading, objects = _meant(looks, choice or (DARK if official else None), maps)
+            encoding, objects = _detect_encoding(
+                stats, choice or (DARK_BACKGROUND if official else None), maps
+            )
         except UnclearMasksError as error:
             raise UnclearMasksError(f"{Path(files[0]).parent}: the masks {error}") from error
         if not (choice or maps):
-            # files in which `reading` finds no object
-            lost = _lost(looks, reading)
-            if len(lost) > 0.1 * len(looks):
-                kind = described(*_meant(lost[:1], "white", False))
-                raise UnclearMasksError(
-                    f"{lost[0].file}: this mask is {kind}, but others are {described(reading)}. "
-                    "Import each kind as its own data set: vsodpipe import --own"
-                )
-    return _surveyed(reading, looks, len(files), objects)
+            _check_one_encoding(stats, encoding)
+    return _summarise_survey(encoding, stats, len(files), objects)
 
 
-def measure(files: Sequence[str | Path], reading: Reading) -> Survey:
-    """Return the survey of some files with a known reading."""
-    looks = [look(file) for file in images.spaced(files, FRAMES)]
-    codes = merged([file.table(reading.by) for file in looks]).codes
-    inside = masks.of_values(codes, reading) > masks.CUT
-    objects = int(inside.sum()) if reading.foreground is None else 0
-    return _surveyed(reading, looks, len(files), objects)
+def _check_one_encoding(stats: Sequence[MaskStats], encoding: Reading) -> None:
+    """Raise UnclearMasksError if `encoding` misses the object in many files."""
+    missed = _find_missed_files(stats, encoding)
+    if len(missed) > MAX_MISSED_SHARE * len(stats):
+        kind = described(*_detect_encoding(missed[:1], "white", False))
+        raise UnclearMasksError(
+            f"{missed[0].file}: this mask is {kind}, but others are {described(encoding)}. "
+            "Import each kind as its own dataset: vsodpipe import --own"
+        )
 
 
-def _surveyed(reading: Reading, looks: Sequence[Look], total: int, objects: int) -> Survey:
-    share = float(np.mean([file.foreground(reading) for file in looks]))
-    return Survey(reading, share, len(looks), len(looks) == total, objects)
+def measure(files: Sequence[str | Path], encoding: Reading) -> Survey:
+    """Return the survey of `files` with a known `encoding`."""
+    stats = [compute_stats(file) for file in images.spaced(files, FRAMES)]
+    codes = merge_histograms([file.get_histogram(encoding.by) for file in stats]).codes
+    inside = masks.values_to_levels(codes, encoding) > masks.CUT
+    objects = int(inside.sum()) if encoding.foreground is None else 0
+    return _summarise_survey(encoding, stats, len(files), objects)
 
 
-def check(choice: str | None) -> None:
+def _summarise_survey(
+    encoding: Reading, stats: Sequence[MaskStats], total: int, objects: int
+) -> Survey:
+    share = float(np.mean([file.measure_foreground(encoding) for file in stats]))
+    return Survey(encoding, share, len(stats), len(stats) == total, objects)
+
+
+def check_choice(choice: str | None) -> None:
     """Raise UsageError unless `choice` is a value of `--masks-as`."""
     if choice is not None and choice not in CHOICES:
         raise UsageError(f"--masks-as {choice}: expected one of {', '.join(CHOICES)}.")
 
 
-def _meant(looks: Sequence[Look], choice: str | None, maps: bool) -> tuple[Reading, int]:
-    """Return the reading of the files, and the number of different objects."""
-    alpha = merged([file.table("alpha") for file in looks])
-    in_alpha = len(alpha.codes) > 1 and not any(file.is_drawn for file in looks)
-    by_alpha = choice == "alpha" or (choice in (None, DARK) and in_alpha)
+def _detect_encoding(
+    stats: Sequence[MaskStats], choice: str | None, maps: bool
+) -> tuple[Reading, int]:
+    """Return the encoding of the files, and the number of different objects."""
+    alpha = merge_histograms([file.get_histogram("alpha") for file in stats])
+    in_alpha = len(alpha.codes) > 1 and not any(file.has_opaque_mask for file in stats)
+    by_alpha = choice == "alpha" or (choice in (None, DARK_BACKGROUND) and in_alpha)
     if maps:
-        return _of_maps(looks, by_alpha)
+        return _detect_map_encoding(stats, by_alpha)
     if by_alpha:
-        return _by_level("alpha", looks, None)
-    if any(file.is_coloured for file in looks):
-        return _by_colour(looks, choice)
-    return _by_level("grey", looks, choice)
+        return _detect_level_encoding("alpha", stats, None)
+    if any(file.is_coloured for file in stats):
+        return _detect_colour_encoding(stats, choice)
+    return _detect_level_encoding("grey", stats, choice)
 
 
-def _of_maps(looks: Sequence[Look], by_alpha: bool) -> tuple[Reading, int]:
-    """Return the reading of predictions: probabilities, unless they must be object numbers."""
-    if not by_alpha and any(file.is_coloured for file in looks):
-        whole = merged([file.table("colour") for file in looks])
-        is_picture = _is_mixed(whole) or _is_crowded(whole, _centres(whole))
-        if is_picture or 0 not in whole.codes:  # a colour map such as viridis has no black
-            coloured = next(file.file for file in looks if file.is_coloured)
+def _detect_map_encoding(stats: Sequence[MaskStats], by_alpha: bool) -> tuple[Reading, int]:
+    """Return the encoding of predictions: probabilities, unless they must be object numbers."""
+    if not by_alpha and any(file.is_coloured for file in stats):
+        merged = merge_histograms([file.get_histogram("colour") for file in stats])
+        centres = _find_colour_centres(merged)
+        is_image = _is_mixed(merged) or _is_crowded(merged, centres)
+        if is_image or 0 not in merged.codes:  # a colour map such as viridis has no black
+            coloured = next(file.file for file in stats if file.is_coloured)
             raise DataError(
                 f"{coloured}: expected a grey map, got a colour image. Save maps in grey, with "
                 'matplotlib: imsave(..., cmap="gray", vmin=0, vmax=1).'
             )
-        return Reading("colour"), int((whole.codes != 0).sum())
+        return Reading("colour"), int((merged.codes != 0).sum())
     by: Literal["grey", "alpha"] = "alpha" if by_alpha else "grey"
-    whole = merged([file.table(by) for file in looks])
-    high = int(whole.codes[-1])
+    merged = merge_histograms([file.get_histogram(by) for file in stats])
+    high = int(merged.codes[-1])
     # maps with little saliency are dim too, but these levels are not object numbers
-    are_numbers = high == 1 or by_alpha or any(file.has_steps for file in looks)
-    if 0 < high <= NUMBERS and are_numbers and _in_areas(whole):
-        return Reading(by), len(whole.codes) - 1
-    binary = len(whole.codes) == 2 and whole.codes[0] == 0 and high <= masks.CUT
-    return Reading(by, 0, high if binary else 255 if high <= 255 else 2**16 - 1), 0
+    are_numbers = high == 1 or by_alpha or any(file.has_steps for file in stats)
+    if 0 < high <= MAX_OBJECT_ID and are_numbers and _fills_areas(merged):
+        return Reading(by), len(merged.codes) - 1
+    is_binary = len(merged.codes) == 2 and merged.codes[0] == 0 and high <= masks.CUT
+    white = 255 if high <= 255 else 2**16 - 1
+    return Reading(by, 0, high if is_binary else white), 0
 
 
-def _in_areas(table: Table) -> bool:
+def _fills_areas(histogram: Histogram) -> bool:
     """Return whether the levels between lowest and highest fill areas, and are thus objects.
 
     Soft edges and noise are thin lines.
     """
     between = slice(1, -1)
-    return bool(table.inner[between].sum() >= 0.3 * table.pixels[between].sum())
+    return bool(
+        histogram.interior[between].sum() >= MIN_INTERIOR_SHARE * histogram.pixels[between].sum()
+    )
 
 
-def _by_level(
-    by: Literal["grey", "alpha"], looks: Sequence[Look], choice: str | None
+def _detect_level_encoding(
+    by: Literal["grey", "alpha"], stats: Sequence[MaskStats], choice: str | None
 ) -> tuple[Reading, int]:
-    tables = [file.table(by) for file in looks]
-    whole = merged(tables)
-    low, high = int(whole.codes[0]), int(whole.codes[-1])
+    """Return the encoding of grey or alpha masks, and the number of objects (0 if unknown)."""
+    histograms = [file.get_histogram(by) for file in stats]
+    merged = merge_histograms(histograms)
+    low, high = int(merged.codes[0]), int(merged.codes[-1])
     if low == high:  # all empty, or all full
         return Reading(by, 0, low or 255), 0
-    if choice in (None, DARK) and (photo := _photograph(looks, tables)):
+    if choice in (None, DARK_BACKGROUND) and (photo := _find_natural_image(stats, histograms)):
         raise DataError(
             f"{photo.file}: looks like a photograph, not a mask. Check the folder of masks. If it "
             "is a mask, use --masks-as white."
         )
-    if choice in (None, DARK, "objects"):
-        if not _is_mixed(whole):
-            coded = set(whole.codes.tolist()) - {0, VOID_GREY} <= VOC_GREYS
-            several = len(whole.codes) > 2 and _in_areas(whole)
-            several = several or any(file.is_numbered for file in looks)
-            if choice == "objects" or high <= NUMBERS or coded or several:
-                return _numbers(by, tables, choice)
-        elif high <= 255 and len(centres := _centres(whole)) > 2:  # several objects with soft edges
-            tables = [t.grouped(_nearest(t.codes, centres)) for t in tables]
-            ground = _ground(tables, int(centres.min()), choice)
-            objects = set(centres.tolist()) - {ground}
-            return Reading(by, ground, min(objects, key=lambda n: abs(n - ground))), len(objects)
-    if low <= NEAR and 255 - NEAR <= high <= 255:
+    if choice in (None, DARK_BACKGROUND, "objects"):
+        if not _is_mixed(merged):
+            is_voc = set(merged.codes.tolist()) - {0, VOID_GREY} <= VOC_GREYS
+            has_several = len(merged.codes) > 2 and _fills_areas(merged)
+            has_several = has_several or any(file.is_numbered for file in stats)
+            if choice == "objects" or high <= MAX_OBJECT_ID or is_voc or has_several:
+                return _detect_id_encoding(by, histograms, choice)
+        elif high <= 255:
+            centres = _find_colour_centres(merged)
+            if len(centres) > 2:
+                return _detect_soft_objects(by, histograms, centres, choice)
+    if low <= NOISE_LEVELS and 255 - NOISE_LEVELS <= high <= 255:
         low, high = 0, 255
-    halves = [t.grouped(np.where(t.codes * 2 > low + high, high, low)) for t in tables]
-    ground = _ground(halves, low, choice)
-    return Reading(by, ground, low + high - ground), 0
+    halves = [t.regroup(np.where(t.codes * 2 > low + high, high, low)) for t in histograms]
+    background = _find_background(halves, low, choice)
+    return Reading(by, background, low + high - background), 0
 
 
-def _photograph(looks: Sequence[Look], tables: Sequence[Table]) -> Look | None:
-    """Return the first file that looks like a photograph, None if there is none.
+def _detect_soft_objects(
+    by: Literal["grey", "alpha"],
+    histograms: Sequence[Histogram],
+    centres: NDArray[np.int64],
+    choice: str | None,
+) -> tuple[Reading, int]:
+    """Return the encoding and the number of objects with soft edges around the levels `centres`."""
+    histograms = [
+        histogram.regroup(_snap_to_centres(histogram.codes, centres)) for histogram in histograms
+    ]
+    background = _find_background(histograms, int(centres.min()), choice)
+    objects = set(centres.tolist()) - {background}
+    nearest = min(objects, key=lambda level: abs(level - background))
+    return Reading(by, background, nearest), len(objects)
+
+
+def _find_natural_image(
+    stats: Sequence[MaskStats], histograms: Sequence[Histogram]
+) -> MaskStats | None:
+    """Return the first file that looks like a natural image, None if there is none.
 
     Masks have uniform areas, and most pixels of soft or noisy ones are near their two levels.
     """
-    for file, table in zip(looks, tables, strict=True):
-        codes, total = table.codes, table.pixels.sum()
+    for file, histogram in zip(stats, histograms, strict=True):
+        codes = histogram.codes
+        total = histogram.pixels.sum()
         margin = (codes[-1] - codes[0]) / 16
         ends = (codes <= codes[0] + margin) | (codes >= codes[-1] - margin)
-        if table.inner.sum() < 0.2 * total and table.pixels[ends].sum() < 0.8 * total:
+        is_textured = histogram.interior.sum() < MAX_PHOTO_INTERIOR_SHARE * total
+        if is_textured and histogram.pixels[ends].sum() < MAX_PHOTO_EXTREME_SHARE * total:
             return file
     return None
 
 
-def _numbers(
-    by: Literal["grey", "alpha"], tables: Sequence[Table], choice: str | None
+def _detect_id_encoding(
+    by: Literal["grey", "alpha"], histograms: Sequence[Histogram], choice: str | None
 ) -> tuple[Reading, int]:
-    whole = merged(tables)
-    ground = _ground(tables, int(whole.codes[0]), choice)
-    objects = set(whole.codes.tolist()) - {ground}
+    """Return the encoding of masks whose levels are object IDs, and the number of objects."""
+    merged = merge_histograms(histograms)
+    background = _find_background(histograms, int(merged.codes[0]), choice)
+    objects = set(merged.codes.tolist()) - {background}
     void = None
     if choice != "objects":
         last = 2**16 - 1 if 2**16 - 1 in objects else 255
-        if objects - {last} and max(objects - {last}) <= NUMBERS:
+        if objects - {last} and max(objects - {last}) <= MAX_OBJECT_ID:
             void = last
         elif objects - {VOID_GREY} and objects - {VOID_GREY} <= VOC_GREYS:
             void = VOID_GREY
-    return Reading(by, ground, None, void if void != ground else None), len(objects - {void})
+    encoding = Reading(by, background, None, void if void != background else None)
+    return encoding, len(objects - {void})
 
 
-def _by_colour(looks: Sequence[Look], choice: str | None) -> tuple[Reading, int]:
-    tables = [file.table("colour") for file in looks]
-    whole = shades = merged(tables)
-    centres = _centres(whole)
-    mixed = _is_mixed(whole) or _is_crowded(whole, centres)
-    if mixed:
-        if not 0 < len(centres) <= CENTRES:
-            raise _many_colours(looks)
-        tables = [t.grouped(_nearest(t.codes, centres)) for t in tables]
-        whole = merged(tables)
-    ground = _ground(tables, 0, choice)
-    # the background of a mask has one colour, that of a photograph many
-    even = shades.pixels[shades.codes == ground].sum() > 0.1 * shades.pixels.sum()
-    if mixed and choice in (None, DARK) and not even:
-        raise _many_colours(looks)
-    objects = set(whole.codes.tolist()) - {ground}
+def _detect_colour_encoding(stats: Sequence[MaskStats], choice: str | None) -> tuple[Reading, int]:
+    """Return the encoding of colour masks, and the number of objects."""
+    histograms = [file.get_histogram("colour") for file in stats]
+    merged = shades = merge_histograms(histograms)
+    centres = _find_colour_centres(merged)
+    is_mixed = _is_mixed(merged) or _is_crowded(merged, centres)
+    if is_mixed:
+        if not 0 < len(centres) <= MAX_CENTRES:
+            raise _make_natural_image_error(stats)
+        histograms = [t.regroup(_snap_to_centres(t.codes, centres)) for t in histograms]
+        merged = merge_histograms(histograms)
+    background = _find_background(histograms, 0, choice)
+    # the background of a mask has one colour, that of a natural image many
+    has_flat_background = (
+        shades.pixels[shades.codes == background].sum() > MIN_BACKGROUND_SHARE * shades.pixels.sum()
+    )
+    if is_mixed and choice in (None, DARK_BACKGROUND) and not has_flat_background:
+        raise _make_natural_image_error(stats)
+    objects = set(merged.codes.tolist()) - {background}
     void = None
     if choice != "objects":
-        numbers = frozenset[int]().union(*(file.numbers for file in looks)) - {0, 255}
-        last = max(file.last for file in looks)
-        void = last if last and numbers and max(numbers) <= NUMBERS else VOID
-        void = void if objects - {void} and void != ground else None
+        numbers = frozenset[int]().union(*(file.numbers for file in stats)) - {0, 255}
+        last = max(file.last for file in stats)
+        void = last if last and numbers and max(numbers) <= MAX_OBJECT_ID else VOID
+        void = void if objects - {void} and void != background else None
     objects -= {void}
-    nearest = min(objects, key=lambda c: int(masks.distance(np.array(c), ground)), default=None)
-    return Reading("colour", ground, nearest if mixed else None, void), len(objects)
+    nearest = min(
+        objects,
+        key=lambda c: int(masks.compute_colour_distance(np.array(c), background)),
+        default=None,
+    )
+    return Reading("colour", background, nearest if is_mixed else None, void), len(objects)
 
 
-def _many_colours(looks: Sequence[Look]) -> DataError:
+def _make_natural_image_error(stats: Sequence[MaskStats]) -> DataError:
     return DataError(
-        f"{looks[0].file}: looks like a photograph, not a mask. Check the folder of masks."
+        f"{stats[0].file}: looks like a photograph, not a mask. Check the folder of masks."
     )
 
 
-def _is_mixed(table: Table) -> bool:
+def _is_mixed(histogram: Histogram) -> bool:
     """Return whether most colours are only in thin lines, from soft edges or compression."""
-    thin = int((table.inner < 0.1 * table.pixels).sum())
-    return thin > max(3, len(table.codes) - thin)
+    thin = int((histogram.interior < MAX_THIN_INTERIOR_SHARE * histogram.pixels).sum())
+    return thin > max(3, len(histogram.codes) - thin)
 
 
-def _is_crowded(table: Table, centres: NDArray[np.int64]) -> bool:
-    """Return whether many colours are nearly equal, as in photographs and after compression."""
-    return len(table.codes) > 4 * len(centres) + 4
+def _is_crowded(histogram: Histogram, centres: NDArray[np.int64]) -> bool:
+    """Return whether many colours are nearly equal, as in natural images and after compression."""
+    return len(histogram.codes) > 4 * len(centres) + 4
 
 
-def _centres(table: Table) -> NDArray[np.int64]:
+def _find_colour_centres(histogram: Histogram) -> NDArray[np.int64]:
     """Return the clearly different colours that fill areas, largest area first."""
-    order = np.argsort(-table.inner)
-    order = order[table.inner[order] > 0]
-    codes, inner = table.codes[order], table.inner[order]
-    least = 0.002 * inner.sum()
+    order = np.argsort(-histogram.interior)
+    order = order[histogram.interior[order] > 0]
+    codes = histogram.codes[order]
+    inner = histogram.interior[order]
+    least = MIN_CENTRE_SHARE * inner.sum()
     centres: list[int] = []
-    while len(codes) and len(centres) <= CENTRES:
-        far = masks.distance(codes, int(codes[0])) > 2 * NEAR
+    while len(codes) and len(centres) <= MAX_CENTRES:
+        far = masks.compute_colour_distance(codes, int(codes[0])) > 2 * NOISE_LEVELS
         if inner[~far].sum() > least:
             centres.append(int(codes[0]))
-        codes, inner = codes[far], inner[far]
+        codes = codes[far]
+        inner = inner[far]
     return np.array(centres, np.int64)
 
 
-def _nearest(codes: NDArray[np.int64], centres: NDArray[np.int64]) -> NDArray[np.int64]:
-    return centres[np.argmin([masks.distance(codes, int(centre)) for centre in centres], axis=0)]
+def _snap_to_centres(codes: NDArray[np.int64], centres: NDArray[np.int64]) -> NDArray[np.int64]:
+    """Return the nearest of the colours `centres` for each of `codes`."""
+    return centres[
+        np.argmin([masks.compute_colour_distance(codes, int(centre)) for centre in centres], axis=0)
+    ]
 
 
-def _ground(tables: Sequence[Table], usual: int, choice: str | None) -> int:
-    """Return the value of the background: `usual`, unless another one fills the image borders.
+def _find_background(histograms: Sequence[Histogram], default: int, choice: str | None) -> int:
+    """Return the value of the background: `default`, unless another one fills the image borders.
 
     Raises UnclearMasksError if the borders are ambiguous.
     """
-    whole = merged(tables)
-    rest = (whole.codes != usual) & (whole.codes != VOID)
-    if choice in ("white", DARK) or not rest.any():
-        return usual
-    lighter = int(whole.codes[rest][np.argmax(whole.border[rest])])
+    merged = merge_histograms(histograms)
+    rest = (merged.codes != default) & (merged.codes != VOID)
+    if choice in ("white", DARK_BACKGROUND) or not rest.any():
+        return default
+    lighter = int(merged.codes[rest][np.argmax(merged.border[rest])])
     if choice == "black":
         return lighter
-    around = [_around(table, usual, lighter) for table in tables]
-    if usual not in whole.codes:
-        return lighter if np.mean([share for share, _ in around]) > 0.5 else usual
-    both = [share for share, is_both in around if is_both]
+    border_shares = [_measure_border_share(histogram, default, lighter) for histogram in histograms]
+    if default not in merged.codes:
+        return lighter if np.mean([share for share, _ in border_shares]) > 0.5 else default
+    both = [share for share, is_both in border_shares if is_both]
     if not both:
-        return usual
-    doubt = float(np.mean([1.0 if share > 0.9 else 0.5 if share > 0.7 else 0.0 for share in both]))
-    if 0.25 <= doubt <= 0.75:
+        return default
+    # a file votes for a light background by how much of its border is light
+    light_vote = float(
+        np.mean([1.0 if share > 0.9 else 0.5 if share > 0.7 else 0.0 for share in both])
+    )
+    if 0.25 <= light_vote <= 0.75:
         raise UnclearMasksError(
             "may have large light objects, or dark objects on a light background. Choose with "
             "--masks-as white or --masks-as black."
         )
-    return lighter if doubt > 0.75 else usual
+    return lighter if light_vote > 0.75 else default
 
 
-def _around(table: Table, usual: int, other: int) -> tuple[float, bool]:
-    """Return the share of `other` at the border, and whether the image has both values."""
-    least = min(table.pixels[table.codes == code].sum() for code in (usual, other))
-    at_border = table.border[table.codes == other].sum() / table.border.sum()
-    return float(at_border), least > FEW * table.pixels.sum()
+def _measure_border_share(histogram: Histogram, default: int, other: int) -> tuple[float, bool]:
+    """Return the fraction of `other` at the border, and whether the image has both values."""
+    least = min(histogram.pixels[histogram.codes == code].sum() for code in (default, other))
+    at_border = histogram.border[histogram.codes == other].sum() / histogram.border.sum()
+    return float(at_border), least > MIN_USUAL_FOREGROUND * histogram.pixels.sum()
 
 
-def _lost(looks: Sequence[Look], reading: Reading) -> list[Look]:
-    """Return the files with an object in which `reading` finds no foreground."""
-    drawn = [file for file in looks if 1 < len(file.table(reading.by).codes) <= 4]
-    without_void = [f for f in drawn if not (f.is_coloured and VOID in f.values.codes)]
-    return [file for file in without_void if not file.foreground(reading)]
+def _find_missed_files(stats: Sequence[MaskStats], encoding: Reading) -> list[MaskStats]:
+    """Return the files with an object in which `encoding` finds no foreground."""
+    with_objects = [file for file in stats if 1 < len(file.get_histogram(encoding.by).codes) <= 4]
+    without_void = [f for f in with_objects if not (f.is_coloured and VOID in f.values.codes)]
+    return [file for file in without_void if not file.measure_foreground(encoding)]

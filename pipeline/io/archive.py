@@ -17,30 +17,31 @@ from vsodpipe.io.fingerprints import digests
 from vsodpipe.runtime.progress import Reporter
 
 MAX_BYTES = 2**39
-"""Unpacked size limit, 512 GiB: more than any data set of the field."""
+"""Unpacked size limit, 512 GiB: more than any dataset in this field."""
 MAX_FILES = 5_000_000
+"""Limit of entries in an archive."""
 MAX_RATIO = 100
 """Limit of unpacked to packed size; images and videos hardly compress."""
-MAX_PARTS = 32
+MAX_DEPTH = 32
 """Limit of nested folders."""
 RECORD = ".archive.json"
 """File in an unpacked folder that records its archive."""
 
 _Archive = zipfile.ZipFile | tarfile.TarFile
-_MAX_META = 2**20
+_MAX_METADATA_BYTES = 2**20
 """Bytes of a metadata header (long name, extended attributes), which tarfile reads in one piece."""
-_META = {*b"LKNxgXS"}
+_METADATA_TYPES = {*b"LKNxgXS"}
 """Types of these headers."""
 
 
-class _Header(tarfile.TarInfo):
+class _BoundedTarInfo(tarfile.TarInfo):
     """A header with bounded metadata; otherwise a small compressed file could fill the memory."""
 
     @classmethod
     def frombuf(cls, buf: bytes | bytearray, encoding: str, errors: str) -> Self:
         """Return the header in a block. Raises ReadError for more metadata than the limit."""
         header = super().frombuf(buf, encoding, errors)
-        if header.type[0] in _META and header.size > _MAX_META:
+        if header.type[0] in _METADATA_TYPES and header.size > _MAX_METADATA_BYTES:
             raise tarfile.ReadError(f"a header of {header.size} bytes")
         return header
 
@@ -64,7 +65,7 @@ def is_archive(path: Path) -> bool:
 
 def _is_tar(path: Path) -> bool:
     try:
-        tarfile.open(path, "r:*", tarinfo=_Header).close()
+        tarfile.open(path, "r:*", tarinfo=_BoundedTarInfo).close()
     except OSError as error:
         if error.errno is not None:
             raise
@@ -77,9 +78,9 @@ def _is_tar(path: Path) -> bool:
 def stem(path: Path) -> str:
     """Return the file name without archive suffixes: `Easy-35` for `Easy-35.tar.gz`."""
     name = path.name
-    for ending in (".zip", ".tgz", ".tbz2", ".txz", ".gz", ".bz2", ".xz", ".tar"):
-        if name.lower().endswith(ending) and len(name) > len(ending):
-            name = name[: -len(ending)]
+    for suffix in (".zip", ".tgz", ".tbz2", ".txz", ".gz", ".bz2", ".xz", ".tar"):
+        if name.lower().endswith(suffix) and len(name) > len(suffix):
+            name = name[: -len(suffix)]
     return name
 
 
@@ -89,90 +90,101 @@ def members(path: Path) -> list[Member]:
     Raises DataError for paths outside the archive, links, devices, duplicates, encrypted files and
     implausible sizes.
     """
-    with _opened(path) as archive:
-        return _checked(path, archive)
+    with _open_archive(path) as archive:
+        return _check_members(path, archive)
 
 
 def extract(path: Path, target: Path, reporter: Reporter, *, force: bool = False) -> None:
-    """Unpack an archive into the folder `target`, which appears complete or not at all.
+    """Unpack the archive `path` into the folder `target`, atomically.
 
     An earlier result from the same archive is kept unless `force`.
     """
 
-    def content() -> dict[str, str]:
+    def digest_inputs() -> dict[str, str]:
         return {path.name: digests([path])[0]}
 
-    record = derived.Record("vsodpipe import", {}, content())
-    with derived.draft(target / RECORD, record, content, anew=force, say=reporter.say) as folder:
+    record = derived.Record("vsodpipe import", {}, digest_inputs())
+    with derived.draft(
+        target / RECORD, record, digest_inputs, anew=force, say=reporter.say
+    ) as folder:
         if folder is None:
             return
-        with _opened(path) as archive:
-            files = _checked(path, archive)
+        with _open_archive(path) as archive:
+            files = _check_members(path, archive)
             total = sum(file.size for file in files)
-            if total > (free := shutil.disk_usage(folder).free):
+            free = shutil.disk_usage(folder).free
+            if total > free:
                 raise VsodpipeError(
                     f"{path}: needs {total / 2**30:.1f} GiB unpacked, but only "
                     f"{free / 2**30:.1f} GiB are free in {target.parent}. Free some space, or use "
                     "another data root."
                 )
             with reporter.task(f"unpack {path.name}", len(files), "file") as counter:
-                reader: Any = getattr(archive, "extractfile", archive.open)  # of tar, of zip
+                open_member: Any = getattr(archive, "extractfile", archive.open)  # of tar, of zip
                 for file in files:
-                    place = folder / file.name
-                    place.parent.mkdir(parents=True, exist_ok=True)
-                    with reader(file.entry) as source, place.open("xb") as copy:
+                    destination = folder / file.name
+                    destination.parent.mkdir(parents=True, exist_ok=True)
+                    with open_member(file.entry) as source, destination.open("xb") as copy:
                         shutil.copyfileobj(source, copy, 2**20)  # raises for a wrong size
                     counter.advance()
 
 
 @contextmanager
-def _opened(path: Path) -> Iterator[_Archive]:
+def _open_archive(path: Path) -> Iterator[_Archive]:
+    """Open a zip or tar file. Raises DataError if it turns out to be damaged during the block."""
     try:
         if zipfile.is_zipfile(path):
             with zipfile.ZipFile(path) as archive:
                 yield archive
         else:
-            with tarfile.open(path, "r:*", tarinfo=_Header) as archive:
+            with tarfile.open(path, "r:*", tarinfo=_BoundedTarInfo) as archive:
                 yield archive
     except (VsodpipeError, MemoryError):
         raise
     except Exception as error:  # corrupt files raise anything in the decompressors
         if getattr(error, "errno", None):  # the disk failed, not the archive
             raise
-        raise DataError(f"{path}: damaged ({one_line(error)}). Download it again.") from error
+        raise DataError(
+            f"{path}: damaged archive ({one_line(error)}). Download it again."
+        ) from error
 
 
-def _checked(path: Path, archive: _Archive) -> list[Member]:
-    """Return the files in an archive; see `members`."""
+def _check_members(path: Path, archive: _Archive) -> list[Member]:
+    """Return the files in an archive; see `list_members`."""
     files: dict[str, Member] = {}
-    total, limit = 0, min(MAX_BYTES, MAX_RATIO * path.stat().st_size + 2**20)
+    total = 0
+    limit = min(MAX_BYTES, MAX_RATIO * path.stat().st_size + 2**20)
     # check while reading, to stop at a zip bomb early
     entries: Any = archive.infolist() if isinstance(archive, zipfile.ZipFile) else archive
     for number, entry in enumerate(entries):
         if isinstance(entry, zipfile.ZipInfo):
-            name, size, is_folder = entry.filename, entry.file_size, entry.is_dir()
-            is_plain = stat.S_IFMT(entry.external_attr >> 16) in (0, stat.S_IFREG, stat.S_IFDIR)
+            name = entry.filename
+            size = entry.file_size
+            is_folder = entry.is_dir()
+            is_regular = stat.S_IFMT(entry.external_attr >> 16) in (0, stat.S_IFREG, stat.S_IFDIR)
             if entry.flag_bits & 1:
-                raise _refused(path, name, "is encrypted")
+                raise _make_refusal_error(path, name, "is encrypted")
         else:
-            name, size, is_folder = entry.name, entry.size, entry.isdir()
-            is_plain = (is_folder or entry.isreg()) and not entry.issparse()
-        name = _safe(path, name)
-        if not is_plain:
-            raise _refused(path, name, "is a link or a device")
+            name = entry.name
+            size = entry.size
+            is_folder = entry.isdir()
+            is_regular = (is_folder or entry.isreg()) and not entry.issparse()
+        name = _normalise_member_name(path, name)
+        if not is_regular:
+            raise _make_refusal_error(path, name, "is a link or a device")
 
         if is_folder:
             continue
         if name in files or not name:
-            raise _refused(path, name, "appears twice")
+            raise _make_refusal_error(path, name, "appears twice")
         total += size
         if total > limit or number >= MAX_FILES:
-            raise _refused(path, name, "exceeds the size limit of an archive")
+            raise _make_refusal_error(path, name, "exceeds the size limit of an archive")
         files[name] = Member(name, size, entry)
     return list(files.values())
 
 
-def _safe(path: Path, name: str) -> str:
+def _normalise_member_name(path: Path, name: str) -> str:
     """Return the normalised path of a member. Raises DataError if it leads outside the archive."""
     parts = [part for part in name.split("/") if part not in ("", ".")]
     if (
@@ -180,14 +192,14 @@ def _safe(path: Path, name: str) -> str:
         or ".." in parts
         or any(c in name for c in "\\\0")
         or (parts and ":" in parts[0])  # a drive
-        or len(parts) > MAX_PARTS
+        or len(parts) > MAX_DEPTH
         or any(len(part.encode(errors="replace")) > 255 for part in parts)
     ):
-        raise _refused(path, name, "leads outside the archive or is not a valid path")
+        raise _make_refusal_error(path, name, "leads outside the archive or is not a valid path")
     return "/".join(parts)
 
 
-def _refused(path: Path, name: str, why: str) -> DataError:
+def _make_refusal_error(path: Path, name: str, why: str) -> DataError:
     return DataError(
         f"{path}: not unpacked, because {name[:100]!r} {why}. If you trust the archive, unpack it "
         "yourself and pass the folder."

@@ -12,22 +12,21 @@ from vsodpipe.errors import DataError, unwritable
 from vsodpipe.io import remote
 from vsodpipe.runtime import locks
 
-MAX_JSON = 2**26
+MAX_JSON_BYTES = 2**26
 """Size limit of JSON files in bytes; manifests have their own."""
 
 
 def read_bytes(path: str | Path, limit: int | None = None) -> bytes:
     """Return the content of a path or URL, of up to `limit` bytes. Raises DataError."""
-    most = -1 if limit is None else limit + 1
+    max_bytes = -1 if limit is None else limit + 1
     if isinstance(path, str) and "://" in path:
-        data = _read_url(path, most)
+        data = _read_url(path, max_bytes)
     else:
         try:
             with open(path, "rb") as file:
-                # read(n) allocates n bytes, so ask for little more than the file has (0 for
-                # devices)
+                # read(n) allocates n bytes, so ask for little more than the size; devices have 0
                 size = os.fstat(file.fileno()).st_size
-                data = file.read(min(most, size + 1) if size and limit else most)
+                data = file.read(min(max_bytes, size + 1) if size and limit else max_bytes)
         except (OSError, ValueError) as error:
             raise unreadable(path, error) from error
     if limit is not None and len(data) > limit:
@@ -35,11 +34,11 @@ def read_bytes(path: str | Path, limit: int | None = None) -> bytes:
     return data
 
 
-def _read_url(url: str, most: int) -> bytes:
+def _read_url(url: str, max_bytes: int) -> bytes:
     system, path = remote.filesystem(url)
     try:
         with system.open(path, "rb") as file:
-            data: bytes = file.read(most)
+            data: bytes = file.read(max_bytes)
             return data
     except Exception as error:  # each remote file system has its own exceptions
         raise remote.refused(url, error) or unreadable(url, error) from error
@@ -48,7 +47,7 @@ def _read_url(url: str, most: int) -> bytes:
 def read_json(path: str | Path, remedy: str = "Restore the file and run again.") -> Any:
     """Return the content of a JSON file or URL. Raises DataError, with `remedy`, if invalid."""
     try:
-        return json.loads(read_bytes(path, limit=MAX_JSON))
+        return json.loads(read_bytes(path, limit=MAX_JSON_BYTES))
     except (ValueError, RecursionError) as error:
         raise DataError(f"{path}: not a JSON file ({one_line(error)}). {remedy}") from error
 
@@ -56,9 +55,10 @@ def read_json(path: str | Path, remedy: str = "Restore the file and run again.")
 def write_bytes(path: Path, data: bytes) -> None:
     """Write `data` atomically: `path` appears complete or not at all.
 
-    If several processes write the same file, the last one wins. Raises the errors of `replacing`.
+    If several processes write the same file, the last one wins. Raises the errors of
+    `replace_atomically`.
     """
-    with beside(path) as partial:
+    with _use_partial_path(path) as partial:
         while True:
             partial.touch()
             # FileNotFoundError: another process has just renamed the partial file
@@ -75,21 +75,21 @@ def replacing(path: Path) -> Iterator[Path]:
     Both may be files or folders. Raises DataError if nothing can be written, and VsodpipeError if
     the disk is full.
     """
-    with beside(path) as partial:
+    with _use_partial_path(path) as partial:
         remove(partial)
         yield partial
-        put(partial, path)
+        move_into_place(partial, path)
 
 
-def put(partial: Path, path: Path) -> None:
-    """Let a finished file or folder replace `path`."""
+def move_into_place(partial: Path, path: Path) -> None:
+    """Replace `path` with `partial`, a finished file or folder."""
     if partial.is_dir():  # a rename cannot replace a folder that is not empty
-        remove_whole(path)
+        remove_atomically(path)
     os.replace(partial, path)
 
 
 @contextmanager
-def beside(path: Path, resume: bool = False) -> Iterator[Path]:
+def _use_partial_path(path: Path, resume: bool = False) -> Iterator[Path]:
     """Yield the temporary name beside `path`, and delete it after an error.
 
     With `resume`, only a DataError deletes it; after others, the next run may continue.
@@ -100,7 +100,8 @@ def beside(path: Path, resume: bool = False) -> Iterator[Path]:
         yield partial
     except BaseException as error:
         if not resume or isinstance(error, DataError):
-            with suppress(OSError):  # after two Ctrl-C, threads may still write; see `partial_of`
+            # after two Ctrl-C, threads may still write; the next run finds the leftovers
+            with suppress(OSError):
                 remove(partial)
         if isinstance(error, OSError):
             raise unwritable(path, error) from error
@@ -114,23 +115,24 @@ def partial_of(path: Path) -> Path:
 
 @contextmanager
 def locked(path: Path, say: Callable[[str], None]) -> Iterator[Path]:
-    """Yield the temporary name of `path` as a folder that only this process uses.
+    """Lock the temporary name of `path` as a folder, and yield it.
 
-    Others that make the same path wait, and `say` for whom. The folder may be renamed or deleted.
+    Other processes that write the same path wait, and report for whom with `say`. The folder may be
+    renamed or deleted during the block.
     """
     partial = partial_of(path)
     waits: list[str] = []
 
-    def waiting(_: str) -> None:
-        if not waits:  # once, though the lock may pass through several hands
-            waits.append(f"waiting for {locks.holder(partial)}, which is making {path}")
+    def report_wait(_: str) -> None:
+        if not waits:  # once, though the lock may pass through several processes
+            waits.append(f"waiting for {locks.describe_holder(partial)}, which is making {path}")
             say(waits[0])
 
     with ExitStack() as stack:
         while True:
             try:
                 partial.mkdir(parents=True, exist_ok=True)
-                stack.enter_context(locks.exclusive(partial, waiting))
+                stack.enter_context(locks.exclusive(partial, report_wait))
                 break
             except FileNotFoundError:  # the process before has just renamed or deleted it
                 continue
@@ -140,9 +142,9 @@ def locked(path: Path, say: Callable[[str], None]) -> Iterator[Path]:
 
 
 def near(path: Path) -> Path:
-    """Return a path relative to the working directory if it is inside, else an absolute one."""
-    whole = Path(os.path.abspath(path))
-    return whole.relative_to(Path.cwd()) if whole.is_relative_to(Path.cwd()) else whole
+    """Return `path` relative to the working directory if it is inside, else as an absolute one."""
+    absolute = Path(os.path.abspath(path))
+    return absolute.relative_to(Path.cwd()) if absolute.is_relative_to(Path.cwd()) else absolute
 
 
 def is_free(folder: Path) -> bool:
@@ -157,7 +159,7 @@ def is_leftover(name: str) -> bool:
     return name.startswith(".") and name.endswith((".partial", ".old"))
 
 
-def remove_whole(path: Path) -> None:
+def remove_atomically(path: Path) -> None:
     """Delete a file, link or folder; a folder disappears in one step.
 
     The next call, or the next write to `path`, removes leftovers of a killed process.
@@ -178,10 +180,10 @@ def remove(path: Path) -> None:
 
 
 def link(source: Path, target: Path) -> None:
-    """Link `target` to a file; copy it where the file system has no links."""
-    for make in (os.symlink, os.link):
+    """Link `target` to the file `source`; copy it if the file system has no links."""
+    for make_link in (os.symlink, os.link):
         try:
-            make(os.path.realpath(source), target)
+            make_link(os.path.realpath(source), target)
             return
         except FileExistsError:  # by another command; copying would write through its link
             raise
@@ -191,9 +193,10 @@ def link(source: Path, target: Path) -> None:
 
 
 def unreadable(path: str | Path, error: Exception) -> DataError:
+    """Return the error for a `path` that could not be read because of `error`."""
     if isinstance(error, FileNotFoundError) and os.path.islink(path):  # the user sees a file there
-        link = os.readlink(path)
-        return DataError(f"{path}: links to {link}, which is gone. Import the data again.")
+        target = os.readlink(path)
+        return DataError(f"{path}: links to {target}, which is gone. Import the data again.")
     reason = one_line(error)
     if reason == str(path):  # the message of fsspec for missing files
         reason = "not found"
@@ -202,6 +205,6 @@ def unreadable(path: str | Path, error: Exception) -> DataError:
 
 
 def one_line(error: Exception) -> str:
-    """Return the message of an error on one line; that of the system without number and file."""
+    """Return the message of `error` on one line; for an OSError, without errno and file name."""
     reason = str(getattr(error, "strerror", None) or error)
     return " ".join(reason.split()).rstrip(".") or type(error).__name__

@@ -20,14 +20,16 @@ class OutputFolder:
     url: str
 
     def write(self, name: str, data: bytes) -> None:
+        """Write `data` as the file `name`, atomically."""
         if "://" not in self.url:
             files.write_bytes(Path(self.url, name), data)
             return
-        with self._opened() as (system, base):
+        with self._open_filesystem() as (system, base):
             system.pipe_file(f"{base}/{name}", data)
 
     def read(self, name: str) -> bytes | None:
-        with self._opened() as (system, base):
+        """Return the content of the file `name`, None if it does not exist."""
+        with self._open_filesystem() as (system, base):
             try:
                 return bytes(system.cat_file(f"{base}/{name}"))
             except FileNotFoundError:
@@ -35,7 +37,7 @@ class OutputFolder:
 
     def names(self) -> list[str]:
         """Return the sorted names of all files, including those in subfolders."""
-        with self._opened() as (system, base):
+        with self._open_filesystem() as (system, base):
             system.invalidate_cache()
             try:
                 paths = system.find(base)
@@ -48,7 +50,7 @@ class OutputFolder:
 
     def remove(self, names: list[str]) -> None:
         """Delete files, ignoring missing ones."""
-        with self._opened() as (system, base):
+        with self._open_filesystem() as (system, base):
             if present := sorted(set(names) & set(self.names())):
                 system.rm([f"{base}/{name}" for name in present])
                 # s3fs reports no error for what it may not delete
@@ -59,22 +61,24 @@ class OutputFolder:
 
     def remove_empty_folders(self) -> None:
         """Delete the empty folders below a local one, which zarr would take for broken arrays."""
-        for folder, _, _ in os.walk(self.url, topdown=False) if "://" not in self.url else ():
+        if "://" in self.url:
+            return
+        for folder, _, _ in os.walk(self.url, topdown=False):
             if folder != self.url and not os.listdir(folder):
                 os.rmdir(folder)
 
     def move(self, name: str, target: str) -> None:
-        """Let a file replace another one."""
+        """Replace the file `target` with the file `name`."""
         if "://" not in self.url:
             Path(self.url, target).parent.mkdir(parents=True, exist_ok=True)
             os.replace(Path(self.url, name), Path(self.url, target))
             return
-        with self._opened() as (system, base):
+        with self._open_filesystem() as (system, base):
             system.cp_file(f"{base}/{name}", f"{base}/{target}")
             system.rm_file(f"{base}/{name}")
 
     @contextmanager
-    def _opened(self) -> Iterator[tuple[Any, str]]:
+    def _open_filesystem(self) -> Iterator[tuple[Any, str]]:
         """Yield the file system of the URL and the path in it; report remote errors on one line."""
         if "://" not in self.url:
             yield fsspec.filesystem("file"), Path(os.path.abspath(self.url)).as_posix()

@@ -1,4 +1,4 @@
-"""Weights from other sources: safe loading, and whether they fit a network."""
+"""Third-party checkpoints: safe loading, and checking that a state dict fits a network."""
 
 import os
 import warnings
@@ -17,13 +17,16 @@ from torch.storage import TypedStorage
 
 from vsodpipe.errors import WeightsError, few
 
-WRAPPERS = ("state_dict", "model", "model_state_dict", "net", "network", "weights", "params")
+STATE_DICT_KEYS = ("state_dict", "model", "model_state_dict", "net", "network", "weights", "params")
 """Common keys of the state dict in checkpoint files."""
-PREFIXES = ("module.", "_orig_mod.")
+WRAPPER_PREFIXES = ("module.", "_orig_mod.")
 """Key prefixes of DataParallel and torch.compile."""
-INSIDE = "model."
-"""Key prefixes of networks inside another module."""
-_OLD_FORMAT = 0x1950A86A20F9469CFC6C  # the number at the start of files from before torch 1.6
+SUBMODULE_PREFIX = "model."
+"""Key prefix of a network inside another module."""
+_LEGACY_MAGIC = 0x1950A86A20F9469CFC6C
+"""The number at the start of files from before torch 1.6."""
+_MAX_NESTING = 3
+"""Levels of `STATE_DICT_KEYS` around a state dict; the deepest known."""
 
 
 class PackedError(ValueError):
@@ -44,7 +47,7 @@ def load(file: Path) -> Any:
         warnings.simplefilter("ignore")  # about unusual pickles; callers check the content
         if not zipfile.is_zipfile(file):
             with file.open("rb") as stream:
-                return _load_old_format(stream)
+                return _load_legacy_format(stream)
         with zipfile.ZipFile(file) as archive:
             if any(part.compress_type != zipfile.ZIP_STORED for part in archive.infolist()):
                 raise PackedError("it has compressed entries, which torch.save never writes")
@@ -60,22 +63,24 @@ def _is_safetensors(file: Path) -> bool:
 
 def plain_state(content: object) -> dict[str, Tensor] | None:
     """Return the state dict in `content`, without prefixes; None if there is none."""
-    for _ in range(3):  # deepest known nesting
+    for _ in range(_MAX_NESTING):
         inner = content if isinstance(content, Mapping) else {}
-        content = next((inner[n] for n in WRAPPERS if isinstance(inner.get(n), Mapping)), content)
+        content = next(
+            (inner[n] for n in STATE_DICT_KEYS if isinstance(inner.get(n), Mapping)), content
+        )
     if not isinstance(content, Mapping) or not content:
         return None
     if not all(isinstance(tensor, Tensor) for tensor in content.values()):
         return None
     state = {bare(str(key)): tensor for key, tensor in content.items()}
-    if all(key.startswith(INSIDE) for key in state):
-        return {key.removeprefix(INSIDE): tensor for key, tensor in state.items()}
+    if all(key.startswith(SUBMODULE_PREFIX) for key in state):
+        return {key.removeprefix(SUBMODULE_PREFIX): tensor for key, tensor in state.items()}
     return state
 
 
 def bare(key: str) -> str:
     """Return `key` without wrapper prefixes."""
-    while prefix := next((p for p in PREFIXES if key.startswith(p)), None):
+    while prefix := next((p for p in WRAPPER_PREFIXES if key.startswith(p)), None):
         key = key.removeprefix(prefix)
     return key
 
@@ -116,8 +121,11 @@ class Comparison:
     @property
     def problems(self) -> tuple[str, ...]:
         """Reasons why the weights cannot be loaded; empty if they can."""
-        kinds = {"missing": self.missing, "unexpected": self.unexpected}
-        kinds["with another shape"] = self.misshapen
+        kinds = {
+            "missing": self.missing,
+            "unexpected": self.unexpected,
+            "with another shape": self.misshapen,
+        }
         return tuple(f"{len(k)} tensors {kind}: {few(k, 3)}" for kind, k in kinds.items() if k)
 
 
@@ -157,7 +165,7 @@ def check(network: nn.Module, state: Mapping[str, Tensor], what: str, remedy: st
         raise WeightsError(f"{what}: {'; '.join(problems)}. {remedy}")
 
 
-class _OldFormat(Unpickler):
+class _LegacyUnpickler(Unpickler):
     """Reads files from before torch 1.6, as many published weights are.
 
     Since 2.16 torch itself loads them only with `weights_only=False`, which can run code.
@@ -166,26 +174,26 @@ class _OldFormat(Unpickler):
     def __init__(self, stream: BufferedReader, storages: dict[str, TypedStorage]) -> None:
         super().__init__(stream, encoding="utf-8")
         self.storages = storages
-        self.room = os.fstat(stream.fileno()).st_size
+        self.bytes_left = os.fstat(stream.fileno()).st_size
 
     def persistent_load(self, pid: Any) -> TypedStorage:
         """Return the storage of a tensor; its values follow at the end of the file."""
         _, kind, key, _, count, view = pid
         if key not in self.storages:
-            self.room -= count * kind.dtype.itemsize
-            if view or self.room < 0:
+            self.bytes_left -= count * kind.dtype.itemsize
+            if view or self.bytes_left < 0:
                 raise UnpicklingError("the tensors do not fit the file")
             memory = UntypedStorage(count * kind.dtype.itemsize)
             self.storages[key] = TypedStorage(wrap_storage=memory, dtype=kind.dtype, _internal=True)
         return self.storages[key]
 
 
-def _load_old_format(stream: BufferedReader) -> Any:
+def _load_legacy_format(stream: BufferedReader) -> Any:
     storages: dict[str, TypedStorage] = {}
-    number, _version, _c_types, content, order = (
-        _OldFormat(stream, storages).load() for _ in range(5)
+    magic, _version, _c_types, content, order = (
+        _LegacyUnpickler(stream, storages).load() for _ in range(5)
     )
-    if number != _OLD_FORMAT:
+    if magic != _LEGACY_MAGIC:
         raise UnpicklingError("not a file from torch.save")
     for key in order:
         count = int.from_bytes(stream.read(8), "little")

@@ -33,6 +33,8 @@ LOOPBACK = "127.0.0.1"
 
 _REPORT_SECONDS = 0.2
 """Interval between progress reports of a task."""
+_CLEANUP_SECONDS = 3
+"""Longest wait for cancelled tasks to remove their partial files."""
 
 
 def map_unordered(
@@ -75,23 +77,25 @@ class Cluster(ExitStack):
             for item in items:
                 yield function(item) if advance is None else function(item, advance)
             return
-        if not (tasks := list(items)):
+        tasks = list(items)
+        if not tasks:
             return
         if self._client is None:
-            self._client = self.enter_context(_client(self._where, self._say))
-        with _explained(self._client, self._where):
+            self._client = self.enter_context(_connect_client(self._where, self._say))
+        with _translate_cluster_errors(self._client, self._where):
             yield from _run_tasks(self._client, function, tasks, advance)
 
 
 def _run_tasks(
     client: Client, function: Callable[..., R], items: list[T], advance: Advance | None
 ) -> Iterator[R]:
+    """Submit one task per item and yield the results; cancel the rest after an error."""
     from dask.distributed import as_completed
 
     inputs: list[Any] = [items]
     task = function
     if advance is not None:
-        task = partial(_reporting, function, _follow(client, advance))
+        task = partial(_run_with_progress, function, _subscribe_to_progress(client, advance))
         inputs.insert(0, range(len(items)))  # tells whose progress is reported
     futures = client.map(task, *inputs, key="vsodpipe", pure=False)
     try:
@@ -100,14 +104,14 @@ def _run_tasks(
     except BaseException:
         if client.status == "running":
             client.cancel(futures, force=True)
-            until = time.monotonic() + 3  # for cancelled tasks to remove their partial files
-            while time.monotonic() < until and any(client.processing().values()):
+            deadline = time.monotonic() + _CLEANUP_SECONDS
+            while time.monotonic() < deadline and any(client.processing().values()):
                 time.sleep(0.1)
         raise
 
 
 @contextmanager
-def _explained(client: Client, cluster: str) -> Iterator[None]:
+def _translate_cluster_errors(client: Client, cluster: str) -> Iterator[None]:
     """Raise VsodpipeError, with a remedy, for errors of the cluster itself."""
     from dask.distributed import KilledWorker
 
@@ -132,28 +136,29 @@ def _explained(client: Client, cluster: str) -> Iterator[None]:
         raise
 
 
-def _follow(client: Client, advance: Advance) -> str:
+def _subscribe_to_progress(client: Client, advance: Advance) -> str:
     """Return a new topic; `advance` is called for the progress that tasks report there."""
     topic = f"vsodpipe-{secrets.token_hex(8)}"
-    seen: dict[int, int] = {}
+    counts: dict[int, int] = {}
 
     def receive(event: tuple[float, tuple[int, int]]) -> None:
         number, count = event[1]
-        for _ in range(count - seen.get(number, 0)):  # a second try starts again from 0
+        for _ in range(count - counts.get(number, 0)):  # a second try starts again from 0
             advance()
-        seen[number] = max(count, seen.get(number, 0))
+        counts[number] = max(count, counts.get(number, 0))
 
     client.subscribe_topic(topic, receive)
     return topic
 
 
-def _reporting(function: Callable[..., R], topic: str, number: int, item: Any) -> R:
+def _run_with_progress(function: Callable[..., R], topic: str, number: int, item: Any) -> R:
     """Run a task on a worker, and report its progress from there."""
     from dask.distributed import get_worker
 
     worker = get_worker()
     key = worker.get_current_task()
-    count, reported = 0, time.monotonic()
+    count = 0
+    reported = time.monotonic()
 
     def advance() -> None:
         nonlocal count, reported
@@ -188,17 +193,17 @@ def worker_number() -> int | None:
 
 def cores_and_workers(cluster: str) -> tuple[int | None, int]:
     """Return the cores per worker and N for `local:N`; None and 1 for other clusters."""
-    workers = local_workers(cluster)
+    workers = parse_local_workers(cluster)
     return (None, 1) if workers is None else (max(1, core_count() // workers), workers)
 
 
 def check(cluster: str | None) -> None:
     """Raise UsageError for a `cluster` that `map_unordered` does not accept."""
     if cluster is not None:
-        local_workers(cluster)
+        parse_local_workers(cluster)
 
 
-def local_workers(cluster: str) -> int | None:
+def parse_local_workers(cluster: str) -> int | None:
     """Return N for `local:N`, None for an address. Raises UsageError for anything else."""
     kind, _, rest = cluster.partition(":")
     if kind == "local" and re.fullmatch("[1-9][0-9]{0,3}", rest):
@@ -209,14 +214,14 @@ def local_workers(cluster: str) -> int | None:
 
 
 @contextmanager
-def _client(cluster: str, say: Callable[[str], None]) -> Iterator[Client]:
+def _connect_client(cluster: str, say: Callable[[str], None]) -> Iterator[Client]:
+    """Yield a dask client: start a local cluster, or connect to a scheduler."""
     import dask
     from dask.distributed import Client, LocalCluster
 
-    if count := local_workers(cluster):
-        # no worker-ttl: busy workers would count as dead, and their tasks run twice; no memory
-        # limit: dask would kill tasks, which plan their memory themselves
+    if count := parse_local_workers(cluster):
         settings = {
+            # busy workers would count as dead, and their tasks would run twice
             "distributed.scheduler.worker-ttl": None,
             # on a busy machine, a dead worker's replacement takes longer than the 15 s after which
             # dask gives it up for good
@@ -230,13 +235,14 @@ def _client(cluster: str, say: Callable[[str], None]) -> Iterator[Client]:
                 host=LOOPBACK,
                 dashboard_address=f"{LOOPBACK}:0",
                 worker_dashboard_address=f"{LOOPBACK}:0",
-                silence_logs=50,
-                memory_limit=None,
+                silence_logs=logging.CRITICAL,
+                memory_limit=None,  # tasks plan their own memory; dask would kill them
             ) as local,
             Client(local) as client,
         ):
-            client.register_worker_callbacks(partial(ignore_interrupt, 0))  # left to this process
-            say(f"{counted(count, 'worker')} of {local.scheduler_address}{_dashboard(client)}")
+            client.register_worker_callbacks(partial(ignore_interrupt, 0))  # the parent handles it
+            dashboard = _describe_dashboard(client)
+            say(f"{counted(count, 'worker')} of {local.scheduler_address}{dashboard}")
             yield client
         return
     logging.getLogger("distributed.client").setLevel(logging.CRITICAL)  # reported below
@@ -250,12 +256,12 @@ def _client(cluster: str, say: Callable[[str], None]) -> Iterator[Client]:
         ) from error
     with client:
         workers = len(client.scheduler_info(n_workers=-1)["workers"])
-        say(f"{counted(workers, 'worker')} of {cluster}{_dashboard(client)}")
+        say(f"{counted(workers, 'worker')} of {cluster}{_describe_dashboard(client)}")
         if not workers:
             say(f"waiting for workers. Start some: dask worker {cluster}")
         yield client
 
 
-def _dashboard(client: Client) -> str:
+def _describe_dashboard(client: Client) -> str:
     # the dashboard needs bokeh on the scheduler; assume the same packages as here
     return f", dashboard {client.dashboard_link}" if find_spec("bokeh") else ""

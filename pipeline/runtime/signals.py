@@ -13,8 +13,8 @@ from types import FrameType
 
 NOTICES = (signal.SIGUSR1,) if hasattr(signal, "SIGUSR1") else ()
 """Signals with which schedulers announce the end of a job; Windows has none."""
-SIGNALS = (signal.SIGINT, signal.SIGTERM, *NOTICES)
-ECHO = 0.5
+STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, *NOTICES)
+DOUBLE_TAP_SECONDS = 0.5
 """Seconds within which a second Ctrl-C belongs to the first: a double tap, or a launcher that
 passes on what the terminal has sent already."""
 
@@ -28,7 +28,7 @@ class CtrlC:
 
     def __call__(self, number: int, frame: FrameType | None) -> None:
         """Raise KeyboardInterrupt, or exit at once if the command is already over."""
-        if time.monotonic() < self.pressed + ECHO:
+        if time.monotonic() < self.pressed + DOUBLE_TAP_SECONDS:
             return
         self.pressed = time.monotonic()
         if self.exit_code is None:
@@ -37,7 +37,8 @@ class CtrlC:
 
     def ending(self, exit_code: int) -> None:
         """Note that the command is over, and ignore Ctrl-C while it prints its error."""
-        self.pressed, self.exit_code = time.monotonic(), exit_code
+        self.pressed = time.monotonic()
+        self.exit_code = exit_code
 
 
 @dataclass
@@ -57,28 +58,28 @@ def stopping(say: Callable[[str], None]) -> Iterator[Stop]:
     if threading.current_thread() is not threading.main_thread():
         yield stop  # only the main thread may handle signals
         return
-    handlers = {number: signal.getsignal(number) for number in SIGNALS}
+    handlers = {number: signal.getsignal(number) for number in STOP_SIGNALS}
 
-    def restore(numbers: Iterable[signal.Signals] = SIGNALS) -> None:
+    def restore_handlers(numbers: Iterable[signal.Signals] = STOP_SIGNALS) -> None:
         for number in numbers:
             signal.signal(number, handlers[number])
 
-    def request(number: int, frame: FrameType | None) -> None:
+    def request_stop(number: int, frame: FrameType | None) -> None:
         is_repeated = stop.requested
         stop.requested = True
-        restore([signal.SIGINT] if number in NOTICES else [signal.SIGINT, signal.SIGTERM])
+        restore_handlers([signal.SIGINT] if number in NOTICES else [signal.SIGINT, signal.SIGTERM])
         if is_repeated:
             return
         if isinstance(ctrl_c := handlers[signal.SIGINT], CtrlC):
             ctrl_c.pressed = time.monotonic()  # so that a double tap does not prevent the saving
         say("stopping after this step; everything is saved (press Ctrl-C again to stop at once)")
 
-    for number in SIGNALS:
-        signal.signal(number, request)
+    for number in STOP_SIGNALS:
+        signal.signal(number, request_stop)
     try:
         yield stop
     finally:
-        restore()
+        restore_handlers()
 
 
 def end_with_parent() -> None:
@@ -86,11 +87,11 @@ def end_with_parent() -> None:
     parent = multiprocessing.parent_process()
     assert parent is not None
 
-    def watch() -> None:
+    def wait_for_parent() -> None:
         parent.join()
         os._exit(1)
 
-    threading.Thread(target=watch, daemon=True).start()
+    threading.Thread(target=wait_for_parent, daemon=True).start()
 
 
 def ignore_interrupt(_: int) -> None:

@@ -8,12 +8,12 @@ from rich.console import Console
 from rich.markup import escape
 from rich.table import Table
 
-_UNLIMITED = 100_000
+_UNLIMITED_WIDTH = 100_000
 """Characters per line in a file or pipe."""
 
 
 def make_table(title: str, texts: Sequence[str], numbers: Sequence[str]) -> Table:
-    """Return an empty table with text columns, then number columns, by their headings.
+    """Return an empty table whose columns have the headings `texts`, then `numbers`.
 
     In a narrow terminal, texts are wrapped and numbers stay whole.
     """
@@ -27,4 +27,4 @@ def make_table(title: str, texts: Sequence[str], numbers: Sequence[str]) -> Tabl
 
 def print_tables(*tables: Table) -> None:
     """Print tables as wide as the terminal, or as wide as needed in a file or pipe."""
-    Console(width=None if sys.stdout.isatty() else _UNLIMITED).print(*tables)
+    Console(width=None if sys.stdout.isatty() else _UNLIMITED_WIDTH).print(*tables)

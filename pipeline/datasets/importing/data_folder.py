@@ -1,4 +1,4 @@
-"""The folder of an imported data set: links to its frames, masks in white on black, and records."""
+"""The folder of an imported dataset: links to its frames, masks in white on black, and records."""
 
 import json
 import os
@@ -11,7 +11,7 @@ from vsodpipe.datasets import cut_outs, folders
 from vsodpipe.datasets.importing import mask_rules
 from vsodpipe.errors import DataError
 from vsodpipe.io import derived, images
-from vsodpipe.io.files import link, read_json, remove_whole, replacing, write_bytes
+from vsodpipe.io.files import link, read_json, remove_atomically, replacing, write_bytes
 from vsodpipe.io.fingerprints import digests, fingerprints
 from vsodpipe.runtime import locks
 from vsodpipe.runtime.progress import Reporter
@@ -19,13 +19,14 @@ from vsodpipe.runtime.progress import Reporter
 UNPACKED = ".sources"
 """Folder of the data root with unpacked archives, whose files the imported links point to."""
 RECORD = "import.json"
+"""File in the folder of a dataset with the provenance of its import."""
 MASKS_RECORD = ".import.json"
 """File in a folder of masks that records their source files."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class ImportSettings:
-    """How to import a data set. The first three are only for own videos."""
+    """How to import a dataset. The first three are only for own videos."""
 
     masks: Path | None = None
     """A folder, archive, video, array or export of a labelling tool."""
@@ -34,52 +35,55 @@ class ImportSettings:
     damaged: bool = False
     """Accept video files with corrupt frames."""
     stride: int | None = None
-    """Import only frames whose numbers are so far apart (default: as the card says)."""
+    """Import only frames whose numbers are this far apart (default: as the card says)."""
     masks_as: str | None = None
     """What counts as foreground, a value of `mask_survey.CHOICES` (default: detected)."""
     force: bool = False
-    """Import again what is there."""
+    """Replace what was imported before."""
 
 
-USUAL = ImportSettings()
+DEFAULT_SETTINGS = ImportSettings()
 
 
 @dataclass(frozen=True, slots=True)
 class ImportFrame:
-    """A frame or still picture to import."""
+    """A frame or still image to import."""
 
     img: Path
     masks: tuple[Path, ...] = ()
     """One, or one for each object; in FBMS, the mask and the index of its regions."""
     sides: Mapping[str, Path] = field(default_factory=dict)
-    """Its depth and thermal picture, by kind."""
+    """Its depth and thermal image, by kind."""
 
-    def wrong_size(self) -> str | None:
+    def describe_size_mismatch(self) -> str | None:
         """Describe a mask that differs in size from the frame; None if there is none."""
         masks = [mask for mask in self.masks if mask.suffix != ".dat"]
-        h, w = images.image_size(self.img) if masks else (0, 0)
+        height, width = images.image_size(self.img) if masks else (0, 0)
         for mask in masks:
-            mh, mw = images.image_size(mask)
-            if (mh, mw) != (h, w):
-                return f"{mask}: mask of {mw}x{mh} for a frame of {w}x{h} ({self.img})"
+            mask_height, mask_width = images.image_size(mask)
+            if (mask_height, mask_width) != (height, width):
+                return (
+                    f"{mask}: mask of {mask_width}x{mask_height} for a frame of "
+                    f"{width}x{height} ({self.img})"
+                )
         return None
 
 
 @dataclass(frozen=True)
-class Imported:
-    """An imported data set."""
+class ImportedDataset:
+    """An imported dataset."""
 
     dataset: str
     folder: Path
     videos: int
-    """0 for still pictures."""
+    """0 for still images."""
     frames: int
     notes: tuple[str, ...]
     """Differences from the card, and what was assumed."""
 
 
 @contextmanager
-def held(root: Path, reporter: Reporter) -> Iterator[None]:
+def lock_data_root(root: Path, reporter: Reporter) -> Iterator[None]:
     """Lock the data root against other imports during the block; creates it if necessary."""
     is_new = not root.exists()
     root.mkdir(parents=True, exist_ok=True)
@@ -94,16 +98,16 @@ def held(root: Path, reporter: Reporter) -> Iterator[None]:
 
 
 @contextmanager
-def unfinished(folder: Path, force: bool) -> Iterator[None]:
-    """Mark the data set in `folder` as unfinished during the block.
+def mark_unfinished(folder: Path, force: bool) -> Iterator[None]:
+    """Mark the dataset in `folder` as unfinished during the block.
 
-    After an error, the mark stays unless the data set is unchanged.
+    After an error, the mark stays unless the dataset is unchanged.
     """
-    mark = folder / folders.UNFINISHED
+    marker = folder / folders.UNFINISHED
     earlier = {path.name for path in folders.entries(folder)}
-    was_marked = mark.exists()
+    was_marked = marker.exists()
     folder.mkdir(parents=True, exist_ok=True)
-    mark.touch()
+    marker.touch()
     try:
         yield
     except BaseException:
@@ -112,11 +116,11 @@ def unfinished(folder: Path, force: bool) -> Iterator[None]:
                 path.rmdir()
         after = {path.name for path in folders.entries(folder)}
         if after == earlier and not was_marked and not (force and earlier):
-            mark.unlink()
+            marker.unlink()
             with suppress(OSError):
                 folder.rmdir()
         raise
-    mark.unlink()
+    marker.unlink()
 
 
 def import_video(
@@ -139,7 +143,7 @@ def import_video(
     # frames last: without RGB, the folder does not count as a video
     files_of["RGB"] = {frame.img.name: frame.img for frame in frames}
     for kind, files in files_of.items():
-        if force or not stands(target / kind, files):
+        if force or not has_exact_files(target / kind, files):
             with replacing(target / kind) as partial:
                 partial.mkdir()
                 for name, file in files.items():
@@ -162,21 +166,22 @@ def import_masks(
     masked = {f"{frame.img.stem}.png": frame for frame in frames if frame.masks}
     if not masked:
         if force:
-            remove_whole(gt)
+            remove_atomically(gt)
         return
 
-    def inputs() -> dict[str, str]:
+    def fingerprint_inputs() -> dict[str, str]:
         files = ({str(n): file for n, file in enumerate(f.masks)} for f in masked.values())
-        reading = f"{rule}, compared with the frames" if cut_outs.is_lossy(rule) else str(rule)
-        return {"their reading": reading, **dict(zip(masked, fingerprints(files), strict=True))}
+        encoding = f"{rule}, compared with the frames" if cut_outs.is_lossy(rule) else str(rule)
+        # the key is stored in records
+        return {"their reading": encoding, **dict(zip(masked, fingerprints(files), strict=True))}
 
     def is_whole(_: derived.Record) -> bool:
         complete = {path.name for path in folders.pictures(gt)} == masked.keys()
         return complete and all(_is_placed(gt / n, f.masks[0]) for n, f in masked.items())
 
-    record = derived.Record("vsodpipe import", {}, inputs())
+    record = derived.Record("vsodpipe import", {}, fingerprint_inputs())
     with derived.draft(
-        gt / MASKS_RECORD, record, inputs, anew=force, is_whole=is_whole, say=say
+        gt / MASKS_RECORD, record, fingerprint_inputs, anew=force, is_whole=is_whole, say=say
     ) as draft:
         if draft is None:
             return
@@ -188,14 +193,14 @@ def import_masks(
                 (draft / name).write_bytes(images.encode_png(mask))
 
 
-def stands(folder: Path, files: Mapping[str, Path]) -> bool:
+def has_exact_files(folder: Path, files: Mapping[str, Path]) -> bool:
     """Return whether `folder` holds exactly `files`, each as a link or a copy."""
     if not folder.is_dir() or {path.name for path in folder.iterdir()} != files.keys():
         return False
     placed = {folder / name: source for name, source in files.items()}
     copies = {file: source for file, source in placed.items() if not file.is_symlink()}
-    linked = all(_is_placed(file, source) for file, source in placed.items())
-    return linked and digests([*copies]) == digests([*copies.values()])
+    are_placed = all(_is_placed(file, source) for file, source in placed.items())
+    return are_placed and digests([*copies]) == digests([*copies.values()])
 
 
 def _is_placed(file: Path, source: Path) -> bool:
@@ -206,12 +211,12 @@ def _is_placed(file: Path, source: Path) -> bool:
 
 
 def is_imported(folder: Path) -> bool:
-    """Return whether a data set was imported; its masks are then white on black."""
+    """Return whether a dataset was imported; its masks are then white on black."""
     return (folder / RECORD).is_file()
 
 
 def write_record(folder: Path, card: str | None, source: Path, stride: int) -> None:
-    """Write the record of an import to the folder of the data set."""
+    """Write the record of an import to the folder of the dataset."""
     record = {"card": card, "source": str(source.resolve()), "stride": stride}
     write_bytes(folder / RECORD, json.dumps(record, indent=1).encode() + b"\n")
 
@@ -223,7 +228,7 @@ def recorded_stride(folder: Path) -> int | None:
     """
     if not is_imported(folder):
         return None
-    record = read_json(folder / RECORD, "Delete it, or import the data set again.")
+    record = read_json(folder / RECORD, "Delete it, or import the dataset again.")
     stride = record.get("stride") if isinstance(record, dict) else None
     if not isinstance(stride, int) or stride < 1:
         raise DataError(f"{folder / RECORD}: not a valid import record. Delete it or import again.")

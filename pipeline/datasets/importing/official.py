@@ -4,54 +4,68 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from vsodpipe.datasets import card as known
+from vsodpipe.datasets import card as dataset_cards
 from vsodpipe.datasets import file_tree, frame_names, mask_survey
 from vsodpipe.datasets.card import Card, CardSplit
 from vsodpipe.datasets.importing import data_folder, locate, mask_rules
-from vsodpipe.datasets.importing.data_folder import USUAL, Imported, ImportFrame, ImportSettings
-from vsodpipe.datasets.importing.locate import Files, Found
+from vsodpipe.datasets.importing.data_folder import (
+    DEFAULT_SETTINGS,
+    ImportedDataset,
+    ImportFrame,
+    ImportSettings,
+)
+from vsodpipe.datasets.importing.locate import Files, SplitFiles
 from vsodpipe.datasets.masks import PLAIN
 from vsodpipe.errors import DataError, UsageError, few, shell, unknown
 from vsodpipe.io import archive, images
 from vsodpipe.runtime.progress import Reporter
 
-SHOWN = 5
+MAX_NAMED_VIDEOS = 5
 """Videos named for each kind of difference from the card."""
-LOOKS = 4
+MASKS_PER_VIDEO = 4
 """Masks to examine per video; few, as there may be thousands of videos."""
 Videos = dict[str, list[ImportFrame]]
-"""The frames of each video; still pictures are one video without a name."""
+"""The frames of each video; still images are one video without a name."""
 
 
 def import_dataset(
-    key: str, source: Path, root: Path, reporter: Reporter, settings: ImportSettings = USUAL
-) -> list[Imported]:
+    key: str,
+    source: Path,
+    root: Path,
+    reporter: Reporter,
+    settings: ImportSettings = DEFAULT_SETTINGS,
+) -> list[ImportedDataset]:
     """Import the official download `source` of card `key`, with one folder per split.
 
     `source` is a folder, or a zip or tar archive, which is unpacked below the data root. Frames are
     linked, and so are masks that are white on black; other masks are converted. Videos appear only
     when complete, and complete ones are kept unless `settings.force`. Splits without videos in
     `source` are left out, with a note. Raises UsageError for an unknown card, and DataError if
-    `source` is another data set or its files do not match.
+    `source` is another dataset or its files do not match.
     """
-    cards = known.cards(root)
+    cards = dataset_cards.cards(root)
     if key not in cards:
         own = f"For your own videos: {shell('vsodpipe', 'import', '--own', key, source)}"
-        raise UsageError(f"{unknown('data set card', key, cards)} {own}")
-    card, stride = cards[key], settings.stride
+        raise UsageError(f"{unknown('dataset card', key, cards)} {own}")
+    card = cards[key]
+    stride = settings.stride
     if stride is not None and (card.kind == "image" or stride < 1):
-        raise UsageError(f"--stride {stride}: expected at least 1, and a data set of videos.")
+        raise UsageError(f"--stride {stride}: expected at least 1, and a dataset of videos.")
     step = stride or card.step
     imported = []
-    with data_folder.held(root, reporter):
-        base, downloads = _downloaded(card, cards, source, root, reporter, settings.force)
-        splits = {name: _split(card, name, files, base, step) for name, files in downloads.items()}
+    with data_folder.lock_data_root(root, reporter):
+        base, downloads = _open_download(card, cards, source, root, reporter, settings.force)
+        splits = {
+            name: _collect_split(card, name, files, base, step) for name, files in downloads.items()
+        }
         listed = {video for videos, _ in splits.values() for video in videos}
         if not listed:
             raise DataError(
                 f"{base}: has lists of videos, but not their frames. Choose a folder with both."
             )
-        shared = {video for files in downloads.values() if files.shared for video in files.videos}
+        shared = {
+            video for files in downloads.values() if files.is_shared for video in files.videos
+        }
         if unlisted := sorted(shared - listed, key=images.natural_key):
             reporter.say(f"note: {len(unlisted)} videos belong to no split: {few(unlisted)}")
         for name in card.splits:
@@ -60,33 +74,34 @@ def import_dataset(
             if not videos:
                 reporter.say(f"note: {folder.name} is left out: {source} has none of its videos")
                 continue
-            _write(videos, downloads[name].raw.mask, folder, reporter, settings)
+            _write_split(videos, downloads[name].layout.mask, folder, reporter, settings)
             if card.kind == "video":
                 data_folder.write_record(folder, key, source, step)
             count = len(videos) if card.kind == "video" else 0
             frames = sum(map(len, videos.values()))
-            imported.append(Imported(folder.name, folder, count, frames, notes))
+            imported.append(ImportedDataset(folder.name, folder, count, frames, notes))
     return imported
 
 
-def _downloaded(
+def _open_download(
     card: Card, cards: Mapping[str, Card], source: Path, root: Path, reporter: Reporter, force: bool
-) -> tuple[Path, dict[str, Found]]:
+) -> tuple[Path, dict[str, SplitFiles]]:
     """Return the folder of a download and its splits; an archive is unpacked after a check."""
     is_archive = archive.is_archive(source)
     if is_archive:
         name = archive.stem(source)
-        tree = file_tree.of_names(member.name for member in archive.members(source))
+        tree = file_tree.build_tree(member.name for member in archive.members(source))
     elif source.is_dir():
-        name, tree = source.resolve().name, file_tree.of_folder(source)
+        name = source.resolve().name
+        tree = file_tree.of_folder(source)
     else:
         problem = "expected a folder, a zip or a tar file" if source.exists() else "does not exist"
         raise DataError(
             f"{source}: {problem}. Get {card.download or card.name} from {card.home}, or check the "
             "path."
         )
-    splits = locate.splits(card, tree, name)
-    locate.check(card, splits, tree, name, str(source), cards.values())
+    splits = locate.find_splits(card, tree, name)
+    locate.check_download(card, splits, tree, name, str(source), cards.values())
     if not is_archive:
         return source, splits
     base = root / data_folder.UNPACKED / card.key / name
@@ -94,26 +109,28 @@ def _downloaded(
     return base, splits
 
 
-def _split(
-    card: Card, key: str, found: Found, base: Path, step: int
+def _collect_split(
+    card: Card, key: str, found: SplitFiles, base: Path, step: int
 ) -> tuple[Videos, tuple[str, ...]]:
     """Return the videos of one split, after reading the headers of their files, and notes."""
-    split, rule = card.splits[key], found.raw.mask
-    names: Iterable[str] = split.videos if found.shared else found.videos
-    if found.listed:
-        names = known.listed_videos(base / found.listed, found.videos)
-    videos, notes = {}, []
+    split = card.splits[key]
+    rule = found.layout.mask
+    names: Iterable[str] = split.videos if found.is_shared else found.videos
+    if found.list_file:
+        names = dataset_cards.listed_videos(base / found.list_file, found.videos)
+    videos = {}
+    notes = []
     for video in (name for name in names if name in found.videos):
         kinds = found.videos[video]
         if card.kind == "image":
-            frames, remarks = _pictures(kinds, base)
+            frames, remarks = _collect_stills(kinds, base)
         else:
-            frames, remarks = _frames(rule, video, kinds, base, step)
+            frames, remarks = _collect_frames(rule, video, kinds, base, step)
         notes += remarks
         if frames:
             videos[video] = frames
-    if found.left:
-        notes.append(f"left out, because of the card or missing masks: {few(list(found.left))}")
+    if found.excluded:
+        notes.append(f"left out, because of the card or missing masks: {few(list(found.excluded))}")
     if videos:
         if rule == "fbms":
             notes.append(
@@ -123,22 +140,24 @@ def _split(
         if step > 1:
             notes.append(f"only frames whose numbers are {step} apart are imported (--stride)")
         expected = split if step == card.step == 1 else replace(split, frames=None)
-        notes = [*_differences(card, expected, videos), *notes]
+        notes = [*_compare_with_card(card, expected, videos), *notes]
     return videos, tuple(notes)
 
 
-def _frames(
+def _collect_frames(
     rule: str, video: str, kinds: dict[str, Files], base: Path, step: int
 ) -> tuple[list[ImportFrame], list[str]]:
     """Return the frames of a video with their masks, and notes on them."""
-    images_of, gt = ([base / p for ps in kinds[k].values() for p in ps] for k in ("img", "gt"))
-    frames = frame_names.in_order(images_of)
+    image_files = [base / path for paths in kinds["img"].values() for path in paths]
+    gt = [base / path for paths in kinds["gt"].values() for path in paths]
+    frames = frame_names.in_order(image_files)
     notes = []
     if rule == "fbms" and gt:
-        names, (dat,) = list(frames), gt
+        names = list(frames)
+        (dat,) = gt
         index = mask_rules.fbms_files(dat, len(frames))
         masks_of: dict[str, tuple[Path, ...]] = {
-            names[place]: (file, dat) for place, file in index.items()
+            names[position]: (file, dat) for position, file in index.items()
         }
     else:
         masks = frame_names.beside(frames, gt)
@@ -151,17 +170,18 @@ def _frames(
         masks_of = masks.files
     chosen = [
         ImportFrame(frames[name], masks_of.get(name, ()))
-        for name in frame_names.every(list(frames), step)
+        for name in frame_names.subsample_frames(list(frames), step)
     ]
     for frame in chosen:
-        if rule != "lossy" and (wrong := frame.wrong_size()):
+        if rule != "lossy" and (wrong := frame.describe_size_mismatch()):
             raise DataError(f"{wrong}. Resize one of them.")
     return chosen, notes
 
 
-def _pictures(kinds: dict[str, Files], base: Path) -> tuple[list[ImportFrame], list[str]]:
-    """Return still pictures with masks and other inputs, paired by file stem, and notes."""
-    pictures, wrong = [], []
+def _collect_stills(kinds: dict[str, Files], base: Path) -> tuple[list[ImportFrame], list[str]]:
+    """Return still images with masks and other inputs, paired by file stem, and notes."""
+    stills = []
+    mismatches = []
     for stem, paths in kinds["img"].items():
         if len(paths) > 1:
             raise DataError(f"{base / paths[1]}: appears twice (also {paths[0]}). Remove one.")
@@ -171,30 +191,30 @@ def _pictures(kinds: dict[str, Files], base: Path) -> tuple[list[ImportFrame], l
             for kind, files in kinds.items()
             if kind not in ("img", "gt") and stem in files
         }
-        picture = ImportFrame(base / paths[0], masks, sides)
+        still = ImportFrame(base / paths[0], masks, sides)
         # DUTS has such pairs; they are unusable
-        if problem := picture.wrong_size():
-            wrong.append(problem)
+        if problem := still.describe_size_mismatch():
+            mismatches.append(problem)
         else:
-            pictures.append(picture)
-    lacking = {kind: len(kinds["img"].keys() - files.keys()) for kind, files in kinds.items()}
-    notes = [f"{count} pictures have no {kind}" for kind, count in lacking.items() if count]
-    if wrong:
+            stills.append(still)
+    missing = {kind: len(kinds["img"].keys() - files.keys()) for kind, files in kinds.items()}
+    notes = [f"{count} images have no {kind}" for kind, count in missing.items() if count]
+    if mismatches:
         notes.append(
-            f"{len(wrong)} pictures are left out, because their masks have another size "
-            f"(first: {wrong[0]})"
+            f"{len(mismatches)} images are left out, because their masks have another size "
+            f"(first: {mismatches[0]})"
         )
-    return pictures, notes
+    return stills, notes
 
 
-def _differences(
+def _compare_with_card(
     card: Card, split: CardSplit, videos: Mapping[str, list[ImportFrame]]
 ) -> Iterator[str]:
     """Yield the differences from the card; only the first few videos are named."""
     if card.kind == "image":
         count = len(videos[""])
         if split.count not in (None, count):
-            yield f"{count} pictures instead of {split.count}"
+            yield f"{count} images instead of {split.count}"
         return
     missing = [video for video in split.videos if video not in videos]
     if missing:
@@ -204,14 +224,14 @@ def _differences(
     if split.videos and (foreign := [video for video in videos if video not in split.videos]):
         yield f"not in the official split: {few(foreign)}"
     if split.frames:
-        yield from _first(
+        yield from _truncate_notes(
             f"{video} has {len(frames)} frames instead of {split.videos[video]}"
             for video, frames in videos.items()
             if split.videos.get(video) not in (None, len(frames))
         )
     masks = {video: sum(bool(f.masks) for f in frames) for video, frames in videos.items()}
     if card.annotation == "dense":
-        yield from _first(
+        yield from _truncate_notes(
             f"{video}: {len(frames) - masks[video]} frames have no mask"
             for video, frames in videos.items()
             if masks[video] < len(frames)
@@ -219,40 +239,43 @@ def _differences(
         return
     if not missing and split.masks not in (None, sum(masks.values())):
         yield f"{sum(masks.values())} masks instead of {split.masks}"
-    if bare := [video for video, count in masks.items() if not count]:
-        yield f"without any mask: {few(bare)}"
+    if without_masks := [video for video, count in masks.items() if not count]:
+        yield f"without any mask: {few(without_masks)}"
 
 
-def _first(notes: Iterator[str]) -> Iterator[str]:
+def _truncate_notes(notes: Iterator[str]) -> Iterator[str]:
     lines = list(notes)
-    yield from lines[:SHOWN]
-    if len(lines) > SHOWN:
-        yield f"and {len(lines) - SHOWN} more videos like these"
+    yield from lines[:MAX_NAMED_VIDEOS]
+    if len(lines) > MAX_NAMED_VIDEOS:
+        yield f"and {len(lines) - MAX_NAMED_VIDEOS} more videos like these"
 
 
-def _write(
+def _write_split(
     videos: Videos, rule: str, folder: Path, reporter: Reporter, settings: ImportSettings
 ) -> None:
     """Write the videos of a split to `folder`; their masks follow a `rule` of `mask_rules`."""
     surveys = []
-    looks, unit = (mask_survey.FRAMES, "folder") if "" in videos else (LOOKS, "video")
+    are_stills = "" in videos
+    sample_size = mask_survey.FRAMES if are_stills else MASKS_PER_VIDEO
+    unit = "folder" if are_stills else "video"
     with (
-        data_folder.unfinished(folder, settings.force),
+        data_folder.mark_unfinished(folder, settings.force),
         reporter.task(f"import {folder.name}", len(videos), unit) as counter,
     ):
         for video, frames in videos.items():
             masks = [mask for frame in frames for mask in frame.masks]
-            reading: mask_rules.Rule = rule
+            encoding: mask_rules.Rule = rule
             if rule in ("objects", "soft"):
                 survey = mask_survey.survey(
                     masks,
                     choice=settings.masks_as,
                     expected=PLAIN if rule == "soft" else None,
                     official=True,
-                    frames=looks,
+                    frames=sample_size,
                 )
-                reading = survey.reading
-                surveys += [survey] if masks else []
-            data_folder.import_video(reading, folder / video, frames, settings.force, reporter.say)
+                encoding = survey.reading
+                if masks:
+                    surveys.append(survey)
+            data_folder.import_video(encoding, folder / video, frames, settings.force, reporter.say)
             counter.advance()
     mask_survey.say(folder.name, surveys, reporter)

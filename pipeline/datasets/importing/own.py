@@ -1,4 +1,4 @@
-"""Import your own videos, without a data set card: link frames, and decode video files.
+"""Import your own videos, without a dataset card: link frames, and decode video files.
 
 vsodpipe import --own holiday my_clips/ --masks my_masks/
 datasets/holiday/surf/RGB/00000.jpg
@@ -12,10 +12,15 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from vsodpipe.datasets import card as known
+from vsodpipe.datasets import card as dataset_cards
 from vsodpipe.datasets import catalogue, folders, frame_names, mask_survey, select
-from vsodpipe.datasets.importing import data_folder, drawn_masks, own_masks
-from vsodpipe.datasets.importing.data_folder import USUAL, Imported, ImportFrame, ImportSettings
+from vsodpipe.datasets.importing import annotation_masks, data_folder, own_masks
+from vsodpipe.datasets.importing.data_folder import (
+    DEFAULT_SETTINGS,
+    ImportedDataset,
+    ImportFrame,
+    ImportSettings,
+)
 from vsodpipe.datasets.importing.own_masks import MaskFinder, OwnVideo
 from vsodpipe.datasets.masks import Reading
 from vsodpipe.errors import DataError, UsageError, few, shell
@@ -35,55 +40,61 @@ def import_own(
     places: Sequence[str],
     root: Path,
     reporter: Reporter,
-    settings: ImportSettings = USUAL,
-) -> Imported:
-    """Import videos with their masks as data set `name` of the data root.
+    settings: ImportSettings = DEFAULT_SETTINGS,
+) -> ImportedDataset:
+    """Import videos with their masks as dataset `name` of the data root.
 
-    A place is anything that `select.at_paths` takes; archives are unpacked below the data root.
-    Frames are linked; video files are decoded to JPEG (quality 95, full chroma), numbered from 0.
+    A place is anything that `select.find_at_paths` takes; archives are unpacked below the data
+    root. Frames are linked; video files are decoded to JPEG (quality 95, full chroma), numbered
+    from 0.
 
     Masks come from `settings.masks`, else from the layout, else from a folder or file `masks`, `GT`
     or similar beside the videos. It has a folder per video, or the masks of the only video; exports
-    of labelling tools, videos and arrays are drawn as pictures first (`drawn_masks`). Masks are
-    matched to frames by name or number (`frame_names`) and written as white on black. Their
-    encoding is detected for each video (`mask_survey`), or given by `settings.masks_as`.
+    of labelling tools, videos and arrays are converted to mask images first (`annotation_masks`).
+    Masks are matched to frames by name or number (`frame_names`) and written as white on black.
+    Their encoding is detected for each video (`mask_survey`), or given by `settings.masks_as`.
 
     Existing videos are kept; if one has other frames, this is an error unless `settings.force`.
     Raises UsageError for invalid names, and DataError if files do not match or are damaged.
     """
     check_name(name, root)
-    mask_survey.check(settings.masks_as)
+    mask_survey.check_choice(settings.masks_as)
     if settings.masks is not None and not settings.masks.exists():
         raise DataError(f"--masks {settings.masks}: no such file or folder. Check the path.")
-    work, step = root / data_folder.UNPACKED / name, settings.stride or 1
-    with data_folder.held(root, reporter), _temporary(work / drawn_masks.FOLDER) as drawn:
-        videos = _find(places, root / name, work, reporter, settings.force)
-        finder = MaskFinder(settings.masks, drawn, settings.classes, videos, reporter)
-        videos = [*map(finder.with_masks, videos)]
+    work = root / data_folder.UNPACKED / name
+    step = settings.stride or 1
+    with (
+        data_folder.lock_data_root(root, reporter),
+        _remove_afterwards(work / annotation_masks.FOLDER) as mask_folder,
+    ):
+        videos = _find_videos(places, root / name, work, reporter, settings.force)
+        finder = MaskFinder(settings.masks, mask_folder, settings.classes, videos, reporter)
+        videos = [*map(finder.attach_masks, videos)]
         _check_masks(videos, settings)
         for number, video in enumerate(videos):  # leave out the frames in between
-            chosen = frame_names.every([*video.frames], step)
+            chosen = frame_names.subsample_frames([*video.frames], step)
             videos[number] = replace(video, frames={n: video.frames[n] for n in chosen})
         total = sum(len(v.frames) or video_files.length(v.place) for v in videos)
         with (
-            data_folder.unfinished(root / name, settings.force),
+            data_folder.mark_unfinished(root / name, settings.force),
             reporter.task(f"import {name}", total, "frame") as counter,
         ):
-            writer = _Writer(settings, reporter, counter)
-            imported = [writer.add(video, root / name / video.name) for video in videos]
+            writer = _VideoImporter(settings, reporter, counter)
+            imported = [writer.import_video(video, root / name / video.name) for video in videos]
             data_folder.write_record(root / name, None, Path(places[0]), step)
     mask_survey.say(name, writer.surveys, reporter)
     masks = {v.name: len(folders.pictures(root / name / v.name / "GT")) for v in videos}
-    frames, masked = sum(len(video.frames) for video in imported), sum(masks.values())
+    frames = sum(len(video.frames) for video in imported)
+    masked = sum(masks.values())
     notes = [f"{masked} of {frames} frames have a mask"]
-    if masked and (bare := [video for video, count in masks.items() if not count]):
-        notes.append(f"without any mask: {few(bare)}")
+    if masked and (without_masks := [video for video, count in masks.items() if not count]):
+        notes.append(f"without any mask: {few(without_masks)}")
     notes += [video.note for video in imported if video.note]
-    return Imported(name, root / name, len(videos), frames, tuple(notes))
+    return ImportedDataset(name, root / name, len(videos), frames, tuple(notes))
 
 
 @contextmanager
-def _temporary(folder: Path) -> Iterator[Path]:
+def _remove_afterwards(folder: Path) -> Iterator[Path]:
     """Yield `folder`, and remove it after the block, with folders above it that are then empty."""
     try:
         yield folder
@@ -96,15 +107,16 @@ def _temporary(folder: Path) -> Iterator[Path]:
 
 def _check_masks(videos: Sequence[OwnVideo], settings: ImportSettings) -> None:
     """Raise an error if the user named masks, or classes in them, but no video has any."""
-    if any(video.masks() for video in videos):
+    if any(video.list_masks() for video in videos):
         return
     if settings.masks is not None:
-        remedy = folders.conversion(settings.masks)
-        if not remedy and any(path.suffix == ".txt" for path in folders.entries(settings.masks)):
+        remedy = folders.suggest_conversion(settings.masks)
+        has_text = any(path.suffix == ".txt" for path in folders.entries(settings.masks))
+        if has_text and not remedy:
             remedy = " Text labels, such as YOLO's, are not read: export them as COCO."
         raise DataError(
-            f"{settings.masks}: no masks found. Expected a folder of pictures for each video "
-            f"({few([video.name for video in videos])}), or the pictures of the only video.{remedy}"
+            f"{settings.masks}: no masks found. Expected a folder of images for each video "
+            f"({few([video.name for video in videos])}), or the images of the only video.{remedy}"
         )
     if settings.classes:
         raise UsageError(
@@ -113,15 +125,15 @@ def _check_masks(videos: Sequence[OwnVideo], settings: ImportSettings) -> None:
 
 
 def check_name(name: str, root: Path) -> None:
-    """Raise UsageError if `name` is not possible for the user's own data set."""
-    if not re.fullmatch(r"\w[\w.-]*", name) or name == known.PRIVATE:
+    """Raise UsageError if `name` is not possible for the user's own dataset."""
+    if not re.fullmatch(r"\w[\w.-]*", name) or name == dataset_cards.PRIVATE_FOLDER:
         raise UsageError(f"{name!r}: expected a name of letters, digits, _, - and dots.")
-    for card in known.cards(root).values():
+    for card in dataset_cards.cards(root).values():
         names = {card.key, card.name, *(card.dataset(split) for split in card.splits)}
         if name.lower() in {n.lower() for n in names}:
             raise UsageError(
-                f"{name} is a known data set. Choose another name for your videos, or import the "
-                f"official data set: {shell('vsodpipe', 'import', card.key, 'FOLDER')}"
+                f"{name} is a known dataset. Choose another name for your videos, or import the "
+                f"official dataset: {shell('vsodpipe', 'import', card.key, 'FOLDER')}"
             )
     layout = catalogue.layout_of(root / name) or catalogue.LAYOUTS[0]
     if layout != catalogue.LAYOUTS[0]:
@@ -130,7 +142,7 @@ def check_name(name: str, root: Path) -> None:
         )
 
 
-def _find(
+def _find_videos(
     places: Sequence[str], target: Path, work: Path, reporter: Reporter, force: bool
 ) -> list[OwnVideo]:
     """Return the videos at `places`, with the masks of known layouts.
@@ -141,28 +153,30 @@ def _find(
     if any(Path(place).resolve() == target.resolve() for place in places):
         raise UsageError(f"{target}: is already in the data root, so there is nothing to import.")
     videos: dict[str, OwnVideo] = {}
-    datasets = select.at_paths(
+    datasets = select.find_at_paths(
         places, reporter, lambda file: work / archive.stem(file), force=force
     )
-    for video in (_own_video(video) for dataset in datasets for video in dataset.videos):
-        if (first := videos.setdefault(video.name, video)).place != video.place:
+    for video in (_to_own_video(video) for dataset in datasets for video in dataset.videos):
+        first = videos.setdefault(video.name, video)
+        if first.place != video.place:
             raise UsageError(
                 f"two videos are called {video.name}: {first.place} and {video.place}. Rename "
-                "one, or import them as two data sets."
+                "one, or import them as two datasets."
             )
     return list(videos.values())
 
 
-def _own_video(video: catalogue.VideoFiles) -> OwnVideo:
+def _to_own_video(video: catalogue.VideoFiles) -> OwnVideo:
+    """Convert a video of the catalogue. Raises DataError for a single still image."""
     if video.file is not None:
         if video.file.suffix.lower() in images.IMAGE_SUFFIXES and not is_stack(video.file):
-            raise DataError(f"{video.file}: is a single picture. Choose the folder with frames.")
+            raise DataError(f"{video.file}: is a single image. Choose the folder with frames.")
         return OwnVideo(video.name, video.file, {})
     frames = {
         f.name: ImportFrame(
             f.img,
             (f.gt,) if f.gt else (),
-            {kind: file for kind in folders.SIDES if (file := getattr(f, kind))},
+            {kind: file for kind in folders.AUXILIARY_KINDS if (file := getattr(f, kind))},
         )
         for f in video.frames
     }
@@ -170,7 +184,7 @@ def _own_video(video: catalogue.VideoFiles) -> OwnVideo:
 
 
 @dataclass
-class _Writer:
+class _VideoImporter:
     """Writes videos to the data root."""
 
     settings: ImportSettings
@@ -179,34 +193,38 @@ class _Writer:
     surveys: list[mask_survey.Survey] = field(default_factory=list)
     """How the masks of each video are read."""
 
-    def add(self, video: OwnVideo, target: Path) -> OwnVideo:
+    def import_video(self, video: OwnVideo, target: Path) -> OwnVideo:
         """Write a video to the folder `target`; return it with its frames and a note on its masks.
 
         Its masks there are kept if there are no new ones.
         """
-        if series := frame_names.series(list(video.frames)):
+        if series := frame_names.find_series_boundary(list(video.frames)):
             self.reporter.warn(
                 f"{video.place}: frame {series[0]} is followed by {series[1]}. If these are two "
                 "videos, put each into its own folder."
             )
-        return (self._link if video.frames else self._decode)(video, target)
+        return (self._link_frames if video.frames else self._decode_video)(video, target)
 
     def _survey_masks(self, video: OwnVideo) -> Reading:
         """Return how the masks of a video are encoded; they are matched to its frames."""
-        masks = video.masks()
-        pictures = [frame.img for frame in video.frames.values() for _ in frame.masks]
-        survey = mask_survey.survey(masks, choice=self.settings.masks_as, pictures=pictures)
+        masks = video.list_masks()
+        frames = [frame.img for frame in video.frames.values() for _ in frame.masks]
+        survey = mask_survey.survey(masks, choice=self.settings.masks_as, pictures=frames)
         if masks:
             self.surveys.append(survey)
         return survey.reading
 
-    def _link(self, video: OwnVideo, target: Path) -> OwnVideo:
+    def _link_frames(self, video: OwnVideo, target: Path) -> OwnVideo:
         """Import a folder of frames."""
-        reading = self._survey_masks(video)
+        encoding = self._survey_masks(video)
         _check_sizes(video)
-        rgb, force, frames = target / "RGB", self.settings.force, list(video.frames.values())
-        stands = data_folder.stands(rgb, {frame.img.name: frame.img for frame in frames})
-        if not stands and not force and rgb.is_dir():
+        rgb = target / "RGB"
+        force = self.settings.force
+        frames = list(video.frames.values())
+        is_linked = data_folder.has_exact_files(
+            rgb, {frame.img.name: frame.img for frame in frames}
+        )
+        if not is_linked and not force and rgb.is_dir():
             links = [file for file in folders.pictures(rgb) if file.is_symlink()]
             place = os.path.realpath(video.place)
             if links and not any(file.exists() for file in links):
@@ -215,24 +233,26 @@ class _Writer:
                     f"gone. To use those in {video.place}, add --force."
                 )
             if not links or any(os.path.dirname(os.readlink(file)) != place for file in links):
-                raise _other(video, rgb)
+                raise _make_conflict_error(video, rgb)
             self.reporter.say(
                 f"{rgb}: recreating it, because frames in {video.place} were added or removed."
             )
-        if not stands or force or any(frame.masks or frame.sides for frame in frames):
-            data_folder.import_video(reading, target, frames, force, self.reporter.say)
+        if not is_linked or force or any(frame.masks or frame.sides for frame in frames):
+            data_folder.import_video(encoding, target, frames, force, self.reporter.say)
         self.counter.advance(len(frames))
         return video
 
-    def _decode(self, video: OwnVideo, target: Path) -> OwnVideo:
+    def _decode_video(self, video: OwnVideo, target: Path) -> OwnVideo:
         """Write the frames of a video file, and its masks."""
-        rgb, say, settings = target / "RGB", self.reporter.say, self.settings
+        rgb = target / "RGB"
+        say = self.reporter.say
+        settings = self.settings
         step = settings.stride or 1
         earlier = derived.read(rgb / RECORD)
-        record = _record(video, step, earlier)
+        record = _make_record(video, step, earlier)
         is_other = earlier is None or earlier.inputs.keys() != record.inputs.keys()
         if rgb.is_dir() and is_other and not settings.force:
-            raise _other(video, rgb)
+            raise _make_conflict_error(video, rgb)
 
         def refuse(damage: str) -> None:
             raise DataError(f"{damage} Get the file again, or import it anyway with --damaged.")
@@ -240,7 +260,7 @@ class _Writer:
         with derived.draft(
             rgb / RECORD,
             record,
-            lambda: _record(video, step, earlier).inputs,
+            lambda: _make_record(video, step, earlier).inputs,
             anew=settings.force,
             is_whole=lambda old: len(folders.pictures(rgb)) == old.made.get("frames"),
             say=say,
@@ -256,12 +276,12 @@ class _Writer:
                         (draft / f"{length:05d}.jpg").write_bytes(images.encode_jpeg(image))
                     length += 1
                     self.counter.advance()
-            video = _decoded(video, length, draft or rgb)
+            video = _attach_decoded_frames(video, length, draft or rgb)
             record.made.update(frames=len(video.frames), length=length)
-            reading = self._survey_masks(video)
+            encoding = self._survey_masks(video)
             _check_sizes(video)
             frames = list(video.frames.values())
-            data_folder.import_masks(reading, target, frames, settings.force, say)
+            data_folder.import_masks(encoding, target, frames, settings.force, say)
         return video
 
 
@@ -269,22 +289,23 @@ def _check_sizes(video: OwnVideo) -> None:
     """Raise DataError if frames or masks have different sizes."""
     size = images.image_size(next(iter(video.frames.values())).img)
     like = f"like the first frame of {video.name}"
-    card = f"Your own still pictures need a card: {known.PRIVATE}/NAME.toml in the data root."
+    card_file = f"{dataset_cards.PRIVATE_FOLDER}/NAME.toml"
+    remedy = f"Resize it. Your own still images need a card: {card_file} in the data root."
     for frame in video.frames.values():
         other = images.image_size(frame.img)
-        images.check_size(frame.img, other, size, like, f"Resize it. {card}")
-        if wrong := frame.wrong_size():
-            raise DataError(f"{wrong}. Resize one of them.")
+        images.check_size(frame.img, other, size, like, remedy)
+        if mismatch := frame.describe_size_mismatch():
+            raise DataError(f"{mismatch}. Resize one of them.")
 
 
-def _other(video: OwnVideo, rgb: Path) -> UsageError:
+def _make_conflict_error(video: OwnVideo, rgb: Path) -> UsageError:
     return UsageError(
         f"{rgb}: already exists, with other frames than {video.place}. Choose another name, or "
         "replace it with --force."
     )
 
 
-def _record(video: OwnVideo, stride: int, earlier: derived.Record | None) -> derived.Record:
+def _make_record(video: OwnVideo, stride: int, earlier: derived.Record | None) -> derived.Record:
     """Return the record of a video file; one that was only moved keeps its recorded path."""
     (digest,) = digests([video.place])
     names = [name for name, old in earlier.inputs.items() if old == digest] if earlier else []
@@ -292,7 +313,7 @@ def _record(video: OwnVideo, stride: int, earlier: derived.Record | None) -> der
     return derived.Record("vsodpipe import", {"stride": stride}, inputs)
 
 
-def _decoded(video: OwnVideo, length: int, rgb: Path) -> OwnVideo:
+def _attach_decoded_frames(video: OwnVideo, length: int, rgb: Path) -> OwnVideo:
     """Return a video file of `length` frames with those in the folder `rgb`, and their masks.
 
     Masks may be numbered from 0 or from 1. If the first is 1, they are numbered from 1 if this
@@ -300,9 +321,10 @@ def _decoded(video: OwnVideo, length: int, rgb: Path) -> OwnVideo:
     """
     files = {mask.stem: mask for mask in video.unmatched}
     names = [f"{number:05d}" for number in range(length)]
-    positions, _ = own_masks.by_position(video, names, video.unmatched)
+    positions, _ = own_masks.match_by_position(video, names, video.unmatched)
     numbers = {} if positions else frame_names.numbers(files)
-    first, last = min(numbers.values(), default=0), max(numbers.values(), default=0)
+    first = min(numbers.values(), default=0)
+    last = max(numbers.values(), default=0)
     start = 1 if first > 0 and last == length else 0
     if first == 1 and not start:
         raise DataError(
@@ -313,7 +335,7 @@ def _decoded(video: OwnVideo, length: int, rgb: Path) -> OwnVideo:
         )
     names = [f"{number + start:05d}" for number in range(length)]
     frames = {names[int(name)]: ImportFrame(img) for name, img in folders.frames(rgb).items()}
-    decoded = own_masks.matched(replace(video, frames=frames), names, video.unmatched)
+    decoded = own_masks.match_masks(replace(video, frames=frames), names, video.unmatched)
     if not first:
         return decoded
     file = files[list(numbers)[-1 if start else 0]]

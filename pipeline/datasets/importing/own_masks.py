@@ -1,4 +1,4 @@
-"""Find the masks of people's own videos, and match them to the frames."""
+"""Find the masks of the user's own videos, and match them to the frames."""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -8,7 +8,7 @@ from pathlib import Path
 
 from vsodpipe.datasets import file_tree, folders, frame_names
 from vsodpipe.datasets.folders import entries, is_folder, pictures
-from vsodpipe.datasets.importing import drawn_masks
+from vsodpipe.datasets.importing import annotation_masks
 from vsodpipe.datasets.importing.data_folder import ImportFrame
 from vsodpipe.errors import DataError, few
 from vsodpipe.io import images
@@ -16,9 +16,9 @@ from vsodpipe.runtime.progress import Reporter
 
 _POSITION = re.compile(r"position-(\d+)")
 _CVAT_POSITION = re.compile(r"cvat-(\d+)")
-_CVAT = re.compile(r"frame_(\d{6})")
+_CVAT_FRAME = re.compile(r"frame_(\d{6})")
 """Names that CVAT gives to the frames of a video, by position."""
-CLASSES = "SegmentationClass"
+VOC_CLASS_FOLDER = "SegmentationClass"
 """The folder of masks in exports as PASCAL VOC."""
 
 
@@ -36,7 +36,7 @@ class OwnVideo:
     note: str = ""
     """How the masks were matched, if this is not obvious."""
 
-    def masks(self) -> list[Path]:
+    def list_masks(self) -> list[Path]:
         """Return the files of all masks."""
         return [*self.unmatched, *(mask for f in self.frames.values() for mask in f.masks)]
 
@@ -47,68 +47,75 @@ class MaskFinder:
 
     source: Path | None
     work: Path
-    """Folder for masks that are drawn."""
+    """Folder for the masks that are converted from annotations."""
     classes: Sequence[str]
     videos: Sequence[OwnVideo]
     reporter: Reporter
-    drawn: dict[Path, dict[Path, set[str]]] = field(default_factory=dict)
+    mask_folders: dict[Path, dict[Path, set[str]]] = field(default_factory=dict)
     """By source: each folder with masks, and the names of videos in its path."""
 
-    def with_masks(self, video: OwnVideo) -> OwnVideo:
+    def attach_masks(self, video: OwnVideo) -> OwnVideo:
         """Return `video` with its masks."""
-        own, is_alone = _own_folder(video), len(self.videos) == 1
-        places = beside(video.place) if self.classes or not video.masks() else []
+        own = _get_video_path(video)
+        is_alone = len(self.videos) == 1
+        places = beside(video.place) if self.classes or not video.list_masks() else []
         for place in places if self.source is None else [self.source]:
-            if place not in self.drawn:
+            if place not in self.mask_folders:
                 is_beside = self.source is None and place in (video.place, video.place.parent)
-                self.drawn[place] = self._masks_in(place, is_beside)
+                self.mask_folders[place] = self._list_mask_folders(place, is_beside)
             # clip/GT always has the masks of clip/RGB or clip, even if there are other videos
-            is_own = self.source is None and own in (place, place.parent) or place == video.place
-            if folder := _of_video(self.drawn[place], video.name, is_own or is_alone):
-                names = self.drawn[place][folder]
+            is_own = (self.source is None and own in (place, place.parent)) or place == video.place
+            folder = _choose_mask_folder(self.mask_folders[place], video.name, is_own or is_alone)
+            if folder is not None:
+                names = self.mask_folders[place][folder]
                 # one level up, they may be of anything
                 is_far = self.source is None and own.parent.parent == place.parent
                 if is_alone and video.name not in names and (names or is_far):
                     origin = folder if folder.is_relative_to(place) else place
                     self.reporter.say(f"note: {video.name}: taking the masks in {origin}")
                 if video.frames:
-                    return matched(video, list(video.frames), pictures(folder))
+                    return match_masks(video, list(video.frames), pictures(folder))
                 return replace(video, unmatched=tuple(pictures(folder)))
-        return matched(video, list(video.frames), video.unmatched) if video.unmatched else video
+        return match_masks(video, list(video.frames), video.unmatched) if video.unmatched else video
 
-    def _masks_in(self, source: Path, is_beside: bool) -> dict[Path, set[str]]:
-        """Return the value of `drawn` for a source, without masks of videos that lie beside ours.
+    def _list_mask_folders(self, source: Path, is_beside: bool) -> dict[Path, set[str]]:
+        """Return the entry of `mask_folders` for `source`, without masks of neighbouring videos.
 
         Names that no video has are included, but not usual ones, such as masks.
         """
-        target, ours = self.work / f"{len(self.drawn)}-{source.name}", [v.name for v in self.videos]
+        target = self.work / f"{len(self.mask_folders)}-{source.name}"
+        ours = [video.name for video in self.videos]
         files = {video.place for video in self.videos}
-        folder = drawn_masks.draw(source, target, self.classes, self.reporter, files, is_beside)
+        folder = annotation_masks.convert_annotations(
+            source, target, self.classes, self.reporter, files, is_beside
+        )
         if folder is None or not is_folder(folder):
             return {}
         neighbours = {
             path.stem if path.suffix.lower() in images.VIDEO_SUFFIXES else path.name
-            for parent in {_own_folder(video).parent for video in self.videos}
+            for parent in {_get_video_path(video).parent for video in self.videos}
             for path in (() if parent.is_relative_to(folder.absolute()) else entries(parent))
         } - {*ours, source.stem}
         places: dict[Path, list[str]] = {}
         for path in map(Path, file_tree.of_folder(folder)):
             # exports have the masks of classes and of objects, and sometimes the frames
             is_mask = (
-                folders.kind_of(path) in (None, "gt") and "SegmentationObject" not in path.parts
+                folders.guess_kind(path) in (None, "gt") and "SegmentationObject" not in path.parts
             )
             if is_mask and pictures(folder / path):
-                names = [part for part in path.parts if folders.kind_of(Path(part)) is None]
-                places[folder / path] = [n for n in names if n not in (source.stem, CLASSES)]
+                names = [part for part in path.parts if folders.guess_kind(Path(part)) is None]
+                places[folder / path] = [
+                    n for n in names if n not in (source.stem, VOC_CLASS_FOLDER)
+                ]
         parts = dict.fromkeys(chain.from_iterable(places.values()))
         video_of = frame_names.match([*ours, *neighbours], parts, stills=True).frames
         named = {path: {video_of.get(n, n) for n in names} for path, names in places.items()}
         return {path: names for path, names in named.items() if names.isdisjoint(neighbours)}
 
 
-def _own_folder(video: OwnVideo) -> Path:
+def _get_video_path(video: OwnVideo) -> Path:
     """Return the file or folder of a video, not that of its frames, such as `clip/RGB`."""
-    return video.place.parent if folders.kind_of(video.place) == "img" else video.place
+    return video.place.parent if folders.guess_kind(video.place) == "img" else video.place
 
 
 def beside(video: Path) -> list[Path]:
@@ -117,22 +124,29 @@ def beside(video: Path) -> list[Path]:
     These are folders or files called `masks` or similar, and the folders of the frames, in which
     labelling tools save their files.
     """
-    endings = {*drawn_masks.LABELS, *drawn_masks.ARRAYS, *images.VIDEO_SUFFIXES, ".zip"}
-    named, exports = [], []
+    suffixes = {
+        *annotation_masks.LABEL_SUFFIXES,
+        *annotation_masks.ARRAY_SUFFIXES,
+        *images.VIDEO_SUFFIXES,
+        ".zip",
+    }
+    named = []
+    exports = []
     for level, folder in enumerate((video, *video.parents[:2])):
         inside = sorted(entries(folder))
         named += [
             path
             for path in inside
             if folders.KIND_OF.get(path.stem.lower()) == "gt"
-            and (path.suffix.lower() in endings or (not path.suffix and is_folder(path)))
+            and (path.suffix.lower() in suffixes or (not path.suffix and is_folder(path)))
         ]
-        if level < 2 and any(path.suffix.lower() in drawn_masks.LABELS for path in inside):
+        has_export = any(path.suffix.lower() in annotation_masks.LABEL_SUFFIXES for path in inside)
+        if level < 2 and has_export:
             exports.append(folder)
     return [*named, *exports]
 
 
-def _of_video(places: Mapping[Path, set[str]], name: str, belongs: bool) -> Path | None:
+def _choose_mask_folder(places: Mapping[Path, set[str]], name: str, belongs: bool) -> Path | None:
     """Return the folder with the masks of the video `name`, the one whose path has its name.
 
     If all masks in these `places` belong to the video, it may also have another name. Raises
@@ -149,12 +163,12 @@ def _of_video(places: Mapping[Path, set[str]], name: str, belongs: bool) -> Path
     return None
 
 
-def matched(video: OwnVideo, names: Sequence[str], masks: Sequence[Path]) -> OwnVideo:
+def match_masks(video: OwnVideo, names: Sequence[str], masks: Sequence[Path]) -> OwnVideo:
     """Return `video` with `masks` matched to its frames by `names`, and a note on assumptions.
 
     Raises DataError for masks without a frame, and if it is not certain which frame they show.
     """
-    numbered, notes = by_position(video, names, masks)
+    numbered, notes = match_by_position(video, names, masks)
     matches = numbered or frame_names.beside(names, masks)
     if matches.extra:
         raise DataError(
@@ -181,35 +195,37 @@ def matched(video: OwnVideo, names: Sequence[str], masks: Sequence[Path]) -> Own
     return replace(video, frames=frames, unmatched=(), note=note)
 
 
-def by_position(
+def match_by_position(
     video: OwnVideo, names: Sequence[str], masks: Sequence[Path]
-) -> tuple[frame_names.Beside[Path] | None, list[str]]:
+) -> tuple[frame_names.FileMatch[Path] | None, list[str]]:
     """Match masks that labelling tools number by position or task, not by the names of frames."""
     stems = {mask.stem for mask in masks}
     # probably by CVAT, for a video whose frames had no names
     is_cvat = bool(stems) and not stems & set(names)
     is_cvat = is_cvat and all(
-        _CVAT.fullmatch(mask.stem)
-        and (mask.parent.name == CLASSES or drawn_masks.FOLDER in mask.parts)
+        _CVAT_FRAME.fullmatch(mask.stem)
+        and (mask.parent.name == VOC_CLASS_FOLDER or annotation_masks.FOLDER in mask.parts)
         for mask in masks
     )
     notes: list[str] = []
-    if tasks := {m: task for m in masks if (task := drawn_masks.TASK.fullmatch(m.stem))}:
-        places, notes = _place_tasks(video, names, tasks)
-        masks = [mask for mask in masks if mask in places or mask not in tasks]
+    if tasks := {
+        m: task for m in masks if (task := annotation_masks.LABEL_STUDIO_NAME.fullmatch(m.stem))
+    }:
+        positions, notes = _place_tasks(video, names, tasks)
+        masks = [mask for mask in masks if mask in positions or mask not in tasks]
     elif stems and all(map(_CVAT_POSITION.fullmatch, stems)):
-        places = _place_cvat_frames(names, masks)
+        positions = _place_cvat_frames(names, masks)
     elif is_cvat or all(map(_POSITION.fullmatch, stems)):
-        places = {mask: int(mask.stem[-6:]) for mask in masks}
+        positions = {mask: int(mask.stem[-6:]) for mask in masks}
         notes = ["frame_000000 of CVAT is taken as the first frame"] if is_cvat else []
     else:
         return None, []
     files: dict[str, tuple[Path, ...]] = {}
-    for mask, place in sorted(places.items()):
-        if place < len(names):
-            files[names[place]] = (*files.get(names[place], ()), mask)
-    extra = tuple(mask for mask in masks if places.get(mask, len(names)) >= len(names))
-    return frame_names.Beside(files, extra, 0), notes
+    for mask, position in sorted(positions.items()):
+        if position < len(names):
+            files[names[position]] = (*files.get(names[position], ()), mask)
+    extra = tuple(mask for mask in masks if positions.get(mask, len(names)) >= len(names))
+    return frame_names.FileMatch(files, extra, 0), notes
 
 
 def _place_tasks(
@@ -228,11 +244,11 @@ def _place_tasks(
             "names of the frames, and import that file."
         )
     order = {pair: position for position, pair in enumerate(latest.items())}
-    places = {mask: order[pair] for mask, pair in numbers.items() if pair in order}
+    positions = {mask: order[pair] for mask, pair in numbers.items() if pair in order}
     notes = ["the tasks of Label Studio are taken in the order of the frames"]
-    if len(places) < len(tasks):
+    if len(positions) < len(tasks):
         notes.append("of several annotations of a task, the last one is used")
-    return places, notes
+    return positions, notes
 
 
 def _place_cvat_frames(names: Sequence[str], masks: Sequence[Path]) -> dict[Path, int]:
@@ -240,9 +256,11 @@ def _place_cvat_frames(names: Sequence[str], masks: Sequence[Path]) -> dict[Path
 
     A task with a start frame or a step exports only its own frames, named by these numbers.
     """
-    places = {mask: int(mask.stem.removeprefix("cvat-")) for mask in masks}
-    numbers = [int(match[1]) for name in names if (match := _CVAT.fullmatch(name))]
+    positions = {mask: int(mask.stem.removeprefix("cvat-")) for mask in masks}
+    numbers = [int(match[1]) for name in names if (match := _CVAT_FRAME.fullmatch(name))]
     if len(numbers) < len(names) or numbers == list(range(1, len(names) + 1)):  # as from FFmpeg
-        return places
+        return positions
     position_of = {number: position for position, number in enumerate(numbers)}
-    return {mask: position_of[number] for mask, number in places.items() if number in position_of}
+    return {
+        mask: position_of[number] for mask, number in positions.items() if number in position_of
+    }

@@ -18,9 +18,9 @@ from vsodpipe.synthetic.layers import WIDTH
 IMAGES_PER_CLIP = 6
 """Images from which a clip takes its moving object and its distractors."""
 ARTICULATED_SHARE = 0.15
-"""Share of the clips in which the object stays in place and only a part of it moves."""
+"""Fraction of the clips in which the object stays in place and only a part of it moves."""
 CLOSE_UP_SHARE = 0.15
-"""Share of the clips with an object as large as in its image; in videos, most are smaller."""
+"""Fraction of the clips with an object as large as in its image; in videos, most are smaller."""
 MAX_SIDE = 2 * WIDTH
 """Longer side in pixels to which larger images are reduced."""
 
@@ -73,10 +73,10 @@ def render_clip(
 
 @lru_cache(maxsize=512)
 def _load_object(
-    image_file: Path, mask_file: Path, reading: masks.Reading
+    image_file: Path, mask_file: Path, encoding: masks.Reading
 ) -> photographs.Photo | None:
     image = read_image(image_file)
-    mask = masks.read_soft(mask_file, reading)
+    mask = masks.read_soft(mask_file, encoding)
     check_size(mask_file, mask.shape, image.shape[:2], "like its image", "Replace the mask.")
     scale = MAX_SIDE / max(mask.shape)
     if scale < 1:
