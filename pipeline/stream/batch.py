@@ -42,7 +42,7 @@ class Pick(NamedTuple):
     frames: tuple[int, ...]
     valid: tuple[bool, ...]
     references: tuple[int, ...]
-    draw: Draw
+    rng: Draw
     """Random numbers for the augmentation."""
 
 
@@ -105,7 +105,7 @@ class Samples:
         self._buffers = Buffers()
         self._pin = torch.cuda.is_available()  # a slow call, so only once
 
-    def batch(self, picks: list[Pick], size: tuple[int, int] | None = None) -> Sample:
+    def build(self, picks: list[Pick], size: tuple[int, int] | None = None) -> Sample:
         """Return the samples as one batch: tensors (B, ...), and lists of keys and sizes.
 
         `size` (H, W) replaces that of the recipe. Images are channels-last in memory. Raises
@@ -193,7 +193,7 @@ class Samples:
         count = 1 if frames is pick.frames else len(frames)
         drawn = [transforms.NOTHING]
         if self._changes:
-            drawn = [transforms.draw(self._augment, pick.draw()) for _ in range(count)]
+            drawn = [transforms.draw(self._augment, pick.rng()) for _ in range(count)]
         step = frames[1] - frames[0] if frames is pick.frames and len(frames) > 1 else 1
         return _Chosen(place, self._videos[pick.reader][pick.video], frames, drawn, step)
 

@@ -10,12 +10,11 @@ Shapes: B samples of a batch, T frames of a clip, H W rows and columns.
 """
 
 import hashlib
-import logging
 import operator
 from collections.abc import Container, Iterable, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
-from typing import Any, Literal, NamedTuple, Self
+from typing import Any, Literal, Self
 
 import numpy as np
 import torch
@@ -23,36 +22,27 @@ from numpy.typing import NDArray
 from torch.utils.data import Dataset
 
 from vsodpipe import models
-from vsodpipe.errors import DataError, UsageError, check_whole, counted, few, unknown
-from vsodpipe.models.recipe import Data, Stage, is_size, override
+from vsodpipe.errors import unknown
+from vsodpipe.models.recipe import Data, Stage, override
 from vsodpipe.store.reader import Store
+from vsodpipe.stream import arguments, selection, sources
 from vsodpipe.stream import order as stream_order
-from vsodpipe.stream import sampling, selection, sources
-from vsodpipe.stream.batch import Pick, Samples
+from vsodpipe.stream.batch import Samples
 from vsodpipe.stream.collate import Batch, BatchSample, Fields, samples_of
-from vsodpipe.stream.prefetch import ShardWindow, is_remote
+from vsodpipe.stream.prefetch import create_shard_window
 from vsodpipe.stream.random_state import keep_random_state
-from vsodpipe.stream.readers import Reader, is_zero, list_cuts, usable
+from vsodpipe.stream.readers import Reader, is_zero
+from vsodpipe.stream.sample_table import SampleTable, Visit
 from vsodpipe.stream.sources import Place
 from vsodpipe.stream.user_transform import Transform, TransformRunner
 
-log = logging.getLogger(__name__)
-
-
-class Visit(NamedTuple):
-    """One use of a sample in an epoch."""
-
-    anchor: int
-    """Row of `VideoDataset.anchors`."""
-    seed: tuple[int, ...]
-    """Seed of its random numbers: (seed, epoch, position in the epoch)."""
-
 
 class SampleIndex(int):
-    """An index with what a VideoLoader knows of it, which so passes through a `__getitem__`."""
+    """An index from a VideoLoader. Being an int, it passes through a subclass's `__getitem__`."""
 
     visit: Visit
     read_ahead: list[Batch] | None = None
+    """The sample, if a thread has read it already."""
 
 
 class VideoDataset(Dataset[dict[str, Any]]):
@@ -122,25 +112,16 @@ class VideoDataset(Dataset[dict[str, Any]]):
         compose_flow: bool | None = None,
         weighted: bool = True,
     ) -> None:
-        check_whole("frames_per_clip", 1 if frames_per_clip is None else frames_per_clip, 1)
-        check_whole("step_between_clips", step_between_clips, 1)
-        check_whole("frame_step", frame_step, 1)
-        if size is not None and not is_size(size):
-            raise UsageError(f"size: expected (height, width) in pixels, got {size!r}.")
-        if transform is not None and not callable(transform):
-            raise UsageError(f"transform: expected a function, got {transform!r}.")
-        if not isinstance(flow, str) or flow not in selection.FORMS:
-            raise UsageError(f"flow: expected 'picture' or 'vectors', got {flow!r}.")
-        if not isinstance(dtype, torch.dtype) or dtype not in (torch.float32, torch.uint8):
-            raise UsageError(f"dtype: expected torch.float32 or torch.uint8, got {dtype}.")
-        check_flag("turn_flow", False if turn_flow is None else turn_flow)
-        check_flag("compose_flow", False if compose_flow is None else compose_flow)
-        check_flag("weighted", weighted)
+        arguments.check_clips(frames_per_clip, step_between_clips, frame_step)
+        arguments.check_output(size, transform, flow, dtype)
+        arguments.check_flag("turn_flow", False if turn_flow is None else turn_flow)
+        arguments.check_flag("compose_flow", False if compose_flow is None else compose_flow)
+        arguments.check_flag("weighted", weighted)
         readers = sources.open_readers(source, split)
         chosen_keys = selection.choose_keys(readers, keys, flow)
         sources.check_current(readers, with_flow="flow" in chosen_keys)
         if "flow" in chosen_keys and flow == "picture" and (frames_per_clip or 1) > 1:
-            _check_flow_images(frame_step, compose_flow)
+            arguments.check_flow_images(frame_step, compose_flow)
         names = [reader.dataset for reader in readers]
         is_cached = any(isinstance(reader, Store) and reader.cache_bytes for reader in readers)
         data = Data(
@@ -165,7 +146,7 @@ class VideoDataset(Dataset[dict[str, Any]]):
         self.transform = transform
         self._size = None if size is None else (size[0], size[1])
         self._compose_flow = compose_flow is None or bool(compose_flow)
-        self._warn_of_unused_videos()
+        self._table.warn_of_unused_videos()
 
     @classmethod
     def from_recipe(
@@ -178,7 +159,7 @@ class VideoDataset(Dataset[dict[str, Any]]):
         settings: Sequence[str] = (),
         videos: Sequence[str] | None = None,
     ) -> Self:
-        """Return the samples of `source` as `vsodpipe train` draws them for a network.
+        """Return the samples of `source` as `vsodpipe train` loads them for a network.
 
         Size, clips, references, augmentation, normalisation and the weights of datasets are those
         of the recipe. A VideoLoader with `shuffle=True` and the recipe's seed and batch size gives
@@ -195,9 +176,9 @@ class VideoDataset(Dataset[dict[str, Any]]):
         stages = models.stages(model)
         if stage is not None and stage not in stages:
             raise unknown("stage", stage, stages)
-        chosen = override(stages[stage or next(iter(stages))], settings)
-        chosen = replace(chosen, data=replace(chosen.data, features=False))
-        data = chosen.data
+        recipe = override(stages[stage or next(iter(stages))], settings)
+        recipe = replace(recipe, data=replace(recipe.data, features=False))
+        data = recipe.data
         readers = sources.open_readers(source, split)
         for reader in readers:
             needed = [key for key in selection.KEYS if key in data.inputs or key == "img"]
@@ -206,8 +187,8 @@ class VideoDataset(Dataset[dict[str, Any]]):
         sources.check_current(readers, with_flow=True)
         dataset = cls.__new__(cls)
         held_out = selection.exclude_videos(readers, videos)
-        dataset._set_up(readers, chosen, sources.read_weights(readers), held_out)
-        dataset._warn_of_unused_videos()
+        dataset._set_up(readers, recipe, sources.read_weights(readers), held_out)
+        dataset._table.warn_of_unused_videos()
         return dataset
 
     def _set_up(
@@ -220,10 +201,7 @@ class VideoDataset(Dataset[dict[str, Any]]):
         frame_step: int | None = None,
         turn_flow: bool | None = None,
     ) -> None:
-        """Find the samples of `readers`, without the (dataset, video) in `held_out`.
-
-        With a `frame_step`, clips start at their anchor; without, they are drawn as in training.
-        """
+        """Initialise the dataset, for all constructors. See `SampleTable` for the arguments."""
         data = stage.data
         self.readers = tuple(readers)
         self.keys = tuple(dict.fromkeys((*data.inputs, *(("gt",) if data.labels else ()))))
@@ -231,74 +209,21 @@ class VideoDataset(Dataset[dict[str, Any]]):
         self.transform = None
         self.dtype = torch.uint8 if data.uint8 else torch.float32
         self._stage = stage
-        self._frame_step = frame_step
         self._size = (data.size[0], data.size[1])
         self._compose_flow = True
-        self._held_out = held_out
-        self._valid = [usable(reader, data.labels) for reader in readers]
-        self._cuts = [list_cuts(reader) for reader in readers]
-        self.videos = [
-            f"{reader.dataset}/{video}"
-            for reader in readers
-            for video in reader.videos
-            if (reader.dataset, video) not in held_out
-        ]
+        self._table = SampleTable(readers, data, held_out, frame_step)
+        self.videos = self._table.videos
         """Names of the videos, as DATASET/VIDEO."""
-        rows = [self._find_anchors(number) for number in range(len(readers))]
-        self.anchors: NDArray[np.int64] = np.array(sum(rows, []), np.int64).reshape(-1, 3)
+        self.anchors: NDArray[np.int64] = self._table.anchors
         """(reader, video, frame) of each sample."""
-        if not len(self.anchors):
-            raise self._explain_no_samples()
-        self._counts = [len(part) for part in rows]
         names = [reader.dataset for reader in readers]
-        factors = weights or [1.0] * len(readers)
-        self._weights = stream_order.balanced(names, self._counts, factors, data.balanced)
-        self._length = stream_order.length(self._counts, self._weights)
-        window = stream_order.REMOTE_WINDOW if any(map(is_remote, readers)) else 0
-        window = window if data.window is None else data.window
-        self.shard_window = ShardWindow(readers, self.anchors, data, window) if window else None
+        weights = weights or [1.0] * len(readers)
+        self._weights = stream_order.balanced(names, self._table.counts, weights, data.balanced)
+        self._length = stream_order.length(self._table.counts, self._weights)
+        self.shard_window = create_shard_window(readers, self.anchors, data)
         """The shards that are shuffled together; None if all samples are."""
-        if self.shard_window is not None:
-            self.shard_window.warn_of_small_cache()
-        self._makers: dict[bool, Samples] = {}
+        self._builders: dict[bool, Samples] = {}
         self._runner = TransformRunner(clips=data.sample != "frame", turn_flow=turn_flow)
-
-    def _find_anchors(self, number: int) -> list[tuple[int, int, int]]:
-        """Return (reader, video, first frame or anchor) of each sample of a dataset."""
-        data = self._stage.data
-        reader = self.readers[number]
-        candidates = self._valid[number]
-        if self._frame_step is not None and not any(map(any, candidates)):  # unlabelled data
-            candidates = usable(reader, labels=False)
-        stride = data.anchor_stride.get(reader.dataset, 1)
-        anchors = []
-        for video, (name, frames) in enumerate(zip(reader.videos, candidates, strict=True)):
-            if (reader.dataset, name) in self._held_out:
-                continue
-            if data.sample == "group":
-                starts = sampling.group_starts(frames, data.clip, self._cuts[number][video])[
-                    ::stride
-                ]
-            else:
-                starts = sampling.anchors(frames, stride)
-            anchors += [(number, video, frame) for frame in starts]
-        return anchors
-
-    def _explain_no_samples(self) -> DataError:
-        if self._frame_step is None:
-            names = ", ".join(reader.dataset for reader in self.readers)
-            return DataError(f"{names}: no frame has ground truth to train on.")
-        return DataError(f"{few(self.videos)}: no frame has a mask. {_READ_WITHOUT_MASKS}")
-
-    def _warn_of_unused_videos(self) -> None:
-        names = [
-            [f"{reader.dataset}/{video}" for video in reader.videos] for reader in self.readers
-        ]
-        used = {names[number][video] for number, video, _ in self.anchors.tolist()}
-        if unused := [video for video in self.videos if video not in used]:
-            remedy = "" if self._frame_step is None else f" {_READ_WITHOUT_MASKS}"
-            videos = f"{counted(len(unused), 'video')} without masks"
-            log.warning(f"no samples from {videos}: {few(unused)}.{remedy}")
 
     def __len__(self) -> int:
         """Return the number of samples per epoch."""
@@ -321,16 +246,16 @@ class VideoDataset(Dataset[dict[str, Any]]):
         return [Fields(sample) if type(sample) is dict else sample for sample in samples]
 
     def overrides(self, method: str) -> bool:
-        """Return whether a subclass has its own version of a method."""
+        """Return whether a subclass has its own version of `method`."""
         return getattr(type(self), method) is not getattr(VideoDataset, method)
 
     def read(self, indices: Sequence[int]) -> list[Batch]:
-        """Return samples before the transform, as one batch, or one per sample if sizes differ.
+        """Return the samples at `indices` before the transform.
 
-        May be called by several threads.
+        They are one batch, or one batch each if their sizes differ. This method is thread-safe.
         """
         visits = [self._resolve_index(index) for index in indices]
-        sizes = [self._size or self._read_size(visit.anchor) for visit in visits]
+        sizes = [self._size or self._table.read_size(visit.anchor) for visit in visits]
         if len(set(sizes)) == 1:
             return [self._read_batch(visits, sizes[0])]
         return [self._read_batch([visit], size) for visit, size in zip(visits, sizes, strict=True)]
@@ -338,10 +263,10 @@ class VideoDataset(Dataset[dict[str, Any]]):
     def finish(
         self, batches: Sequence[Batch], seeds: Iterable[Sequence[int]] | None = None
     ) -> list[BatchSample]:
-        """Apply the transform to the result of `read`, and return the samples.
+        """Apply the transform to `batches`, the result of `read`, and return the samples.
 
-        `seeds` (one per sample) make transforms reproducible that draw from the global generators
-        of torch, numpy or Python.
+        `seeds` has one seed per sample for the global generators of torch, numpy and Python. This
+        makes random transforms reproducible.
         """
         if self.transform is not None:
             remaining = None if seeds is None else iter(seeds)
@@ -353,19 +278,19 @@ class VideoDataset(Dataset[dict[str, Any]]):
     def digest(self) -> str:
         """Return a hash of the frames in all samples, and of what else decides their order."""
         data = self._stage.data
-        about: tuple[Any, ...] = (
+        description: tuple[Any, ...] = (
             self.videos,
             None if data.sample == "frame" else data.clip,
-            self._frame_step,
+            self._table.frame_step,
         )
         if self.shard_window is not None or any(weight != 1 for weight in self._weights):
-            about += (self._weights, self.shard_window and self.shard_window.size)
-        return hashlib.sha256(repr(about).encode() + self.anchors.tobytes()).hexdigest()[:16]
+            description += (self._weights, self.shard_window and self.shard_window.size)
+        return hashlib.sha256(repr(description).encode() + self.anchors.tobytes()).hexdigest()[:16]
 
     def plan_epoch(self, seed: int, epoch: int, *, shuffle: bool = True) -> stream_order.EpochPlan:
-        """Return the indices of an epoch in order, and their rows of `anchors`."""
+        """Return the indices of `epoch` in the order that `seed` gives, and their `anchors`."""
         return stream_order.plan_epoch(
-            self._counts,
+            self._table.counts,
             self._weights,
             seed,
             epoch,
@@ -375,16 +300,16 @@ class VideoDataset(Dataset[dict[str, Any]]):
         )
 
     def _resolve_index(self, index: int) -> Visit:
-        """Return the sample of an index; what is random comes from torch's global generator."""
+        """Return the sample of an index. A plain index is seeded from torch's global generator."""
         if isinstance(index, SampleIndex):
             return index.visit
         index = operator.index(index)
         if not -self._length <= index < self._length:
             raise IndexError(f"sample {index} of {self._length}")
         anchor = stream_order.find_sample(
-            self._counts, self._weights, index % self._length, lambda: float(torch.rand(()))
+            self._table.counts, self._weights, index % self._length, lambda: float(torch.rand(()))
         )
-        is_random = self._frame_step is None
+        is_random = self._table.frame_step is None
         return Visit(anchor, (int(torch.randint(2**62, ())) if is_random else 0,))
 
     def _read_batch(self, visits: Sequence[Visit], size: tuple[int, int]) -> Batch:
@@ -403,74 +328,16 @@ class VideoDataset(Dataset[dict[str, Any]]):
         }
 
     def _make_batch(self, visits: Sequence[Visit], size: tuple[int, int] | None = None) -> Batch:
-        """Return the samples as one batch; see `Samples.batch`."""
+        """Return the samples as one batch; see `Samples.build`."""
         uint8 = self.transform is not None or self.dtype == torch.uint8
-        if uint8 not in self._makers:
+        if uint8 not in self._builders:
             stage = self._stage
-            self._makers[uint8] = Samples(
+            self._builders[uint8] = Samples(
                 self.readers,
                 replace(stage.data, uint8=uint8),
                 stage.augment,
                 tell_flips=stage.relabel_from is not None,
                 compose_flow=self._compose_flow,
             )
-        return self._makers[uint8].batch([self._pick_frames(visit) for visit in visits], size)
-
-    def _read_size(self, anchor: int) -> tuple[int, int]:
-        """Return the (height, width) of a sample as stored."""
-        number, video, _ = self.anchors[anchor].tolist()
-        reader = self.readers[number]
-        if isinstance(reader, Store):
-            return reader.stored_size(int(reader.offsets[video]))
-        return reader.size(video)
-
-    def _pick_frames(self, visit: Visit) -> Pick:
-        data = self._stage.data
-        draw = sampling.Draw(*visit.seed)
-        number, video, frame = self.anchors[visit.anchor].tolist()
-        valid = self._valid[number][video]
-        shot = range(len(valid))
-        if cuts := self._cuts[number][video]:  # a shot is sampled as if it were the whole video
-            shot = sampling.find_shot(cuts, frame, len(valid))
-            valid = valid[shot.start : shot.stop]
-        anchor = frame - shot.start
-        if self._frame_step is not None:
-            clip = sampling.clip(valid, anchor, data.clip, self._frame_step)
-            frame = shot[clip.frames[0]]
-        elif data.sample == "group":
-            clip = sampling.clip(valid, anchor, data.clip, 1)
-        else:
-            steps = data.frame_steps.get(self.readers[number].dataset, (1,))
-            clip = sampling.training_clip(valid, anchor, data.clip, steps, draw)
-        references: tuple[int, ...] = ()
-        if data.references:
-            # a separate generator, so that references do not affect the augmentation
-            generator = np.random.default_rng([*visit.seed, 1])
-            references = sampling.random_references(len(valid), data.references, generator)
-        frames, references = (tuple(shot[n] for n in part) for part in (clip.frames, references))
-        return Pick(number, video, frame, frames, clip.valid, references, draw)
-
-
-_READ_WITHOUT_MASKS = (
-    'To read frames without masks, pass keys without gt, such as keys=("img", "flow").'
-)
-
-
-def check_flag(name: str, value: object) -> None:
-    """Raise UsageError unless `value` is True or False."""
-    if not isinstance(value, (bool, np.bool_)):
-        raise UsageError(f"{name}: expected True or False, got {value!r}.")
-
-
-def _check_flow_images(frame_step: int, compose_flow: bool | None) -> None:
-    """Say that flow images do not fit a clip that skips frames."""
-    if frame_step == 1:
-        return
-    if compose_flow:
-        raise UsageError("compose_flow: flow images cannot be composed. Use flow='vectors'.")
-    if compose_flow is None:
-        log.warning(
-            f"frame_step={frame_step}: flow images show the motion to the next frame of the video, "
-            "not of the clip. flow='vectors' fits the clip; compose_flow=False keeps the images "
-            "without this warning."
-        )
+        picks = [self._table.pick_frames(visit) for visit in visits]
+        return self._builders[uint8].build(picks, size)

@@ -21,8 +21,9 @@ from vsodpipe.models.recipe import Stage
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import buffers
 from vsodpipe.stream import order as stream_order
-from vsodpipe.stream.dataset import VideoDataset, Visit
+from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.stream.readers import Reader, Sample, is_zero
+from vsodpipe.stream.sample_table import Visit
 
 Item = tuple[int, int, int]
 """(epoch, position in its order, number of the sample)."""
@@ -125,7 +126,7 @@ class Clips(VideoDataset):
         return {key: value[0] for key, value in self.batch([item]).items()}
 
     def batch(self, items: Sequence[Item]) -> Sample:
-        """Return the samples of `items` as one batch; see `Samples.batch`."""
+        """Return the samples of `items` as one batch; see `Samples.build`."""
         seed = self._stage.seed
         visits = [Visit(anchor, (seed, epoch, position)) for epoch, position, anchor in items]
         return self._make_batch(visits)

@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 from vsodpipe.errors import DataError
 from vsodpipe.models.recipe import Data
 from vsodpipe.store.reader import Store
+from vsodpipe.stream.order import REMOTE_WINDOW
 from vsodpipe.stream.readers import Reader, array_of
 
 log = logging.getLogger(__name__)
@@ -99,3 +100,20 @@ class ShardWindow:
             keys &= set(store.arrays)
             with suppress(DataError):
                 store.prefetch([int(store.offsets[video]) + frame], sorted(keys))
+
+
+def create_shard_window(
+    readers: Sequence[Reader], anchors: NDArray[np.int64], data: Data
+) -> ShardWindow | None:
+    """Return the window of the recipe's `data`, or None if all samples are shuffled together.
+
+    By default, only remote stores get a window.
+    """
+    size = data.window
+    if size is None:
+        size = REMOTE_WINDOW if any(map(is_remote, readers)) else 0
+    if not size:
+        return None
+    window = ShardWindow(readers, anchors, data, size)
+    window.warn_of_small_cache()
+    return window

@@ -12,9 +12,11 @@ from torch.utils.data import default_collate
 from vsodpipe.errors import DataError, UsageError, check_whole
 from vsodpipe.stream import buffers
 from vsodpipe.stream import order as stream_order
+from vsodpipe.stream.arguments import check_flag
 from vsodpipe.stream.collate import Batch, Fields
-from vsodpipe.stream.dataset import SampleIndex, VideoDataset, Visit, check_flag
+from vsodpipe.stream.dataset import SampleIndex, VideoDataset
 from vsodpipe.stream.random_state import keep_random_state, seed_generators
+from vsodpipe.stream.sample_table import Visit
 
 log = logging.getLogger(__name__)
 

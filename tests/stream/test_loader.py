@@ -19,8 +19,8 @@ from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stream import augmentation, loader, transforms
 from vsodpipe.stream import buffers as stream_buffers
-from vsodpipe.stream.dataset import Visit
 from vsodpipe.stream.readers import load_clip
+from vsodpipe.stream.sample_table import Visit
 from vsodpipe.train import data as train_data
 from vsodpipe.train.distributed import Distributed
 
@@ -99,7 +99,7 @@ def test_samples_equal_the_separate_steps() -> None:
         batch = found.batch(items)
         for number, (epoch, position, anchor) in enumerate(items):
             reader, video, _ = found.anchors[anchor]
-            pick = found._pick_frames(Visit(anchor, (stage.seed, epoch, position)))
+            pick = found._table.pick_frames(Visit(anchor, (stage.seed, epoch, position)))
             clip = load_clip(READERS[reader], int(video), pick.frames, ("img", "flow", "gt"))
             change = transforms.draw(stage.augment, pick.draw())
             clip = augmentation.augment(clip, change, (12, 16))

@@ -19,8 +19,8 @@ from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import augmentation, loader, readers, transforms
-from vsodpipe.stream.dataset import Visit
 from vsodpipe.stream.readers import load_clip
+from vsodpipe.stream.sample_table import Visit
 
 Size = tuple[int, int]
 STAGE = Stage(
@@ -83,7 +83,7 @@ def test_a_batch_equals_the_separate_steps(
     for items in found.batches(0, 0):
         batch = found.batch(items)
         for number, item in enumerate(items):
-            pick = found._pick_frames(Visit(item[2], (stage.seed, *item[:2])))
+            pick = found._table.pick_frames(Visit(item[2], (stage.seed, *item[:2])))
             frames, *references = (
                 load_clip(reader, pick.video, part, keys, flow)
                 for part, keys in (
@@ -149,7 +149,7 @@ def test_memory_is_kept_for_whole_batches_only(source: Source) -> None:
         for number in range(1, 6):
             kept = found.batch([(0, 0, n) for n in range(number)])
             del kept
-        shapes = {shape[:1] + shape[2:4] for shape, _ in found._makers[True]._buffers._held}
+        shapes = {shape[:1] + shape[2:4] for shape, _ in found._builders[True]._buffers._held}
         assert shapes == {(number, *size) for number in range(1, 6)}, (
             "expected memory for whole batches only"
         )

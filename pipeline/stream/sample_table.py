@@ -1,0 +1,152 @@
+"""Which samples a dataset has, and which frames each of them takes."""
+
+import logging
+from collections.abc import Container, Sequence
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe.errors import DataError, counted, few
+from vsodpipe.models.recipe import Data
+from vsodpipe.store.reader import Store
+from vsodpipe.stream import sampling
+from vsodpipe.stream.batch import Pick
+from vsodpipe.stream.readers import Reader, list_cuts, usable
+
+log = logging.getLogger(__name__)
+
+_READ_WITHOUT_MASKS = (
+    'To read frames without masks, pass keys without gt, such as keys=("img", "flow").'
+)
+
+
+class Visit(NamedTuple):
+    """One use of a sample in an epoch."""
+
+    anchor: int
+    """Row of `SampleTable.anchors`."""
+    seed: tuple[int, ...]
+    """Seed of its random numbers: (seed, epoch, position in the epoch)."""
+
+
+class SampleTable:
+    """The samples of several datasets. Each is identified by one frame, its anchor.
+
+    Args:
+        readers: The datasets.
+        data: The recipe's settings for clips and references.
+        held_out: (dataset, video) of the videos that give no samples.
+        frame_step: Distance between the frames of a clip, which then starts at its anchor. With
+            None, clips are sampled at random around their anchor, as in training.
+
+    Raises DataError if there is no sample.
+    """
+
+    def __init__(
+        self,
+        readers: Sequence[Reader],
+        data: Data,
+        held_out: Container[tuple[str, str]],
+        frame_step: int | None,
+    ) -> None:
+        self.frame_step = frame_step
+        self._readers = readers
+        self._data = data
+        self._held_out = held_out
+        self._valid = [usable(reader, data.labels) for reader in readers]
+        self._cuts = [list_cuts(reader) for reader in readers]
+        self.videos = [
+            f"{reader.dataset}/{video}"
+            for reader in readers
+            for video in reader.videos
+            if (reader.dataset, video) not in held_out
+        ]
+        """Names of the videos, as DATASET/VIDEO."""
+        rows = [self._find_anchors(number) for number in range(len(readers))]
+        self.counts = [len(part) for part in rows]
+        """Number of samples of each dataset."""
+        self.anchors: NDArray[np.int64] = np.array(sum(rows, []), np.int64).reshape(-1, 3)
+        """(reader, video, frame) of each sample."""
+        if not len(self.anchors):
+            raise self._explain_no_samples()
+
+    def pick_frames(self, visit: Visit) -> Pick:
+        """Return the clip and the reference frames of a sample, all from the anchor's shot."""
+        data = self._data
+        draw = sampling.Draw(*visit.seed)
+        number, video, frame = self.anchors[visit.anchor].tolist()
+        valid = self._valid[number][video]
+        shot = range(len(valid))
+        if cuts := self._cuts[number][video]:  # a shot is sampled as if it were the whole video
+            shot = sampling.find_shot(cuts, frame, len(valid))
+            valid = valid[shot.start : shot.stop]
+        anchor = frame - shot.start
+        if self.frame_step is not None:
+            clip = sampling.clip(valid, anchor, data.clip, self.frame_step)
+            frame = shot[clip.frames[0]]
+        elif data.sample == "group":
+            clip = sampling.clip(valid, anchor, data.clip, 1)
+        else:
+            steps = data.frame_steps.get(self._readers[number].dataset, (1,))
+            clip = sampling.training_clip(valid, anchor, data.clip, steps, draw)
+        references: tuple[int, ...] = ()
+        if data.references:
+            # a separate generator, so that references do not affect the augmentation
+            generator = np.random.default_rng([*visit.seed, 1])
+            references = sampling.random_references(len(valid), data.references, generator)
+        return Pick(
+            reader=number,
+            video=video,
+            anchor=frame,
+            frames=tuple(shot[index] for index in clip.frames),
+            valid=clip.valid,
+            references=tuple(shot[index] for index in references),
+            rng=draw,
+        )
+
+    def read_size(self, anchor: int) -> tuple[int, int]:
+        """Return the (height, width) of a sample as stored."""
+        number, video, _ = self.anchors[anchor].tolist()
+        reader = self._readers[number]
+        if isinstance(reader, Store):
+            return reader.stored_size(int(reader.offsets[video]))
+        return reader.size(video)
+
+    def warn_of_unused_videos(self) -> None:
+        """Warn if videos give no samples because they have no masks."""
+        names = [
+            [f"{reader.dataset}/{video}" for video in reader.videos] for reader in self._readers
+        ]
+        used = {names[number][video] for number, video, _ in self.anchors.tolist()}
+        unused = [video for video in self.videos if video not in used]
+        if unused:
+            remedy = "" if self.frame_step is None else f" {_READ_WITHOUT_MASKS}"
+            videos = f"{counted(len(unused), 'video')} without masks"
+            log.warning(f"no samples from {videos}: {few(unused)}.{remedy}")
+
+    def _find_anchors(self, number: int) -> list[tuple[int, int, int]]:
+        """Return (reader, video, anchor) of each sample of a dataset."""
+        data = self._data
+        reader = self._readers[number]
+        candidates = self._valid[number]
+        if self.frame_step is not None and not any(map(any, candidates)):  # unlabelled data
+            candidates = usable(reader, labels=False)
+        stride = data.anchor_stride.get(reader.dataset, 1)
+        anchors = []
+        for video, (name, frames) in enumerate(zip(reader.videos, candidates, strict=True)):
+            if (reader.dataset, name) in self._held_out:
+                continue
+            if data.sample == "group":
+                cuts = self._cuts[number][video]
+                starts = sampling.group_starts(frames, data.clip, cuts)[::stride]
+            else:
+                starts = sampling.anchors(frames, stride)
+            anchors += [(number, video, frame) for frame in starts]
+        return anchors
+
+    def _explain_no_samples(self) -> DataError:
+        if self.frame_step is None:
+            names = ", ".join(reader.dataset for reader in self._readers)
+            return DataError(f"{names}: no frame has ground truth to train on.")
+        return DataError(f"{few(self.videos)}: no frame has a mask. {_READ_WITHOUT_MASKS}")
