@@ -17,8 +17,8 @@ from vsodpipe.manifest.schema import Source
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import reader
 from vsodpipe.store import schema as store_schema
-from vsodpipe.store.pack import job as pack_job
 from vsodpipe.store.pack.plan import PackOptions
+from vsodpipe.store.pack.write import Packed, pack
 
 SIZE = (32, 40)
 # unordered frames, one of them twice
@@ -38,12 +38,12 @@ def small_shards(monkeypatch: pytest.MonkeyPatch, frames: int = 4) -> None:
     monkeypatch.setattr(store_schema, "SHARD_BYTES", frames * 3 * SIZE[0] * SIZE[1])
 
 
-def pack_train(source: Source, target: Path | str, **options: Any) -> pack_job.Packed:
+def pack_train(source: Source, target: Path | str, **options: Any) -> Packed:
     """Pack TINY_train."""
     split = options.pop("split", source.split("TINY_train"))
     run = {key: options.pop(key) for key in ("where", "force") if key in options}
     chosen = PackOptions(**{"size": SIZE, **options})
-    return pack_job.pack(split, source.root, target, chosen, Reporter(quiet=True), **run)
+    return pack(split, source.root, target, chosen, Reporter(quiet=True), **run)
 
 
 def add_vectors(root: Path, form: str = "raw") -> None:

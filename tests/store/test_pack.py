@@ -22,9 +22,9 @@ from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.schema import Source
 from vsodpipe.store import reader, zarr_format
-from vsodpipe.store.pack import job as pack_job
 from vsodpipe.store.pack import plan as pack_plan
 from vsodpipe.store.pack import shard as pack_shard
+from vsodpipe.store.pack.estimate import estimate_pack
 from vsodpipe.stream.readers import Files
 
 
@@ -245,7 +245,7 @@ def test_sparse_masks_depth_and_thermal(source: Source, tmp_path: Path) -> None:
 
 
 def test_an_estimate_is_close(source: Source, tmp_path: Path) -> None:
-    found = pack_job.estimate(source.split("TINY_train"), source.root, pack_plan.PackOptions(SIZE))
+    found = estimate_pack(source.split("TINY_train"), source.root, pack_plan.PackOptions(SIZE))
     done = pack_train(source, tmp_path / "t.zarr")
     assert found.frames == done.frames
     assert abs(found.bytes - done.bytes) < 0.05 * done.bytes

@@ -101,7 +101,7 @@ def test_samples_equal_the_separate_steps() -> None:
             reader, video, _ = found.anchors[anchor]
             pick = found._table.pick_frames(Visit(anchor, (stage.seed, epoch, position)))
             clip = load_clip(READERS[reader], int(video), pick.frames, ("img", "flow", "gt"))
-            change = transforms.draw(stage.augment, pick.draw())
+            change = transforms.draw(stage.augment, pick.rng())
             clip = augmentation.augment(clip, change, (12, 16))
             want = transforms.to_float(transforms.resize(clip, (8, 10)), stage.data)
             plain = transforms.resize(clip, (8, 10))["img"].float() / 255

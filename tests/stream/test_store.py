@@ -91,7 +91,7 @@ def test_a_batch_equals_the_separate_steps(
                     *(((frame,), ("img", "flow")) for frame in pick.references),
                 )
             )
-            changes = [transforms.draw(augment, pick.draw()) for _ in range(4)]
+            changes = [transforms.draw(augment, pick.rng()) for _ in range(4)]
             flips += sum(change.flip for change in changes)
             frames, *references = (
                 transforms.resize(

@@ -22,6 +22,9 @@ from vsodpipe.io.files import read_bytes
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.store import schema, shards, zarr_format
 
+NOTES_FOLDER = ".done"
+"""Folder in an unfinished store that holds the note of each finished shard."""
+
 Size = tuple[int, int]
 """(height, width) in pixels."""
 Chunk = tuple[bytes | None, int]
@@ -60,7 +63,7 @@ class ShardTask:
     @property
     def note(self) -> str:
         """Name of the file that marks this shard as finished."""
-        return f".done/{self.group.path or 'all'}-{self.number}.json"
+        return f"{NOTES_FOLDER}/{self.group.path or 'all'}-{self.number}.json"
 
 
 def write(task: ShardTask) -> tuple[int, str, dict[str, Any]]:
