@@ -31,7 +31,7 @@ def check_output(size: object, transform: object, flow: object, dtype: object) -
         raise UsageError(f"size: expected (height, width) in pixels, got {size!r}.")
     if transform is not None and not callable(transform):
         raise UsageError(f"transform: expected a function, got {transform!r}.")
-    if not isinstance(flow, str) or flow not in selection.FORMS:
+    if not isinstance(flow, str) or flow not in selection.FLOW_FORMS:
         raise UsageError(f"flow: expected 'picture' or 'vectors', got {flow!r}.")
     if not isinstance(dtype, torch.dtype) or dtype not in (torch.float32, torch.uint8):
         raise UsageError(f"dtype: expected torch.float32 or torch.uint8, got {dtype}.")

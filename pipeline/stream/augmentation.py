@@ -1,11 +1,11 @@
-"""Augment the clips of a training: crop, flip, rotation and colours.
+"""Training augmentation of clips: crop, flip, rotation and colour jitter.
 
 All frames of a clip get the same change. Flow vectors are flipped and rotated with the frame. Flow
 colours are not adapted to flips and rotations, as in published training code, unless the recipe
 sets `turn_flow`. See `transforms` for the shapes.
 
 The results are those of torchvision's functionals up to rounding. They are computed with OpenCV on
-uint8, frame by frame, so that a frame stays in the processor's cache.
+uint8, frame by frame, so that a frame stays in the CPU cache.
 """
 
 from collections.abc import Sequence
@@ -16,7 +16,7 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from vsodpipe.stream.flow_changes import turn_colours, turn_vectors
+from vsodpipe.stream.flow_changes import rotate_colours, rotate_vectors
 from vsodpipe.stream.transforms import Change, ClipTensors, is_binary, is_vectors
 
 Image = NDArray[Any]
@@ -55,7 +55,7 @@ def augment(
         if is_vectors(value):
             planes = [_warp(plane, change) for plane in cropped.flatten(0, 1).numpy()]
             vectors = torch.from_numpy(np.stack(planes)).view(cropped.shape)
-            result[key] = turn_vectors(vectors, mirrored=change.flip, angle=change.angle)
+            result[key] = rotate_vectors(vectors, mirrored=change.flip, angle=change.angle)
             continue
         images = cropped.permute(0, 2, 3, 1).numpy()
         frames, height, width, channels = images.shape
@@ -64,9 +64,9 @@ def augment(
         nearest = is_binary(key, soft)
         interpolation = cv2.INTER_NEAREST_EXACT if nearest else cv2.INTER_LINEAR
         out = np.empty((frames, height, width, channels), np.uint8)
-        for image, place in zip(images, out, strict=True):
+        for image, target in zip(images, out, strict=True):
             changed = _augment_image(key, image, change, nearest)
-            cv2.resize(changed, (width, height), place, interpolation=interpolation)
+            cv2.resize(changed, (width, height), target, interpolation=interpolation)
         result[key] = torch.from_numpy(out).permute(0, 3, 1, 2)
     return result
 
@@ -81,7 +81,7 @@ def _augment_image(key: str, image: Image, change: Change, nearest: bool) -> Ima
     fill = _WHITE if key == "flow" else _BLACK
     image = _warp(image, change, fill, nearest=nearest)
     if key == "flow" and change.turn_flow:
-        return turn_colours(image, mirrored=change.flip, angle=change.angle)
+        return rotate_colours(image, mirrored=change.flip, angle=change.angle)
     return _adjust_colours(image, change.factors) if key == "img" else image
 
 

@@ -1,4 +1,4 @@
-"""Reusing memory for batches, and making them ahead in threads."""
+"""Reusing memory for batches, and prefetching them in threads."""
 
 import math
 import mmap
@@ -22,6 +22,8 @@ MAX_SHAPES = 16
 """Shapes that are kept for reuse; a batch with references and all inputs has about 12."""
 MAX_ARRAYS = 64
 """Arrays of one shape that are kept for reuse."""
+_HUGE_PAGE_BYTES = 2 * 2**20
+"""Bytes of a huge page."""
 
 
 class Buffers:
@@ -40,33 +42,33 @@ class Buffers:
         return type(self), ()
 
     def take(self, shape: tuple[int, ...], kind: Any, pinned: bool = False) -> NDArray[Any]:
-        """Return an uninitialised array."""
+        """Return an uninitialised array of `shape` and dtype `kind`, page-locked if `pinned`."""
         dtype = np.dtype(kind)
         if pinned:
-            return _memory(shape, dtype, pinned)
+            return _allocate(shape, dtype, pinned)
         with self._lock:
             arrays = self._held.pop((shape, dtype), [])
             self._held[shape, dtype] = arrays  # the most recently used shape comes last
             if len(self._held) > MAX_SHAPES:
                 del self._held[next(iter(self._held))]
             for number in range(len(arrays)):
-                if _references(arrays, number) == _UNUSED:
+                if _count_references(arrays, number) == _UNUSED_REFCOUNT:
                     return arrays[number]
             if len(arrays) >= MAX_ARRAYS:  # the caller keeps its samples
                 del arrays[0]
-            arrays.append(_memory(shape, dtype, pinned))
+            arrays.append(_allocate(shape, dtype, pinned))
             return arrays[-1]
 
 
-def _memory(shape: tuple[int, ...], dtype: np.dtype[Any], pinned: bool) -> NDArray[Any]:
+def _allocate(shape: tuple[int, ...], dtype: np.dtype[Any], pinned: bool) -> NDArray[Any]:
     if pinned:
         like = torch.from_numpy(np.empty(0, dtype))
         return torch.empty(shape, dtype=like.dtype, pin_memory=True).numpy()
     # Page-aligned; numpy's memory begins 16 bytes after a page. Frames in files are page-aligned
     # too, and some processors (AMD Zen 4) copy at half the speed to an address 16 bytes further.
     size = max(1, math.prod(shape) * dtype.itemsize)
-    if size > _HUGE:
-        size = -(-size // _HUGE) * _HUGE
+    if size > _HUGE_PAGE_BYTES:
+        size = -(-size // _HUGE_PAGE_BYTES) * _HUGE_PAGE_BYTES
     if hasattr(mmap, "MAP_PRIVATE"):  # not shared with forked workers
         pages = mmap.mmap(-1, size, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS)
     else:  # Windows
@@ -77,19 +79,17 @@ def _memory(shape: tuple[int, ...], dtype: np.dtype[Any], pinned: bool) -> NDArr
     return np.ndarray(shape, dtype, pages)
 
 
-_HUGE = 2 * 2**20
-"""Bytes of a huge page."""
-
-
-def _references(held: list[NDArray[Any]], number: int) -> int:
+def _count_references(held: list[NDArray[Any]], number: int) -> int:
     return sys.getrefcount(held[number])
 
 
-_UNUSED = _references([np.empty(0)], 0)
+_UNUSED_REFCOUNT = _count_references([np.empty(0)], 0)
 """Reference count of an array that only the list holds; it depends on the Python version."""
 
 
-def in_order(make: Callable[[T], R], items: Iterable[T], threads: int, depth: int) -> Iterator[R]:
+def map_in_order(
+    make: Callable[[T], R], items: Iterable[T], threads: int, depth: int
+) -> Iterator[R]:
     """Yield `make(item)` in the order of `items`, computed by `threads` up to `depth` ahead.
 
     The threads end with the iterator. With 0 threads, each result is computed on demand.

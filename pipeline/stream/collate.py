@@ -38,7 +38,8 @@ class BatchSample(Fields):
 
     def __init__(self, batch: Batch, place: int) -> None:
         super().__init__({key: value[place] for key, value in batch.items()})
-        self._batch, self._place = batch, place
+        self._batch = batch
+        self._place = place
         self._views = tuple(self.items())
 
     def __reduce__(self) -> Any:  # copies lose the connection to the batch
@@ -54,7 +55,7 @@ class BatchSample(Fields):
         )
 
 
-def samples_of(batch: Batch) -> list[BatchSample]:
+def split_batch(batch: Batch) -> list[BatchSample]:
     """Return the samples of a batch, as views."""
     return [BatchSample(batch, place) for place in range(len(batch["video"]))]
 
@@ -74,7 +75,7 @@ def collate(samples: Sequence[Fields], *, collate_fn_map: Any = None) -> Batch:
             listed = ", ".join(f"{width}x{height}" for height, width in sizes)
             raise DataError(
                 f"{key}: all samples of a batch need the same size, got {listed}. "
-                "Give the data set a size=(H, W), or use batch_size=1."
+                "Give the dataset a size=(H, W), or use batch_size=1."
             )
     rows = {key: [sample[key] for sample in samples] for key in samples[0]}
     return Fields({k: row if k == "size" else default_collate(row) for k, row in rows.items()})

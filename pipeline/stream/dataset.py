@@ -27,8 +27,8 @@ from vsodpipe.models.recipe import Data, Stage, override
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import arguments, selection, sources
 from vsodpipe.stream import order as stream_order
-from vsodpipe.stream.batch import Samples
-from vsodpipe.stream.collate import Batch, BatchSample, Fields, samples_of
+from vsodpipe.stream.batch import BatchBuilder
+from vsodpipe.stream.collate import Batch, BatchSample, Fields, split_batch
 from vsodpipe.stream.prefetch import create_shard_window
 from vsodpipe.stream.random_state import keep_random_state
 from vsodpipe.stream.readers import Reader, is_zero
@@ -218,11 +218,13 @@ class VideoDataset(Dataset[dict[str, Any]]):
         """(reader, video, frame) of each sample."""
         names = [reader.dataset for reader in readers]
         weights = weights or [1.0] * len(readers)
-        self._weights = stream_order.balanced(names, self._table.counts, weights, data.balanced)
-        self._length = stream_order.length(self._table.counts, self._weights)
+        self._weights = stream_order.balance_weights(
+            names, self._table.counts, weights, data.balanced
+        )
+        self._length = stream_order.count_samples(self._table.counts, self._weights)
         self.shard_window = create_shard_window(readers, self.anchors, data)
         """The shards that are shuffled together; None if all samples are."""
-        self._builders: dict[bool, Samples] = {}
+        self._builders: dict[bool, BatchBuilder] = {}
         self._runner = TransformRunner(clips=data.sample != "frame", turn_flow=turn_flow)
 
     def __len__(self) -> int:
@@ -273,7 +275,7 @@ class VideoDataset(Dataset[dict[str, Any]]):
             with nullcontext() if seeds is None else keep_random_state():
                 run = self._runner.run
                 batches = [run(self.transform, batch, self.dtype, remaining) for batch in batches]
-        return [sample for batch in batches for sample in samples_of(batch)]
+        return [sample for batch in batches for sample in split_batch(batch)]
 
     def digest(self) -> str:
         """Return a hash of the frames in all samples, and of what else decides their order."""
@@ -328,15 +330,15 @@ class VideoDataset(Dataset[dict[str, Any]]):
         }
 
     def _make_batch(self, visits: Sequence[Visit], size: tuple[int, int] | None = None) -> Batch:
-        """Return the samples as one batch; see `Samples.build`."""
+        """Return the samples as one batch; see `BatchBuilder.build`."""
         uint8 = self.transform is not None or self.dtype == torch.uint8
         if uint8 not in self._builders:
             stage = self._stage
-            self._builders[uint8] = Samples(
+            self._builders[uint8] = BatchBuilder(
                 self.readers,
                 replace(stage.data, uint8=uint8),
                 stage.augment,
-                tell_flips=stage.relabel_from is not None,
+                record_flips=stage.relabel_from is not None,
                 compose_flow=self._compose_flow,
             )
         picks = [self._table.pick_frames(visit) for visit in visits]

@@ -1,4 +1,4 @@
-"""Adapting flow to what is done to its clip: flips, rotations, and frames that are skipped.
+"""Adapting flow to the augmentation of its clip: flips, rotations and skipped frames.
 
 Shapes: T frames of a clip, H W rows and columns.
 """
@@ -16,15 +16,16 @@ from torch import Tensor
 from vsodpipe.flows.colour import turned
 
 _LEVELS = 255
+"""The largest value of a uint8 channel."""
 _HUES = 6 * _LEVELS
-"""Fully saturated colours that uint8 RGB has."""
+"""Number of fully saturated colours in uint8 RGB."""
 
 
-def turn_vectors(flow: Tensor, *, mirrored: bool, angle: float = 0.0) -> Tensor:
+def rotate_vectors(flow: Tensor, *, mirrored: bool, angle: float = 0.0) -> Tensor:
     """Return flow vectors (..., 2, H, W) that point as after a flip and a rotation.
 
-    Left and right are swapped if `mirrored`, then all directions turn counter-clockwise by `angle`
-    degrees. Pixels do not move.
+    Left and right are swapped if `mirrored`, then all vectors are rotated counter-clockwise by
+    `angle` degrees. Pixels do not move.
     """
     u, v = flow.unbind(-3)
     if mirrored:
@@ -36,8 +37,8 @@ def turn_vectors(flow: Tensor, *, mirrored: bool, angle: float = 0.0) -> Tensor:
     return torch.stack([u, v], -3) if mirrored else flow
 
 
-def turn_colours(image: NDArray[Any], *, mirrored: bool, angle: float = 0.0) -> NDArray[Any]:
-    """Do what `turn_vectors` does to a flow image, uint8 (H, W, 3).
+def rotate_colours(image: NDArray[Any], *, mirrored: bool, angle: float = 0.0) -> NDArray[Any]:
+    """Do what `rotate_vectors` does to a flow image, uint8 (H, W, 3).
 
     A colour is a grey plus a share of a saturated colour. `flows.colour.turned` is evaluated for
     the saturated colours alone, and pixels look theirs up, which is several times as fast.
@@ -51,7 +52,7 @@ def turn_colours(image: NDArray[Any], *, mirrored: bool, angle: float = 0.0) -> 
             cv2.subtract(green, blue, dtype=cv2.CV_16S) + _LEVELS,
         ]
     )
-    saturated = _look_up(_turn_hues(mirrored, angle), _look_up(_tabulate_hues(), differences))
+    saturated = _look_up(_rotate_hues(mirrored, angle), _look_up(_tabulate_hues(), differences))
     share = cv2.multiply(saturated, cv2.merge([chroma] * 3), scale=1 / _LEVELS)
     return cv2.add(share, cv2.merge([grey] * 3))
 
@@ -63,7 +64,7 @@ def _look_up(table: NDArray[Any], places: NDArray[Any]) -> NDArray[Any]:
 
 @cache
 def _tabulate_hues() -> NDArray[np.int16]:
-    """Return the place in `_turn_hues` for the row green - blue and the column red - green."""
+    """Return the place in `_rotate_hues` for the row green - blue and the column red - green."""
     green, red_minus_green = np.mgrid[-_LEVELS : _LEVELS + 1, -_LEVELS : _LEVELS + 1]
     colours = np.dstack([green + red_minus_green, green, np.zeros_like(green)]).astype(np.float32)
     degrees = cv2.cvtColor(colours - colours.min(2, keepdims=True), cv2.COLOR_RGB2HSV)[..., 0]
@@ -72,7 +73,7 @@ def _tabulate_hues() -> NDArray[np.int16]:
 
 
 @lru_cache(16)
-def _turn_hues(mirrored: bool, angle: float) -> NDArray[np.uint8]:
+def _rotate_hues(mirrored: bool, angle: float) -> NDArray[np.uint8]:
     """Return what each saturated colour becomes, (1, _HUES, 3)."""
     hsv = np.full((1, _HUES, 3), (0, 1, _LEVELS), np.float32)
     hsv[..., 0] = np.arange(_HUES) * 360 / _HUES

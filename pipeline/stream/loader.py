@@ -1,7 +1,7 @@
 """Training batches from manifests or stores, in a reproducible order.
 
 The random numbers of a sample depend only on the seed, the epoch and its position, so results are
-the same with any number of threads and processes, and after resuming within an epoch.
+the same with any number of threads and ranks, and after resuming within an epoch.
 
 Shapes: B samples of a batch, T frames of a sample, N references, H W rows and columns.
 """
@@ -42,11 +42,16 @@ class StreamState:
 
 
 class Clips(VideoDataset):
-    """The VideoDataset of a recipe's `stage`, divided into the steps of a training.
+    """The VideoDataset of a recipe's `stage`, divided into training steps.
 
-    `weights` say how often the samples of each data set appear in an epoch (1 by default); the
-    recipe's `balanced` may lower them. Each rank gets its share of every batch. `held_out` has
-    (dataset, video) of videos that give no samples.
+    Args:
+        readers: The datasets.
+        stage: The stage, with its batch size, seed, datasettings and augmentation.
+        weights: How often the samples of each dataset appear in an epoch, 1 by default. The
+            recipe's `balanced` may lower them.
+        rank: The rank of this process, which gets its share of every batch.
+        world: The world size.
+        held_out: (dataset, video) of the videos that give no samples.
     """
 
     def __init__(
@@ -75,29 +80,29 @@ class Clips(VideoDataset):
 
         Samples that do not fill a batch are left out, different ones each epoch.
         """
-        return stream_order.steps(len(self), self._stage.batch, self._stage.steps_per_epoch)
+        return stream_order.count_steps(len(self), self._stage.batch, self._stage.steps_per_epoch)
 
     def epoch_order(self, epoch: int) -> NDArray[np.int64]:
-        """Return the rows of `anchors` in the order of an epoch, over all ranks."""
+        """Return the rows of `anchors` in the order of `epoch`, over all ranks."""
         return self.plan_epoch(self._stage.seed, epoch).samples
 
     def batches(self, epoch: int, start: int) -> Iterator[list[Item]]:
         """Yield the items of this rank for each step of `epoch`, starting at step `start`."""
-        if rounds := self._stage.data.repeat_after:
-            epoch %= rounds
+        if self._stage.data.repeat_after:
+            epoch %= self._stage.data.repeat_after
         numbers = self.epoch_order(epoch)
         for step in range(start, self.steps()):
-            places = stream_order.positions(
+            places = stream_order.find_positions(
                 step, self._stage.batch, len(numbers), self._rank, self._world
             )
-            yield [(epoch, p, int(numbers[p])) for p in places]
+            yield [(epoch, position, int(numbers[position])) for position in places]
 
     def state(self, epoch: int, step: int) -> StreamState:
-        """Return the state before a step, which is the same on every rank."""
+        """Return the state before `step` of `epoch`, which is the same on every rank."""
         return StreamState(self._stage.seed, epoch, step * self._stage.batch, self._digest())
 
     def resume(self, state: StreamState) -> tuple[int, int]:
-        """Return the (epoch, step) at which to continue.
+        """Return the (epoch, step) at which to continue from `state`.
 
         Raises DataError if the data or settings that affect its order have changed.
         """
@@ -122,11 +127,11 @@ class Clips(VideoDataset):
         return self.shard_window.download_ahead(items, lambda item: item[2])
 
     def sample(self, item: Item) -> Sample:
-        """Return a single sample. Raises DataError for a file that does not decode."""
+        """Return the sample of `item`. Raises DataError for a file that does not decode."""
         return {key: value[0] for key, value in self.batch([item]).items()}
 
     def batch(self, items: Sequence[Item]) -> Sample:
-        """Return the samples of `items` as one batch; see `Samples.build`."""
+        """Return the samples of `items` as one batch; see `BatchBuilder.build`."""
         seed = self._stage.seed
         visits = [Visit(anchor, (seed, epoch, position)) for epoch, position, anchor in items]
         return self._make_batch(visits)
@@ -146,7 +151,7 @@ def fed(model: str, sample: Sample) -> Sample:
 
 
 def needs_flow(stage: Stage, split: Split) -> bool:
-    """Return whether the network needs the flow images of this data set.
+    """Return whether `stage` needs the flow images of the dataset `split`.
 
     Still images may have none, and flow vectors come from a store or are computed on the fly.
     """
@@ -155,6 +160,6 @@ def needs_flow(stage: Stage, split: Split) -> bool:
 
 
 def loader(clips: Clips, epoch: int, start: int, workers: int) -> Iterator[Sample]:
-    """Yield the batches of `epoch`, starting at step `start`, made ahead by `workers` threads."""
+    """Yield the batches of `epoch`, starting at step `start`, prefetched by `workers` threads."""
     items = clips.ahead(clips.batches(epoch, start))
-    yield from buffers.in_order(clips.batch, items, workers, 2 * workers)
+    yield from buffers.map_in_order(clips.batch, items, workers, 2 * workers)

@@ -19,24 +19,28 @@ REMOTE_WINDOW = 8
 """Default number of a remote store's shards that are shuffled together."""
 
 
-def length(counts: Sequence[int], weights: Sequence[float]) -> int:
-    """Return the samples per epoch of data sets with `counts` samples."""
-    return sum(int(w) * n + _share(n, w) for n, w in zip(counts, weights, strict=True))
+def count_samples(counts: Sequence[int], weights: Sequence[float]) -> int:
+    """Return the samples per epoch of datasets with `counts` samples."""
+    return sum(
+        int(weight) * count + _count_fraction(count, weight)
+        for count, weight in zip(counts, weights, strict=True)
+    )
 
 
-def _share(count: int, weight: float) -> int:
+def _count_fraction(count: int, weight: float) -> int:
+    """Return how many of `count` samples the fractional part of `weight` adds to an epoch."""
     return round((weight - int(weight)) * count)
 
 
-def balanced(
+def balance_weights(
     names: Sequence[str], counts: Sequence[int], weights: Sequence[float], to: Mapping[str, str]
 ) -> list[float]:
-    """Lower the weights so that no data set gives more samples than the one named in `to`."""
+    """Lower the weights so that no dataset gives more samples than the one named in `to`."""
     samples = {name: n * w for name, n, w in zip(names, counts, weights, strict=True)}
-    most = [samples.get(to.get(name, ""), math.inf) for name in names]
+    bounds = [samples.get(to.get(name, ""), math.inf) for name in names]
     return [
         weight if count * weight <= bound else bound / count
-        for count, weight, bound in zip(counts, weights, most, strict=True)
+        for count, weight, bound in zip(counts, weights, bounds, strict=True)
     ]
 
 
@@ -45,15 +49,15 @@ def find_sample(
 ) -> int:
     """Return the sample at an index of the weighted datasets, which lie one after another.
 
-    The indices for the fraction of a weight each stand for an equal part of the dataset, in which
-    `draw`, a random number in 0..1, chooses. So all samples are seen over the epochs.
+    Each index for the fractional part of a weight stands for an equal part of the dataset. `draw`
+    returns a random number in 0..1 that picks a sample from it, so all are seen over the epochs.
     """
     start = 0
     for count, weight in zip(counts, weights, strict=True):
         if index < int(weight) * count:
             return start + index % count
         index -= int(weight) * count
-        share = _share(count, weight)
+        share = _count_fraction(count, weight)
         if index < share:
             return start + min(count - 1, int((index + draw()) * count / share))
         index -= share
@@ -70,7 +74,7 @@ class EpochPlan(NamedTuple):
     """Numbers of the samples, counted over all datasets."""
 
 
-def epoch_order(
+def shuffle_epoch(
     counts: Sequence[int],
     weights: Sequence[float],
     seed: int,
@@ -95,7 +99,7 @@ def plan_epoch(
 ) -> EpochPlan:
     """Return the samples of an epoch in order.
 
-    A data set of weight w gives each sample floor(w) times, and a random fraction w - floor(w) of
+    A dataset of weight w gives each sample floor(w) times, and a random fraction w - floor(w) of
     them once more. Without a `window`, all samples are shuffled together. With one, blocks are
     shuffled (`blocks` gives the block of each sample, its shard), and samples only within `window`
     consecutive blocks (up to twice as many if they do not divide evenly), so that a reader needs
@@ -110,7 +114,7 @@ def plan_epoch(
         parts = []
         for start, count, weight in zip(starts, counts, weights, strict=True):
             parts += [np.arange(start, start + count)] * int(weight)
-            parts.append(start + rng.permutation(count)[: _share(count, weight)])
+            parts.append(start + rng.permutation(count)[: _count_fraction(count, weight)])
         numbers = np.concatenate(parts)
     if not shuffle:
         return EpochPlan(np.arange(len(numbers)), numbers)
@@ -126,7 +130,7 @@ def plan_epoch(
     return EpochPlan(indices, numbers[indices])
 
 
-def steps(samples: int, batch: int, cap: int = 0) -> int:
+def count_steps(samples: int, batch: int, cap: int = 0) -> int:
     """Return the steps per epoch, at most `cap` (0 for no limit).
 
     Samples that do not fill a batch are left out; fewer samples than a batch give one small batch.
@@ -146,11 +150,12 @@ def check_ranks(samples: int, batch: int, rank: int, world: int) -> None:
         )
     if world > 1 and samples < batch:
         raise DataError(
-            f"{samples} samples are less than a batch of {batch}, shared by {world} ranks."
+            f"{samples} samples are less than a batch of {batch}, shared by {world} ranks. "
+            "Use a smaller batch, or a single rank."
         )
 
 
-def positions(step: int, batch: int, samples: int, rank: int = 0, world: int = 1) -> range:
+def find_positions(step: int, batch: int, samples: int, rank: int = 0, world: int = 1) -> range:
     """Return the positions in the order that `rank` takes in a step."""
     part = batch // world
     start = step * batch + rank * part

@@ -13,11 +13,14 @@ from vsodpipe.errors import DataError
 from vsodpipe.models.recipe import Data
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.order import REMOTE_WINDOW
-from vsodpipe.stream.readers import Reader, array_of
+from vsodpipe.stream.readers import Reader, name_stored_array
 
 log = logging.getLogger(__name__)
 
 T = TypeVar("T")
+
+DOWNLOAD_THREADS = 2
+"""Samples whose shards are prefetched at the same time."""
 
 
 def is_remote(reader: Reader) -> bool:
@@ -59,7 +62,8 @@ class ShardWindow:
                 continue
             count = sum(group.shards for group in reader.groups)
             needed = reader.nbytes * min(2 * self.size, count) // count / 2**30
-            if (limit := reader.cache_bytes / 2**30) < needed:
+            limit = reader.cache_bytes / 2**30
+            if limit < needed:
                 log.warning(
                     f"{reader.url}: the cache of {limit:.1f} GB is smaller than two windows of "
                     f"shards ({needed:.1f} GB), which will be downloaded several times. "
@@ -76,10 +80,11 @@ class ShardWindow:
         rest = list(batches)
         used = np.array([anchor_of(item) for batch in rest for item in batch], np.int64)
         blocks, first = np.unique(self.blocks[used], return_index=True)
+        # the position at which each shard is first needed, the earliest last
         waiting = sorted(first.tolist(), reverse=True)
-        horizon = self.size * len(used) // max(1, len(blocks))
+        horizon = self.size * len(used) // max(1, len(blocks))  # samples per window
         place = 0
-        with ThreadPoolExecutor(2, "shards-ahead") as pool:
+        with ThreadPoolExecutor(DOWNLOAD_THREADS, "shards-ahead") as pool:
             try:
                 for batch in rest:
                     while waiting and waiting[-1] <= place + horizon:
@@ -96,7 +101,7 @@ class ShardWindow:
         data = self._data
         if isinstance(store, Store) and is_remote(store):
             inputs = ("img", *data.inputs, *data.aux_inputs, *(("gt",) if data.labels else ()))
-            keys = {array_of(key.removeprefix("ref_"), data.flow) for key in inputs}
+            keys = {name_stored_array(key.removeprefix("ref_"), data.flow) for key in inputs}
             keys &= set(store.arrays)
             with suppress(DataError):
                 store.prefetch([int(store.offsets[video]) + frame], sorted(keys))

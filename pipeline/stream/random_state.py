@@ -1,4 +1,4 @@
-"""The global generators of torch, numpy and Python, from which transforms draw."""
+"""The global generators of torch, numpy and Python, which random transforms use."""
 
 import random
 from collections.abc import Iterator, Sequence
@@ -30,7 +30,7 @@ class RandomState:
 
 @contextmanager
 def keep_random_state() -> Iterator[None]:
-    """Undo all draws and seeds of the block."""
+    """Restore the state of the generators after the block."""
     state = RandomState.capture()
     try:
         yield

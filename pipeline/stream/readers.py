@@ -1,4 +1,4 @@
-"""Reading the frames of a data set, from the files of a manifest or from a store."""
+"""Reading the frames of a dataset, from the files of a manifest or from a store."""
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
@@ -24,14 +24,15 @@ from vsodpipe.stream.sampling import find_shot
 
 Sample = dict[str, Any]
 
-Take = Callable[[tuple[int, ...], Any], NDArray[Any]]
+Allocator = Callable[[tuple[int, ...], Any], NDArray[Any]]
 """Returns memory of a shape and dtype."""
 
 WHITE = np.uint8(255)
+"""Foreground in a soft mask."""
 
 
 class Reader(Protocol):
-    """A data set that can be read frame by frame: `Files` or `Store`."""
+    """A dataset that can be read frame by frame: `Files` or `Store`."""
 
     @property
     def dataset(self) -> str: ...
@@ -47,10 +48,11 @@ class Reader(Protocol):
 
 
 class Files:
-    """The files of a data set in a manifest, decoded on demand."""
+    """The files of a dataset in a manifest, decoded on demand."""
 
     def __init__(self, source: Source, split: Split) -> None:
-        self.source, self.split = source, split
+        self.source = source
+        self.split = split
 
     @cached_property
     def _reading(self) -> masks.Reading:
@@ -58,7 +60,7 @@ class Files:
 
     @property
     def dataset(self) -> str:
-        """Name of the data set, such as DAVIS_train."""
+        """Name of the dataset, such as DAVIS_train."""
         return self.split.dataset
 
     @property
@@ -72,7 +74,7 @@ class Files:
         return self.split.is_still
 
     def holds(self, key: str) -> bool:
-        """Return whether the data set has `flow`, `depth` or `thermal`."""
+        """Return whether the dataset has `flow`, `depth` or `thermal`."""
         if key == "flow":
             return self.split.flow is not None
         return any(getattr(f, key, None) is not None for v in self.split.videos for f in v.frames)
@@ -106,12 +108,13 @@ class Files:
         else:
             levels = masks.read_soft(path, self._reading)
             array = levels if soft else (levels > masks.CUT).view(np.uint8)
-        like, remedy = f"as in {self.source.file}", "Update the manifest: vsodpipe manifest."
+        like = f"as in {self.source.file}"
+        remedy = "Update the manifest: vsodpipe manifest."
         images.check_size(path, array.shape[:2], self.size(video), like, remedy)
         return array
 
 
-def usable(reader: Reader, labels: bool) -> list[list[bool]]:
+def find_usable_frames(reader: Reader, labels: bool) -> list[list[bool]]:
     """Return which frames of each video can be used: those with a mask, or all without `labels`."""
     videos = range(len(reader.videos))
     return [reader.annotated(v) if labels else [True] * len(reader.frames(v)) for v in videos]
@@ -130,8 +133,8 @@ def is_zero(key: str, reader: Reader | Split, data: Data) -> bool:
     return key == "flow" and data.without_flow == "zero" and reader.is_still
 
 
-def array_of(key: str, flow: str) -> str:
-    """Return the name of a sample key in a store; `flow` is picture or vectors."""
+def name_stored_array(key: str, flow: str) -> str:
+    """Return the name of a sample key in a store; `flow` is "picture" or "vectors"."""
     return "flow_picture" if key == "flow" and flow == "picture" else key
 
 
@@ -152,9 +155,9 @@ def load_clip(
     if isinstance(reader, Store):
         rows = reader.rows(video, frames)
         size = reader.stored_size(int(reader.offsets[video]))
-        out = {key: np.empty(*array_type(key, flow, (len(frames), *size))) for key in keys}
+        out = {key: np.empty(*describe_array(key, flow, (len(frames), *size))) for key in keys}
         read_stored(reader, rows, out, flow, soft=soft)
-        return tensors(out)
+        return to_tensors(out)
     if flow == "vectors" and "flow" in keys and isinstance(reader, Files):
         raise DataError(
             f"{reader.dataset}: flow vectors need a store. Make one with vsodpipe pack --flow raw."
@@ -162,23 +165,23 @@ def load_clip(
     annotated = reader.annotated(video)
     arrays: dict[str, NDArray[Any]] = {}
     for key in keys:
-        pictures = []
+        decoded = []
         for frame in frames:
             if key == "gt" and not annotated[frame]:
-                pictures.append(np.zeros(arrays["img"].shape[1:3], np.uint8))
+                decoded.append(np.zeros(arrays["img"].shape[1:3], np.uint8))
             elif key == "gt" and soft:
                 assert isinstance(reader, Files)
-                pictures.append(reader.read(video, frame, key, soft=True))
+                decoded.append(reader.read(video, frame, key, soft=True))
             else:
-                pictures.append(reader.read(video, frame, key))
-        array = np.stack(pictures)
+                decoded.append(reader.read(video, frame, key))
+        array = np.stack(decoded)
         if array.dtype == np.float32:  # vectors, in the order of a store's
             array = array.transpose(0, 3, 1, 2)
         arrays[key] = array if array.ndim == 4 else array[..., None]
-    return tensors(arrays)
+    return to_tensors(arrays)
 
 
-def array_type(
+def describe_array(
     key: str, flow: str, frames: tuple[int, ...]
 ) -> tuple[tuple[int, ...], type[np.uint8] | type[np.float32]]:
     """Return the shape and dtype for `frames`, (..., H, W), of images, masks or flow vectors."""
@@ -194,16 +197,16 @@ def read_stored(
     flow: str = "picture",
     *,
     soft: bool = False,
-    take: Take = np.empty,
+    take: Allocator = np.empty,
 ) -> None:
-    """Read frames of a store, numbered over all videos, into arrays (n, ...) of `array_type`.
+    """Read frames of a store, numbered over all videos, into arrays (n, ...) of `describe_array`.
 
     Unannotated frames get empty masks. With `soft`, masks are 0 and 255. `take` allocates temporary
     memory. Raises DataError if a frame lacks any other key.
     """
     into = {}
     for key, array in out.items():
-        name = array_of(key, flow)
+        name = name_stored_array(key, flow)
         if key == "gt" and name not in store.arrays:
             array[...] = 0
             continue
@@ -219,7 +222,7 @@ def read_stored(
             into[name] = take(array.shape, np.int16) if name == "flow" else array
     store.read_arrays(rows, into)
     for key, array in out.items():
-        stored = into.get(array_of(key, flow), array)
+        stored = into.get(name_stored_array(key, flow), array)
         if key == "gt" and soft:
             np.multiply(array, WHITE, out=array)
         elif key == "depth":
@@ -228,13 +231,13 @@ def read_stored(
             np.multiply(stored, np.float32(1 / STEPS), out=array)
 
 
-def compose_stored(
+def compose_stored_flow(
     store: Store, video: int, frames: Sequence[int], step: int, flow: NDArray[np.float32]
 ) -> None:
     """Turn the stored `flow` vectors of `frames`, (T, 2, H, W), into those over `step` frames.
 
-    Where the shot ends before, or `step` is no multiple of the flow's gap, the motion is taken as
-    uniform.
+    If the shot ends earlier, or `step` is not a multiple of the flow's gap, the motion is
+    extrapolated linearly.
     """
     record = store.attributes["flow_vectors"]["record"] or {}
     gap = record.get("gap", 1)
@@ -250,8 +253,8 @@ def compose_stored(
         out[...] = compose_vectors(fields) * np.float32(step / (len(fields) * gap))
 
 
-def tensors(arrays: Mapping[str, NDArray[Any]]) -> transforms.ClipTensors:
-    """Return arrays of `array_type` as tensors that share their memory."""
+def to_tensors(arrays: Mapping[str, NDArray[Any]]) -> transforms.ClipTensors:
+    """Return arrays of `describe_array` as tensors that share their memory."""
     by_key = {key: torch.from_numpy(array) for key, array in arrays.items()}
     return {k: v.permute(0, 3, 1, 2) if v.dtype == torch.uint8 else v for k, v in by_key.items()}
 
@@ -264,7 +267,7 @@ def open_reader(
     cache: Path | None = None,
     cache_bytes: int = CACHE_BYTES,
 ) -> Reader:
-    """Open the files or the store (`kind`) of a data set.
+    """Open the files or the store (`kind`) of a dataset.
 
     Shards of a remote store are kept in folder `cache`, up to `cache_bytes`. Raises DataError if
     the store is missing or damaged, or if the files have changed since it was packed.

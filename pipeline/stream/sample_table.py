@@ -11,8 +11,8 @@ from vsodpipe.errors import DataError, counted, few
 from vsodpipe.models.recipe import Data
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import sampling
-from vsodpipe.stream.batch import Pick
-from vsodpipe.stream.readers import Reader, list_cuts, usable
+from vsodpipe.stream.batch import SampleFrames
+from vsodpipe.stream.readers import Reader, find_usable_frames, list_cuts
 
 log = logging.getLogger(__name__)
 
@@ -54,7 +54,7 @@ class SampleTable:
         self._readers = readers
         self._data = data
         self._held_out = held_out
-        self._valid = [usable(reader, data.labels) for reader in readers]
+        self._valid = [find_usable_frames(reader, data.labels) for reader in readers]
         self._cuts = [list_cuts(reader) for reader in readers]
         self.videos = [
             f"{reader.dataset}/{video}"
@@ -71,10 +71,10 @@ class SampleTable:
         if not len(self.anchors):
             raise self._explain_no_samples()
 
-    def pick_frames(self, visit: Visit) -> Pick:
+    def pick_frames(self, visit: Visit) -> SampleFrames:
         """Return the clip and the reference frames of a sample, all from the anchor's shot."""
         data = self._data
-        draw = sampling.Draw(*visit.seed)
+        rng = sampling.LazyGenerator(*visit.seed)
         number, video, frame = self.anchors[visit.anchor].tolist()
         valid = self._valid[number][video]
         shot = range(len(valid))
@@ -89,20 +89,20 @@ class SampleTable:
             clip = sampling.clip(valid, anchor, data.clip, 1)
         else:
             steps = data.frame_steps.get(self._readers[number].dataset, (1,))
-            clip = sampling.training_clip(valid, anchor, data.clip, steps, draw)
+            clip = sampling.sample_training_clip(valid, anchor, data.clip, steps, rng)
         references: tuple[int, ...] = ()
         if data.references:
             # a separate generator, so that references do not affect the augmentation
             generator = np.random.default_rng([*visit.seed, 1])
-            references = sampling.random_references(len(valid), data.references, generator)
-        return Pick(
+            references = sampling.sample_references(len(valid), data.references, generator)
+        return SampleFrames(
             reader=number,
             video=video,
             anchor=frame,
             frames=tuple(shot[index] for index in clip.frames),
             valid=clip.valid,
             references=tuple(shot[index] for index in references),
-            rng=draw,
+            rng=rng,
         )
 
     def read_size(self, anchor: int) -> tuple[int, int]:
@@ -131,7 +131,7 @@ class SampleTable:
         reader = self._readers[number]
         candidates = self._valid[number]
         if self.frame_step is not None and not any(map(any, candidates)):  # unlabelled data
-            candidates = usable(reader, labels=False)
+            candidates = find_usable_frames(reader, labels=False)
         stride = data.anchor_stride.get(reader.dataset, 1)
         anchors = []
         for video, (name, frames) in enumerate(zip(reader.videos, candidates, strict=True)):
@@ -141,7 +141,7 @@ class SampleTable:
                 cuts = self._cuts[number][video]
                 starts = sampling.group_starts(frames, data.clip, cuts)[::stride]
             else:
-                starts = sampling.anchors(frames, stride)
+                starts = sampling.find_anchors(frames, stride)
             anchors += [(number, video, frame) for frame in starts]
         return anchors
 

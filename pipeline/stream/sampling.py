@@ -1,4 +1,4 @@
-"""Choosing the frames of a sample, as indices in one video; a picture is a video of one frame."""
+"""Choosing the frames of a sample, as indices in one video. A still image is a one-frame video."""
 
 from bisect import bisect_right
 from collections.abc import Sequence
@@ -15,7 +15,7 @@ class ClipFrames(NamedTuple):
     valid: tuple[bool, ...]
 
 
-class Draw:
+class LazyGenerator:
     """The random generator of a sample, created on first use, as that takes some time."""
 
     def __init__(self, *seed: int) -> None:
@@ -27,8 +27,8 @@ class Draw:
             self._rng = np.random.default_rng(self._seed)
         return self._rng
 
-    def below(self, limit: int) -> int:
-        """Return a random number from 0 to `limit` - 1; for 1, nothing is drawn."""
+    def sample_below(self, limit: int) -> int:
+        """Return a random number from 0 to `limit` - 1; for 1, the generator is not used."""
         return int(self().integers(limit)) if limit > 1 else 0
 
 
@@ -38,23 +38,23 @@ def find_shot(cuts: Sequence[int], frame: int, count: int) -> range:
     return range(cuts[after - 1] if after else 0, cuts[after] if after < len(cuts) else count)
 
 
-def anchors(annotated: Sequence[bool], stride: int) -> list[int]:
+def find_anchors(annotated: Sequence[bool], stride: int) -> list[int]:
     """Return every `stride`-th annotated frame: the frames at which clips may start."""
     return [index for index, has in enumerate(annotated) if has][::stride]
 
 
-def training_clip(
-    annotated: Sequence[bool], anchor: int, length: int, steps: Sequence[int], draw: Draw
+def sample_training_clip(
+    annotated: Sequence[bool], anchor: int, length: int, steps: Sequence[int], rng: LazyGenerator
 ) -> ClipFrames:
     """Return `length` frames around `anchor`.
 
-    In a fully annotated video, the clip starts at the anchor, with a step drawn from `steps`.
+    In a fully annotated video, the clip starts at the anchor, with a step sampled from `steps`.
     Otherwise it has consecutive frames, with the anchor at a random position. At the end of a
     video, the rules of `clip` apply.
     """
     if all(annotated):
-        return clip(annotated, anchor, length, steps[draw.below(len(steps))])
-    return clip(annotated, anchor - draw.below(length), length, 1)
+        return clip(annotated, anchor, length, steps[rng.sample_below(len(steps))])
+    return clip(annotated, anchor - rng.sample_below(length), length, 1)
 
 
 def clip(annotated: Sequence[bool], start: int, length: int, step: int) -> ClipFrames:
@@ -81,7 +81,7 @@ def group_starts(annotated: Sequence[bool], length: int, cuts: Sequence[int] = (
     ]
 
 
-def random_references(count: int, number: int, rng: np.random.Generator) -> tuple[int, ...]:
+def sample_references(count: int, number: int, rng: np.random.Generator) -> tuple[int, ...]:
     """Return `number` random frames of a video of `count`, for training.
 
     As in DPA, the query may be among them. Frames only repeat in videos shorter than `number`.

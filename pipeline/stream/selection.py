@@ -5,10 +5,12 @@ from collections.abc import Sequence
 from vsodpipe.errors import DataError, UsageError, few, names_of, shell, unknown
 from vsodpipe.manifest.schema import require_flow
 from vsodpipe.store.reader import Store
-from vsodpipe.stream.readers import Files, Reader, array_of
+from vsodpipe.stream.readers import Files, Reader, name_stored_array
 
 KEYS = ("img", "flow", "gt", "occlusion", "depth", "thermal")
-FORMS = ("picture", "vectors")
+"""The keys of a sample that are read from the data."""
+FLOW_FORMS = ("picture", "vectors")
+"""The values of the argument `flow`."""
 
 
 def choose_keys(
@@ -25,13 +27,13 @@ def choose_keys(
     for key in keys or ():
         if key not in KEYS:
             raise unknown("key", key, KEYS)
-    keys_by_reader = [{key for key in KEYS if holds(reader, key)} for reader in readers]
+    keys_by_reader = [{key for key in KEYS if has_key(reader, key)} for reader in readers]
     if any("gt" in available for available in keys_by_reader):
         keys_by_reader = [available | {"gt"} for available in keys_by_reader]
     for reader, available in zip(readers, keys_by_reader, strict=True):
         for key in keys or ():
             if key not in available:
-                raise _missing(reader.dataset, key, available)
+                raise _missing_key_error(reader.dataset, key, available)
     common = tuple(
         keys or (key for key in KEYS if all(key in available for available in keys_by_reader))
     )
@@ -47,7 +49,7 @@ def _check_flow(reader: Reader, flow: str) -> None:
         require_flow(reader.split, reader.source.root)
         forms = {"picture"}
     elif isinstance(reader, Store):
-        forms = {form for form in FORMS if array_of("flow", form) in reader.arrays}
+        forms = {form for form in FLOW_FORMS if name_stored_array("flow", form) in reader.arrays}
     else:
         return
     if flow not in forms:
@@ -58,13 +60,14 @@ def _check_flow(reader: Reader, flow: str) -> None:
         )
 
 
-def holds(reader: Reader, key: str) -> bool:
+def has_key(reader: Reader, key: str) -> bool:
+    """Return whether any frame of a dataset has `key`."""
     if key == "gt":
         return any(any(reader.annotated(video)) for video in range(len(reader.videos)))
     return key == "img" or reader.holds(key)
 
 
-def _missing(dataset: str, key: str, available: set[str]) -> DataError:
+def _missing_key_error(dataset: str, key: str, available: set[str]) -> DataError:
     remedy = f"Leave {key} out of keys."
     if key == "flow":
         remedy = f"Compute it with {shell('vsodpipe', 'flow', dataset)}, or leave flow out of keys."
@@ -78,7 +81,9 @@ def exclude_videos(readers: Sequence[Reader], videos: Sequence[str] | None) -> s
     if videos is None:
         return set()
     places = {f"{r.dataset}/{video}": (r.dataset, video) for r in readers for video in r.videos}
-    chosen = set(names := names_of("videos", videos, f"[{next(iter(places))!r}]"))
+    example = f"[{next(iter(places))!r}]"
+    names = names_of("videos", videos, example)
+    chosen = set(names)
     if not chosen:
         raise UsageError(f"videos: expected at least one name. Known: {few(list(places))}.")
     short_names = dict.fromkeys(video for _, video in places.values())

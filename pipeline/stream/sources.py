@@ -1,4 +1,4 @@
-"""Opening what users name as data: manifests, stores, folders, data sets, or a list of these."""
+"""Opening the source of a VideoDataset: a manifest, store, folder, dataset name, or a list."""
 
 import os
 from collections.abc import Sequence
@@ -19,23 +19,23 @@ Place = str | os.PathLike[str]
 
 
 def open_readers(source: Place | Store | Sequence[Any], split: str | None = None) -> list[Reader]:
-    """Return a reader for each data set of `source`.
+    """Return a reader for each dataset of `source`.
 
     See `VideoDataset` for `source` and `split`. Raises UsageError if the split is missing, or not
     given although there are several, and DataError if the files of a store have changed.
     """
     if isinstance(source, (list, tuple)):
         if not source:
-            raise UsageError("source: expected at least one data set, got an empty list.")
+            raise UsageError("source: expected at least one dataset, got an empty list.")
         return [reader for part in source for reader in open_readers(part, split)]
     if not isinstance(source, (str, os.PathLike, Store)):
         raise UsageError(
-            "source: expected a manifest, a store, a folder or the name of a data set, got "
+            "source: expected a manifest, a store, a folder or the name of a dataset, got "
             f"{type(source).__name__}."
         )
     if split is not None and not isinstance(split, str):
         raise UsageError(f"split: expected a name, such as 'train', got {split!r}.")
-    readers = _readers(source)
+    readers = _open_splits(source)
     title = source.url if isinstance(source, Store) else source
     listed = ", ".join(f"{reader.dataset} (split {name})" for name, reader in readers)
     if split is None and len({name for name, _ in readers}) > 1:
@@ -75,11 +75,11 @@ def read_weights(readers: Sequence[Reader]) -> list[float]:
     ]
 
 
-def _readers(source: Place | Store) -> list[tuple[str | None, Reader]]:
-    """Return the split and a reader of each data set."""
+def _open_splits(source: Place | Store) -> list[tuple[str | None, Reader]]:
+    """Return the split and a reader of each dataset."""
     if isinstance(source, Store) or is_store(source):
         store = source if isinstance(source, Store) else Store(str(source))
-        fit.check_beside(store)
+        fit.check_against_dataset(store)
         return [(group_in(card.cards(catalogue.data_root(None)), store.dataset)[1], store)]
     opened = open_manifest(os.fspath(source))
     splits = opened.manifest.datasets

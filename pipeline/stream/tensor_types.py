@@ -22,11 +22,11 @@ from vsodpipe.stream import flow_changes
 from vsodpipe.stream.transforms import is_vectors
 
 
-class SidePicture(tv_tensors.TVTensor):
+class AuxiliaryImage(tv_tensors.TVTensor):
     """A depth or thermal image, uint8 (..., 3, H, W), transformed geometrically with its frame."""
 
 
-class Flow(SidePicture):
+class Flow(AuxiliaryImage):
     """Optical flow that is transformed with its frame by torchvision's v2 transforms.
 
     Either a colour image, uint8 (..., 3, H, W), or vectors (u, v) in pixels, float32 (..., 2, H,
@@ -36,35 +36,36 @@ class Flow(SidePicture):
     """
 
 
-def types_of(*, clips: bool) -> dict[str, type[tv_tensors.TVTensor]]:
+def get_tensor_types(*, clips: bool) -> dict[str, type[tv_tensors.TVTensor]]:
     """Return the type of each key of a sample."""
-    picture = tv_tensors.Video if clips else tv_tensors.Image
-    sides = dict.fromkeys(("depth", "thermal"), SidePicture)
+    image_type = tv_tensors.Video if clips else tv_tensors.Image
+    sides = dict.fromkeys(("depth", "thermal"), AuxiliaryImage)
     masks = dict.fromkeys(("gt", "occlusion"), tv_tensors.Mask)
-    return {"img": picture, "flow": Flow, **masks, **sides}
+    return {"img": image_type, "flow": Flow, **masks, **sides}
 
 
 @dataclass
-class TransformNotes:
-    """What the kernels of one call of a transform are to do, and what they did."""
+class TransformState:
+    """State that the kernels share during one call of a transform."""
 
     turn_colours: bool
+    """Whether flips and rotations adapt the colours of flow images."""
     kept_colours: bool = False
     """Whether a flow image was flipped or rotated without a change of its colours."""
 
 
-_notes: ContextVar[TransformNotes | None] = ContextVar("transform_notes", default=None)
+_state: ContextVar[TransformState | None] = ContextVar("transform_notes", default=None)
 
 
 @contextmanager
-def transforming(*, turn_colours: bool) -> Iterator[TransformNotes]:
+def transform_context(*, turn_colours: bool) -> Iterator[TransformState]:
     """Mark the block as the transform of a dataset's sample."""
-    notes = TransformNotes(turn_colours)
-    token = _notes.set(notes)
+    notes = TransformState(turn_colours)
+    token = _state.set(notes)
     try:
         yield notes
     finally:
-        _notes.reset(token)
+        _state.reset(token)
 
 
 Arguments = dict[str, Any]
@@ -72,11 +73,11 @@ Adapt = Callable[[Tensor, Tensor, Arguments], Tensor]
 """Adapts flow; called with the flow before and after a functional, and its arguments."""
 
 
-def _turn(flow: Tensor, *, mirrored: bool = False, angle: float = 0.0) -> Tensor:
-    """Change the directions of vectors or of a flow image; see `flow_changes.turn_vectors`."""
+def _rotate_flow(flow: Tensor, *, mirrored: bool = False, angle: float = 0.0) -> Tensor:
+    """Change the directions of vectors or of a flow image; see `flow_changes.rotate_vectors`."""
     if is_vectors(flow):
-        return flow_changes.turn_vectors(flow, mirrored=mirrored, angle=angle)
-    notes = _notes.get()
+        return flow_changes.rotate_vectors(flow, mirrored=mirrored, angle=angle)
+    notes = _state.get()
     if notes is None or not (mirrored or angle % 360) or not flow.numel():
         return flow
     if not notes.turn_colours:
@@ -84,30 +85,36 @@ def _turn(flow: Tensor, *, mirrored: bool = False, angle: float = 0.0) -> Tensor
         return flow
     levels = flow if flow.dtype == torch.uint8 else (flow * 255).round().clamp(0, 255).byte()
     images = levels.reshape(-1, *flow.shape[-3:]).permute(0, 2, 3, 1).contiguous().numpy()
-    colours = [flow_changes.turn_colours(image, mirrored=mirrored, angle=angle) for image in images]
+    colours = [
+        flow_changes.rotate_colours(image, mirrored=mirrored, angle=angle) for image in images
+    ]
     result = torch.from_numpy(np.stack(colours)).permute(0, 3, 1, 2).reshape(flow.shape)
     return result if flow.dtype == torch.uint8 else result.to(flow.dtype) / 255
 
 
 def _mirror_vertically(flow: Tensor) -> Tensor:
-    return _scale(flow, 1, -1) if is_vectors(flow) else _turn(flow, mirrored=True, angle=180)
+    return (
+        _scale_vectors(flow, 1, -1)
+        if is_vectors(flow)
+        else _rotate_flow(flow, mirrored=True, angle=180)
+    )
 
 
-def _scale(flow: Tensor, u: float, v: float) -> Tensor:
+def _scale_vectors(flow: Tensor, u: float, v: float) -> Tensor:
     return flow * flow.new_tensor([u, v]).view(2, 1, 1) if is_vectors(flow) else flow
 
 
 def _adapt_to_resize(before: Tensor, after: Tensor, arguments: Arguments) -> Tensor:
     height = arguments.get("height", before.shape[-2])  # of the crop, if there is one
     width = arguments.get("width", before.shape[-1])
-    return _scale(after, after.shape[-1] / width, after.shape[-2] / height)
+    return _scale_vectors(after, after.shape[-1] / width, after.shape[-2] / height)
 
 
 def _adapt_to_padding(before: Tensor, after: Tensor, arguments: Arguments) -> Tensor:
     """Mirror the motion where the padding mirrors the image."""
     if arguments.get("padding_mode") not in ("reflect", "symmetric"):
         return after
-    notes = _notes.get()
+    notes = _state.get()
     if not is_vectors(after) and not (notes and notes.turn_colours):
         return after
     padding = arguments["padding"]
@@ -116,43 +123,43 @@ def _adapt_to_padding(before: Tensor, after: Tensor, arguments: Arguments) -> Te
     height, width = after.shape[-2:]
     after = after.clone()
     for columns in (slice(left), slice(width - right, width)):
-        after[..., columns] = _turn(after[..., columns], mirrored=True)
+        after[..., columns] = _rotate_flow(after[..., columns], mirrored=True)
     for rows in (slice(top), slice(height - bottom, height)):
         after[..., rows, :] = _mirror_vertically(after[..., rows, :])
     return after
 
 
-def _keep(before: Tensor, after: Tensor, arguments: Arguments) -> Tensor:
+def _keep_flow(before: Tensor, after: Tensor, arguments: Arguments) -> Tensor:
     return after
 
 
 _ADAPTERS: dict[str, Adapt] = {
-    "horizontal_flip": lambda before, after, arguments: _turn(after, mirrored=True),
+    "horizontal_flip": lambda before, after, arguments: _rotate_flow(after, mirrored=True),
     "vertical_flip": lambda before, after, arguments: _mirror_vertically(after),
-    "crop": _keep,
-    "center_crop": _keep,
+    "crop": _keep_flow,
+    "center_crop": _keep_flow,
     "pad": _adapt_to_padding,
     "resize": _adapt_to_resize,
     "resized_crop": _adapt_to_resize,
-    "rotate": lambda before, after, arguments: _turn(after, angle=arguments["angle"]),
+    "rotate": lambda before, after, arguments: _rotate_flow(after, angle=arguments["angle"]),
     # its angle is clockwise
-    "affine": lambda before, after, arguments: _turn(after, angle=-arguments["angle"]),
-    "perspective": _keep,
-    "elastic": _keep,
+    "affine": lambda before, after, arguments: _rotate_flow(after, angle=-arguments["angle"]),
+    "perspective": _keep_flow,
+    "elastic": _keep_flow,
 }
 """Functional of torchvision -> how to adapt flow."""
 _NOT_FOR_VECTORS = ("affine", "perspective", "elastic")
 
 
-def _register(name: str, adapt: Adapt) -> None:
-    """Make a torchvision functional support side pictures."""
+def _register_kernel(name: str, adapt: Adapt) -> None:
+    """Make a torchvision functional support flow, depth and thermal images."""
     change = getattr(F, f"{name}_image")
     parameters = list(signature(change).parameters)[1:]
 
-    def kernel(value: SidePicture, *args: Any, **options: Any) -> SidePicture:
+    def kernel(value: AuxiliaryImage, *args: Any, **options: Any) -> AuxiliaryImage:
         original = value.as_subclass(Tensor)
         if is_vectors(original) and name in _NOT_FOR_VECTORS:
-            raise UsageError(f"transform {name}: cannot change vectors. Use flow='picture'.")
+            raise UsageError(f"transform {name}: cannot change flow vectors. Use flow='picture'.")
         arguments = {**dict(zip(parameters, args, strict=False)), **options}
         if "fill" in parameters:
             is_constant = arguments.get("padding_mode", "constant") == "constant"
@@ -162,10 +169,10 @@ def _register(name: str, adapt: Adapt) -> None:
             after = adapt(original, after, arguments)
         return tv_tensors.wrap(after, like=value)
 
-    F.register_kernel(name, SidePicture)(kernel)
+    F.register_kernel(name, AuxiliaryImage)(kernel)
 
 
-def _choose_fill(value: SidePicture) -> list[float] | None:
+def _choose_fill(value: AuxiliaryImage) -> list[float] | None:
     """Return the fill value outside the image: no flow (white in a colour image), else black."""
     channels = value.shape[-3]
     if channels == 2:
@@ -176,16 +183,16 @@ def _choose_fill(value: SidePicture) -> list[float] | None:
 
 
 def _subsample_frames(value: tv_tensors.TVTensor, num_samples: int) -> Tensor:
-    """Pick the frames of a clip that torchvision picks of its video."""
-    if value.ndim < 4 or (isinstance(value, tv_tensors.Mask) and _notes.get() is None):
-        return value  # masks outside of a VideoDataset stay torchvision's matter
+    """Subsample a clip in time, with the frames that torchvision keeps of the video."""
+    if value.ndim < 4 or (isinstance(value, tv_tensors.Mask) and _state.get() is None):
+        return value  # outside of a VideoDataset, masks behave as in torchvision
     frames = F.uniform_temporal_subsample_video(value.as_subclass(Tensor), num_samples)
     return tv_tensors.wrap(frames, like=value)
 
 
 for _name, _adapt in _ADAPTERS.items():
-    _register(_name, _adapt)
-F.register_kernel(F.uniform_temporal_subsample, SidePicture)(_subsample_frames)
+    _register_kernel(_name, _adapt)
+F.register_kernel(F.uniform_temporal_subsample, AuxiliaryImage)(_subsample_frames)
 # The public function refuses torchvision's own types, and a subclass of Mask would not get the
 # values of fill={Mask: ...}. ValueError: torchvision has a kernel of its own.
 with suppress(ValueError):

@@ -1,6 +1,8 @@
 """Clips (img, gt, flow, depth, thermal) as tensors of the size and range that a network takes.
 
-Also what a training changes at random; `augmentation` does it. Shapes: T frames, H x W pixels.
+The random parameters of the augmentation are sampled here; `augmentation` applies them.
+
+Shapes: T frames, H W rows and columns.
 """
 
 from functools import lru_cache
@@ -30,19 +32,19 @@ def is_binary(key: str, soft: bool) -> bool:
     return key in MASKS and not (soft and key == "gt")
 
 
-def changes(options: Augment) -> bool:
+def has_augmentation(options: Augment) -> bool:
     """Return whether these options change anything."""
-    turns = options.rotate and options.rotate_probability
-    coloured = any(r != (1.0, 1.0) for r in _ranges(options))
-    return bool(options.crop or options.flip or turns) or coloured
+    rotates = options.rotate and options.rotate_probability
+    jitters = any(r != (1.0, 1.0) for r in _list_jitter_ranges(options))
+    return bool(options.crop or options.flip or rotates) or jitters
 
 
-def _ranges(options: Augment) -> tuple[tuple[float, float], ...]:
+def _list_jitter_ranges(options: Augment) -> tuple[tuple[float, float], ...]:
     return options.brightness, options.contrast, options.saturation, options.sharpness
 
 
 class Change(NamedTuple):
-    """A random augmentation."""
+    """The parameters of one random augmentation."""
 
     cut: tuple[int, int]
     """Rows and columns that the centre crop removes, in pixels of the original frame."""
@@ -57,33 +59,36 @@ class Change(NamedTuple):
     @property
     def only_flips(self) -> bool:
         """Whether this is at most a flip."""
-        return self == NOTHING._replace(flip=self.flip)
+        return self == NO_CHANGE._replace(flip=self.flip)
 
 
-NOTHING = Change((0, 0), False, 0.0, (1.0, 1.0, 1.0, 1.0))
+NO_CHANGE = Change((0, 0), False, 0.0, (1.0, 1.0, 1.0, 1.0))
+"""The augmentation that changes nothing."""
 
 
-def draw(options: Augment, rng: np.random.Generator) -> Change:
-    """Draw a random change."""
+def sample_change(options: Augment, rng: np.random.Generator) -> Change:
+    """Sample the parameters of an augmentation from the ranges in `options`."""
     cut = rng.integers(0, options.crop + 1, 2).tolist() if options.crop else (0, 0)
     flip = bool(rng.random() < options.flip)
-    turned = options.rotate and rng.random() < options.rotate_probability
-    angle = float(rng.uniform(-options.rotate, options.rotate)) if turned else 0.0
-    factors = (float(rng.uniform(*r)) if r != (1.0, 1.0) else 1.0 for r in _ranges(options))
+    is_rotated = options.rotate and rng.random() < options.rotate_probability
+    angle = float(rng.uniform(-options.rotate, options.rotate)) if is_rotated else 0.0
+    factors = (
+        float(rng.uniform(*r)) if r != (1.0, 1.0) else 1.0 for r in _list_jitter_ranges(options)
+    )
     turn_flow = options.turn_flow and (flip or bool(angle))
     return Change((cut[0], cut[1]), flip, angle, tuple(factors), turn_flow)
 
 
-def flip_in_place(pictures: NDArray[Any]) -> None:
+def flip_in_place(frames: NDArray[Any]) -> None:
     """Flip images uint8 (T, H, W, C), or vectors float32 (T, 2, H, W), as `augment` does.
 
     This is ten times faster than with tensors.
     """
-    vectors = pictures.dtype == np.float32
-    for plane in pictures.reshape(-1, *pictures.shape[2:]) if vectors else pictures:
+    vectors = frames.dtype == np.float32
+    for plane in frames.reshape(-1, *frames.shape[2:]) if vectors else frames:
         cv2.flip(plane, 1, plane)
     if vectors:
-        np.negative(pictures[:, 0], out=pictures[:, 0])
+        np.negative(frames[:, 0], out=frames[:, 0])
 
 
 def resize(
@@ -94,17 +99,17 @@ def resize(
     Images are resized by `rule`, bilinear or bicubic, with antialiasing as in Pillow, vectors
     always bilinearly, masks by nearest neighbour, and `soft` masks bilinearly.
     """
-    return {key: _resize(key, value, size, rule, soft) for key, value in clip.items()}
+    return {key: _resize_tensor(key, value, size, rule, soft) for key, value in clip.items()}
 
 
-def _resize(key: str, value: Tensor, size: tuple[int, int], rule: str, soft: bool) -> Tensor:
+def _resize_tensor(key: str, value: Tensor, size: tuple[int, int], rule: str, soft: bool) -> Tensor:
     height, width = value.shape[-2:]
     if (height, width) == size:
         return value
     if is_binary(key, soft):
         return F.interpolate(value, size, mode="nearest-exact")
     if rule == "bicubic" and key != "gt" and not is_vectors(value):
-        return torch.stack([_bicubic(picture, size) for picture in value])
+        return torch.stack([_resize_bicubic(image, size) for image in value])
     if is_vectors(value):  # three times as fast as with x and y side by side in memory
         value = value.contiguous()
     resized = F.interpolate(value, size, mode="bilinear", antialias=True)
@@ -113,14 +118,15 @@ def _resize(key: str, value: Tensor, size: tuple[int, int], rule: str, soft: boo
     return resized
 
 
-def _bicubic(picture: Tensor, size: tuple[int, int]) -> Tensor:
+def _resize_bicubic(image: Tensor, size: tuple[int, int]) -> Tensor:
     # with Pillow, as in published code: torch differs by a grey level in 0.5 % of the pixels
-    image = Image.fromarray(picture.permute(1, 2, 0).numpy())
-    resized = np.array(image.resize(size[::-1], Image.Resampling.BICUBIC))
+    pillow_image = Image.fromarray(image.permute(1, 2, 0).numpy())
+    resized = np.array(pillow_image.resize(size[::-1], Image.Resampling.BICUBIC))
     return torch.from_numpy(resized).permute(2, 0, 1)
 
 
 def is_vectors(value: Tensor) -> bool:
+    """Return whether a tensor (..., C, H, W) holds flow vectors rather than an image."""
     return value.shape[-3] == 2
 
 
@@ -133,9 +139,9 @@ def to_float(clip: ClipTensors, data: Data) -> ClipTensors:
     return {key: _to_float(key, value, data) for key, value in clip.items()}
 
 
-def _normalised(key: str, data: Data) -> bool:
-    chosen = key.endswith("img") or (data.normalise_flow and key.endswith("flow"))
-    return chosen and (any(data.mean) or any(s != 1 for s in data.std))
+def _is_normalised(key: str, data: Data) -> bool:
+    applies = key.endswith("img") or (data.normalise_flow and key.endswith("flow"))
+    return applies and (any(data.mean) or any(s != 1 for s in data.std))
 
 
 def _to_float(key: str, value: Tensor, data: Data) -> Tensor:
@@ -143,7 +149,7 @@ def _to_float(key: str, value: Tensor, data: Data) -> Tensor:
         return value
     if is_binary(key, data.masks == "soft"):
         return value.float()
-    if not _normalised(key, data):
+    if not _is_normalised(key, data):
         # a tensor, as CUDA would replace division by a number with a multiplication
         return value.float().div_(torch.full((), 255.0, device=value.device))
     scale, shift = (row[:, None, None] for row in _affine(data.mean, data.std, 1, value.device))
@@ -159,21 +165,22 @@ def _affine(
     Two operations instead of three, with the same rounding on every device. Cached, because copies
     to a GPU would wait for its pending work.
     """
-    wide = torch.tensor(std, dtype=torch.float64)
-    scale, shift = 1 / (255 * wide), -torch.tensor(mean, dtype=torch.float64) / wide
+    std64 = torch.tensor(std, dtype=torch.float64)
+    scale = 1 / (255 * std64)
+    shift = -torch.tensor(mean, dtype=torch.float64) / std64
     return scale.float().repeat(pixels).to(device), shift.float().repeat(pixels).to(device)
 
 
-def write_floats(key: str, picture: Tensor, out: Tensor, data: Data) -> None:
-    """Write a uint8 `picture` (H, W, C) to the float32 `out` (H, W, C), converted as by `to_float`.
+def write_floats(key: str, image: Tensor, out: Tensor, data: Data) -> None:
+    """Write a uint8 `image` (H, W, C) to the float32 `out` (H, W, C), converted as by `to_float`.
 
     It works on whole rows, which is faster than pixels of three channels.
     """
     rows = out.view(len(out), -1)
-    rows.copy_(picture.view(len(out), -1))
+    rows.copy_(image.view(len(out), -1))
     if is_binary(key, data.masks == "soft"):
         return
-    if _normalised(key, data):
+    if _is_normalised(key, data):
         scale, shift = _affine(data.mean, data.std, out.shape[1], out.device)
         rows.mul_(scale).add_(shift)
     else:

@@ -74,9 +74,8 @@ class TransformRunner:
             if seeds is not None:
                 seed_generators(next(seeds))
             sample = {key: value[place] for key, value in batch.items() if key in KEYS}
-            for key, tensor in self._run_on_sample(
-                transform, sample, batch["valid"][place]
-            ).items():
+            transformed = self._run_on_sample(transform, sample, batch["valid"][place])
+            for key, tensor in transformed.items():
                 if place == 0:
                     out[key] = self._allocate(count, tensor, dtype)
                 if out[key].shape[1:] != tensor.shape:
@@ -84,18 +83,20 @@ class TransformRunner:
                         f"transform: {key} has shape {tuple(tensor.shape)} in one sample and "
                         f"{tuple(out[key].shape[1:])} in another. Add a Resize or crop to one size."
                     )
-                _write(tensor, out[key][place], scale=key not in MASKS)
+                _copy_into(tensor, out[key][place], scale=key not in MASKS)
         return out
 
     def _run_on_sample(
         self, transform: Transform, sample: dict[str, Tensor], valid: Tensor
     ) -> dict[str, Tensor]:
+        """Return the transformed sample; for a clip, with `valid` for the frames that remain."""
         if not self._clips:
-            return self._call(transform, sample)
-        before = None if valid.all() or not valid.any() else RandomState.capture()
+            return self._call_transform(transform, sample)
+        is_uniform = valid.all() or not valid.any()  # then it does not matter which frames remain
+        before = None if is_uniform else RandomState.capture()
         has_object = None if before is None or "gt" not in sample else _find_objects(sample["gt"])
         channels = {key: value.shape[1] for key, value in sample.items()}
-        result = self._call(transform, sample)
+        result = self._call_transform(transform, sample)
         frames = _count_frames(result, channels)
         if frames is None:
             return {"valid": valid, **result}
@@ -121,7 +122,7 @@ class TransformRunner:
         """
         height, width = next(iter(sample.values())).shape[-2:]
         flags = valid.to(torch.uint8).view(-1, 1, 1, 1).repeat(1, 1, height, width)
-        traced = self._call(transform, {**sample, "gt": flags}).get("gt")
+        traced = self._call_transform(transform, {**sample, "gt": flags}).get("gt")
         if traced is None or traced.ndim < 3 or len(traced) != frames:
             raise UsageError(
                 "transform: picks frames of a clip but does not return their gt, so it is unknown "
@@ -130,11 +131,12 @@ class TransformRunner:
         is_one = traced == 1  # padding may have another label
         return _find_objects(is_one if is_one.any() else traced)
 
-    def _call(self, transform: Transform, sample: dict[str, Tensor]) -> dict[str, Tensor]:
+    def _call_transform(self, transform: Transform, sample: dict[str, Tensor]) -> dict[str, Tensor]:
+        """Call the transform on torchvision's tensor types, and return plain tensors."""
         from vsodpipe.stream import tensor_types  # torchvision takes seconds to import
 
-        types = tensor_types.types_of(clips=self._clips)
-        with tensor_types.transforming(turn_colours=bool(self._turn_flow)) as notes:
+        types = tensor_types.get_tensor_types(clips=self._clips)
+        with tensor_types.transform_context(turn_colours=bool(self._turn_flow)) as notes:
             result = transform({key: types[key](value) for key, value in sample.items()})
         if notes.kept_colours and self._turn_flow is None:
             self._warn_of_colours()
@@ -189,15 +191,15 @@ def _may_be_reordered(result: dict[str, Tensor], valid: Tensor, has_object: Tens
     return not (has_object.equal(valid) and _find_objects(result["gt"]).equal(valid))
 
 
-def _write(value: Tensor, out: Tensor, *, scale: bool) -> None:
+def _copy_into(value: Tensor, out: Tensor, *, scale: bool) -> None:
     """Copy a transformed tensor to `out`; with `scale`, uint8 levels become 0..1."""
     if value.ndim < 3:
         out.copy_(value)
         return
-    scale = scale and value.dtype == torch.uint8 != out.dtype
+    scale = scale and value.dtype == torch.uint8 and out.dtype != torch.uint8
     images = value.reshape(-1, *value.shape[-3:])
     places = out[None] if out.ndim == 3 else out.flatten(0, -4)
     for image, place in zip(images, places, strict=True):
-        place.copy_(image)  # frame by frame, to stay in the processor's cache
+        place.copy_(image)  # frame by frame, to stay in the CPU cache
         if scale:
             place.div_(255)

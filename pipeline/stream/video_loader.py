@@ -22,7 +22,7 @@ log = logging.getLogger(__name__)
 
 
 class VideoLoader:
-    """Batches of a VideoDataset, made ahead by threads, without copies between processes.
+    """Batches of a VideoDataset, prefetched by threads, without copies between processes.
 
     Order and augmentation depend only on the seed, the epoch and the position, not on the number of
     threads or ranks. Each loop over the loader is the next epoch. After `load_state_dict`, loading
@@ -32,14 +32,14 @@ class VideoLoader:
         dataset: The samples.
         batch_size: Samples per batch, over all ranks.
         shuffle: Use a new random order in each epoch.
-        seed: Seed of the order, and of transforms that draw from the global generators of torch,
+        seed: Seed of the order, and of transforms that use the global generators of torch,
             numpy or Python. It must be the same on all ranks.
         drop_last: Leave out the last batch of an epoch if it is not full. Otherwise, if the ranks
             cannot share it equally, it is filled with repeated samples whose `valid` is False.
         threads: Threads that read ahead; 0 reads on demand.
-        rank: Number of this process in distributed training; each gets its part of every batch. By
-            default that of `torch.distributed`.
-        world_size: Number of processes, by default that of `torch.distributed`. With 1, this
+        rank: Rank of this process in multi-GPU training (DDP); each gets its part of every batch.
+            By default that of `torch.distributed`.
+        world_size: Number of ranks, by default that of `torch.distributed`. With 1, this
             process gets all samples.
     """
 
@@ -80,20 +80,20 @@ class VideoLoader:
         self._world_size = world_size
         self._epoch = 0
         self._step = 0
-        """Batches of the epoch that were handed out."""
-        self._begun = False
+        """Batches of the epoch that were yielded."""
+        self._has_started = False
         """Whether a loop over this epoch has started."""
-        self._restored = False
+        self._is_restored = False
         """Whether the position comes from a state, and no loop has started since."""
-        self._chosen_by_caller = False
+        self._is_epoch_set = False
         """Whether `set_epoch` has named the epoch of the next loop."""
-        self._told_ranks = False
-        if world_size is not None and rank is not None or _is_distributed():
+        self._has_warned = False
+        if (world_size is not None and rank is not None) or _is_distributed():
             self._check_ranks()
 
     @property
     def world_size(self) -> int:
-        """Number of processes. The process group may be initialised after the loader was made."""
+        """Number of ranks. The process group may be initialised after the loader was made."""
         if self._world_size is not None:
             return self._world_size
         return torch.distributed.get_world_size() if _is_distributed() else 1
@@ -104,7 +104,7 @@ class VideoLoader:
 
     @property
     def rank(self) -> int:
-        """Number of this process."""
+        """Rank of this process."""
         if self._rank is not None:
             return self._rank
         return torch.distributed.get_rank() if self.world_size > 1 and _is_distributed() else 0
@@ -128,11 +128,11 @@ class VideoLoader:
         if self.rank >= ranks:
             raise UsageError(f"rank: expected 0 to {ranks - 1}, got {self.rank}.")
 
-    def _tell_ranks(self) -> None:
-        """Say once what was assumed about the processes of a distributed job."""
-        if self._told_ranks:
+    def _warn_of_ranks(self) -> None:
+        """Warn once of what was assumed about the ranks of a distributed job."""
+        if self._has_warned:
             return
-        self._told_ranks = True
+        self._has_warned = True
         if _is_distributed():
             if self._world_size is None and self.world_size > 1 and self.rank == 0:
                 log.warning(
@@ -160,36 +160,36 @@ class VideoLoader:
         which the state was saved keeps its position, so no batch comes twice.
         """
         check_whole("epoch", epoch, 0)
-        if not (self._restored and epoch == self._epoch):
+        if not (self._is_restored and epoch == self._epoch):
             self._epoch = int(epoch)
             self._step = 0
-            self._restored = False
-        self._begun = False
-        self._chosen_by_caller = True
+            self._is_restored = False
+        self._has_started = False
+        self._is_epoch_set = True
 
     def __iter__(self) -> Iterator[Batch]:
         """Yield the batches of the next epoch; after `load_state_dict`, the remaining ones."""
         self._check_ranks()
-        self._tell_ranks()
-        if self._begun or (self._step >= len(self) > 0 and not self._chosen_by_caller):
+        self._warn_of_ranks()
+        if self._has_started or (self._step >= len(self) > 0 and not self._is_epoch_set):
             self._epoch += 1
             self._step = 0
-        self._begun = True
-        self._restored = False
-        self._chosen_by_caller = False
+        self._has_started = True
+        self._is_restored = False
+        self._is_epoch_set = False
         epoch = self._epoch
         places = [self._find_positions(step) for step in range(self._step, len(self))]
         batches = self._plan_batches(epoch, places)
-        ahead = buffers.in_order(self._read, batches, self.threads, 2 * self.threads)
+        ahead = buffers.map_in_order(self._read_batch, batches, self.threads, 2 * self.threads)
         for positions, (indices, frames) in zip(places, ahead, strict=True):
             # threads read, but transforms run here, as they share the global random generators
             seeds = [(self.seed, epoch, position) for position in positions]
-            batch = self._collate(self._finish(indices, frames, seeds), positions)
+            batch = self._collate(self._transform_batch(indices, frames, seeds), positions)
             self._step += 1
             yield batch
         self._epoch = epoch + 1
         self._step = 0
-        self._begun = False
+        self._has_started = False
 
     def _find_positions(self, step: int) -> range:
         """Return this rank's positions in the epoch; those past its end stand for padding."""
@@ -205,7 +205,7 @@ class VideoLoader:
         if dataset.overrides("__len__"):  # the subclass knows what its indices mean
             order = np.arange(count)
             if self.shuffle:
-                order = stream_order.epoch_order([count], [1.0], self.seed, epoch)
+                order = stream_order.shuffle_epoch([count], [1.0], self.seed, epoch)
             return ([int(order[position % count]) for position in part] for part in places)
         plan = dataset.plan_epoch(self.seed, epoch, shuffle=self.shuffle)
 
@@ -219,8 +219,12 @@ class VideoLoader:
             return batches
         return dataset.shard_window.download_ahead(batches, lambda index: index.visit.anchor)
 
-    def _read(self, indices: list[int]) -> tuple[list[int], list[Batch] | None]:
-        """Return the indices and their frames; those for a subclass's `__getitem__` are in them."""
+    def _read_batch(self, indices: list[int]) -> tuple[list[int], list[Batch] | None]:
+        """Read a batch in a thread; return `indices`, and their samples before the transform.
+
+        The samples are None if a subclass has to load them. For its `__getitem__`, each is read
+        ahead into its `SampleIndex`.
+        """
         dataset = self.dataset
         if dataset.overrides("__getitems__"):
             return indices, None
@@ -229,10 +233,10 @@ class VideoLoader:
                 if isinstance(index, SampleIndex):
                     index.read_ahead = dataset.read([index])
             return indices, None
-        # reading a plain index may draw random numbers, which a thread must not do
+        # reading a plain index may use the global generator, which a thread must not do
         return indices, None if dataset.overrides("__len__") else dataset.read(indices)
 
-    def _finish(
+    def _transform_batch(
         self, indices: list[int], frames: list[Batch] | None, seeds: list[tuple[int, int, int]]
     ) -> list[Any]:
         """Return the transformed samples."""
@@ -250,6 +254,7 @@ class VideoLoader:
             return samples
 
     def _collate(self, samples: list[Any], positions: range) -> Any:
+        """Return the samples as a batch; those that only pad it are marked as not valid."""
         for position, sample in zip(positions, samples, strict=False):
             if position >= len(self.dataset) and isinstance(sample, Fields) and "valid" in sample:
                 sample["valid"] = torch.zeros_like(sample["valid"])
@@ -286,9 +291,9 @@ class VideoLoader:
             # the caller's loop may still be in the epoch before, and name it with `set_epoch`
             self._epoch -= 1
             self._step = len(self)
-        self._begun = False
-        self._restored = True
-        self._chosen_by_caller = False
+        self._has_started = False
+        self._is_restored = True
+        self._is_epoch_set = False
 
     def _describe_order(self) -> dict[str, Any]:
         """Return everything except the epoch that decides the order."""

@@ -175,8 +175,8 @@ def test_flow_moves_with_its_frame() -> None:
         torch.testing.assert_close(found.mean((1, 2)).as_subclass(torch.Tensor), torch.tensor(want))
     with pytest.raises(UsageError, match="flow='picture'"):
         v2.RandomAffine(10)({"img": frame, "flow": vectors})
-    picture = Flow(torch.zeros(3, 8, 8, dtype=torch.uint8))
-    assert v2.Pad(2)(picture)[0, 0, 0] == 255  # white is no motion
+    image = Flow(torch.zeros(3, 8, 8, dtype=torch.uint8))
+    assert v2.Pad(2)(image)[0, 0, 0] == 255  # white is no motion
 
 
 def test_a_transform_sees_types_and_may_add_or_drop_keys(source: Source) -> None:

@@ -101,7 +101,7 @@ def test_samples_equal_the_separate_steps() -> None:
             reader, video, _ = found.anchors[anchor]
             pick = found._table.pick_frames(Visit(anchor, (stage.seed, epoch, position)))
             clip = load_clip(READERS[reader], int(video), pick.frames, ("img", "flow", "gt"))
-            change = transforms.draw(stage.augment, pick.rng())
+            change = transforms.sample_change(stage.augment, pick.rng())
             clip = augmentation.augment(clip, change, (12, 16))
             want = transforms.to_float(transforms.resize(clip, (8, 10)), stage.data)
             plain = transforms.resize(clip, (8, 10))["img"].float() / 255
@@ -139,7 +139,8 @@ def test_training_on_a_gpu_reads_bytes(source: Source, quiet: Reporter) -> None:
         found = train_data.clips(stage, chosen, Somewhere(device), Distributed(), quiet)
         return found.batch([(0, 0, 1), (0, 1, 4)])
 
-    here, there = first(stage, "cpu"), first(stage, "cuda:1")
+    here = first(stage, "cpu")
+    there = first(stage, "cuda:1")
     keys = ("img", "gt", "flow")
     assert {here[key].dtype for key in keys} == {torch.float32}
     assert {there[key].dtype for key in keys} == {torch.uint8}
@@ -264,7 +265,7 @@ def test_threads_end_with_the_loop_whatever_ends_it() -> None:
             raise DataError("three")
         return item
 
-    found = stream_buffers.in_order(broken, range(9), 2, 4)
+    found = stream_buffers.map_in_order(broken, range(9), 2, 4)
     assert list(itertools.islice(found, 3)) == [0, 1, 2]
     with pytest.raises(DataError, match="three"):
         next(found)
@@ -298,9 +299,10 @@ def test_flow_as_vectors_needs_a_store() -> None:
 
 def test_flow_vectors_move_with_the_picture() -> None:
     flow = torch.zeros((1, 2, 20, 40))
-    flow[:, 0], flow[:, 1] = 4.0, -2.0
+    flow[:, 0] = 4.0
+    flow[:, 1] = -2.0
     clip = {"img": torch.zeros((1, 3, 20, 40), dtype=torch.uint8), "flow": flow}
-    nothing = transforms.NOTHING
+    nothing = transforms.NO_CHANGE
     flipped = augmentation.augment(clip, nothing._replace(flip=True), (20, 40))["flow"]
     assert flipped[0, :, 3, 3].tolist() == [-4.0, -2.0]
     halved = transforms.resize(clip, (10, 80))["flow"]
@@ -310,14 +312,14 @@ def test_flow_vectors_move_with_the_picture() -> None:
     assert cropped.shape[-1] < 40 and cropped.max() == 4.0, "the crop scaled the flow"
 
 
-def test_vectors_turn_as_the_picture_turns() -> None:
+def test_vectors_turn_as_the_image_turns() -> None:
     """After the rotation, the vector of a dot still points to its position in the other frame."""
-    picture = torch.zeros((1, 3, 81, 81), dtype=torch.uint8)
-    picture[..., 40, 60] = 255
+    image = torch.zeros((1, 3, 81, 81), dtype=torch.uint8)
+    image[..., 40, 60] = 255
     flow = torch.zeros((1, 2, 81, 81))
     flow[:, 0] = 20.0  # from the centre to the dot
-    change = transforms.NOTHING._replace(angle=30.0, flip=True)
-    turned = augmentation.augment({"img": picture, "flow": flow}, change, (81, 81))
+    change = transforms.NO_CHANGE._replace(angle=30.0, flip=True)
+    turned = augmentation.augment({"img": image, "flow": flow}, change, (81, 81))
     y, x = divmod(int(turned["img"][0, 0].argmax()), 81)
     u, v = turned["flow"][0, :, 40, 40].tolist()
     assert abs(40 + u - x) < 1 and abs(40 + v - y) < 1

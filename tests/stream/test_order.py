@@ -29,9 +29,10 @@ def test_samples_appear_according_to_their_weight(
 ) -> None:
     weights = weights[: len(counts)]
     blocks = np.arange(sum(counts)) // width
-    found = order.epoch_order(counts, weights, seed, 1, blocks=blocks, window=window)
-    assert len(found) == order.length(counts, weights)
-    often, first = Counter(found.tolist()), 0
+    found = order.shuffle_epoch(counts, weights, seed, 1, blocks=blocks, window=window)
+    assert len(found) == order.count_samples(counts, weights)
+    often = Counter(found.tolist())
+    first = 0
     for count, weight in zip(counts, weights, strict=True):
         each = [often.pop(n, 0) for n in range(first, first + count)]
         assert set(each) <= {int(weight), int(weight) + 1}
@@ -40,34 +41,37 @@ def test_samples_appear_according_to_their_weight(
     assert not often
 
 
-def test_a_balanced_data_set_gives_no_more_than_the_other() -> None:
-    names, counts, to = ["A", "B", "C"], [300, 100, 7], {"A": "B", "B": "C", "C": "D"}
+def test_a_balanced_dataset_gives_no_more_than_the_other() -> None:
+    names = ["A", "B", "C"]
+    counts = [300, 100, 7]
+    to = {"A": "B", "B": "C", "C": "D"}
 
     def shares(weights: list[float]) -> list[int]:
-        made = order.balanced(names, counts, weights, to)
-        return [order.length([n], [w]) for n, w in zip(counts, made, strict=True)]
+        made = order.balance_weights(names, counts, weights, to)
+        return [order.count_samples([n], [w]) for n, w in zip(counts, made, strict=True)]
 
-    assert order.balanced(names, counts, [1, 1, 1], {"A": "B"}) == [1 / 3, 1, 1]
+    assert order.balance_weights(names, counts, [1, 1, 1], {"A": "B"}) == [1 / 3, 1, 1]
     assert shares([1, 1, 1]) == [100, 7, 7], "wrong shares"
     assert shares([1, 2, 20]) == [200, 140, 140]
     assert shares([0.2, 1, 1]) == [60, 7, 7], "a smaller weight was changed"
-    assert order.balanced(["A", "B"], [0, 5], [1, 1], {"A": "B", "B": "A"}) == [1, 0]
+    assert order.balance_weights(["A", "B"], [0, 5], [1, 1], {"A": "B", "B": "A"}) == [1, 0]
 
 
-def test_fractional_weights_are_drawn_anew_every_epoch() -> None:
-    counts, weights = [40, 10], [0.5, 2.0]
-    epochs = [order.epoch_order(counts, weights, 0, epoch) for epoch in range(30)]
-    drawn = [frozenset(int(n) for n in e if n < 40) for e in epochs]
-    assert all(len(d) == 20 for d in drawn) and len(set(drawn)) == 30
-    assert frozenset.union(*drawn) == frozenset(range(40))
+def test_fractional_weights_are_sampled_anew_every_epoch() -> None:
+    counts = [40, 10]
+    weights = [0.5, 2.0]
+    epochs = [order.shuffle_epoch(counts, weights, 0, epoch) for epoch in range(30)]
+    sampled = [frozenset(int(n) for n in e if n < 40) for e in epochs]
+    assert all(len(d) == 20 for d in sampled) and len(set(sampled)) == 30
+    assert frozenset.union(*sampled) == frozenset(range(40))
 
 
 def test_the_order_is_pinned() -> None:
     """Stored values, since a new NumPy version must not change the order of a seed."""
-    assert order.epoch_order([12], [1], 5, 2).tolist() == FULL
-    assert order.epoch_order([8, 4], [0.5, 1.25], 5, 2).tolist() == WEIGHTED
+    assert order.shuffle_epoch([12], [1], 5, 2).tolist() == FULL
+    assert order.shuffle_epoch([8, 4], [0.5, 1.25], 5, 2).tolist() == WEIGHTED
     blocks = np.arange(12) // 3
-    assert order.epoch_order([12], [1], 5, 2, blocks=blocks, window=2).tolist() == WINDOWED
+    assert order.shuffle_epoch([12], [1], 5, 2, blocks=blocks, window=2).tolist() == WINDOWED
 
 
 @given(
@@ -85,11 +89,11 @@ def test_ranks_take_disjoint_parts_of_equal_size(
             order.check_ranks(samples, batch, 0, world)
         return
     order.check_ranks(samples, batch, world - 1, world)
-    steps = order.steps(samples, batch, cap)
+    steps = order.count_steps(samples, batch, cap)
     for step in range(steps):
-        parts = [list(order.positions(step, batch, samples, r, world)) for r in range(world)]
+        parts = [list(order.find_positions(step, batch, samples, r, world)) for r in range(world)]
         assert len({len(p) for p in parts}) == 1
-        alone = list(order.positions(step, batch, samples))
+        alone = list(order.find_positions(step, batch, samples))
         assert [p for part in parts for p in part] == alone, (
             "steps depend on the number of processes"
         )
@@ -104,10 +108,10 @@ def test_a_batch_that_ranks_cannot_share() -> None:
 
 def test_a_window_of_shards_is_read_at_a_time() -> None:
     blocks = np.arange(960) // 10  # 96 shards
-    found = order.epoch_order([960], [1], 0, 0, blocks=blocks, window=8)
+    found = order.shuffle_epoch([960], [1], 0, 0, blocks=blocks, window=8)
     for start in range(0, 960, 80):
         assert len(set(blocks[found[start : start + 80]])) == 8
-    other = order.epoch_order([960], [1], 0, 1, blocks=blocks, window=8)
+    other = order.shuffle_epoch([960], [1], 0, 1, blocks=blocks, window=8)
     assert set(blocks[found[:80]]) != set(blocks[other[:80]]), (
         "the same shards are mixed in every epoch"
     )
@@ -122,12 +126,14 @@ def test_a_window_shuffles_nearly_as_well_as_a_full_shuffle() -> None:
     def mixed(window: int) -> float:
         blocks = np.arange(total) // 128
         orders = [
-            order.epoch_order([total], [1], 0, e, blocks=blocks, window=window) for e in range(20)
+            order.shuffle_epoch([total], [1], 0, e, blocks=blocks, window=window) for e in range(20)
         ]
         batches = [video[o][: total // 16 * 16].reshape(-1, 16) for o in orders]
         return float(np.mean([len(set(b.tolist())) for rows in batches for b in rows])) / 16
 
-    full, eight, one = mixed(0), mixed(8), mixed(1)
+    full = mixed(0)
+    eight = mixed(8)
+    one = mixed(1)
     assert 0.75 < full < 0.85
     assert eight > 0.8 * full, f"{eight:.3f} of {full:.3f}"
     assert one < 0.35 * full, "the measure does not detect poor shuffling"
@@ -136,6 +142,6 @@ def test_a_window_shuffles_nearly_as_well_as_a_full_shuffle() -> None:
 def test_a_million_samples_take_about_a_second() -> None:
     blocks = np.arange(10**6) // 128
     start = time.process_time()
-    found = order.epoch_order([10**6], [1], 0, 0, blocks=blocks, window=8)
+    found = order.shuffle_epoch([10**6], [1], 0, 0, blocks=blocks, window=8)
     assert time.process_time() - start < 5, "too slow (0.2 s on an idle core)"
     assert len(np.unique(found)) == 10**6

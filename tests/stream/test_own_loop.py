@@ -13,7 +13,7 @@ from torch.testing._internal.distributed.fake_pg import FakeStore
 from torch.utils.data import ConcatDataset, DataLoader, Subset
 from torchvision.transforms import v2
 
-from helpers.stores import pack_train, server, small_shards
+from helpers.stores import pack_train, serve_folder, small_shards
 from vsodpipe import models
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest.schema import Source, dump
@@ -219,14 +219,17 @@ def test_resuming_at_any_batch_gives_the_rest(source, style, drop_last):
     def make():
         return VideoLoader(data, 4, shuffle=True, drop_last=drop_last, threads=0)
 
-    whole, saves, first = [], [], make()
+    whole = []
+    saves = []
+    first = make()
     for epoch in range(3):
         for batch in first:
             whole.append(name_samples([batch]))
             saves.append((epoch, len(whole), first.state_dict()))
         saves.append((epoch + 1, len(whole), first.state_dict()))
     for saved_epoch, steps, state in saves:
-        resumed, rest = make(), []
+        resumed = make()
+        rest = []
         resumed.load_state_dict(state)
         assert resumed.state_dict() == state and state["epoch"] == steps // len(resumed)
         for epoch in range(saved_epoch if style.endswith("checkpoint") else state["epoch"], 3):
@@ -252,7 +255,7 @@ def test_set_epoch_repeats_an_epoch_and_old_states_load(source):
 def test_a_cached_remote_store_is_read_shard_by_shard(source, tmp_path, monkeypatch):
     small_shards(monkeypatch)
     pack_train(source, tmp_path / "far/t.zarr")
-    with server(tmp_path / "far") as (url, requests):
+    with serve_folder(tmp_path / "far") as (url, requests):
         data = VideoDataset(Store(f"{url}/t.zarr", tmp_path / "cache"))
         assert len(set(name_samples(VideoLoader(data, 2, shuffle=True)))) == 9
     shards = Counter(path for path, _ in requests if "/img/" in path)

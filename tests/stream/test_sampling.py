@@ -39,7 +39,7 @@ def test_a_group_of_seven_frames_in_fives() -> None:
 
 @given(count=st.integers(1, 30), number=st.integers(1, 8), seed=st.integers(0, 99))
 def test_training_references_are_distinct_frames(count: int, number: int, seed: int) -> None:
-    found = sampling.random_references(count, number, np.random.default_rng(seed))
+    found = sampling.sample_references(count, number, np.random.default_rng(seed))
     assert len(found) == number and all(0 <= f < count for f in found)
     often = Counter(found)
     assert len(often) == min(count, number)
@@ -48,9 +48,9 @@ def test_training_references_are_distinct_frames(count: int, number: int, seed: 
     )
 
 
-def test_training_references_are_drawn_uniformly() -> None:
+def test_training_references_are_sampled_uniformly() -> None:
     rng = np.random.default_rng(0)
-    often = Counter(f for _ in range(3000) for f in sampling.random_references(6, 2, rng))
+    often = Counter(f for _ in range(3000) for f in sampling.sample_references(6, 2, rng))
     assert all(abs(often[f] / 1000 - 1) < 0.1 for f in range(6))
 
 
@@ -66,6 +66,7 @@ def test_references_for_testing_as_in_the_release_of_dpa(
 
 def test_random_draws_depend_on_the_seed_only() -> None:
     """Samples without a choice draw no random numbers, which keeps earlier orders valid."""
-    draw, rng = sampling.Draw(3, 1, 4), np.random.default_rng([3, 1, 4])
-    assert draw.below(1) == 0 and draw() is draw()
-    assert [draw.below(9) for _ in range(5)] == [int(rng.integers(9)) for _ in range(5)]
+    draw = sampling.LazyGenerator(3, 1, 4)
+    rng = np.random.default_rng([3, 1, 4])
+    assert draw.sample_below(1) == 0 and draw() is draw()
+    assert [draw.sample_below(9) for _ in range(5)] == [int(rng.integers(9)) for _ in range(5)]

@@ -51,9 +51,9 @@ def taken(source: Source, stage: Stage) -> loader.Sample:
 def by_pillow(source: Source, folder: str, mode: str, size: tuple[int, int]) -> NDArray[np.uint8]:
     """Return the files of a folder, resized like in the published loaders, (frames, H, W[, 3])."""
     files = sorted(Path(source.root, "TINY_train", "ball", folder).iterdir())
-    pictures = [Image.open(f).convert(mode).resize(size[::-1], Image.Resampling.BILINEAR)
+    images = [Image.open(f).convert(mode).resize(size[::-1], Image.Resampling.BILINEAR)
                 for f in files]  # fmt: skip
-    return np.stack([np.asarray(picture) for picture in pictures])
+    return np.stack([np.asarray(image) for image in images])
 
 
 @pytest.mark.parametrize("size", [(32, 40), (24, 96), (48, 64)])
@@ -84,7 +84,9 @@ def test_soft_masks_turn_and_flip_with_the_frame(grey: Source) -> None:
     turn = Augment(rotate=15, rotate_probability=1)
     for soft, levels in ((True, 10), (False, 2)):
         rng = np.random.default_rng(1)
-        gt = augmentation.augment(clip, transforms.draw(turn, rng), (40, 40), soft=soft)["gt"]
+        gt = augmentation.augment(clip, transforms.sample_change(turn, rng), (40, 40), soft=soft)[
+            "gt"
+        ]
         assert gt.unique().numel() >= levels and (levels > 2 or gt.unique().numel() == 2)
 
 

@@ -91,7 +91,7 @@ def test_a_batch_equals_the_separate_steps(
                     *(((frame,), ("img", "flow")) for frame in pick.references),
                 )
             )
-            changes = [transforms.draw(augment, pick.rng()) for _ in range(4)]
+            changes = [transforms.sample_change(augment, pick.rng()) for _ in range(4)]
             flips += sum(change.flip for change in changes)
             frames, *references = (
                 transforms.resize(
@@ -111,10 +111,10 @@ def test_frames_are_flipped_in_place() -> None:
     rng = np.random.default_rng(0)
     for width in (1, 2, 17, 64, 131):
         for shape in ((2, 5, width, 3), (2, 5, width, 1)):
-            pictures = rng.integers(0, 256, shape, np.uint8)
-            want = pictures[:, :, ::-1].copy()
-            transforms.flip_in_place(pictures)
-            np.testing.assert_array_equal(pictures, want)
+            images = rng.integers(0, 256, shape, np.uint8)
+            want = images[:, :, ::-1].copy()
+            transforms.flip_in_place(images)
+            np.testing.assert_array_equal(images, want)
         vectors = rng.normal(size=(3, 2, 5, width)).astype(np.float32)
         want = vectors[..., ::-1] * np.array([-1, 1], np.float32)[:, None, None]
         transforms.flip_in_place(vectors)
@@ -183,7 +183,7 @@ def test_files_have_no_flow_vectors(source: Source) -> None:
 def test_still_images_in_a_mixture_have_no_motion(
     source: Source, kind: str, zero_flow: bool
 ) -> None:
-    """Their normalised flow is 0, as published, even if there are white pictures of zero flow."""
+    """Their normalised flow is 0, as published, even if there are white images of zero flow."""
     bare = source.split("TINY_train")
     still = as_stills(bare, zero_flow=zero_flow).model_copy(update={"dataset": "STILL_train"})
     both = source.manifest.model_copy(update={"datasets": (*source.manifest.datasets, still)})

@@ -113,14 +113,14 @@ def test_a_store_of_other_files_is_refused(source: Source, tmp_path: Path, quiet
         readers.open_reader(source, "TINY_train", "store")
 
 
-def drawn(options: Augment, seed: int) -> transforms.Change:
-    return transforms.draw(options, np.random.default_rng(seed))
+def sample_change(options: Augment, seed: int) -> transforms.Change:
+    return transforms.sample_change(options, np.random.default_rng(seed))
 
 
 def test_the_crop_counts_native_pixels() -> None:
     clip = {"img": torch.zeros((1, 3, 50, 50), dtype=torch.uint8)}
     sizes = [
-        augmentation.augment(clip, drawn(Augment(crop=20), s), (100, 100))["img"].shape
+        augmentation.augment(clip, sample_change(Augment(crop=20), s), (100, 100))["img"].shape
         for s in range(30)
     ]
     assert min(s[-1] for s in sizes) == 40 and max(s[-1] for s in sizes) == 50
@@ -176,7 +176,9 @@ def test_training_clips_stay_inside(
 ) -> None:
     annotated = data.draw(st.lists(st.booleans(), min_size=count, max_size=count).filter(any))
     anchor = data.draw(st.sampled_from([i for i, a in enumerate(annotated) if a]))
-    clip = sampling.training_clip(annotated, anchor, length, steps, sampling.Draw(seed))
+    clip = sampling.sample_training_clip(
+        annotated, anchor, length, steps, sampling.LazyGenerator(seed)
+    )
     assert len(clip.frames) == len(clip.valid) == length
     assert all(0 <= f < count for f in clip.frames)
     valid = [f for f, ok in zip(clip.frames, clip.valid, strict=True) if ok]
@@ -207,12 +209,12 @@ def test_a_clip_is_augmented_as_a_whole() -> None:
     clip = {"img": frame.repeat(3, 1, 1, 1), "flow": frame.repeat(3, 1, 1, 1)}
     clip["gt"] = mask.repeat(3, 1, 1, 1)
     for seed in range(6):
-        out = augmentation.augment(clip, drawn(AUGMENT, seed), (40, 50))
+        out = augmentation.augment(clip, sample_change(AUGMENT, seed), (40, 50))
         for value in out.values():
             assert torch.equal(value[0], value[1]) and torch.equal(value[0], value[2])
         assert out["img"].shape[-2:] == out["flow"].shape[-2:] == out["gt"].shape[-2:]
         assert set(out["gt"].unique().tolist()) <= {0, 1}
-    change = drawn(Augment(flip=1.0), 0)
+    change = sample_change(Augment(flip=1.0), 0)
     assert change.flip
     flip = augmentation.augment(clip, change, (40, 50))
     assert all(torch.equal(flip[key], clip[key].flip(-1)) for key in clip)
@@ -220,8 +222,8 @@ def test_a_clip_is_augmented_as_a_whole() -> None:
 
 def test_no_augmentation_changes_nothing() -> None:
     clip = {"img": torch.randint(0, 256, (2, 3, 8, 9), dtype=torch.uint8)}
-    assert drawn(Augment(), 0) == transforms.NOTHING
-    out = augmentation.augment(clip, transforms.NOTHING, (8, 9))
+    assert sample_change(Augment(), 0) == transforms.NO_CHANGE
+    out = augmentation.augment(clip, transforms.NO_CHANGE, (8, 9))
     assert torch.equal(out["img"], clip["img"])
     assert transforms.resize(clip, (8, 9))["img"] is clip["img"]
 
@@ -233,17 +235,17 @@ def test_normalisation() -> None:
     torch.testing.assert_close(done[0, :, 0, 0], torch.tensor([1.0, 0.75, 0.5]))
 
 
-def test_the_flow_of_a_flipped_picture_moves_the_other_way() -> None:
+def test_the_flow_of_a_flipped_image_moves_the_other_way() -> None:
     """One of our own recipes uses this, with single flips and with other changes."""
     right = np.zeros((4, 6, 2), np.float32)
     right[..., 0] = 1
     there, back = (torch.from_numpy(flow_to_picture(f)).permute(2, 0, 1) for f in (right, -right))
     clip = {"img": torch.zeros((1, 3, 4, 6), dtype=torch.uint8), "flow": there[None]}
     for turns, want in ((True, back), (False, there)):
-        change = drawn(Augment(flip=1.0, turn_flow=turns), 0)
+        change = sample_change(Augment(flip=1.0, turn_flow=turns), 0)
         found = augmentation.augment(clip, change, (4, 6))["flow"][0].int()
         assert int((found - want.int()).abs().max()) <= 42, (
             "the difference is more than a step of the colour wheel"
         )
-    assert not drawn(Augment(turn_flow=True), 0).turn_flow
+    assert not sample_change(Augment(turn_flow=True), 0).turn_flow
     assert models.stages("dbsnet")["finetune"].augment.turn_flow

@@ -57,7 +57,8 @@ def constraints() -> dict[str, str]:
 
 def test_every_dependency_is_used_and_every_import_declared() -> None:
     lazy = {"dask": "distributed"}  # installed by `dask[distributed]`
-    needed, found = names(REQUIRED), imported()
+    needed = names(REQUIRED)
+    found = imported()
     optional = names([each for several in EXTRAS.values() for each in several])
     used = found | {package for package, other in lazy.items() if other in found}
     assert needed <= used, f"declared and not used: {needed - used}"
@@ -83,7 +84,8 @@ def test_the_tested_versions_satisfy_the_requirements() -> None:
 
 def test_installed_packages_are_compatible() -> None:
     """Like `pip check`, but only for the dependencies of vsodpipe."""
-    todo, seen = [*REQUIRED], set()
+    todo = [*REQUIRED]
+    seen = set()
     while todo:
         requirement = todo.pop()
         name = canonicalize_name(requirement.name)

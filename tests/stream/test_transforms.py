@@ -103,7 +103,7 @@ def render(vectors):
 def test_turned_colours_are_those_of_the_turned_vectors(transform, dtype):
     vectors = torch.tensor([3.0, 4.0]).view(2, 1, 1).repeat(1, 12, 12)
     scale = 1 if dtype == torch.uint8 else 255
-    with tensor_types.transforming(turn_colours=True):
+    with tensor_types.transform_context(turn_colours=True):
         image = transform(Flow(render(vectors).div(scale).to(dtype)))
     expected = render(transform(Flow(vectors)).as_subclass(torch.Tensor))
     assert image.dtype == dtype and (image.float() * scale - expected).abs().max() <= 4
@@ -111,7 +111,7 @@ def test_turned_colours_are_those_of_the_turned_vectors(transform, dtype):
 
 def test_affine_turns_colours_and_reflection_mirrors_vectors():
     vectors = torch.tensor([3.0, 4.0]).view(2, 1, 1).repeat(1, 8, 8)
-    with tensor_types.transforming(turn_colours=True):
+    with tensor_types.transform_context(turn_colours=True):
         affine = F.affine(Flow(render(vectors)), 90.0, [0, 0], 1.0, [0.0])
         assert affine.equal(v2.RandomRotation((-90, -90))(Flow(render(vectors))))
     padded = v2.Pad(2, padding_mode="reflect")(Flow(vectors))
@@ -181,7 +181,7 @@ def test_flow_fits_a_clip_that_skips_frames(source, tmp_path, size, caplog):
 def test_looked_up_colours_equal_the_formula(mirrored, angle):
     image = np.random.default_rng(0).integers(0, 256, (60, 80, 3), np.uint8)
     image[0, :3] = [[255] * 3, [0] * 3, [9] * 3]
-    result = flow_changes.turn_colours(image, mirrored=mirrored, angle=angle).astype(int)
+    result = flow_changes.rotate_colours(image, mirrored=mirrored, angle=angle).astype(int)
     errors = np.abs(result - turned(image, mirrored=mirrored, angle=angle))
     assert np.quantile(errors, 0.999) <= 3 and not errors[0, :3].any()
 
@@ -194,7 +194,7 @@ def test_augmentations_equal_those_of_torchvision(source, size, soft):
     clip = readers.load_clip(files, 0, [0, 1], ("img", "flow", "gt"), soft=soft)
     options = models.stages("dbsnet")["finetune"].augment
     for seed in range(12):
-        change = transforms.draw(options, np.random.default_rng(seed))
+        change = transforms.sample_change(options, np.random.default_rng(seed))
         ours = augmentation.augment(clip, change, (480, 640), soft=soft, enlarge_to=size)
         theirs = reference(clip, change, (480, 640), soft=soft)
         ours, theirs = (transforms.resize(part, size, soft=soft) for part in (ours, theirs))
