@@ -1,1 +1,1 @@
-"""The chunked store of a data set, local or remote: its format, and reading it."""
+"""The chunked store of a dataset, local or remote: its format, and reading it."""

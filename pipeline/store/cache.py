@@ -26,13 +26,18 @@ T = TypeVar("T")
 ATTEMPTS = 5
 """Attempts per request, with pauses of about 0.2, 0.4, 0.8 and 1.6 s."""
 FIRST_WAIT = 0.2
+"""Seconds before the first retry; each further pause is twice as long."""
 PART_BYTES = 2 * 2**20
 """Files are downloaded in parts of this size, many at once, as a single connection is slow; larger
 parts cost time for memory allocation."""
-IN_FLIGHT = 32
+PARALLEL_REQUESTS = 32
+"""Parts of a file that are requested at the same time."""
+STALE_SECONDS = 3600
+"""Age after which a partial download that nobody holds a lock on is deleted."""
 
 
-def not_found(url: str) -> DataError:
+def not_found_error(url: str) -> DataError:
+    """Return the error for a missing remote file."""
     return DataError(f"{url}: no such file. Check the URL, or re-pack the store.")
 
 
@@ -47,7 +52,7 @@ def retry(fetch: Callable[[], T], url: str) -> T:
         except DataError:
             raise
         except FileNotFoundError as error:
-            raise not_found(url) from error
+            raise not_found_error(url) from error
         except Exception as error:  # each remote file system has its own exceptions
             if refused := remote.refused(url, error):
                 raise refused from error
@@ -65,10 +70,11 @@ class ShardCache:
     """Local copies of remote files in `folder`, up to `limit` bytes (or one larger file)."""
 
     def __init__(self, folder: Path, limit: int) -> None:
-        self.folder, self.limit = folder, limit
-        self._start()
+        self.folder = folder
+        self.limit = limit
+        self._reset_state()
 
-    def _start(self) -> None:
+    def _reset_state(self) -> None:
         self._lock = threading.Lock()
         self._downloads: dict[Path, threading.Lock] = {}
         self._process = os.getpid()
@@ -77,7 +83,7 @@ class ShardCache:
     def __reduce__(self) -> tuple[type, tuple[Path, int]]:
         return ShardCache, (self.folder, self.limit)
 
-    def local(self, url: str, tag: str = "") -> Path:
+    def fetch_file(self, url: str, tag: str = "") -> Path:
         """Return the local copy of `url`, downloading it if necessary.
 
         `tag` distinguishes versions of a file, such as the fingerprint of its store. Open the copy
@@ -85,7 +91,7 @@ class ShardCache:
         DataError if the download fails.
         """
         if self._process != os.getpid():  # threads that held a lock do not survive a fork
-            self._start()
+            self._reset_state()
         name = hashlib.sha256(f"{url}\n{tag}".encode()).hexdigest()
         path = self.folder / f"{name[:32]}.shard"
         with self._lock:
@@ -94,10 +100,11 @@ class ShardCache:
             try:
                 os.utime(path)  # modification time = last use, for eviction
             except FileNotFoundError:
-                self._fetch(url, path)
+                self._download(url, path)
         return path
 
-    def _fetch(self, url: str, path: Path) -> None:
+    def _download(self, url: str, path: Path) -> None:
+        """Download `url` in parallel parts to a temporary file, then rename it to `path`."""
         system, where = remote.filesystem(url)
         size: int | None = retry(lambda: system.size(where), url)
         first = b""
@@ -107,7 +114,7 @@ class ShardCache:
         elif not self._sends_parts:  # not known yet: some servers only send whole files
             first = retry(lambda: system.cat_file(where, start=0, end=min(PART_BYTES, size)), url)
             if len(first) not in (PART_BYTES, size):
-                raise DataError(f"{url}: got {len(first)} bytes, expected {size}.")
+                raise DataError(f"{url}: got {len(first)} bytes, expected {size}. Run again.")
             self._sends_parts = len(first) < size
         with ExitStack() as stack:
             with self._lock:  # from here on, the partial file counts towards the limit
@@ -120,17 +127,19 @@ class ShardCache:
                 file.write(first)
             writing = threading.Lock()
 
-            def part(start: int) -> None:
+            def download_part(start: int) -> None:
                 end = min(start + PART_BYTES, size)
                 data = retry(lambda: system.cat_file(where, start=start, end=end), url)
                 if len(data) != end - start:
-                    raise DataError(f"{url}: got {len(data)} bytes, expected {end - start}.")
+                    raise DataError(
+                        f"{url}: got {len(data)} bytes, expected {end - start}. Run again."
+                    )
                 with writing:
                     file.seek(start)
                     file.write(data)
 
-            with ThreadPoolExecutor(IN_FLIGHT) as pool:
-                list(pool.map(part, range(len(first), size, PART_BYTES)))
+            with ThreadPoolExecutor(PARALLEL_REQUESTS) as pool:
+                list(pool.map(download_part, range(len(first), size, PART_BYTES)))
             file.close()  # Windows neither renames nor replaces an open file
             try:
                 os.replace(partial, path)
@@ -143,14 +152,16 @@ class ShardCache:
         try:
             self.folder.mkdir(parents=True, exist_ok=True)
         except OSError as error:
-            raise DataError(f"{self.folder}: cannot be written: {error.strerror}.") from error
+            raise DataError(
+                f"{self.folder}: cannot be written: {error.strerror}. Choose another cache folder."
+            ) from error
         cached = []
         for file in self.folder.glob("*.shard*"):
             with suppress(FileNotFoundError, BlockingIOError, PermissionError):
                 status = file.stat()
                 cached.append((status.st_mtime, status.st_size, file))
                 age = abs(time.time() - status.st_mtime)  # abs: the clock may have been set back
-                if file.suffix == ".partial" and age > 3600:
+                if file.suffix == ".partial" and age > STALE_SECONDS:
                     with locks.exclusive_or(file, BlockingIOError):  # left by a killed process
                         file.unlink()
                         cached.pop()

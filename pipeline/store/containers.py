@@ -20,6 +20,7 @@ SUFFIXES: dict[str, Container] = {
 SIGNATURES: dict[bytes, Container] = {b"PK\x03\x04": "zip", b"\x89HDF": "hdf5"}
 """The first bytes of a store that is a single file."""
 SIGNATURE_BYTES = 4
+"""Length of these signatures."""
 
 
 def detect_container(url: str) -> Container | None:
@@ -45,10 +46,10 @@ def detect_container(url: str) -> Container | None:
 def _detect_remote(url: str) -> Container | None:
     files = Files(url, None, 0)
     with suppress(DataError):
-        files.whole([zarr_format.ROOT])
+        files.read_whole([zarr_format.ROOT])
         return "zarr"
     with suppress(DataError):
-        return SIGNATURES.get(bytes(files.ranges([("", 0, SIGNATURE_BYTES)])[0]))
+        return SIGNATURES.get(bytes(files.read_ranges([("", 0, SIGNATURE_BYTES)])[0]))
     return None
 
 

@@ -24,7 +24,7 @@ from vsodpipe.store.schema import SHARD_BYTES
 PREFIX = "features_"
 DTYPE = np.dtype("<f2")
 MAX_SHARD_FRAMES = 32
-"""Frames of a shard at most: an interruption loses the shards at work, and encoders are slow."""
+"""Maximum frames per shard. Encoders are slow, and an interruption loses unfinished shards."""
 
 
 @dataclass(frozen=True)
@@ -84,7 +84,7 @@ def encode_chunk(features: NDArray[Any]) -> bytes:
 
 
 class FeatureArray:
-    """Reads a feature array; may be used by several threads.
+    """Reads a feature array; thread-safe.
 
     `sizes` has the size in bytes of each shard that holds a frame, by its number.
     """
@@ -98,10 +98,12 @@ class FeatureArray:
     def read_into(self, frames: Sequence[int], out: NDArray[np.float16]) -> None:
         """Read the features of `frames[i]` into `out[i]`. Raises DataError if they are damaged."""
         ranges = [self._locate_chunk(frame) for frame in frames]
-        for (file, _, _), chunk, slot in zip(ranges, self._files.ranges(ranges), out, strict=True):
+        for (file, _, _), chunk, slot in zip(
+            ranges, self._files.read_ranges(ranges), out, strict=True
+        ):
             body = np.frombuffer(chunk[: -shards.CRC_BYTES], DTYPE)
             if shards.crc32c(body) != int.from_bytes(chunk[-shards.CRC_BYTES :], "little"):
-                raise self._corrupt(file, "checksum mismatch")
+                raise self._corruption_error(file, "checksum mismatch")
             slot[...] = body.reshape(slot.shape)
 
     def _locate_chunk(self, frame: int) -> tuple[str, int, int]:
@@ -109,18 +111,18 @@ class FeatureArray:
         number, row = divmod(frame, self.layout.shard_frames)
         file = self.layout.shard_file(number)
         if number not in self._sizes:
-            raise self._corrupt(file, "a frame is missing")
+            raise self._corruption_error(file, "a frame is missing")
         if number not in self._indices:
             size = self._sizes[number]
             start = size - shards.index_bytes(self.layout.shard_frames)
-            (index,) = self._files.ranges([(file, start, size)])
+            (index,) = self._files.read_ranges([(file, start, size)])
             self._indices[number] = shards.parse_index(index, self._files.path(file), size)
         start, length = self._indices[number][row].tolist()
         if length != self.layout.frame_bytes + shards.CRC_BYTES:
-            raise self._corrupt(file, "a frame is missing")
+            raise self._corruption_error(file, "a frame is missing")
         return file, start, start + length
 
-    def _corrupt(self, file: str, reason: str) -> DataError:
+    def _corruption_error(self, file: str, reason: str) -> DataError:
         return DataError(
             f"{self._files.path(file)}: corrupt: {reason}. Delete this file and run again: it is "
             "computed anew."

@@ -22,33 +22,34 @@ from numpy.typing import NDArray
 from vsodpipe.errors import DataError
 from vsodpipe.io import remote
 from vsodpipe.io.files import read_bytes
-from vsodpipe.store.cache import ShardCache, not_found, retry
-from vsodpipe.store.shards import Data, corrupt
+from vsodpipe.store.cache import ShardCache, not_found_error, retry
+from vsodpipe.store.shards import Data, corruption_error
 
 log = logging.getLogger(__name__)
 
 _IOV_MAX = 1024
-MOST_OPEN = 64
+"""Buffers that one call of `preadv` accepts."""
+MAX_OPEN_FILES = 64
 """Files of a local store that are kept open."""
-ENOUGH_FILES = 1024
-"""Open files of a process: the usual limit on Linux."""
+OPEN_FILE_LIMIT = 1024
+"""The limit of open files is raised to this, the usual one on Linux."""
 
 Range = tuple[str, int, int]
 """File name, first byte, and the byte after the last one."""
 
 
-class _Open:
+class _OpenFile:
     """An open file that is closed when nothing refers to it any more."""
 
     def __init__(self, path: str | Path) -> None:
-        self.number = -1  # for __del__, if opening fails
-        self.number = os.open(path, os.O_RDONLY | getattr(os, "O_BINARY", 0))
+        self.descriptor = -1  # for __del__, if opening fails
+        self.descriptor = os.open(path, os.O_RDONLY | getattr(os, "O_BINARY", 0))
         self._lock = threading.Lock()
         self._process = os.getpid()
 
     def __del__(self) -> None:
-        if self.number >= 0:
-            os.close(self.number)
+        if self.descriptor >= 0:
+            os.close(self.descriptor)
 
     @property
     def is_usable(self) -> bool:
@@ -58,87 +59,89 @@ class _Open:
     def read_at(self, views: Sequence[memoryview], start: int) -> int:
         """Read from byte `start` into `views`, and return the number of bytes, possibly fewer."""
         if hasattr(os, "preadv"):
-            return os.preadv(self.number, views[:_IOV_MAX], start)
+            return os.preadv(self.descriptor, views[:_IOV_MAX], start)
         # Windows has no reads at a position
-        with self._lock, open(self.number, "rb", buffering=0, closefd=False) as file:
+        with self._lock, open(self.descriptor, "rb", buffering=0, closefd=False) as file:
             file.seek(start)
             return file.readinto(views[0]) or 0
 
 
 class Files:
-    """Files below a folder or URL, or a single file, whose name is then empty."""
+    """Reads the files below a folder or URL. A store in a single file has the file name ""."""
 
     def __init__(self, url: str, cache: Path | None, cache_bytes: int) -> None:
-        self.url, self.local = url, "://" not in url
-        self.location = os.path.abspath(url) if self.local else url
+        self.url = url
+        self.is_local = "://" not in url
+        self.location = os.path.abspath(url) if self.is_local else url
         """The URL, or a path that stays valid when the working directory changes."""
-        _allow_open_files()
-        self.cache = ShardCache(cache, cache_bytes) if cache and not self.local else None
+        _raise_open_file_limit()
+        self.cache = ShardCache(cache, cache_bytes) if cache and not self.is_local else None
         self.stamp = ""
         """Fingerprint of the store, so that cached files of another version are not used."""
-        self._opened: dict[str, _Open] = {}
+        self._opened: dict[str, _OpenFile] = {}
 
     def __getstate__(self) -> dict[str, Any]:
         return {**self.__dict__, "_opened": {}}
 
     def path(self, name: str) -> str:
+        """Return the path or URL of a file."""
         return f"{self.url}/{name}" if name else self.url
 
-    def _local_path(self, name: str) -> str:
+    def _resolve_path(self, name: str) -> str:
         return os.path.join(self.location, name) if name else self.location
 
-    def identify(self, name: str) -> tuple[int, ...] | None:
+    def read_identity(self, name: str) -> tuple[int, ...] | None:
         """Return what changes when a local file is replaced; None if it is missing or remote."""
         try:
-            status = os.stat(self._local_path(name)) if self.local else None
+            status = os.stat(self._resolve_path(name)) if self.is_local else None
         except OSError:
             return None
         return status and (status.st_ino, status.st_size, status.st_mtime_ns)
 
-    def whole(self, names: Sequence[str]) -> Sequence[Data]:
+    def read_whole(self, names: Sequence[str]) -> Sequence[Data]:
         """Return the content of several files at once. Raises DataError if one is missing."""
-        if self.local:
+        if self.is_local:
             return [read_bytes(self.path(name)) for name in names]
-        return self._many([(name, None, None) for name in names])
+        return self._fetch_ranges([(name, None, None) for name in names])
 
     def size(self, name: str) -> int | None:
         """Return the size of a local file in bytes, None if it is missing or remote."""
         try:
-            return os.stat(self._local_path(name)).st_size if self.local else None
+            return os.stat(self._resolve_path(name)).st_size if self.is_local else None
         except OSError:
             return None
 
-    def ranges(self, wanted: Sequence[Range]) -> Sequence[Data]:
+    def read_ranges(self, wanted: Sequence[Range]) -> Sequence[Data]:
         """Return byte ranges, in order. Raises DataError if a file is missing or too short."""
-        if self.direct:
+        if self.is_on_disk:
             buffers = [np.empty(max(0, end - start), np.uint8) for _, start, end in wanted]
             for (name, start, _), buffer in zip(wanted, buffers, strict=True):
                 self.read_into(name, start, [buffer])
             return [buffer.data for buffer in buffers]
-        parts = self._many(wanted)
+        parts = self._fetch_ranges(wanted)
         for (name, start, end), part in zip(wanted, parts, strict=True):
             if len(part) != end - start:
-                raise corrupt(self.path(name), "truncated, or changed while it was read")
+                raise corruption_error(self.path(name), "truncated, or changed while it was read")
         return parts
 
-    def stream(self) -> Any:
+    def open_stream(self) -> Any:
         """Open a store that is a single file."""
-        if not self.local:
-            self._many([("", 0, 1)])  # finds out whether the server sends parts
+        if not self.is_local:
+            self._fetch_ranges([("", 0, 1)])  # finds out whether the server sends parts
             if self.cache is None:
                 system, path = remote.filesystem(self.url)
                 return system.open(path, "rb")
-        file = self._open_anew("")  # closes when it goes out of scope
-        return os.fdopen(os.dup(file.number), "rb")
+        file = self._open_new_file("")  # closes when it goes out of scope
+        return os.fdopen(os.dup(file.descriptor), "rb")
 
     def read_into(self, name: str, start: int, slots: Sequence[NDArray[Any]]) -> None:
         """Read consecutive bytes of a file into C-contiguous arrays, beginning at `start`."""
-        file = self._open(name)
+        file = self._open_file(name)
         views = [slot.data.cast("B") for slot in slots]
         while views:  # a read may return early
             count = file.read_at(views, start) if start >= 0 else 0
             if not count:
-                raise corrupt(self.path(name), "truncated")
+                raise corruption_error(self.path(name), "truncated")
             start += count
             while views and count >= len(views[0]):
                 count -= len(views.pop(0))
@@ -146,43 +149,44 @@ class Files:
                 views[0] = views[0][count:]
 
     @property
-    def direct(self) -> bool:
+    def is_on_disk(self) -> bool:
         """Whether files are read from the local disk, possibly through the cache."""
-        return self.local or self.cache is not None
+        return self.is_local or self.cache is not None
 
-    def keep(self, names: Sequence[str]) -> None:
+    def prefetch(self, names: Sequence[str]) -> None:
         """Download remote files to the cache, if there is one."""
         if self.cache is not None:
             for name in names:
-                self.cache.local(self.path(name), self.stamp)
+                self.cache.fetch_file(self.path(name), self.stamp)
 
-    def _open(self, name: str) -> _Open:
-        """Return an open file. Local ones stay open: opening and closing them all the time would
-        make threads wait for each other.
+    def _open_file(self, name: str) -> _OpenFile:
+        """Return an open file.
+
+        Local files stay open: opening and closing them all the time would make threads wait.
         """
         file = self._opened.get(name)
         if file is not None and file.is_usable:
             return file
-        file = self._open_anew(name)
+        file = self._open_new_file(name)
         if self.cache is None:  # cached files are opened each time, to update their last use
-            while len(self._opened) >= MOST_OPEN:
+            while len(self._opened) >= MAX_OPEN_FILES:
                 self._opened.pop(next(iter(self._opened.copy()), ""), None)  # the oldest one
             self._opened[name] = file
         return file
 
-    def _open_anew(self, name: str) -> _Open:
+    def _open_new_file(self, name: str) -> _OpenFile:
         try:
             while self.cache is not None:
                 with suppress(FileNotFoundError):  # evicted in the meantime
-                    return _Open(self.cache.local(self.path(name), self.stamp))
-            return _Open(self._local_path(name))
+                    return _OpenFile(self.cache.fetch_file(self.path(name), self.stamp))
+            return _OpenFile(self._resolve_path(name))
         except OSError as error:
             raise DataError(
                 f"{self.path(name)}: cannot be read: {error.strerror}. "
                 "Copy the store again or re-pack it."
             ) from error
 
-    def _many(self, wanted: Sequence[tuple[str, int | None, int | None]]) -> Sequence[Data]:
+    def _fetch_ranges(self, wanted: Sequence[tuple[str, int | None, int | None]]) -> Sequence[Data]:
         """Read ranges of remote files in parallel, and retry failed ones.
 
         If the server sends whole files instead, keep them in a temporary cache.
@@ -194,7 +198,8 @@ class Files:
             system, base = remote.filesystem(self.url)
             todo = [n for n in range(len(wanted)) if n not in received]
             paths = [f"{base}/{wanted[n][0]}" if wanted[n][0] else base for n in todo]
-            starts, ends = [wanted[n][1] for n in todo], [wanted[n][2] for n in todo]
+            starts = [wanted[n][1] for n in todo]
+            ends = [wanted[n][2] for n in todo]
             # not `cat`, which interprets wildcards and returns in any order
             parts = system.cat_ranges(paths, starts, ends, on_error="return")
             failed = None
@@ -210,20 +215,24 @@ class Files:
 
         retry(fetch, self.url)
         if absent:
-            raise not_found(self.path(absent[0]))
+            raise not_found_error(self.path(absent[0]))
         parts = [received[number] for number in range(len(wanted))]
         ranges = [(name, first, end) for name, first, end in wanted if first is not None and end]
         if len(ranges) < len(wanted) or all(
             len(part) <= end - first for part, (_, first, end) in zip(parts, ranges, strict=True)
         ):
             return parts
+        self._start_temporary_cache()
+        return self.read_ranges(ranges)
+
+    def _start_temporary_cache(self) -> None:
+        """Download whole files from now on, into at most half of the free temporary space."""
         log.warning(
             f"{self.url}: its server sends whole files instead of parts. They are downloaded to a "
             "temporary folder; train with --cache-dir to keep them for the next run."
         )
         folder = make_temporary_folder(self)
         self.cache = ShardCache(folder, shutil.disk_usage(folder).free // 2)
-        return self.ranges(ranges)
 
 
 def make_temporary_folder(owner: object) -> Path:
@@ -240,12 +249,12 @@ def make_temporary_folder(owner: object) -> Path:
 
 
 @cache
-def _allow_open_files() -> None:
+def _raise_open_file_limit() -> None:
     """Raise a low limit of open files, such as 256 on macOS, which a few stores would reach."""
     with suppress(ImportError, OSError, ValueError):  # not on every system
         import resource
 
         soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-        most = ENOUGH_FILES if hard == resource.RLIM_INFINITY else min(hard, ENOUGH_FILES)
+        most = OPEN_FILE_LIMIT if hard == resource.RLIM_INFINITY else min(hard, OPEN_FILE_LIMIT)
         if 0 < soft < most:  # -1 is no limit
             resource.setrlimit(resource.RLIMIT_NOFILE, (most, hard))

@@ -3,7 +3,7 @@
     vsodpipe-store://FINGERPRINT@QUOTED_URL/VIDEO/KIND/FRAME.png
 
 KIND is img, gt, flow, depth or thermal. With this, every command that reads the files of a manifest
-reads a store too. Training does not come this way: it opens the store.
+reads a store too. Training opens the store directly instead.
 """
 
 import io

@@ -22,7 +22,7 @@ from vsodpipe.errors import DataError
 from vsodpipe.io.files import one_line
 from vsodpipe.store import schema, shards
 from vsodpipe.store.fetch import Files
-from vsodpipe.store.zarr_format import shard_file
+from vsodpipe.store.zarr_format import name_shard_file
 
 SUFFIXES = (".h5", ".hdf5")
 TRIAL_SECONDS = 60
@@ -41,7 +41,7 @@ def assemble(target: Path, attributes: dict[str, Any], tables: schema.Tables, fo
         file.attrs["vsodpipe"] = json.dumps(attributes)
         for name in schema.table_names(about):
             dataset = file.create_dataset(name, data=tables[name], track_times=False)
-            _label(dataset, schema.table_kind(name)[1])
+            _label_dimensions(dataset, schema.table_kind(name)[1])
         for group in about.groups:
             for array in about.arrays:
                 kind = schema.KINDS[array]
@@ -56,23 +56,23 @@ def assemble(target: Path, attributes: dict[str, Any], tables: schema.Tables, fo
                     fillvalue=0,
                     track_times=False,
                 )
-                _label(dataset, ("frame", *kind.dimensions))
-                for key, value in schema.array_attributes(
-                    array, attributes["flow_vectors"]
-                ).items():
+                _label_dimensions(dataset, ("frame", *kind.dimensions))
+                array_attributes = schema.array_attributes(array, attributes["flow_vectors"])
+                for key, value in array_attributes.items():
                     dataset.attrs[key] = value
-                _fill(dataset, group, folder)
+                _copy_chunks(dataset, group, folder)
 
 
-def _label(dataset: Any, dimensions: Sequence[str]) -> None:
+def _label_dimensions(dataset: Any, dimensions: Sequence[str]) -> None:
     for number, dimension in enumerate(dimensions):
         dataset.dims[number].label = dimension
 
 
-def _fill(dataset: Any, group: schema.SizeGroup, folder: Path) -> None:
+def _copy_chunks(dataset: Any, group: schema.SizeGroup, folder: Path) -> None:
+    """Copy the encoded frames of an array from its zarr shards in `folder` to HDF5 chunks."""
     length = shards.index_bytes(group.shard)
     for number in range(group.shards):
-        path = folder / shard_file(dataset.name[1:], number)
+        path = folder / name_shard_file(dataset.name[1:], number)
         data = path.read_bytes()
         index = shards.parse_index(data[-length:], str(path), len(data))
         for row, (start, size) in enumerate(index.tolist()):
@@ -84,20 +84,20 @@ def _fill(dataset: Any, group: schema.SizeGroup, folder: Path) -> None:
 def load(files: Files) -> schema.Parts:
     """Open an HDF5 store. Raises DataError if its layout is not what `pack` writes."""
     version: tuple[int, ...] = ()
-    if files.local:
+    if files.is_local:
         if not Path(files.url).is_file():
             raise DataError(f"{files.url}: not a store. Make one with vsodpipe pack --format hdf5.")
         state = os.stat(files.url)
         version = state.st_dev, state.st_ino, state.st_size, state.st_mtime_ns
-    _try(files.url, version)
-    return _read(files)
+    _probe_in_subprocess(files.url, version)
+    return _read_metadata(files)
 
 
-@cache  # an error is not kept
-def _try(url: str, _version: tuple[int, ...]) -> None:
+@cache  # exceptions are not cached
+def _probe_in_subprocess(url: str, _version: tuple[int, ...]) -> None:
     """Read the metadata in a separate process; raise DataError if that crashes or hangs.
 
-    Other errors are left to the next reader, who reports them properly.
+    Other errors are left to the main process, which reports them properly.
     """
     call = [sys.executable, "-P", "-m", __name__, url, str(TRIAL_SECONDS)]
     silent = subprocess.DEVNULL
@@ -114,19 +114,19 @@ def _try(url: str, _version: tuple[int, ...]) -> None:
         raise schema.corrupt(url, "the HDF5 library crashes when reading it")
 
 
-def _read_limited(url: str, seconds: int) -> None:
+def _read_with_limits(url: str, seconds: int) -> None:
     """Read the metadata of a file with limited CPU time and without core dumps."""
     with suppress(ImportError):  # not on Windows
         import resource
 
         for limit, most in ((resource.RLIMIT_CPU, seconds), (resource.RLIMIT_CORE, 0)):
             resource.setrlimit(limit, (most, resource.getrlimit(limit)[1]))
-    _read(Files(url, None, 0))
+    _read_metadata(Files(url, None, 0))
 
 
-def _read(files: Files) -> schema.Parts:
+def _read_metadata(files: Files) -> schema.Parts:
     """Do the work of `load`, without the test for crashes."""
-    with _opened(files) as file:
+    with _open_file(files) as file:
         try:
             attributes = json.loads(file.attrs.get("vsodpipe", "null"))
         except (ValueError, TypeError, RecursionError) as error:
@@ -134,7 +134,7 @@ def _read(files: Files) -> schema.Parts:
         about = schema.check_attributes(attributes, files.url)
         tables = {}
         for name in schema.table_names(about):
-            table = _dataset(file, name, files.url)
+            table = _get_dataset(file, name, files.url)
             if table.dtype != np.dtype(schema.table_kind(name)[0]):
                 raise schema.corrupt(files.url, f"type of {name}")
             if table.chunks is not None or table.id.get_storage_size() != table.nbytes:
@@ -144,7 +144,7 @@ def _read(files: Files) -> schema.Parts:
             except ValueError as error:
                 raise schema.corrupt(files.url, f"shape of {name}") from error
         pixels = {
-            (group.path, array): _pixels(file, array, about, group, files)
+            (group.path, array): _index_pixels(file, array, about, group, files)
             for group in about.groups
             for array in about.arrays
         }
@@ -152,11 +152,11 @@ def _read(files: Files) -> schema.Parts:
 
 
 @contextmanager
-def _opened(files: Files) -> Iterator[Any]:
+def _open_file(files: Files) -> Iterator[Any]:
     import h5py
 
     try:
-        with files.stream() as raw, h5py.File(raw, "r") as file:
+        with files.open_stream() as raw, h5py.File(raw, "r") as file:
             yield file
     except DataError:
         raise
@@ -166,7 +166,8 @@ def _opened(files: Files) -> Iterator[Any]:
         ) from error
 
 
-def _dataset(file: Any, name: str, where: str) -> Any:
+def _get_dataset(file: Any, name: str, where: str) -> Any:
+    """Return an HDF5 dataset. Raises DataError if it is missing or stored outside the file."""
     import h5py
 
     dataset = file.get(name)
@@ -177,11 +178,14 @@ def _dataset(file: Any, name: str, where: str) -> Any:
     return dataset
 
 
-def _pixels(
+def _index_pixels(
     file: Any, array: str, about: schema.Attributes, group: schema.SizeGroup, files: Files
 ) -> schema.Pixels:
-    kind, codec = schema.KINDS[array], schema.codec(array, about.compression, "hdf5")
-    dataset, shape = _dataset(file, group.named(array), files.url), kind.shape(group.size)
+    """Check the layout of a pixel array, and return where each of its frames lies in the file."""
+    kind = schema.KINDS[array]
+    codec = schema.codec(array, about.compression, "hdf5")
+    dataset = _get_dataset(file, group.named(array), files.url)
+    shape = kind.shape(group.size)
     if (
         dataset.shape != (group.frames, *shape)
         or dataset.dtype != np.dtype(kind.dtype).newbyteorder("<")
@@ -192,12 +196,12 @@ def _pixels(
         raise schema.corrupt(files.url, f"unexpected layout of {array}")
     index = np.full((group.frames, 2), shards.ABSENT, np.uint64)
 
-    def note(chunk: Any) -> None:
+    def record_chunk(chunk: Any) -> None:
         index[chunk.chunk_offset[0]] = chunk.byte_offset, chunk.size
 
-    dataset.id.chunk_iter(note)
+    dataset.id.chunk_iter(record_chunk)
     return schema.Pixels(codec, kind.dtype, shape, group.frames, [""], [0], {0: index})
 
 
 if __name__ == "__main__":
-    _read_limited(sys.argv[1], int(sys.argv[2]))
+    _read_with_limits(sys.argv[1], int(sys.argv[2]))

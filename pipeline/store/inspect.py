@@ -19,9 +19,14 @@ from vsodpipe.store.pack import feature_index, shard
 from vsodpipe.store.pack import plan as pack_plan
 from vsodpipe.store.reader import Store
 
+SUFFIXES = (".jpg", ".jpeg", ".png")
+"""File types of a preview."""
+PREVIEW_ROWS = 24
+"""Frames on a contact sheet."""
+
 
 @dataclass(frozen=True)
-class Checked:
+class CheckResult:
     """Result of a check."""
 
     chunks: int
@@ -33,7 +38,7 @@ class Checked:
 
 def describe(store: Store) -> dict[str, Any]:
     """Return the content of a store as JSON values."""
-    has = {key: int(store.has(key).sum()) for key in store.arrays}
+    counts = {key: int(store.has(key).sum()) for key in store.arrays}
     return {
         "store": store.url,
         "dataset": store.dataset,
@@ -41,7 +46,7 @@ def describe(store: Store) -> dict[str, Any]:
         "videos": len(store.videos),
         "frames": len(store),
         "sizes": {"x".join(map(str, g.size)): g.frames for g in store.groups},
-        "arrays": {key: {"frames": has[key], "codec": store.codec(key)} for key in store.arrays},
+        "arrays": {key: {"frames": counts[key], "codec": store.codec(key)} for key in store.arrays},
         "shards": sum(group.shards for group in store.groups),
         "frames_a_shard": [group.shard for group in store.groups],
         "bytes": store.nbytes,
@@ -56,33 +61,35 @@ def describe(store: Store) -> dict[str, Any]:
     }
 
 
-def lines(about: dict[str, Any]) -> list[str]:
-    sizes = ", ".join(f"{count} of {size}" for size, count in about["sizes"].items())
+def lines(description: dict[str, Any]) -> list[str]:
+    """Return the result of `describe` as lines of text."""
+    sizes = ", ".join(f"{count} of {size}" for size, count in description["sizes"].items())
     text = [
-        f"{about['store']}: {about['dataset']}, {counted(about['videos'], 'video')}, "
-        f"compression {about['compression']}",
-        f"{counted(about['frames'], 'frame')} (height x width): {sizes}",
+        f"{description['store']}: {description['dataset']}, "
+        f"{counted(description['videos'], 'video')}, compression {description['compression']}",
+        f"{counted(description['frames'], 'frame')} (height x width): {sizes}",
     ]
-    for name, array in about["arrays"].items():
-        missing = about["frames"] - array["frames"]
-        lack = f", missing in {missing} frames" if missing else ""
-        text.append(f"  {name}: {array['codec']}{lack}")
-    for name, array in about["features"].items():
+    for name, array in description["arrays"].items():
+        missing = description["frames"] - array["frames"]
+        gaps = f", missing in {missing} frames" if missing else ""
+        text.append(f"  {name}: {array['codec']}{gaps}")
+    for name, array in description["features"].items():
         origin = ", ".join(f"{key} {value}" for key, value in array["provenance"].items())
         text.append(f"  {name}: float16 {'x'.join(map(str, array['shape']))} ({origin})")
-    if about["cuts"]:
-        text.append(f"{counted(about['cuts'], 'cut')} between shots")
-    text += [f"skipped: {bad.get('reason')}" for bad in about["skipped"]]
-    per_frame = about["bytes"] / about["frames"] / 1000
-    size = f"{about['bytes'] / 1e6:.0f} MB, {per_frame:.0f} kB per frame"
-    text.append(f"{size}, {about['shards']} shards per array, fingerprint {about['fingerprint']}")
+    if description["cuts"]:
+        text.append(f"{counted(description['cuts'], 'cut')} between shots")
+    text += [f"skipped: {bad.get('reason')}" for bad in description["skipped"]]
+    per_frame = description["bytes"] / description["frames"] / 1000
+    size = f"{description['bytes'] / 1e6:.0f} MB, {per_frame:.0f} kB per frame"
+    shards = f"{description['shards']} shards per array"
+    text.append(f"{size}, {shards}, fingerprint {description['fingerprint']}")
     return text
 
 
-def check(store: Store, root: Path, reporter: Reporter) -> Checked:
+def check(store: Store, root: Path, reporter: Reporter) -> CheckResult:
     """Verify the checksums of all frames, and those of the source files in data root `root`."""
-    plan = _plan(store, root, reporter)
-    made_from = store.source_crc32c
+    plan = _plan_sources(store, root, reporter)
+    packed_checksums = store.source_crc32c
     faults: list[str] = []
     chunks = sources = 0
     with reporter.task(f"check {store.url}", len(store), "frame") as counter:
@@ -96,23 +103,24 @@ def check(store: Store, root: Path, reporter: Reporter) -> Checked:
                     continue
                 entry = plan.entries[index]
                 try:
-                    crc = shard.source_crc(entry, key)
+                    crc = shard.compute_source_crc(entry, key)
                 except DataError as error:
                     faults.append(str(error))
                     continue
                 sources += crc != 0
-                if crc != made_from[index, column]:
+                if crc != packed_checksums[index, column]:
                     faults.append(f"{entry.where}: {key} has changed since packing.")
             counter.advance()
-    return Checked(chunks, sources, faults)
+    return CheckResult(chunks, sources, faults)
 
 
-def _plan(store: Store, root: Path, reporter: Reporter) -> pack_plan.PackPlan | None:
+def _plan_sources(store: Store, root: Path, reporter: Reporter) -> pack_plan.PackPlan | None:
     """Return the source files of the store, None if they are not in the data root."""
     if "skipped" in store.attributes:  # packed from videos: `pack` compares these itself
         return None
-    vectors, pictures = "flow" in store.arrays, "flow_picture" in store.arrays
-    flow: pack_plan.Flow = "picture" if not vectors else "both" if pictures else "raw"
+    flow: pack_plan.Flow = "picture"
+    if "flow" in store.arrays:
+        flow = "both" if "flow_picture" in store.arrays else "raw"
     try:
         dataset = catalogue.find(store.dataset, root)
     except (UsageError, DataError) as error:
@@ -120,7 +128,9 @@ def _plan(store: Store, root: Path, reporter: Reporter) -> pack_plan.PackPlan | 
         return None
     split = split_of(dataset, root, reporter)
     try:
-        plan = pack_plan.make(split, str(root.resolve()), pack_plan.PackOptions(None, flow=flow))
+        plan = pack_plan.make_plan(
+            split, str(root.resolve()), pack_plan.PackOptions(None, flow=flow)
+        )
     except DataError as error:  # raw flow is often deleted after packing
         reporter.warn(f"checking only the store, without its source files: {error}")
         return None
@@ -133,28 +143,25 @@ def _plan(store: Store, root: Path, reporter: Reporter) -> pack_plan.PackPlan | 
     return plan
 
 
-SUFFIXES = (".jpg", ".jpeg", ".png")
-ROWS = 24
-"""Frames on a sheet."""
-
-
 def write_preview(file: Path, store: Store) -> int:
     """Write a contact sheet of a store and return its number of rows.
 
     Frames are evenly spaced, preferring those with a mask. Raises DataError for a damaged store.
     """
-    rows = [_row(store, video, index) for video, index in _chosen(store)]
+    rows = [
+        _make_preview_row(store, video, index) for video, index in _select_preview_frames(store)
+    ]
     manifest_preview.save(file, rows)
     return len(rows)
 
 
-def _chosen(store: Store) -> list[tuple[int, int]]:
+def _select_preview_frames(store: Store) -> list[tuple[int, int]]:
     """Return evenly spaced pairs of video and frame number."""
     every = [(v, frame) for v in range(len(store.videos)) for frame in range(len(store.frames(v)))]
-    return images.spaced(store.masked() or every, ROWS)
+    return images.spaced(store.masked() or every, PREVIEW_ROWS)
 
 
-def _row(store: Store, video: int, frame: int) -> manifest_preview.Row:
+def _make_preview_row(store: Store, video: int, frame: int) -> manifest_preview.Row:
     index = int(store.offsets[video]) + frame
     arrays = {k: store.read(video, frame, k) for k in store.arrays if store.has(k)[index]}
     others = {"flow": arrays.get("flow_picture")}

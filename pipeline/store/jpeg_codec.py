@@ -21,7 +21,7 @@ JPEG = "imagecodecs_jpeg"
 class JpegCodec(ArrayBytesCodec):
     """JPEG codec for uint8 RGB frames, (1, H, W, 3)."""
 
-    level: int = shards.JPEGS["jpeg"][0]
+    level: int = shards.JPEG_SETTINGS["jpeg"][0]
     is_fixed_size = False
 
     @classmethod
@@ -41,7 +41,9 @@ class JpegCodec(ArrayBytesCodec):
         return spec.prototype.nd_buffer.from_numpy_array(out)
 
     async def _encode_single(self, chunk: NDBuffer, spec: ArraySpec) -> Buffer:
-        codec = next((c for c, (level, _) in shards.JPEGS.items() if level == self.level), None)
+        codec = next(
+            (c for c, (level, _) in shards.JPEG_SETTINGS.items() if level == self.level), None
+        )
         if codec is None:
             raise ValueError(f"imagecodecs_jpeg: level {self.level} is read-only")
         data = shards.encode(np.asarray(chunk.as_numpy_array())[0], codec)

@@ -26,8 +26,21 @@ from vsodpipe.store.fetch import Files
 T = TypeVar("T")
 
 CACHE_BYTES = 16 * 2**30
+"""Default size limit of the local cache of a remote store."""
 Indices = Sequence[int] | NDArray[np.int64]
 """Frame numbers, counted over all videos of a store."""
+
+
+class _Chunk(NamedTuple):
+    """Where one frame of an array is stored, and where it goes in the batch."""
+
+    key: str
+    pixels: schema.Pixels
+    slot: int
+    """Position in the batch."""
+    shard: int
+    row: int
+    """Position in the shard."""
 
 
 class _Run(NamedTuple):
@@ -50,10 +63,16 @@ class _Run(NamedTuple):
 class Store:
     """An open store. Frames are numbered over all videos, from 0.
 
-    `url` is the path or fsspec URL of a zarr folder, a zip of one, or an HDF5 file, under any name.
-    Remote stores are read with parallel range requests; with a folder as `cache`, shards are
-    downloaded whole on first use and kept there, up to `cache_bytes`.
-    Raises DataError if it is not a store, damaged or incomplete.
+    In the methods, `video` is an index into `videos`, `frame` counts within a video, `index` counts
+    over all videos, and `key` is one of `arrays`.
+
+    Args:
+        url: The path or fsspec URL of a zarr folder, a zip of one, or an HDF5 file, under any name.
+        cache: A folder that keeps the shards of a remote store, which are then downloaded whole on
+            first use. Without it, frames are read with parallel range requests.
+        cache_bytes: The size limit of `cache`.
+
+    Raises DataError if `url` is not a store, or is damaged or incomplete.
     """
 
     def __init__(self, url: str, cache: Path | None = None, cache_bytes: int = CACHE_BYTES) -> None:
@@ -62,13 +81,16 @@ class Store:
         """zarr, zip or hdf5."""
         self._root = zarr_format.ROOT if self.container == "zarr" else ""
         # before the metadata is read, so that a pack in between is noticed
-        self._identity = Files(self.url, None, 0).identify(self._root)
+        self._identity = Files(self.url, None, 0).read_identity(self._root)
         self._files, parts = containers.open_container(self.url, self.container, cache, cache_bytes)
-        about, tables = parts.about, parts.tables
-        self.attributes, self._pixels = about.model_dump(mode="json"), parts.pixels
+        about = parts.about
+        tables = parts.tables
+        self.attributes = about.model_dump(mode="json")
+        self._pixels = parts.pixels
         self.dataset = about.dataset
-        """Name of the data set, such as DAVIS_train."""
-        self.fingerprint = self._files.stamp = about.fingerprint
+        """Name of the dataset, such as DAVIS_train."""
+        self._files.stamp = about.fingerprint
+        self.fingerprint = about.fingerprint
         """Hash of the content."""
         self.arrays = about.arrays
         """Names of the pixel arrays."""
@@ -83,17 +105,18 @@ class Store:
             raise schema.corrupt(self.url, "invalid offsets of videos")
         self._cut = tables.get("cut")
         self._sizes = tables["video_size"]
-        self._numbers, self._crc = tables["source_frame"], tables["stored_crc32c"]
+        self._numbers = tables["source_frame"]
+        self._crc = tables["stored_crc32c"]
         self.source_crc32c: NDArray[np.uint32] = tables["source_crc32c"]
         """CRC-32C of the source files, (frames, arrays)."""
-        letters = [bytes(row).rstrip(b"\0") for row in tables["frame_name"]]
+        encoded_names = [bytes(row).rstrip(b"\0") for row in tables["frame_name"]]
         try:  # they become file names in `unpack`
-            self._names = [one_part(plain(name.decode(errors="replace"))) for name in letters]
+            self._names = [one_part(plain(name.decode(errors="replace"))) for name in encoded_names]
         except ValueError as error:
             raise schema.corrupt(self.url, str(error)) from error
         self._has = {a: tables[f"has_{a}"] for a in self.arrays if a != "img"}
         self._has["img"] = np.ones(len(self._names), bool)
-        self._group, self._row = self._positions(tables)
+        self._group, self._row = self._locate_frames(tables)
         self._checked = {a: np.zeros(len(self._names), bool) for a in self.arrays}
         self.features: FeatureArray | None = None
         """The cached features of a frozen encoder, after `open_features`."""
@@ -107,14 +130,16 @@ class Store:
         """Return the CRC-32C of each stored frame of array `key`."""
         return np.asarray(self._crc[:, self.arrays.index(key)], np.uint32)
 
-    def _positions(self, tables: schema.Tables) -> tuple[NDArray[np.int32], NDArray[np.int64]]:
+    def _locate_frames(self, tables: schema.Tables) -> tuple[NDArray[np.int32], NDArray[np.int64]]:
         """Return the group of each frame, and its row there."""
-        group, row = np.zeros(len(self), np.int32), np.zeros(len(self), np.int64)
+        group = np.zeros(len(self), np.int32)
+        row = np.zeros(len(self), np.int64)
         orders = [tables[g.named("order")] if g.path else np.arange(g.frames) for g in self.groups]
         if (np.sort(np.concatenate(orders)) != np.arange(len(self))).any():
             raise schema.corrupt(self.url, "invalid order of frames")
         for number, order in enumerate(orders):
-            group[order], row[order] = number, np.arange(len(order))
+            group[order] = number
+            row[order] = np.arange(len(order))
         return group, row
 
     def __len__(self) -> int:
@@ -137,6 +162,7 @@ class Store:
         return min(heights), min(widths)
 
     def stored_size(self, index: int) -> tuple[int, int]:
+        """Return the stored (height, width) of frame `index`."""
         return self.groups[self._group[index]].size
 
     def frames(self, video: int) -> list[str]:
@@ -150,8 +176,10 @@ class Store:
     @property
     def is_still(self) -> bool:
         """Whether these are still images: videos of one frame, with zero flow or none."""
-        moves = self.holds("flow") and (self.attributes.get("flow") or {}).get("tail") != "zero"
-        return not moves and len(self) == len(self.videos)
+        has_motion = (
+            self.holds("flow") and (self.attributes.get("flow") or {}).get("tail") != "zero"
+        )
+        return not has_motion and len(self) == len(self.videos)
 
     def holds(self, key: str) -> bool:
         """Return whether the store has `key`; for `flow`, raw flow or flow images."""
@@ -183,12 +211,13 @@ class Store:
         return height, width
 
     def shard_of(self, index: int) -> tuple[int, int]:
+        """Return the numbers of the size group and of the shard that hold frame `index`."""
         group = int(self._group[index])
         return group, int(self._row[index]) // self.groups[group].shard
 
     def frame_shape(self, key: str, index: int = 0) -> tuple[tuple[int, ...], str]:
         """Return the shape and dtype of array `key` for a frame."""
-        pixels = self._array(key, int(self._group[index]))
+        pixels = self._get_array(key, int(self._group[index]))
         return pixels.shape, pixels.dtype
 
     def read(self, video: int, frame: int, key: str) -> NDArray[Any]:
@@ -200,7 +229,8 @@ class Store:
 
     def read_clip(self, video: int, frames: Sequence[int], key: str) -> NDArray[Any]:
         """Return frames of a video, (T, ...). Errors as in `read`."""
-        indices, start = self.rows(video, frames), int(self.offsets[video])
+        indices = self.rows(video, frames)
+        start = int(self.offsets[video])
         self.require(indices, key)
         shape, dtype = self.frame_shape(key, start)
         out = np.empty((len(indices), *shape), dtype)
@@ -209,7 +239,8 @@ class Store:
 
     def rows(self, video: int, frames: Sequence[int]) -> NDArray[np.int64]:
         """Return the numbers over all videos of a video's frames. Raises IndexError."""
-        start, end = int(self.offsets[video]), int(self.offsets[video + 1])
+        start = int(self.offsets[video])
+        end = int(self.offsets[video + 1])
         numbers = start + np.asarray(frames, np.int64)
         if len(numbers) and not start <= numbers.min() <= numbers.max() < end:
             raise IndexError(f"{self.url}: {self.videos[video]} has {end - start} frames.")
@@ -217,7 +248,7 @@ class Store:
 
     def require(self, indices: Indices, key: str) -> None:
         """Raise DataError if one of these frames has no `key`."""
-        self._array(key, 0)
+        self._get_array(key, 0)
         has = self._has[key][indices]
         if not has.all():
             index = int(indices[int(np.argmin(has))])
@@ -244,7 +275,7 @@ class Store:
             raise DataError(f"{self.url}: cannot read frames of {len(groups)} sizes as one batch.")
         group = groups.pop()
         for key, out in outs.items():
-            pixels = self._array(key, group)
+            pixels = self._get_array(key, group)
             if out.shape != (len(frames), *pixels.shape) or out.dtype != np.dtype(pixels.dtype):
                 raise ValueError(
                     f"{key}: expected {pixels.dtype} {(len(frames), *pixels.shape)}, "
@@ -260,12 +291,12 @@ class Store:
             try:
                 result = read()
             except DataError as error:
-                if self._files.identify(self._root) != identity:
+                if self._files.read_identity(self._root) != identity:
                     self._check_fingerprint()
-                elif not self._files.local and isinstance(error, shards.CorruptError):
+                elif not self._files.is_local and isinstance(error, shards.CorruptError):
                     self._check_fingerprint()
                 raise
-            latest = self._files.identify(self._root)
+            latest = self._files.read_identity(self._root)
             if latest == identity:
                 return result
             # Metadata may be rewritten, or the store copied again, with the same frames.
@@ -291,84 +322,103 @@ class Store:
     def _read_frames(
         self, frames: NDArray[np.int64], group: int, outs: Mapping[str, NDArray[Any]]
     ) -> None:
+        """Read raw frames on a disk directly into `outs`; fetch all others at once and decode."""
         coded = []
-        for run in self._runs(outs, group, frames):
-            if run.codec != "raw" or not self._files.direct:
+        for run in self._plan_reads(outs, group, frames):
+            if run.codec != "raw" or not self._files.is_on_disk:
                 coded.append(run)
                 continue
             slots = [outs[run.key][slot] for slot in run.slots]
             self._files.read_into(run.file, run.start, slots)
             for slot, frame in zip(slots, frames[run.slots].tolist(), strict=True):
-                self._confirm(run, frame, slot)
-        parts = self._files.ranges([(run.file, run.start, run.end) for run in coded])
+                self._verify_checksum(run, frame, slot)
+        parts = self._files.read_ranges([(run.file, run.start, run.end) for run in coded])
         for run, data in zip(coded, parts, strict=True):
             start = 0
             for slot, length in zip(run.slots, run.lengths, strict=True):
                 chunk = data[start : start + length]
                 start += length
-                self._confirm(run, int(frames[slot]), chunk)
+                self._verify_checksum(run, int(frames[slot]), chunk)
                 try:
                     shards.decode_into(chunk, run.codec, outs[run.key][slot])
                 except ValueError as error:
-                    raise shards.corrupt(self._files.path(run.file), one_line(error)) from error
+                    raise shards.corruption_error(
+                        self._files.path(run.file), one_line(error)
+                    ) from error
 
-    def _runs(self, keys: Iterable[str], group: int, frames: NDArray[np.int64]) -> list[_Run]:
-        """Return what to read for frames of one group, without those that lack an array.
+    def _plan_reads(self, keys: Iterable[str], group: int, frames: NDArray[np.int64]) -> list[_Run]:
+        """Return the byte ranges to read for `frames` of one group; those without a key have none.
 
         Raises DataError if one is missing from its shard.
         """
-        wanted: list[tuple[str, schema.Pixels, int, int, int]] = []
-        for key in keys:
-            pixels, slots = self._array(key, group), np.flatnonzero(self._has[key][frames])
-            places = zip(slots.tolist(), self._row[frames[slots]].tolist(), strict=True)
-            room = pixels.shard
-            wanted += [(key, pixels, slot, row // room, row % room) for slot, row in places]
-        unread = {(k, n): pixels for k, pixels, _, n, _ in wanted if n not in pixels.index}
-        ends = [
-            (p.files[n], p.sizes[n] - shards.index_bytes(p.shard), p.sizes[n])
-            for (_, n), p in unread.items()
-        ]
-        indices = zip(unread.items(), ends, self._files.ranges(ends), strict=True)
-        for ((_, number), pixels), (name, _, size), data in indices:
-            pixels.index[number] = shards.parse_index(data, self._files.path(name), size)
+        wanted = [chunk for key in keys for chunk in self._locate_chunks(key, group, frames)]
+        self._load_shard_indices(wanted)
         runs: list[_Run] = []
-        for key, pixels, slot, number, row in wanted:
-            file, index = pixels.files[number], pixels.index[number]
-            start, length = index.item(row, 0), index.item(row, 1)
+        for key, pixels, slot, shard, row in wanted:
+            file = pixels.files[shard]
+            start = pixels.index[shard].item(row, 0)
+            length = pixels.index[shard].item(row, 1)
             size = schema.KINDS[key].frame_bytes(self.groups[group].size)
             # encoded frames may be larger than raw ones, within limits
             fits = length == size if pixels.codec == "raw" else length <= 2 * size + 2**16
             if start == shards.ABSENT or not fits:
-                raise shards.corrupt(self._files.path(file), "a frame is missing")
+                raise shards.corruption_error(self._files.path(file), "a frame is missing")
             if not runs or (runs[-1].key, runs[-1].file, runs[-1].end) != (key, file, start):
-                runs.append(_Run(key, pixels.codec, file, start, [], []))
+                runs.append(_Run(key, pixels.codec, file, start, slots=[], lengths=[]))
             runs[-1].slots.append(slot)
             runs[-1].lengths.append(length)
         return runs
+
+    def _locate_chunks(self, key: str, group: int, frames: NDArray[np.int64]) -> list[_Chunk]:
+        """Return the shard and row of each of `frames` that has array `key`."""
+        pixels = self._get_array(key, group)
+        slots = np.flatnonzero(self._has[key][frames])
+        rows = self._row[frames[slots]]
+        return [
+            _Chunk(key, pixels, slot, shard=row // pixels.shard, row=row % pixels.shard)
+            for slot, row in zip(slots.tolist(), rows.tolist(), strict=True)
+        ]
+
+    def _load_shard_indices(self, chunks: Sequence[_Chunk]) -> None:
+        """Read the index of each shard that `chunks` need for the first time, all at once."""
+        unread = {
+            (chunk.key, chunk.shard): chunk.pixels
+            for chunk in chunks
+            if chunk.shard not in chunk.pixels.index
+        }
+        ranges = []
+        for (_, shard), pixels in unread.items():
+            size = pixels.sizes[shard]
+            ranges.append((pixels.files[shard], size - shards.index_bytes(pixels.shard), size))
+        indices = self._files.read_ranges(ranges)
+        for ((_, shard), pixels), data in zip(unread.items(), indices, strict=True):
+            path = self._files.path(pixels.files[shard])
+            pixels.index[shard] = shards.parse_index(data, path, pixels.sizes[shard])
 
     def chunk(self, index: int, key: str) -> bytes | None:
         """Return an encoded frame, None without `key`. Raises DataError if it was damaged."""
         return self._read_checked(lambda: self._read_chunk(index, key))
 
     def _read_chunk(self, index: int, key: str) -> bytes | None:
-        for run in self._runs([key], int(self._group[index]), np.array([index])):
-            (data,) = self._files.ranges([(run.file, run.start, run.end)])
+        for run in self._plan_reads([key], int(self._group[index]), np.array([index])):
+            (data,) = self._files.read_ranges([(run.file, run.start, run.end)])
             self._checked[key][index] = False
-            self._confirm(run, index, data)
+            self._verify_checksum(run, index, data)
             return bytes(data)
         return None
 
     def codec(self, key: str) -> shards.Codec:
-        return self._array(key, 0).codec
+        """Return the encoding of array `key`."""
+        return self._get_array(key, 0).codec
 
     def prefetch(self, indices: Sequence[int], keys: Sequence[str]) -> None:
         """Download the shards with these frames to the cache, if there is one."""
         for key in keys:
             for group, shard in sorted({self.shard_of(index) for index in indices}):
-                files = self._array(key, group).files
-                self._files.keep([files[shard if len(files) > 1 else 0]])
+                files = self._get_array(key, group).files
+                self._files.prefetch([files[shard if len(files) > 1 else 0]])
 
-    def _array(self, key: str, group: int) -> schema.Pixels:
+    def _get_array(self, key: str, group: int) -> schema.Pixels:
         if key not in self.arrays:
             if key not in schema.KINDS:
                 raise unknown(f"array of {self.url}:", key, self.arrays)
@@ -378,13 +428,13 @@ class Store:
             )
         return self._pixels[self.groups[group].path, key]
 
-    def _confirm(self, run: _Run, index: int, chunk: shards.Data | NDArray[Any]) -> None:
+    def _verify_checksum(self, run: _Run, index: int, chunk: shards.Data | NDArray[Any]) -> None:
         """Verify the checksum of a frame when it is read for the first time.
 
         Remote frames are always verified: nothing else tells that their store was replaced.
         """
-        if not (self._files.local and self._checked[run.key][index]):
+        if not (self._files.is_local and self._checked[run.key][index]):
             if shards.crc32c(chunk) != self._crc[index, self.arrays.index(run.key)]:
                 reason = f"checksum mismatch in frame {self._names[index]}"
-                raise shards.corrupt(self._files.path(run.file), reason)
+                raise shards.corruption_error(self._files.path(run.file), reason)
             self._checked[run.key][index] = True

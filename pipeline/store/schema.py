@@ -20,8 +20,11 @@ from vsodpipe.store.shards import Codec
 SCHEMA = "vsodpipe-store"
 VERSION = 1
 SHARD_BYTES = 64 * 2**20
+"""Target size of a shard of the largest array, before compression."""
 COMPRESSIONS = ("raw", "lossless", "jpeg", "small")
+"""The values of `--compression`."""
 REPACK = "Re-pack it with vsodpipe pack --force."
+"""The remedy in errors about a damaged store."""
 
 
 @dataclass(frozen=True)
@@ -68,11 +71,11 @@ def shard_frames(arrays: tuple[str, ...], size: tuple[int, int]) -> int:
 Side = Annotated[int, Field(gt=0, le=2**16)]
 
 
-class _Loose(BaseModel):
+class _ExtensibleModel(BaseModel):
     model_config = ConfigDict(extra="allow", frozen=True)
 
 
-class SizeGroup(_Loose):
+class SizeGroup(_ExtensibleModel):
     """Frames of one size."""
 
     path: str = Field(pattern=r"^[a-z0-9_]*$")
@@ -95,13 +98,13 @@ class SizeGroup(_Loose):
         return f"{self.path}/{array}" if self.path else array
 
 
-class Vectors(_Loose):
-    """About the raw flow (u, v), if there is any."""
+class Vectors(_ExtensibleModel):
+    """Metadata of the raw flow (u, v), if there is any."""
 
     record: dict[str, Any] | None
 
 
-class Attributes(_Loose):
+class Attributes(_ExtensibleModel):
     """Required attributes of the root group."""
 
     dataset: str
@@ -113,7 +116,7 @@ class Attributes(_Loose):
     flow: dict[str, Any] | None = None
     flow_vectors: Vectors
     has_cuts: bool = False
-    """Whether shot boundaries were looked for, and are in the table `cut`."""
+    """Whether shot boundaries were detected, and are in the table `cut`."""
 
     @property
     def frames(self) -> int:
@@ -135,7 +138,7 @@ class Attributes(_Loose):
 
 
 def check_attributes(values: Any, where: str) -> Attributes:
-    """Validate the attributes of a store. Raises DataError."""
+    """Validate the attributes `values` of the store at `where`. Raises DataError."""
     schema = values.get("schema") if isinstance(values, dict) else None
     if not isinstance(schema, dict) or schema.get("name") != SCHEMA:
         raise DataError(f"{where}: not a store. Make one with vsodpipe pack.")
@@ -202,13 +205,14 @@ class Parts:
 
 
 def table_kind(name: str) -> tuple[str, list[str]]:
+    """Return the dtype and the dimensions of table `name`."""
     if name.endswith("order"):
         return "int64", ["frame"]
     return ("bool", ["frame"]) if name.startswith("has_") else TABLES[name]
 
 
 def table_names(about: Attributes) -> list[str]:
-    """Return the names of the tables."""
+    """Return the names of the tables of a store with the attributes `about`."""
     has = [f"has_{array}" for array in about.arrays if array != "img"]
     usual = [name for name in TABLES if name != "cut" or about.has_cuts]
     return [*usual, *has, *(group.named("order") for group in about.groups if group.path)]

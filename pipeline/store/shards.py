@@ -19,11 +19,15 @@ from vsodpipe.errors import DataError
 
 Codec = Literal["raw", "lz4hc", "lz4hc-shuffle", "jpeg", "jpeg-small", "zlib"]
 """Encoding of a frame; only HDF5 stores use `zlib`."""
-JPEGS: dict[Codec, tuple[int, str]] = {"jpeg": (95, "444"), "jpeg-small": (90, "420")}
+JPEG_SETTINGS: dict[Codec, tuple[int, str]] = {"jpeg": (95, "444"), "jpeg-small": (90, "420")}
 """Quality and chroma subsampling of the JPEG codecs."""
 Data = bytes | memoryview
 ABSENT = 2**64 - 1
+"""Offset and length of a frame that a shard does not have."""
 CRC_BYTES = 4
+"""Size of a CRC-32C."""
+INDEX_ENTRY_BYTES = 16
+"""Size of a frame's offset and length in the index."""
 
 numcodecs.blosc.use_threads = False  # its threads do not survive a fork, and frames are small
 
@@ -39,8 +43,8 @@ def encode(frame: NDArray[Any], codec: Codec) -> bytes:
     frame = np.ascontiguousarray(frame)
     if codec == "raw":
         return frame.tobytes()
-    if codec in JPEGS:
-        quality, sampling = JPEGS[codec]
+    if codec in JPEG_SETTINGS:
+        quality, sampling = JPEG_SETTINGS[codec]
         return simplejpeg.encode_jpeg(frame, quality=quality, colorsubsampling=sampling)
     return bytes(_COMPRESSORS[codec].encode(frame))
 
@@ -51,7 +55,7 @@ def decode_into(chunk: Data, codec: Codec, out: NDArray[Any]) -> None:
         if len(chunk) != out.nbytes:
             raise ValueError(f"expected {out.nbytes} bytes, got {len(chunk)}")
         out[...] = np.frombuffer(chunk, out.dtype).reshape(out.shape)
-    elif codec in JPEGS:
+    elif codec in JPEG_SETTINGS:
         height, width, *_ = simplejpeg.decode_jpeg_header(chunk)
         if (height, width) != out.shape[:2]:
             raise ValueError(f"expected {out.shape[1]}x{out.shape[0]}, got {width}x{height}")
@@ -81,9 +85,9 @@ def crc32c(data: Any) -> int:
     return int(google_crc32c.value(data))
 
 
-def build(chunks: Sequence[bytes | None], room: int) -> bytes:
-    """Return a shard of up to `room` encoded frames, None for absent ones."""
-    index = np.full((room, 2), ABSENT, "<u8")
+def build_shard(chunks: Sequence[bytes | None], capacity: int) -> bytes:
+    """Return a shard of up to `capacity` encoded frames, None for absent ones."""
+    index = np.full((capacity, 2), ABSENT, "<u8")
     start = 0
     for row, chunk in zip(index, chunks, strict=False):
         if chunk is not None:
@@ -94,25 +98,27 @@ def build(chunks: Sequence[bytes | None], room: int) -> bytes:
     return b"".join([*present, table, crc32c(table).to_bytes(CRC_BYTES, "little")])
 
 
-def index_bytes(room: int) -> int:
-    """Return the size in bytes of the index of a shard with `room` frames."""
-    return 16 * room + CRC_BYTES
+def index_bytes(capacity: int) -> int:
+    """Return the size in bytes of the index of a shard with `capacity` frames."""
+    return INDEX_ENTRY_BYTES * capacity + CRC_BYTES
 
 
 def parse_index(data: Data, where: str, size: int | None = None) -> NDArray[np.uint64]:
-    """Return the offset and length of each frame, (room, 2), from the index of a shard.
+    """Return the offset and length of each frame, (capacity, 2), from the index of a shard.
 
     Raises DataError, naming `where`, if the checksum does not match or a frame lies outside the
     shard's `size` in bytes (if known).
     """
     table = data[:-CRC_BYTES]
-    index = np.frombuffer(table, "<u8").reshape(-1, 2) if len(table) % 16 == 0 else None
+    index = (
+        np.frombuffer(table, "<u8").reshape(-1, 2) if len(table) % INDEX_ENTRY_BYTES == 0 else None
+    )
     if index is None or crc32c(table) != int.from_bytes(data[-CRC_BYTES:], "little"):
-        raise corrupt(where, "index checksum mismatch")
+        raise corruption_error(where, "index checksum mismatch")
     present = index[index[:, 0] != ABSENT]
     limit = 2**62 if size is None else size - len(data)
     if (present > limit).any() or (present.sum(axis=1) > limit).any():
-        raise corrupt(where, "index points outside the file")
+        raise corruption_error(where, "index points outside the file")
     return index
 
 
@@ -120,6 +126,6 @@ class CorruptError(DataError):
     """A file of a store does not hold what the store's metadata says."""
 
 
-def corrupt(where: str, reason: str) -> CorruptError:
+def corruption_error(where: str, reason: str) -> CorruptError:
     """Return the error for a damaged file of a store."""
     return CorruptError(f"{where}: corrupt: {reason}. Copy the store again or re-pack it.")

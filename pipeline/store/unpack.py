@@ -12,14 +12,14 @@ from vsodpipe.io import derived, images
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 from vsodpipe.store.schema import KINDS
-from vsodpipe.store.shards import JPEGS
+from vsodpipe.store.shards import JPEG_SETTINGS
 
 RECORD = ".store.json"
-"""File in a data set that records the store it was unpacked from."""
+"""File in a dataset that records the store it was unpacked from."""
 
 
 def unpack(store: Store, out: Path, reporter: Reporter, *, force: bool = False) -> Path:
-    """Write the files of `store` below `out`; return the folder of the data set.
+    """Write the files of `store` below `out`; return the folder of the dataset.
 
     Images become PNG, or stay JPEG if stored so; raw flow becomes `.flo`. The folder appears
     complete or not at all, and is kept if it came from the same store. Raises DataError if it holds
@@ -47,19 +47,20 @@ def unpack(store: Store, out: Path, reporter: Reporter, *, force: bool = False) 
                     place = folder / name / inner
                     if stills:  # all images in one folder, but a flow folder for each
                         place = folder / inner / (name if key.startswith("flow") else "")
-                    _write(store, video, key, place)
+                    _write_frames(store, video, key, place)
                 counter.advance(len(store.frames(video)))
     return target
 
 
-def _write(store: Store, video: int, key: str, folder: Path) -> None:
-    """Write what a video has of one array, and the record of its flow."""
-    start, names = int(store.offsets[video]), store.frames(video)
+def _write_frames(store: Store, video: int, key: str, folder: Path) -> None:
+    """Write the frames that a video has in array `key`."""
+    start = int(store.offsets[video])
+    names = store.frames(video)
     frames = np.flatnonzero(store.has(key)[start : start + len(names)]).tolist()
     if not frames:
         return
     folder.mkdir(parents=True, exist_ok=True)
-    is_jpeg = store.codec(key) in JPEGS
+    is_jpeg = store.codec(key) in JPEG_SETTINGS
     for frame in frames:
         file = folder / names[frame]
         if is_jpeg:
@@ -70,10 +71,18 @@ def _write(store: Store, video: int, key: str, folder: Path) -> None:
             flow = array.transpose(1, 2, 0) / np.float32(STEPS)
             write_flo(Path(f"{file}.flo"), flow.astype(np.float32))
         else:
-            picture = array * np.uint8(255) if key in ("gt", "occlusion") else array
-            Path(f"{file}.png").write_bytes(images.encode_png(picture))
-    vectors, pictures = store.attributes["flow_vectors"]["record"], store.attributes.get("flow")
-    record = {"flow": vectors, "flow_picture": pictures}.get(key)
+            image = array * np.uint8(255) if key in ("gt", "occlusion") else array
+            Path(f"{file}.png").write_bytes(images.encode_png(image))
+    _write_flow_metadata(store, key, folder, is_jpeg)
+
+
+def _write_flow_metadata(store: Store, key: str, folder: Path, is_jpeg: bool) -> None:
+    """Write `flow.json` if array `key` is flow and the store knows how it was computed."""
+    records = {
+        "flow": store.attributes["flow_vectors"]["record"],
+        "flow_picture": store.attributes.get("flow"),
+    }
+    record = records.get(key)
     if record is not None:
         form = "flo" if key == "flow" else "jpg" if is_jpeg else "png"
         settings = {k: v for k, v in record.items() if k != "fingerprint"}

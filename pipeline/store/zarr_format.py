@@ -23,13 +23,15 @@ ROOT = "zarr.json"
 """The file with the attributes of a store."""
 
 
-def shard_file(array: str, number: int) -> str:
+def name_shard_file(array: str, number: int) -> str:
     """Return the file name of a shard; `array` includes the path of its group."""
     inner = len(schema.KINDS[array.rsplit("/", 1)[-1]].dimensions)
     return f"{array}/c/{number}{'/0' * inner}"
 
 
-def metadata_files(attributes: dict[str, Any], tables: schema.Tables) -> list[tuple[str, bytes]]:
+def encode_metadata_files(
+    attributes: dict[str, Any], tables: schema.Tables
+) -> list[tuple[str, bytes]]:
     """Return all files of a store except its shards, in writing order.
 
     The root's zarr.json comes last and completes the store.
@@ -52,7 +54,7 @@ def metadata_files(attributes: dict[str, Any], tables: schema.Tables) -> list[tu
                 chunks=(1, *shape),
                 shards=(group.shard, *shape),
                 dtype=kind.dtype,
-                **_codecs(schema.codec(array, about.compression, "zarr")),
+                **_choose_codecs(schema.codec(array, about.compression, "zarr")),
                 dimension_names=("frame", *kind.dimensions),
                 attributes=schema.array_attributes(array, attributes["flow_vectors"]),
             )
@@ -74,31 +76,36 @@ def metadata_files(attributes: dict[str, Any], tables: schema.Tables) -> list[tu
     return [(name, data.to_bytes()) for name, data in {**files, "zarr.json": last}.items()]
 
 
-def _codecs(codec: shards.Codec) -> dict[str, Any]:
+def _choose_codecs(codec: shards.Codec) -> dict[str, Any]:
     """Return the arguments of zarr for an array with this encoding."""
     from zarr.codecs import BloscCodec, BloscShuffle
 
     from vsodpipe.store.jpeg_codec import JpegCodec
 
-    if codec in shards.JPEGS:
-        return {"serializer": JpegCodec(shards.JPEGS[codec][0]), "compressors": None}
+    if codec in shards.JPEG_SETTINGS:
+        return {"serializer": JpegCodec(shards.JPEG_SETTINGS[codec][0]), "compressors": None}
     if codec == "raw":
         return {"compressors": None}
-    way, size = (BloscShuffle.noshuffle, 1) if codec == "lz4hc" else (BloscShuffle.shuffle, 2)
-    return {"compressors": BloscCodec(cname="lz4hc", clevel=3, shuffle=way, typesize=size)}
+    shuffle = BloscShuffle.noshuffle if codec == "lz4hc" else BloscShuffle.shuffle
+    item_bytes = 1 if codec == "lz4hc" else 2
+    return {
+        "compressors": BloscCodec(cname="lz4hc", clevel=3, shuffle=shuffle, typesize=item_bytes)
+    }
 
 
 def load(files: Files) -> schema.Parts:
     """Open a zarr store. Raises DataError if it is incomplete, or not what `pack` writes."""
     where = files.path(ROOT)
     try:
-        (data,) = files.whole([ROOT])
+        (data,) = files.read_whole([ROOT])
     except DataError as error:
         if "://" not in files.url and files.size(ROOT) is None:
             reason = "it has no zarr.json" if Path(files.url).exists() else "no such folder"
         else:
             reason = str(error).rstrip(".")
-        raise DataError(f"{files.url}: not a store: {reason}. Run vsodpipe pack.") from error
+        raise DataError(
+            f"{files.url}: not a store: {reason}. Make one with vsodpipe pack."
+        ) from error
     try:
         root = json.loads(bytes(data))
     except (ValueError, RecursionError) as error:
@@ -106,38 +113,41 @@ def load(files: Files) -> schema.Parts:
     attributes = root.get("attributes") if isinstance(root, dict) else None
     about = schema.check_attributes(attributes, files.url)
     pixels = {
-        (group.path, array): _pixels(array, about, group, files)
+        (group.path, array): _index_pixels(array, about, group, files)
         for group in about.groups
         for array in about.arrays
     }
-    return schema.Parts(about, _tables(files, about), pixels)
+    return schema.Parts(about, _read_tables(files, about), pixels)
 
 
-def _pixels(
+def _index_pixels(
     array: str, about: schema.Attributes, group: schema.SizeGroup, files: Files
 ) -> schema.Pixels:
-    kind, sizes = schema.KINDS[array], group.bytes[array]
-    names = [shard_file(group.named(array), number) for number in range(group.shards)]
+    """Return the shards of a pixel array. Raises DataError if a local one has the wrong size."""
+    kind = schema.KINDS[array]
+    sizes = group.bytes[array]
+    names = [name_shard_file(group.named(array), number) for number in range(group.shards)]
     for name, size in zip(names, sizes, strict=True):
-        if files.local and (actual := files.size(name)) != size:
+        if files.is_local and (actual := files.size(name)) != size:
             reason = "missing" if actual is None else f"expected {size} bytes, got {actual}"
-            raise shards.corrupt(files.path(name), reason)
+            raise shards.corruption_error(files.path(name), reason)
     codec = schema.codec(array, about.compression, "zarr")
     return schema.Pixels(codec, kind.dtype, kind.shape(group.size), group.shard, names, sizes, {})
 
 
-def _tables(files: Files, about: schema.Attributes) -> schema.Tables:
+def _read_tables(files: Files, about: schema.Attributes) -> schema.Tables:
     """Return the tables; each is one chunk with a checksum at its end."""
     names = schema.table_names(about)
     chunks = [f"{name}/c{'/0' * len(schema.table_kind(name)[1])}" for name in names]
     tables = {}
-    for name, chunk, data in zip(names, chunks, files.whole(chunks), strict=True):
-        body, crc = data[: -shards.CRC_BYTES], data[-shards.CRC_BYTES :]
+    for name, chunk, data in zip(names, chunks, files.read_whole(chunks), strict=True):
+        body = data[: -shards.CRC_BYTES]
+        crc = data[-shards.CRC_BYTES :]
         if shards.crc32c(body) != int.from_bytes(crc, "little"):
-            raise shards.corrupt(files.path(chunk), "checksum mismatch")
+            raise shards.corruption_error(files.path(chunk), "checksum mismatch")
         dtype = np.dtype(schema.table_kind(name)[0]).newbyteorder("<")
         try:
             tables[name] = about.table(name, np.frombuffer(body, dtype))
         except ValueError as error:
-            raise shards.corrupt(files.path(chunk), f"got {len(data)} bytes") from error
+            raise shards.corruption_error(files.path(chunk), f"got {len(data)} bytes") from error
     return tables

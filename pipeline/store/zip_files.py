@@ -19,7 +19,7 @@ from numpy.typing import NDArray
 from vsodpipe.errors import DataError, unwritable
 from vsodpipe.io.files import one_line, remove
 from vsodpipe.store.fetch import Files, Range, make_temporary_folder
-from vsodpipe.store.shards import Data, corrupt
+from vsodpipe.store.shards import Data, corruption_error
 from vsodpipe.store.zarr_format import ROOT
 
 log = logging.getLogger(__name__)
@@ -27,8 +27,9 @@ log = logging.getLogger(__name__)
 _LOCAL_HEADER = struct.Struct("<4s22xHH")
 """What precedes a member: a signature, and the lengths of the name and extra field that follow."""
 MAX_EXPANSION = 100
-"""Times its own size that an archive may expand to, beyond SMALL_BYTES."""
+"""Maximum ratio of extracted to compressed size, a guard against zip bombs."""
 SMALL_BYTES = 256 * 2**20
+"""Extracted size up to which any ratio is accepted, and extraction gives no warning."""
 _PART_BYTES = 2**20
 """Bytes that are read and extracted at once."""
 
@@ -59,13 +60,13 @@ class ZipFiles(Files):
 
     def _list_members(self) -> dict[str, zipfile.ZipInfo]:
         """Return the files of the store by their names in it."""
-        if self.local and not os.path.isfile(self.url):
-            raise DataError(f"{self.url}: not a store: no such file. Run vsodpipe pack.")
+        if self.is_local and not os.path.isfile(self.url):
+            raise DataError(f"{self.url}: not a store: no such file. Make one with vsodpipe pack.")
         try:
-            with self.stream() as raw, zipfile.ZipFile(raw) as archive:
+            with self.open_stream() as raw, zipfile.ZipFile(raw) as archive:
                 members = archive.infolist()
         except (zipfile.BadZipFile, NotImplementedError, OSError, ValueError) as error:
-            raise corrupt(self.url, f"not a zip archive ({one_line(error)})") from error
+            raise corruption_error(self.url, f"not a zip archive ({one_line(error)})") from error
         roots = [m.filename for m in members if m.filename.rpartition("/")[2] == ROOT]
         if not roots:
             raise DataError(f"{self.url}: not a store: it has no {ROOT}. Unzip it first.")
@@ -82,16 +83,16 @@ class ZipFiles(Files):
                 )
         return {member.filename.removeprefix(folder): member for member in inside}
 
-    def whole(self, names: Sequence[str]) -> Sequence[Data]:
-        return self.ranges([(name, 0, self._find_member(name).file_size) for name in names])
+    def read_whole(self, names: Sequence[str]) -> Sequence[Data]:
+        return self.read_ranges([(name, 0, self._find_member(name).file_size) for name in names])
 
     def size(self, name: str) -> int | None:
         return self._members[name].file_size if name in self._members else None
 
-    def ranges(self, wanted: Sequence[Range]) -> Sequence[Data]:
-        if self.direct or self._extracted is not None:
+    def read_ranges(self, wanted: Sequence[Range]) -> Sequence[Data]:
+        if self.is_on_disk or self._extracted is not None:
             return [self._read_range(*part) for part in wanted]
-        return super().ranges([self._locate(*part) for part in wanted])
+        return super().read_ranges([self._locate(*part) for part in wanted])
 
     def read_into(self, name: str, start: int, slots: Sequence[NDArray[Any]]) -> None:
         if not name:
@@ -103,20 +104,20 @@ class ZipFiles(Files):
             files, file = self._extract(name)
             files.read_into(file, start, slots)
 
-    def keep(self, names: Sequence[str]) -> None:
-        super().keep([""])
+    def prefetch(self, names: Sequence[str]) -> None:
+        super().prefetch([""])
 
     def _read_range(self, name: str, start: int, end: int) -> Data:
         if not name:
-            return super().ranges([(name, start, end)])[0]
+            return super().read_ranges([(name, start, end)])[0]
         if self._find_member(name).compress_type == zipfile.ZIP_STORED:
-            return super().ranges([self._locate(name, start, end)])[0]
+            return super().read_ranges([self._locate(name, start, end)])[0]
         files, file = self._extract(name)
-        return files.ranges([(file, start, end)])[0]
+        return files.read_ranges([(file, start, end)])[0]
 
     def _find_member(self, name: str) -> zipfile.ZipInfo:
         if name not in self._members:
-            raise corrupt(self.path(name), "missing")
+            raise corruption_error(self.path(name), "missing")
         return self._members[name]
 
     def _locate(self, name: str, start: int, end: int) -> Range:
@@ -125,13 +126,13 @@ class ZipFiles(Files):
             return name, start, end
         member = self._find_member(name)
         if not 0 <= start <= end <= member.compress_size:
-            raise corrupt(self.path(name), "truncated")
+            raise corruption_error(self.path(name), "truncated")
         if name not in self._starts:
             after_header = member.header_offset + _LOCAL_HEADER.size
-            (header,) = super().ranges([("", member.header_offset, after_header)])
+            (header,) = super().read_ranges([("", member.header_offset, after_header)])
             signature, name_bytes, extra_bytes = _LOCAL_HEADER.unpack(header)
             if signature != b"PK\x03\x04":
-                raise corrupt(self.path(name), "invalid zip header")
+                raise corruption_error(self.path(name), "invalid zip header")
             self._starts[name] = after_header + name_bytes + extra_bytes
         return "", self._starts[name] + start, self._starts[name] + end
 
@@ -160,12 +161,12 @@ class ZipFiles(Files):
         with target.open("wb") as out:
             for start in range(0, member.compress_size, _PART_BYTES):
                 end = min(start + _PART_BYTES, member.compress_size)
-                (part,) = super().ranges([self._locate(name, start, end)])
+                (part,) = super().read_ranges([self._locate(name, start, end)])
                 try:
                     out.write(inflater.decompress(part, member.file_size - out.tell() + 1))
                 except zlib.error as error:
-                    raise corrupt(self.path(name), one_line(error)) from error
+                    raise corruption_error(self.path(name), one_line(error)) from error
                 if out.tell() > member.file_size:
                     break
             if out.tell() != member.file_size:
-                raise corrupt(self.path(name), f"expected {member.file_size} bytes")
+                raise corruption_error(self.path(name), f"expected {member.file_size} bytes")

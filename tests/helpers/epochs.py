@@ -11,11 +11,11 @@ from vsodpipe.stream import loader, readers
 def digest(place: str, *options: str) -> list[str | int]:
     """Return manifest hash, samples, and the hash of the batches of the first epoch."""
     stage = recipe.override(models.stages("dbsnet")["debug"], list(options))
-    found = open_manifest(place)
-    clips = loader.Clips([readers.open_reader(found, "TINY_train", stage.data.source)], stage)
-    made = hashlib.sha256()
+    source = open_manifest(place)
+    clips = loader.Clips([readers.open_reader(source, "TINY_train", stage.data.source)], stage)
+    hasher = hashlib.sha256()
     for batch in loader.loader(clips, 0, 0, 2):
         for key in sorted(batch):
-            plain = key in ("key", "size")
-            made.update(str(batch[key]).encode() if plain else batch[key].numpy().tobytes())
-    return [found.sha256(), len(clips), made.hexdigest()]
+            is_list = key in ("key", "size")
+            hasher.update(str(batch[key]).encode() if is_list else batch[key].numpy().tobytes())
+    return [source.sha256(), len(clips), hasher.hexdigest()]

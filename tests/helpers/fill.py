@@ -87,7 +87,8 @@ def gap(maps: Tensor, expected: NDArray[Any]) -> float:
 def gradient_gaps(network: nn.Module, expected: dict[str, NDArray[Any]]) -> dict[str, float]:
     """Return published parameter name -> relative difference of the norm of its gradient."""
     name = type(network).__module__.rpartition(".")[2]
-    table, own = checkpoint.published_names(name), dict(network.named_parameters())
+    table = checkpoint.published_names(name)
+    own = dict(network.named_parameters())
     assert table is not None
     gaps = {}
     for key, norm in zip(expected["grad_names"].tolist(), expected["grad_norms"], strict=True):

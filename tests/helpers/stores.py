@@ -18,14 +18,14 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import reader
 from vsodpipe.store import schema as store_schema
 from vsodpipe.store.pack.plan import PackOptions
-from vsodpipe.store.pack.write import Packed, pack
+from vsodpipe.store.pack.write import PackResult, pack
 
 SIZE = (32, 40)
 # unordered frames, one of them twice
 ORDER = [7, 2, 3, 4, 8, 0, 3]
 
 
-def batch(opened: reader.Store, key: str = "img") -> np.ndarray:
+def read_batch(opened: reader.Store, key: str = "img") -> np.ndarray:
     """Read the frames ORDER. This is not in a test so that spawned processes can import it."""
     shape, dtype = opened.frame_shape(key)
     out = np.empty((len(ORDER), *shape), dtype)
@@ -38,7 +38,7 @@ def small_shards(monkeypatch: pytest.MonkeyPatch, frames: int = 4) -> None:
     monkeypatch.setattr(store_schema, "SHARD_BYTES", frames * 3 * SIZE[0] * SIZE[1])
 
 
-def pack_train(source: Source, target: Path | str, **options: Any) -> Packed:
+def pack_train(source: Source, target: Path | str, **options: Any) -> PackResult:
     """Pack TINY_train."""
     split = options.pop("split", source.split("TINY_train"))
     run = {key: options.pop(key) for key in ("where", "force") if key in options}
@@ -47,7 +47,7 @@ def pack_train(source: Source, target: Path | str, **options: Any) -> Packed:
 
 
 def add_vectors(root: Path, form: str = "raw") -> None:
-    """Write flow (u, v) of TINY_train beside its pictures."""
+    """Write flow (u, v) of TINY_train beside its flow images."""
     engine = flows.create("dis", preset="ultrafast")
     dataset = catalogue.find("TINY_train", root)
     options = flow_job.FlowOptions(formats=(form,))
@@ -56,21 +56,23 @@ def add_vectors(root: Path, form: str = "raw") -> None:
 
 def same_bytes(one: Path, two: Path) -> bool:
     """Return whether two folders have the same files."""
-    return _files(one) == _files(two)
+    return _read_files(one) == _read_files(two)
 
 
-def _files(folder: Path) -> dict[str, bytes]:
+def _read_files(folder: Path) -> dict[str, bytes]:
     below = (path for path in folder.rglob("*") if path.is_file())
     return {path.relative_to(folder).as_posix(): path.read_bytes() for path in below}
 
 
 @contextmanager
-def server(folder: Path, ranges: bool = True) -> Iterator[tuple[str, list[tuple[str, str | None]]]]:
+def serve_folder(
+    folder: Path, ranges: bool = True
+) -> Iterator[tuple[str, list[tuple[str, str | None]]]]:
     """Serve a folder over HTTP; yield its URL and a list of (path, range) requests.
 
     Without `ranges`, it sends whole files, as `python -m http.server` does.
     """
-    asked: list[tuple[str, str | None]] = []
+    requests: list[tuple[str, str | None]] = []
 
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
@@ -79,17 +81,20 @@ def server(folder: Path, ranges: bool = True) -> Iterator[tuple[str, list[tuple[
             self._answer(False)
 
         def do_GET(self) -> None:
-            asked.append((self.path, self.headers.get("Range")))
+            requests.append((self.path, self.headers.get("Range")))
             self._answer(True)
 
         def _answer(self, with_body: bool) -> None:
-            file, wanted = folder / self.path.strip("/"), ranges and self.headers.get("Range")
+            file = folder / self.path.strip("/")
+            wanted = ranges and self.headers.get("Range")
             if not file.is_file():
                 self.send_response(404)
                 self.send_header("Content-Length", "0")
                 self.end_headers()
                 return
-            total, first, last = file.stat().st_size, 0, file.stat().st_size - 1
+            total = file.stat().st_size
+            first = 0
+            last = file.stat().st_size - 1
             if wanted:
                 first, last = map(int, wanted.removeprefix("bytes=").split("-"))
             with open(file, "rb") as opened:
@@ -114,7 +119,7 @@ def server(folder: Path, ranges: bool = True) -> Iterator[tuple[str, list[tuple[
     thread = threading.Thread(target=running.serve_forever, args=(0.05,))
     thread.start()
     try:
-        yield f"http://127.0.0.1:{running.server_address[1]}", asked
+        yield f"http://127.0.0.1:{running.server_address[1]}", requests
     finally:
         running.shutdown()
         thread.join()

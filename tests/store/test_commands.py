@@ -62,7 +62,8 @@ def test_pack_show_check_unpack(vsodpipe: Command, source: Source, tmp_path: Pat
 
 
 def test_a_check_names_what_has_changed(vsodpipe: Command, source: Source, tmp_path: Path) -> None:
-    root, path = Path(source.root), pack_train(source, tmp_path / "t.zarr").path
+    root = Path(source.root)
+    path = pack_train(source, tmp_path / "t.zarr").path
     for kind, name, words in (
         ("GT", "png", "TINY_train/cube/00003: gt has changed since packing"),
         ("RGB", "jpg", "the flow of TINY_train/cube was made from other frames"),

@@ -15,7 +15,7 @@ import fsspec
 import numpy as np
 import pytest
 
-from helpers.stores import batch, pack_train, server, small_shards
+from helpers.stores import pack_train, read_batch, serve_folder, small_shards
 from vsodpipe.errors import DataError
 from vsodpipe.manifest.schema import Source
 from vsodpipe.store import cache as store_cache
@@ -47,7 +47,7 @@ def reverse_videos(source):
 
 def assert_same_frames(store, expected):
     for key in expected.arrays:
-        np.testing.assert_array_equal(batch(store, key), batch(expected, key))
+        np.testing.assert_array_equal(read_batch(store, key), read_batch(expected, key))
 
 
 @pytest.mark.parametrize("name", ["packed", "v1.2", "folder.h5", "folder.zip", "t.json"])
@@ -70,13 +70,14 @@ def test_a_store_opens_under_any_name(packed, source, tmp_path, name):
 @pytest.mark.parametrize("prefix", ["", "data/t.zarr/"])
 def test_a_zip_gives_the_frames_of_its_folder(packed, tmp_path, method, prefix):
     archive = make_zip(packed, packed.with_name("t.zip"), method, [prefix])
-    expected, store = Store(str(packed)), Store(archive)
+    expected = Store(str(packed))
+    store = Store(archive)
     assert_same_frames(store, expected)
     assert_same_frames(pickle.loads(pickle.dumps(store)), expected)
     assert store.chunk(3, "img") == expected.chunk(3, "img")
     shutil.copy(archive, packed.with_name("plain"))
     shutil.copytree(packed, packed.with_name("folder"))
-    with server(packed.parent) as (url, _):
+    with serve_folder(packed.parent) as (url, _):
         assert_same_frames(Store(f"{url}/t.zip", cache=tmp_path / "cache"), expected)
         assert_same_frames(Store(f"{url}/plain"), expected)
         assert len(VideoDataset(f"{url}/folder")) == 9
@@ -115,9 +116,9 @@ def test_unusable_archives_are_refused(packed, tmp_path, monkeypatch):
 @pytest.mark.parametrize("reader", ["open", "pickled", "files closed", "overwritten in place"])
 def test_a_store_that_is_packed_anew_is_noticed(packed, source, tmp_path, monkeypatch, reader):
     if reader == "files closed":
-        monkeypatch.setattr(fetch, "MOST_OPEN", 1)
+        monkeypatch.setattr(fetch, "MAX_OPEN_FILES", 1)
     store = Store(str(packed))
-    batch(store)
+    read_batch(store)
     if reader == "overwritten in place":
         pack_train(source, tmp_path / "new.zarr", split=reverse_videos(source))
         shutil.copytree(tmp_path / "new.zarr", packed, dirs_exist_ok=True)
@@ -125,7 +126,7 @@ def test_a_store_that_is_packed_anew_is_noticed(packed, source, tmp_path, monkey
         pack_train(source, packed, split=reverse_videos(source), force=True)
     if reader == "pickled":
         store = pickle.loads(pickle.dumps(store))
-    for read in (lambda: batch(store), lambda: store.chunk(0, "img")):
+    for read in (lambda: read_batch(store), lambda: store.chunk(0, "img")):
         with pytest.raises(DataError, match="t.zarr: was packed anew"):
             read()
 
@@ -137,7 +138,7 @@ def test_a_single_file_or_a_remote_store_that_is_packed_anew_is_noticed(packed, 
     urls = [make_zip(packed, tmp_path / "t.zip"), str(tmp_path / "t.h5"), "memory://anew/t.zarr"]
     stores = [Store(url) for url in urls] + [Store(urls[-1], tmp_path / "cache", cache_bytes=1)]
     for store in stores:
-        batch(store)
+        read_batch(store)
     options = {"split": reverse_videos(source), "force": True}
     pack_train(source, packed, **options)
     make_zip(packed, tmp_path / "t.zip")
@@ -145,28 +146,28 @@ def test_a_single_file_or_a_remote_store_that_is_packed_anew_is_noticed(packed, 
     pack_train(source, "memory://anew/t.zarr", **options)
     for store in stores:
         with pytest.raises(DataError, match="was packed anew"):
-            batch(store)
+            read_batch(store)
     memory.rm("/anew", recursive=True)
 
 
 def test_the_same_frames_stay_readable(packed, source, tmp_path, monkeypatch):
     monkeypatch.chdir(packed.parent)
     store = Store(packed.name)
-    expected = batch(store)
+    expected = read_batch(store)
     monkeypatch.chdir(tmp_path)
     root = json.loads((packed / "zarr.json").read_text())
     (packed / "zarr.json").write_text(json.dumps(root, indent=1))  # as when features are added
-    np.testing.assert_array_equal(batch(store), expected)
+    np.testing.assert_array_equal(read_batch(store), expected)
     pack_train(source, packed, force=True)
-    np.testing.assert_array_equal(batch(pickle.loads(pickle.dumps(store))), expected)
+    np.testing.assert_array_equal(read_batch(pickle.loads(pickle.dumps(store))), expected)
     shutil.rmtree(packed)
     with pytest.raises(DataError, match="was removed or damaged while it was open"):
-        batch(store)
+        read_batch(store)
 
 
 def test_stores_work_without_what_windows_lacks(packed, source, tmp_path, monkeypatch):
     expected = Store(str(packed))
-    frames = batch(expected)
+    frames = read_batch(expected)
     image = VideoDataset(packed)[3]["img"].clone()
     for name in ("preadv", "pread", "pwrite"):
         monkeypatch.delattr(os, name, raising=False)
@@ -175,14 +176,14 @@ def test_stores_work_without_what_windows_lacks(packed, source, tmp_path, monkey
     monkeypatch.delattr(signal, "SIGXCPU", raising=False)
     for name in ("resource", "fcntl"):
         monkeypatch.setitem(sys.modules, name, None)
-    fetch._allow_open_files.cache_clear()
+    fetch._raise_open_file_limit.cache_clear()
     monkeypatch.setattr(store_cache, "PART_BYTES", 1000)
     pack_train(source, tmp_path / "w.zarr", compression="lossless")
     pack_train(source, tmp_path / "w.h5", container="hdf5")
     urls = [packed, tmp_path / "w.zarr", tmp_path / "w.h5", make_zip(packed, tmp_path / "w.zip")]
-    with server(packed.parent) as (url, _), ThreadPoolExecutor(4) as pool:
+    with serve_folder(packed.parent) as (url, _), ThreadPoolExecutor(4) as pool:
         stores = [Store(f"{url}/t.zarr", tmp_path / "cache"), *(Store(str(url)) for url in urls)]
         for store in stores:
-            for result in pool.map(batch, [store] * 16):
+            for result in pool.map(read_batch, [store] * 16):
                 np.testing.assert_array_equal(result, frames)
     assert VideoDataset(packed)[3]["img"].equal(image)

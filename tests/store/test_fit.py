@@ -43,7 +43,7 @@ def test_corrected_masks_have_to_be_packed(source: Source) -> None:
 
 
 def test_masks_that_the_user_reads_in_another_way(source: Source) -> None:
-    """Packing the data set by name would look at its masks again, and read them as before."""
+    """Packing the dataset by name would look at its masks again, and read them as before."""
     pack_train(source, beside(source))
     masks = {"masks": "grey background=255 foreground=0"}
     black = replace(source, manifest=source.manifest.updated(lambda _: masks))

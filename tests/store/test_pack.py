@@ -36,7 +36,8 @@ def shards_of_four(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_the_store_holds_the_resized_files(source: Source, tmp_path: Path) -> None:
     done = pack_train(source, tmp_path / "t.zarr")
     assert (done.frames, done.shards, done.kept) == (9, 3, False)
-    opened, files = reader.Store(done.path), Files(source, source.split("TINY_train"))
+    opened = reader.Store(done.path)
+    files = Files(source, source.split("TINY_train"))
     assert opened.videos == files.videos == ["ball", "cube"]
     assert (opened.dataset, opened.size(1), opened.stored) == ("TINY_train", (48, 64), SIZE)
     for video in range(2):
@@ -45,8 +46,8 @@ def test_the_store_holds_the_resized_files(source: Source, tmp_path: Path) -> No
         assert opened.numbers(video) == list(range(len(files.frames(video))))
         for frame in range(len(files.frames(video))):
             for key, array in (("img", "img"), ("flow", "flow_picture")):
-                picture = files.read(video, frame, key)
-                expected = cv2.resize(picture, SIZE[::-1], interpolation=cv2.INTER_AREA)
+                image = files.read(video, frame, key)
+                expected = cv2.resize(image, SIZE[::-1], interpolation=cv2.INTER_AREA)
                 np.testing.assert_array_equal(opened.read(video, frame, array), expected)
             assert set(np.unique(opened.read(video, frame, "gt"))) <= {0, 1}
     assert opened.attributes["flow"] == source.split("TINY_train").flow
@@ -102,7 +103,8 @@ def test_jpeg_keeps_the_bytes_of_frames_that_fit(source: Source, tmp_path: Path)
     assert opened.chunk(8, "img") == file.read_bytes()
     np.testing.assert_array_equal(opened.read(1, 3, "img"), images.read_image(file))
     raw = reader.Store(pack_train(source, tmp_path / "r.zarr").path)
-    bytes_, errors = [], []
+    bytes_ = []
+    errors = []
     for compression in ("jpeg", "small"):
         lossy = reader.Store(
             pack_train(source, tmp_path / f"{compression}.zarr", compression=compression).path
@@ -115,10 +117,11 @@ def test_jpeg_keeps_the_bytes_of_frames_that_fit(source: Source, tmp_path: Path)
 
 
 def test_frames_of_several_sizes(source: Source, tmp_path: Path) -> None:
-    split, video = source.split("TINY_train"), Path(source.root) / "TINY_train" / "ball"
+    split = source.split("TINY_train")
+    video = Path(source.root) / "TINY_train" / "ball"
     for file in [*video.glob("*/*.jpg"), *video.glob("*/*.png")]:
-        picture = cv2.resize(cv2.imread(str(file), cv2.IMREAD_UNCHANGED), (36, 20))
-        assert cv2.imwrite(str(file), picture)
+        image = cv2.resize(cv2.imread(str(file), cv2.IMREAD_UNCHANGED), (36, 20))
+        assert cv2.imwrite(str(file), image)
     ball = split.videos[0].model_copy(update={"size": (20, 36)})
     mixed = split.model_copy(update={"videos": (split.videos[1], ball)})
     opened = reader.Store(pack_train(source, tmp_path / "n.zarr", size=None, split=mixed).path)
@@ -177,7 +180,8 @@ def test_a_remote_pack_is_committed_last_and_continues(
     source: Source, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     url = f"memory://test-{time.time_ns()}/t.zarr"
-    real, calls = pack_shard.encode, []
+    real = pack_shard.encode
+    calls = []
 
     def stops(task: Any, *rest: Any) -> Any:
         if task.number == 2 and not calls:
@@ -249,7 +253,7 @@ def test_an_estimate_is_close(source: Source, tmp_path: Path) -> None:
     done = pack_train(source, tmp_path / "t.zarr")
     assert found.frames == done.frames
     assert abs(found.bytes - done.bytes) < 0.05 * done.bytes
-    shard = zarr_format.shard_file("img", 2)
+    shard = zarr_format.name_shard_file("img", 2)
     assert (tmp_path / "t.zarr" / shard).is_file()
     assert found.seconds > 0 and found.measured == 4
 

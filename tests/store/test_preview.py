@@ -6,7 +6,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from helpers.stores import SIZE, add_vectors, pack_train, server
+from helpers.stores import SIZE, add_vectors, pack_train, serve_folder
 from vsodpipe.io import images
 from vsodpipe.manifest import preview as manifest_preview
 from vsodpipe.manifest.schema import Source
@@ -19,15 +19,15 @@ Run = Callable[..., tuple[int, str, str]]
 def test_sheet_of_every_array(source: Source, tmp_path: Path) -> None:
     add_vectors(Path(source.root))
     opened = reader.Store(pack_train(source, tmp_path / "t.zarr", flow="both").path)
-    label, cells = store_inspect._row(opened, 1, 2)
+    label, cells = store_inspect._make_preview_row(opened, 1, 2)
     assert label == "TINY_train\ncube\n00002"
     shapes = [None if cell is None else (cell.shape, str(cell.dtype)) for cell in cells]
-    picture = ((*SIZE, 3), "uint8")
-    assert shapes == [picture, (SIZE, "bool"), picture, picture, picture, None, None, None]
+    image = ((*SIZE, 3), "uint8")
+    assert shapes == [image, (SIZE, "bool"), image, image, image, None, None, None]
     np.testing.assert_array_equal(cells[1], opened.read(1, 2, "gt") == 1)
     np.testing.assert_array_equal(cells[3], opened.read(1, 2, "flow_picture"))
     stored, made = (np.asarray(cells[i], float) for i in (3, 4))
-    assert np.abs(stored - made).mean() < 40, "picture and vectors show different flow"
+    assert np.abs(stored - made).mean() < 40, "image and vectors show different flow"
     assert store_inspect.write_preview(tmp_path / "sheet.png", opened) == 9
     sheet = images.read_image(tmp_path / "sheet.png")
     assert 9 * 120 < sheet.shape[0] < 9 * 120 + 200
@@ -38,17 +38,17 @@ def test_spaced_frames_with_masks(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     opened = reader.Store(pack_train(source, tmp_path / "t.zarr").path)
-    monkeypatch.setattr(store_inspect, "ROWS", 3)
-    assert store_inspect._chosen(opened) == [(0, 1), (0, 4), (1, 2)]
+    monkeypatch.setattr(store_inspect, "PREVIEW_ROWS", 3)
+    assert store_inspect._select_preview_frames(opened) == [(0, 1), (0, 4), (1, 2)]
     monkeypatch.setattr(opened, "annotated", lambda video: [False, True, True, False])
-    assert {frame for _, frame in store_inspect._chosen(opened)} == {1, 2}, (
+    assert {frame for _, frame in store_inspect._select_preview_frames(opened)} == {1, 2}, (
         "expected frames with a mask"
     )
 
 
 def test_from_a_server(vsodpipe: Run, source: Source, tmp_path: Path) -> None:
     pack_train(source, tmp_path / "served" / "t.zarr", compression="jpeg")
-    with server(tmp_path / "served") as (url, asked):
+    with serve_folder(tmp_path / "served") as (url, asked):
         code, _, err = vsodpipe("store", f"{url}/t.zarr", "--preview", "sheet.jpg")
     assert code == 0 and "wrote sheet.jpg: 9 stored frames" in err
     assert images.read_image(tmp_path / "sheet.jpg").shape[0] > 9 * manifest_preview.HEIGHT

@@ -12,7 +12,7 @@ import fsspec
 import numpy as np
 import pytest
 
-from helpers.stores import ORDER, batch, pack_train, server
+from helpers.stores import ORDER, pack_train, read_batch, serve_folder
 from vsodpipe.errors import DataError
 from vsodpipe.io import remote
 from vsodpipe.manifest.schema import Source
@@ -24,21 +24,21 @@ def in_child(method: str, opened: reader.Store) -> np.ndarray:
     """Read a batch in a forked or spawned process."""
     context = multiprocessing.get_context(method)
     with ProcessPoolExecutor(1, mp_context=context) as pool:
-        return pool.submit(batch, opened).result(timeout=240)
+        return pool.submit(read_batch, opened).result(timeout=240)
 
 
 def test_a_batch_is_its_frames(packed: Path) -> None:
     opened = reader.Store(str(packed))
     for key in opened.arrays:
         expected = [opened.read(int(i >= 5), i - 5 * int(i >= 5), key) for i in ORDER]
-        np.testing.assert_array_equal(batch(opened, key), np.stack(expected))
+        np.testing.assert_array_equal(read_batch(opened, key), np.stack(expected))
 
 
 def test_slots_may_be_views_of_a_larger_batch(packed: Path) -> None:
     opened = reader.Store(str(packed))
     large = np.zeros((2 * len(ORDER), 32, 40, 3), np.uint8)
     opened.read_into(ORDER, "img", large[::2])
-    np.testing.assert_array_equal(large[::2], batch(opened))
+    np.testing.assert_array_equal(large[::2], read_batch(opened))
     assert not large[1::2].any()
     with pytest.raises(ValueError, match="expected uint8"):
         opened.read_into([0], "img", np.empty((1, 32, 40), np.uint8))
@@ -51,13 +51,14 @@ def test_slots_may_be_views_of_a_larger_batch(packed: Path) -> None:
 @pytest.mark.parametrize("method", ["fork", "spawn"])
 def test_it_pickles_and_forks(packed: Path, method: str) -> None:
     opened = reader.Store(str(packed))
-    expected = batch(opened).tobytes()
-    assert batch(pickle.loads(pickle.dumps(opened))).tobytes() == expected
+    expected = read_batch(opened).tobytes()
+    assert read_batch(pickle.loads(pickle.dumps(opened))).tobytes() == expected
     assert in_child(method, opened).tobytes() == expected
 
 
 def test_adjacent_frames_are_read_at_once(packed: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    opened, calls = reader.Store(str(packed)), []
+    opened = reader.Store(str(packed))
+    calls = []
     real = os.preadv
 
     def counted(file: int, slots: list[memoryview], start: int) -> int:
@@ -67,7 +68,7 @@ def test_adjacent_frames_are_read_at_once(packed: Path, monkeypatch: pytest.Monk
     monkeypatch.setattr(os, "preadv", counted)
     opened.read_clip(0, [0, 1, 2, 3], "img")
     assert calls == [1, 4], "expected the index and then all frames"
-    batch(opened)
+    read_batch(opened)
     assert sorted(calls[2:]) == [1] * (2 + 5) + [2], "expected two indices and six runs"
 
 
@@ -121,7 +122,7 @@ def test_a_low_limit_of_open_files_is_raised(packed: Path) -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (256, hard))  # as on macOS
     try:
-        fetch._allow_open_files.cache_clear()
+        fetch._raise_open_file_limit.cache_clear()
         reader.Store(str(packed))
         assert resource.getrlimit(resource.RLIMIT_NOFILE)[0] != 256 or hard == 256
     finally:
@@ -134,7 +135,7 @@ def test_memory(packed: Path) -> None:
     opened = reader.Store("memory://reader/t.zarr")
     local = reader.Store(str(packed))
     for key in local.arrays:
-        np.testing.assert_array_equal(batch(opened, key), batch(local, key))
+        np.testing.assert_array_equal(read_batch(opened, key), read_batch(local, key))
     system.rm("/reader/t.zarr/img/c/0/0/0/0")
     with pytest.raises(DataError, match="no such file"):
         reader.Store("memory://reader/t.zarr").read(0, 0, "img")
@@ -143,16 +144,16 @@ def test_memory(packed: Path) -> None:
 def test_http_fetches_what_it_needs(packed: Path) -> None:
     pytest.importorskip("aiohttp", reason="aiohttp is not installed")
     local = reader.Store(str(packed))
-    with server(packed.parent) as (url, asked):
+    with serve_folder(packed.parent) as (url, asked):
         opened = reader.Store(f"{url}/t.zarr")
         assert len(asked) == 6 + len(opened.arrays), "expected 9 requests for img, gt and flow"
         asked.clear()
-        np.testing.assert_array_equal(batch(opened), batch(local))
+        np.testing.assert_array_equal(read_batch(opened), read_batch(local))
         assert all(wanted for _, wanted in asked)
         assert len(asked) == 3 + 6, "expected one request per index and per run of frames"
         again = pickle.loads(pickle.dumps(opened))
-        np.testing.assert_array_equal(batch(again, "gt"), batch(local, "gt"))
-        np.testing.assert_array_equal(in_child("fork", opened), batch(local))
+        np.testing.assert_array_equal(read_batch(again, "gt"), read_batch(local, "gt"))
+        np.testing.assert_array_equal(in_child("fork", opened), read_batch(local))
         (packed / "img/c/0/0/0/0").unlink()
         with pytest.raises(DataError, match=r"img/c/0/0/0/0: no such file"):
             opened.read(0, 1, "img")
@@ -183,7 +184,7 @@ def test_a_server_that_only_sends_whole_files(
     if name == "t.h5":
         pack_train(source, packed.with_name(name), container="hdf5", size=(32, 40))
     local = reader.Store(str(packed.with_name(name)))
-    with server(packed.parent, ranges=False) as (url, asked):
+    with serve_folder(packed.parent, ranges=False) as (url, asked):
         store = reader.Store(f"{url}/{name}")
         for frame in (3, 0, 4):
             for key in ("img", "gt"):
@@ -207,7 +208,8 @@ def test_all_arrays_of_a_batch_are_requested_at_once(
 ) -> None:
     target = fsspec.filesystem("memory")
     target.put(str(packed), "/at_once/t.zarr", recursive=True)
-    opened, local = reader.Store("memory://at_once/t.zarr"), reader.Store(str(packed))
+    opened = reader.Store("memory://at_once/t.zarr")
+    local = reader.Store(str(packed))
     calls = []
     real = type(target).cat_ranges
 
@@ -223,14 +225,15 @@ def test_all_arrays_of_a_batch_are_requested_at_once(
     opened.read_arrays(ORDER, outs)
     assert calls == [2 * 3, 2 * 6], "expected the indices of three shards, then runs of frames"
     for key, out in outs.items():
-        np.testing.assert_array_equal(out, batch(local, key))
+        np.testing.assert_array_equal(out, read_batch(local, key))
 
 
 def test_a_cache_keeps_whole_shards_and_its_limit(packed: Path, tmp_path: Path) -> None:
     pytest.importorskip("aiohttp", reason="aiohttp is not installed")
-    local, cache = reader.Store(str(packed)), tmp_path / "cache"
+    local = reader.Store(str(packed))
+    cache = tmp_path / "cache"
     shard = (packed / "img/c/0/0/0/0").stat().st_size
-    with server(packed.parent) as (url, asked):
+    with serve_folder(packed.parent) as (url, asked):
         opened = reader.Store(f"{url}/t.zarr", cache=cache, cache_bytes=2 * shard)
         asked.clear()
         opened.prefetch([0, 1, 5], ["img"])
@@ -238,14 +241,14 @@ def test_a_cache_keeps_whole_shards_and_its_limit(packed: Path, tmp_path: Path) 
         np.testing.assert_array_equal(found, local.read_clip(0, [0, 4], "img"))
         files = [path.split("/c/")[1] for path, _ in asked]
         assert sorted(files) == ["0/0/0/0", "1/0/0/0"], "expected each shard once"
-        np.testing.assert_array_equal(batch(opened), batch(local))
+        np.testing.assert_array_equal(read_batch(opened), read_batch(local))
         kept = sum(file.stat().st_size for file in cache.iterdir())
         assert kept <= 2 * shard
         assert not [file for file in cache.iterdir() if "partial" in file.name]
 
 
 def test_indices() -> None:
-    data = shards.build([b"abc", None, b"de"], 4)
+    data = shards.build_shard([b"abc", None, b"de"], 4)
     index = shards.parse_index(data[-shards.index_bytes(4) :], "x", len(data))
     assert index.tolist() == [[0, 3], [2**64 - 1] * 2, [3, 2], [2**64 - 1] * 2]
     wrong = bytearray(data[-shards.index_bytes(4) :])
@@ -256,7 +259,8 @@ def test_indices() -> None:
 
 
 def test_failed_requests_are_repeated(packed: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    system, failures = fsspec.filesystem("memory"), [3]
+    system = fsspec.filesystem("memory")
+    failures = [3]
     system.put(str(packed), "/again/t.zarr", recursive=True)
     opened = reader.Store("memory://again/t.zarr")
     monkeypatch.setattr(store_cache, "FIRST_WAIT", 0.001)
@@ -269,7 +273,7 @@ def test_failed_requests_are_repeated(packed: Path, monkeypatch: pytest.MonkeyPa
         return bytes(real(*arguments, **options))
 
     monkeypatch.setattr(type(system), "cat_file", fails)
-    np.testing.assert_array_equal(batch(opened), batch(reader.Store(str(packed))))
+    np.testing.assert_array_equal(read_batch(opened), read_batch(reader.Store(str(packed))))
     assert failures == [0]
     failures[0] = 10**6
     with pytest.raises(DataError, match="after 5 attempts: 503 busy"):

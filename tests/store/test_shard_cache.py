@@ -28,7 +28,8 @@ URL = "memory://bucket/file{}"
 @pytest.fixture
 def bucket(monkeypatch: pytest.MonkeyPatch) -> Iterator[list[str]]:
     """Five remote files of 1000 bytes, and a list with the path of every request."""
-    system, asked = fsspec.filesystem("memory"), []
+    system = fsspec.filesystem("memory")
+    asked = []
     for number in range(5):
         system.pipe(URL.format(number), bytes([number]) * 1000)
     real = MemoryFileSystem.cat_file
@@ -49,16 +50,16 @@ def test_a_file_is_fetched_once_in_parts(
 ) -> None:
     monkeypatch.setattr(store_cache, "PART_BYTES", 300)
     cache = ShardCache(tmp_path / "c", 10_000)
-    threads = [threading.Thread(target=cache.local, args=(URL.format(3),)) for _ in range(8)]
+    threads = [threading.Thread(target=cache.fetch_file, args=(URL.format(3),)) for _ in range(8)]
     for thread in threads:
         thread.start()
     for thread in threads:
         thread.join()
-    assert cache.local(URL.format(3)).read_bytes() == bytes([3]) * 1000
+    assert cache.fetch_file(URL.format(3)).read_bytes() == bytes([3]) * 1000
     assert len(bucket) == 4, "expected four requests in total"
     again = pickle.loads(pickle.dumps(cache))
-    assert again.local(URL.format(3)).stat().st_size == 1000 and len(bucket) == 4
-    cache.local(URL.format(3), "another store under this name")
+    assert again.fetch_file(URL.format(3)).stat().st_size == 1000 and len(bucket) == 4
+    cache.fetch_file(URL.format(3), "another store under this name")
     assert len(bucket) == 8
 
 
@@ -66,22 +67,23 @@ def test_the_least_recently_used_file_is_deleted_but_stays_readable(
     bucket: list[str], tmp_path: Path
 ) -> None:
     cache = ShardCache(tmp_path, 3000)
-    paths = [cache.local(URL.format(n)) for n in range(3)]
+    paths = [cache.fetch_file(URL.format(n)) for n in range(3)]
     for age, path in zip((30, 10, 20), paths, strict=True):
         os.utime(path, (0, path.stat().st_mtime - age))
     with open(paths[0], "rb") as opened:
-        cache.local(URL.format(3))
+        cache.fetch_file(URL.format(3))
         assert [p.exists() for p in paths] == [False, True, True]
         assert opened.read() == bytes(1000)
     assert sum(f.stat().st_size for f in tmp_path.iterdir()) == 3000
-    assert cache.local(URL.format(0)).read_bytes() == bytes(1000)
+    assert cache.fetch_file(URL.format(0)).read_bytes() == bytes(1000)
     assert sum(f.stat().st_size for f in tmp_path.iterdir()) == 3000
 
 
 def test_failures_are_retried_and_the_last_one_reported(
     bucket: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    real, failures = MemoryFileSystem.cat_file, [4]
+    real = MemoryFileSystem.cat_file
+    failures = [4]
 
     def flaky(self: MemoryFileSystem, path: str, **options: int) -> bytes:
         failures[0] -= 1
@@ -92,13 +94,13 @@ def test_failures_are_retried_and_the_last_one_reported(
 
     monkeypatch.setattr(MemoryFileSystem, "cat_file", flaky)
     cache = ShardCache(tmp_path, 3000)
-    assert cache.local(URL.format(1)).read_bytes() == bytes([1]) * 1000
+    assert cache.fetch_file(URL.format(1)).read_bytes() == bytes([1]) * 1000
     failures[0] = 99
     with pytest.raises(DataError, match="file2: cannot be read after 5 attempts: reset by peer"):
-        cache.local(URL.format(2))
+        cache.fetch_file(URL.format(2))
     assert failures[0] == 99 - 5
     with pytest.raises(DataError, match="no such file"):
-        cache.local(URL.format(7))
+        cache.fetch_file(URL.format(7))
     assert [f.suffix for f in tmp_path.iterdir()] == [".shard"], "partial files are left"
 
 

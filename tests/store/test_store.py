@@ -25,7 +25,8 @@ def test_zarr_reads_the_same_frames(
     zarr.registry.register_codec(jpeg_codec.JPEG, jpeg_codec.JpegCodec)
     add_vectors(Path(source.root))
     path = pack_train(source, tmp_path / "t.zarr", compression=compression, flow="both").path
-    ours, group = reader.Store(path), zarr.open_group(path, mode="r")
+    ours = reader.Store(path)
+    group = zarr.open_group(path, mode="r")
     assert ours.arrays == ("img", "gt", "flow", "flow_picture")
     for key in ours.arrays:
         theirs = group[key]

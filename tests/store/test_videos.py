@@ -50,7 +50,8 @@ def pack(vsodpipe):
 @pytest.fixture
 def computed(monkeypatch):
     """The videos of all frames that are decoded for the store, in order."""
-    names, encode_frame = [], encode.ShardWriter._encode_frame
+    names = []
+    encode_frame = encode.ShardWriter._encode_frame
 
     def count(self, url, *rest):
         names.append(Path(url).stem)
@@ -69,7 +70,8 @@ def test_the_store_has_the_frames_and_the_flow_of_the_engine(pack, tmp_path):
     assert (summary["videos"], summary["frames"], summary["cuts"]) == (2, 23, 1)
     assert {path.name for path in tmp_path.iterdir()} == {"clips", "manifests", "s.zarr"}
     assert len(list((tmp_path / "clips").iterdir())) == 2 and not Path("s.zarr/.pack").exists()
-    store, frames = Store("s.zarr"), list(video.frames("clips/a.mp4"))
+    store = Store("s.zarr")
+    frames = list(video.frames("clips/a.mp4"))
     np.testing.assert_array_equal(store.read_clip(0, range(11), "img"), frames)
     expected = list(flows.create("dis", preset="fast").clip([*frames, frames[-2]]))
     np.testing.assert_allclose(read_flow(store, 0), np.moveaxis(expected, 3, 1), atol=0.5 / STEPS)
@@ -259,7 +261,8 @@ def test_a_lost_connection_is_no_bad_video(pack, monkeypatch):
 
 
 def test_all_ways_to_name_videos_give_the_same_store(pack, tmp_path):
-    memory, bucket = fsspec.filesystem("memory"), f"memory://{tmp_path.name}"
+    memory = fsspec.filesystem("memory")
+    bucket = f"memory://{tmp_path.name}"
     memory.put("clips", f"{bucket}/raw", recursive=True)
     Path("list.txt").write_text(f"# mine\nclips/a.mp4\n\n{bucket}/raw/b.mp4\n")
     with zipfile.ZipFile("clips.zip", "w") as archive:

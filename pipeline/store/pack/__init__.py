@@ -1,1 +1,1 @@
-"""Packing a data set into a chunked store."""
+"""Packing a dataset into a chunked store."""

@@ -107,7 +107,8 @@ def _find_missing(
     The code of an encoder is not in the provenance, so one stored frame is computed again. If it
     differs, all shards are deleted.
     """
-    store, layout = writer.store, writer.layout
+    store = writer.store
+    layout = writer.layout
     output = OutputFolder(store.url)
     files = set(output.names())
     stored = [number for number in by_shard if layout.shard_file(number) in files]
@@ -136,7 +137,8 @@ def _write_shards(
 ) -> None:
     if not missing:
         return
-    store, layout = writer.store, writer.layout
+    store = writer.store
+    layout = writer.layout
     reporter.say(
         f"{store.url}: computing the features of the frozen encoder, once "
         f"({total * layout.frame_bytes / 1e6:.0f} MB, on {compute.cluster or compute.device})"

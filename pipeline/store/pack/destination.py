@@ -58,7 +58,8 @@ def claim_url(
     Yields `url`, or None if the store there `fits`. A file with the plan marks the folder as ours
     until the store is complete.
     """
-    output, content = OutputFolder(url), plan.record.dump()
+    output = OutputFolder(url)
+    content = plan.record.dump()
     if fits(say):
         names = output.names()  # a killed run may have left its plan or notes
         output.remove([name for name in names if name.startswith(".")])
@@ -97,7 +98,7 @@ def _has_all_shards(output: OutputFolder, attributes: dict[str, Any], _: derived
     if output.url.endswith(hdf5_format.SUFFIXES):
         return True
     files = {
-        zarr_format.shard_file(group.named(array), number)
+        zarr_format.name_shard_file(group.named(array), number)
         for group in (schema.SizeGroup(**values) for values in attributes["groups"])
         for array, sizes in group.bytes.items()
         for number, size in enumerate(sizes)

@@ -21,7 +21,7 @@ from vsodpipe.store import features, shards
 from vsodpipe.store.reader import Store
 
 GPU_BATCH = 8
-"""Frames that a GPU encodes at once; a CPU is fastest with one."""
+"""Batch size of the encoder on a GPU; a CPU is fastest with 1."""
 
 
 def encode_frames(
@@ -40,7 +40,9 @@ def encode_frames(
     title = f"frozen encoder {type(encoder).__name__}"
     if not torch.is_tensor(output) or output.ndim != 4 or len(output) != len(frames):
         got = tuple(output.shape) if torch.is_tensor(output) else f"a {type(output).__name__}"
-        raise UsageError(f"{title}: expected one tensor (N, C, h, w), got {got}. Return a map.")
+        raise UsageError(
+            f"{title}: expected one tensor (N, C, h, w), got {got}. Return a feature map."
+        )
     if not output.half().isfinite().all():
         raise UsageError(f"{title}: its features are NaN or too large for float16. Normalise them.")
     return np.asarray(output.half().cpu().numpy())
@@ -58,17 +60,17 @@ class ShardWriter:
 
     def __call__(self, frames: Sequence[int], advance: Callable[[], None]) -> None:
         """Write the shard of `frames`; `advance` is called for each of them."""
-        room = self.layout.shard_frames
-        chunks: list[bytes | None] = [None] * room
+        capacity = self.layout.shard_frames
+        chunks: list[bytes | None] = [None] * capacity
         step = 1 if self.device == "cpu" else GPU_BATCH
         for start in range(0, len(frames), step):
             batch = frames[start : start + step]
             encoded = encode_frames(self.encoder, self.store, batch, self.data, self.device)
             for frame, values in zip(batch, encoded, strict=True):
-                chunks[frame % room] = features.encode_chunk(values)
+                chunks[frame % capacity] = features.encode_chunk(values)
                 advance()
-        file = self.layout.shard_file(frames[0] // room)
-        OutputFolder(self.store.url).write(file, shards.build(chunks, room))
+        file = self.layout.shard_file(frames[0] // capacity)
+        OutputFolder(self.store.url).write(file, shards.build_shard(chunks, capacity))
 
 
 @dataclass(frozen=True)

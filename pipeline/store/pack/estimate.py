@@ -31,7 +31,7 @@ class PackEstimate:
 
 def estimate_pack(split: Split, root: str, options: PackOptions) -> PackEstimate:
     """Return what `pack` would write for the same arguments, measured on the first frames."""
-    plan = pack_plan.make(split, root, options)
+    plan = pack_plan.make_plan(split, root, options)
     task = next(plan.tasks(OutputFolder("")))
     entries = task.entries[:MEASURED_FRAMES]
     started = time.perf_counter()

@@ -49,7 +49,7 @@ def register_array(store: OutputFolder, name: str, metadata: bytes) -> None:
 def carry_over_arrays(old: Path, new: Path, checksums: NDArray[np.uint32]) -> None:
     """Give a store that replaces `old` its feature arrays, if their images are the same.
 
-    So new flow or masks do not cost the features. `checksums` are those of the new images.
+    So the features survive new flow or masks. `checksums` are those of the new images.
     """
     for name, metadata in list_arrays(OutputFolder(str(old))).items():
         if metadata["provenance"].get("images") == fingerprint_images(checksums):

@@ -25,7 +25,8 @@ def pack_features(
 ) -> str:
     """Add the features of a stage's frozen encoder to a zarr store; return the array's name."""
     model = own_file.find_one(network)
-    if (pretrained := checkpoint.locate_pretrained(stage)) is not None:
+    pretrained = checkpoint.locate_pretrained(stage)
+    if pretrained is not None:
         built = checkpoint.build(checkpoint.read(pretrained, model))
     else:
         torch.manual_seed(stage.seed)  # as in training, in case the encoder has random weights

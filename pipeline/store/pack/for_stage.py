@@ -78,12 +78,14 @@ def find_store(
     `cache` and `cache_bytes` are as in `Store`. Raises DataError for a damaged local store.
     """
     urls = [name_sized_store(source, split, data)]
-    if (root := open_root_store(source, cache, cache_bytes)) is not None:
+    root = open_root_store(source, cache, cache_bytes)
+    if root is not None:
         if _has_inputs(root, split, data):
             return root
     else:
         urls.insert(0, f"{source.root}/{split.dataset}.zarr")
-        urls += [] if data.features else [f"{source.root}/{split.dataset}.h5"]
+        if not data.features:
+            urls.append(f"{source.root}/{split.dataset}.h5")
     for url in urls:
         if "://" not in url and not Path(url).exists():
             continue
@@ -106,5 +108,5 @@ def _has_inputs(store: Store, split: Split, data: Data) -> bool:
 
 
 def is_storable(data: Data) -> bool:
-    """Return whether a store gives what a stage asks for: it has no soft masks, no bicubic size."""
+    """Return whether a stage can read a store, which has no soft masks or bicubic resizing."""
     return data.resize == "bilinear" and not (data.labels and data.masks == "soft")

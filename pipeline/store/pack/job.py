@@ -37,7 +37,7 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
         recipe = for_stage.choose_options(stage.data)
         how = replace(how, size=recipe.size, flow=recipe.flow)
         reporter.say(f"packing for stage {stage.name} of {options.network}")
-    if not _reads_videos(options, how, reporter):
+    if not _needs_video_pack(options, how, reporter):
         return _pack_files(options, how, stage, reporter)
     if options.flow is None and stage is None and options.engine is not None:
         how = replace(how, flow="both")  # the engine computes the vectors anyway
@@ -47,11 +47,11 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
     return outcome
 
 
-def _reads_videos(options: JobOptions, how: PackOptions, reporter: Reporter) -> bool:
+def _needs_video_pack(options: JobOptions, how: PackOptions, reporter: Reporter) -> bool:
     """Return whether videos have to be decoded or flow computed, instead of packing files."""
     root = catalogue.data_root(options.data)
     is_dataset = (root / options.name).is_dir() and catalogue.is_bare(options.name)
-    if options.needs_decoding or (not is_dataset and video_sources.names_videos(options.name)):
+    if options.needs_decoding or (not is_dataset and video_sources.is_video_argument(options.name)):
         return True
     if options.engine is None:
         return options.needs_engine
@@ -81,7 +81,8 @@ def _pack_files(
         splits = for_stage.select_training_splits(splits)
     if options.out is not None and len(splits) > 1:
         raise UsageError(f"--out: {options.name} has {len(splits)} datasets. Pack them one by one.")
-    lines, values = [], {}
+    lines = []
+    values = {}
     for split in splits:
         target = _choose_target(options, source, split, how, stage)
         step = _estimate_split if options.dry_run else _pack_split

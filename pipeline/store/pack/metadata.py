@@ -33,7 +33,7 @@ class VideoRows:
     has: Mapping[str, Sequence[bool]]
     """For each array but `img`, which frames have it."""
     cuts: Sequence[int] | None = None
-    """Frames that begin a new shot; None if nobody looked for them."""
+    """Frames that begin a new shot; None if shot boundaries were not detected."""
 
 
 @dataclass(frozen=True)
@@ -70,7 +70,8 @@ def describe(plan: PackPlan, notes: Mapping[str, Note]) -> tuple[dict[str, Any],
         vectors=vectors,
         record=plan.record,
     )
-    entries, videos = iter(plan.entries), []
+    entries = iter(plan.entries)
+    videos = []
     for video in split.videos:
         files = [next(entries).files for _ in video.frames]
         has = {array: [array in frame for frame in files] for array in plan.arrays}
@@ -84,14 +85,16 @@ def describe_store(
 ) -> tuple[dict[str, Any], schema.Tables]:
     """Return attributes and tables; `notes` are those of all shards, group by group."""
     names, tables = _tabulate_videos(videos, contents.arrays)
-    groups, remaining = [], iter(notes)
+    groups = []
+    remaining = iter(notes)
     stored = np.zeros((len(tables["frame_name"]), len(contents.arrays)), np.uint32)
     source = stored.copy()
     for group, indices in zip(contents.groups, contents.order, strict=True):
         order = np.asarray(indices, np.int64)
         sizes: dict[str, list[int]] = {array: [] for array in contents.arrays}
         for start in range(0, group.frames, group.shard):
-            note, rows = next(remaining), order[start : start + group.shard]
+            note = next(remaining)
+            rows = order[start : start + group.shard]
             for column, array in enumerate(contents.arrays):
                 stored[rows, column] = note["stored"][array]
                 source[rows, column] = note["source"][array]
@@ -133,12 +136,17 @@ def _list_attributes(
         "packed_from": asdict(contents.record),
         "created_with": f"vsodpipe {__version__}",
     }
+    return {**attributes, "fingerprint": _hash_content(attributes, tables)}
+
+
+def _hash_content(attributes: Mapping[str, Any], tables: schema.Tables) -> str:
+    """Return the fingerprint of a store. The tables cover the pixels through their checksums."""
     digest = hashlib.sha256()
     content = {key: value for key, value in attributes.items() if key not in NOT_CONTENT}
     digest.update(json.dumps(content, sort_keys=True).encode())
     for name in sorted(set(tables) - {"source_crc32c"}):
         digest.update(np.ascontiguousarray(tables[name]).tobytes())
-    return {**attributes, "fingerprint": digest.hexdigest()[:16]}
+    return digest.hexdigest()[:16]
 
 
 def _number_frames(names: Sequence[str]) -> list[int]:
@@ -156,13 +164,15 @@ def _tabulate_videos(
     videos: Iterable[VideoRows], arrays: Sequence[str]
 ) -> tuple[list[str], schema.Tables]:
     """Return the names of the videos and their tables, with one video in memory at a time."""
-    names, sizes, letters = [], [], []
+    names = []
+    sizes = []
+    encoded_names = []
     columns: dict[str, list[NDArray[Any]]] = {}
     has_cuts = False
     for video in videos:
         names.append(video.name)
         sizes.append(video.size)
-        letters.append(flow_raw.names_as_letters(list(video.frames)))
+        encoded_names.append(flow_raw.names_as_letters(list(video.frames)))
         cut = np.zeros(len(video.frames), bool)
         cut[list(video.cuts or ())] = True
         has_cuts |= video.cuts is not None
@@ -170,9 +180,9 @@ def _tabulate_videos(
         rows |= {"source_frame": np.array(_number_frames(video.frames)).astype(np.int32)}
         for name, values in {**rows, "cut": cut}.items():
             columns.setdefault(name, []).append(values)
-    offsets = np.cumsum([0, *map(len, letters)], dtype=np.int64)
-    frame_name = np.zeros((offsets[-1], max(part.shape[1] for part in letters)), np.uint8)
-    for start, part in zip(offsets, letters, strict=False):
+    offsets = np.cumsum([0, *map(len, encoded_names)], dtype=np.int64)
+    frame_name = np.zeros((offsets[-1], max(part.shape[1] for part in encoded_names)), np.uint8)
+    for start, part in zip(offsets, encoded_names, strict=False):
         frame_name[start : start + len(part), : part.shape[1]] = part
     tables = {name: np.concatenate(parts) for name, parts in columns.items()}
     if not has_cuts:

@@ -53,13 +53,13 @@ class JobOptions:
 
     @property
     def needs_engine(self) -> bool:
-        """Whether an option is given that only flow computed on the way can follow."""
+        """Whether an option is given that requires `--engine`."""
         has_setting = any(getattr(self, key) is not None for key in ENGINE_OPTIONS)
         return has_setting or self.compile or self.occlusion
 
     @property
     def needs_decoding(self) -> bool:
-        """Whether an option is given that the files of a manifest cannot serve, whatever flow."""
+        """Whether an option is given that the files of a manifest cannot serve."""
         has_choice = any(value is not None for value in (self.masks, self.stride, self.fps))
         return has_choice or self.occlusion or self.skip_bad or bool(self.more)
 

@@ -30,7 +30,7 @@ SIZE_480P = (480, 854)
 
 @dataclass(frozen=True)
 class PackOptions:
-    """Options of a pack."""
+    """What decides the content of a store, besides its source files."""
 
     size: Size | None = (384, 384)
     """Stored (height, width) in pixels, None for the original size."""
@@ -64,7 +64,7 @@ class PackPlan:
     groups: tuple[schema.SizeGroup, ...]
     """Without `bytes`, which are known after packing."""
     order: tuple[tuple[int, ...], ...]
-    """For each group, the indices of its frames in the data set."""
+    """For each group, the indices of its frames in the dataset."""
     entries: tuple[Entry, ...]
     raw: RawFlowSource | None
     masks: Reading
@@ -74,7 +74,8 @@ class PackPlan:
     @cached_property
     def record(self) -> Record:
         """Record of the options and the content of the source files."""
-        split, root = self.split, self.root
+        split = self.split
+        root = self.root
         manifest = Manifest(name=split.dataset, root=root, datasets=(split,))
         keys = [key for key in KINDS if key != "flow" or self.options.flow != "raw"]
         names = [(v.name, v.size, [frame.name for frame in v.frames]) for v in split.videos]
@@ -86,7 +87,7 @@ class PackPlan:
         for video, contents in current.contents(Source(manifest, root, root), split, keys).items():
             inputs |= {f"{video}/{key}": content for key, content in contents.items()}
         if self.raw:
-            vectors = fingerprints([_below(folder) for folder in self.raw.folders])
+            vectors = fingerprints([_list_files(folder) for folder in self.raw.folders])
             for name, content in zip((v.name for v in split.videos), vectors, strict=True):
                 inputs[f"{name}/flow (u, v)"] = content
         settings = {"dataset": split.dataset, "version": schema.VERSION}
@@ -99,8 +100,11 @@ class PackPlan:
 
     def tasks(self, output: OutputFolder) -> Iterator[ShardTask]:
         """Yield one task per shard, each writing to `output`."""
-        how = self.options.compression, self.options.container
-        codecs = {array: schema.codec(array, *how) for array in self.arrays}
+        options = self.options
+        codecs = {
+            array: schema.codec(array, options.compression, options.container)
+            for array in self.arrays
+        }
         for group, order in zip(self.groups, self.order, strict=True):
             for number in range(group.shards):
                 part = order[number * group.shard : (number + 1) * group.shard]
@@ -120,22 +124,22 @@ def parse_size(text: str) -> Size | None:
     return int(sides[0]), int(sides[-1])
 
 
-def make(split: Split, root: str, options: PackOptions) -> PackPlan:
+def make_plan(split: Split, root: str, options: PackOptions) -> PackPlan:
     """Return the plan for `split`, whose files are relative to `root`.
 
     Raises DataError if raw flow is requested but missing.
     """
-    raw = None if options.flow == "picture" else _raw_flow(split, root)
-    entries = tuple(_entries(split, root, options, raw))
+    raw = None if options.flow == "picture" else _find_raw_flow(split, root)
+    entries = tuple(_list_entries(split, root, options, raw))
     present = {array for entry in entries for array in entry.files}
     arrays = tuple(array for array in schema.KINDS if array in present)
     by_size: dict[Size, list[int]] = {}
     for number, entry in enumerate(entries):
         by_size.setdefault(options.size or entry.native, []).append(number)
-    several = len(by_size) > 1
+    has_several_sizes = len(by_size) > 1
     groups = tuple(
         schema.SizeGroup(
-            path=f"size_{height}x{width}" if several else "",
+            path=f"size_{height}x{width}" if has_several_sizes else "",
             size=(height, width),
             frames=len(numbers),
             shard=schema.shard_frames(arrays, (height, width)),
@@ -148,14 +152,16 @@ def make(split: Split, root: str, options: PackOptions) -> PackPlan:
     return PackPlan(split, options, arrays, groups, order, entries, raw, masks, root)
 
 
-def _below(folder: str) -> dict[str, Path]:
+def _list_files(folder: str) -> dict[str, Path]:
+    """Return all files below `folder` by their relative paths."""
     files = (path for path in Path(folder).rglob("*") if path.is_file())
     return {path.relative_to(folder).as_posix(): path for path in files}
 
 
-def _entries(
+def _list_entries(
     split: Split, root: str, options: PackOptions, raw: RawFlowSource | None
 ) -> Iterator[Entry]:
+    """Yield each frame of `split` with its source files."""
     for number, video in enumerate(split.videos):
         for frame in video.frames:
             files = {
@@ -171,13 +177,14 @@ def _entries(
             yield Entry(f"{split.dataset}/{video.name}/{frame.name}", frame.name, video.size, files)
 
 
-def _raw_flow(split: Split, root: str) -> RawFlowSource:
+def _find_raw_flow(split: Split, root: str) -> RawFlowSource:
     """Find raw flow (u, v) written by `vsodpipe flow --format raw|flo|kitti`."""
     remedy = flow_record.remedy(split.dataset, root, " --format raw")
     if "://" in root:
-        raise DataError(f"{split.dataset}: raw flow needs a local data root. Copy the data set.")
+        raise DataError(f"{split.dataset}: raw flow needs a local data root. Copy the dataset.")
     videos = {video.name: video for video in catalogue.find(split.dataset, Path(root)).videos}
-    if missing := [video.name for video in split.videos if video.name not in videos]:
+    missing = [video.name for video in split.videos if video.name not in videos]
+    if missing:
         raise DataError(f"{split.dataset}: {missing[0]} is not in {root}. Run vsodpipe manifest.")
     for form in ("raw", "flo", "kitti"):
         folders = [videos[v.name].flow_beside(FORMS[form].folder) for v in split.videos]

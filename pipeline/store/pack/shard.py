@@ -30,8 +30,8 @@ Size = tuple[int, int]
 Chunk = tuple[bytes | None, int]
 """An encoded frame, None if the frame lacks the array, and the CRC-32C of its source file."""
 Note = dict[str, Any]
-"""What a finished shard tells the metadata. By array, `bytes` is its size; `stored` and `source`
-list the CRC-32C of each frame as stored and of its source file."""
+"""The summary of a finished shard, from which the store's metadata is made. For each array, `bytes`
+is its size; `stored` and `source` list the CRC-32C of each frame and of its source file."""
 
 
 @dataclass(frozen=True)
@@ -39,7 +39,7 @@ class Entry:
     """A frame to pack, with the path or URL of its file for each array."""
 
     where: str
-    """Data set, video and frame, for error messages."""
+    """Dataset, video and frame, for error messages."""
     name: str
     native: Size
     files: dict[str, str]
@@ -66,7 +66,7 @@ class ShardTask:
         return f"{NOTES_FOLDER}/{self.group.path or 'all'}-{self.number}.json"
 
 
-def write(task: ShardTask) -> tuple[int, str, dict[str, Any]]:
+def write_shard(task: ShardTask) -> tuple[int, str, dict[str, Any]]:
     """Write a shard of each array; return its number of frames, and its note's name and content."""
     arrays = ((a, [encode(task, entry, a) for entry in task.entries]) for a in task.codecs)
     note = write_chunks(task.output, task.group, task.number, arrays)
@@ -83,8 +83,8 @@ def write_chunks(
     """Write shard `number` of each array from its encoded frames; return the shard's note."""
     note: Note = {"bytes": {}, "stored": {}, "source": {}}
     for array, encoded in arrays:
-        data = shards.build([chunk for chunk, _ in encoded], group.shard)
-        output.write(zarr_format.shard_file(group.named(array), number), data)
+        data = shards.build_shard([chunk for chunk, _ in encoded], group.shard)
+        output.write(zarr_format.name_shard_file(group.named(array), number), data)
         note["bytes"][array] = len(data)
         note["stored"][array] = [shards.crc32c(c) if c is not None else 0 for c, _ in encoded]
         note["source"][array] = [crc for _, crc in encoded]
@@ -98,7 +98,7 @@ def encode(task: ShardTask, entry: Entry, array: str) -> Chunk:
         return None, 0
     codec = task.codecs[array]
     if array == "flow":
-        steps, crc = _flow(task, entry, file)
+        steps, crc = _read_flow(task, entry, file)
         return shards.encode(steps, codec), crc
     return encode_file(file, array, entry.native, task.group.size, codec, task.masks)
 
@@ -112,19 +112,19 @@ def encode_file(
     if codec == "jpeg" and size == native == images.jpeg_size(data):
         images.decode_image(file, data)  # raises DataError for a damaged file
         return data, crc
-    picture = decode(array, data, file, reading)
+    image = decode(array, data, file, reading)
     remedy = "Update the manifest: vsodpipe manifest."
-    images.check_size(file, picture.shape[:2], native, "as in the manifest", remedy)
-    return shards.encode(resize_frame(picture, size, array == "gt"), codec), crc
+    images.check_size(file, image.shape[:2], native, "as in the manifest", remedy)
+    return shards.encode(resize_frame(image, size, array == "gt"), codec), crc
 
 
-def source_crc(entry: Entry, array: str) -> int:
+def compute_source_crc(entry: Entry, array: str) -> int:
     """Return the CRC-32C of a frame's source, 0 if it has none."""
     file = entry.files.get(array)
     if file is None:
         return 0
     if Path(file).is_dir():  # raw flow
-        return shards.crc32c(np.ascontiguousarray(_raw_entry(file, entry)))
+        return shards.crc32c(np.ascontiguousarray(_read_raw_frame(file, entry)))
     return shards.crc32c(read_bytes(file))
 
 
@@ -135,22 +135,22 @@ def decode(array: str, data: bytes, file: str, reading: Reading) -> NDArray[np.u
     return (images.decode_depth if array == "depth" else images.decode_image)(file, data)
 
 
-def resize_frame(picture: NDArray[Any], size: Size, is_mask: bool = False) -> NDArray[Any]:
+def resize_frame(image: NDArray[Any], size: Size, is_mask: bool = False) -> NDArray[Any]:
     """Return an image, a mask or flow (H, W, ...) at `size`; flow keeps its units."""
-    if picture.shape[:2] == size:
-        return picture
-    smaller = size[0] <= picture.shape[0] and size[1] <= picture.shape[1]
-    way = cv2.INTER_AREA if smaller else cv2.INTER_LINEAR
+    if image.shape[:2] == size:
+        return image
+    smaller = size[0] <= image.shape[0] and size[1] <= image.shape[1]
+    interpolation = cv2.INTER_AREA if smaller else cv2.INTER_LINEAR
     if is_mask:
-        way = cv2.INTER_NEAREST_EXACT
-    return cv2.resize(picture, size[::-1], interpolation=way)
+        interpolation = cv2.INTER_NEAREST_EXACT
+    return cv2.resize(image, size[::-1], interpolation=interpolation)
 
 
-def _flow(task: ShardTask, entry: Entry, file: str) -> tuple[NDArray[np.int16], int]:
+def _read_flow(task: ShardTask, entry: Entry, file: str) -> tuple[NDArray[np.int16], int]:
     """Return the flow as int16 (2, H, W) at the stored size, and the CRC-32C of its source."""
     flow: Flow
     if Path(file).is_dir():
-        steps = _raw_entry(file, entry)
+        steps = _read_raw_frame(file, entry)
         crc = shards.crc32c(np.ascontiguousarray(steps))
         if steps.shape[1:] == task.group.size:
             return steps, crc
@@ -164,23 +164,26 @@ def _flow(task: ShardTask, entry: Entry, file: str) -> tuple[NDArray[np.int16], 
 
 
 def quantize_flow(resized: Flow, native: Size, where: str) -> NDArray[np.int16]:
-    """Return flow (H, W, 2) in pixels of frames of the size `native` as it is stored, (2, H, W)."""
+    """Return flow as it is stored: int16 (2, H, W) in 1/64 pixel of the stored size.
+
+    `resized` is (H, W, 2), still in pixels of the size `native`. `where` names it in errors.
+    """
     scale = np.divide(resized.shape[:2], native, dtype=np.float64)[::-1].astype(np.float32)
     # a row at a time: broadcasting over the last axis of two is several times slower
-    scaled = (resized.reshape(len(resized), -1) * np.tile(scale, resized.shape[1])).reshape(
-        resized.shape
-    )
+    rows = resized.reshape(len(resized), -1) * np.tile(scale, resized.shape[1])
+    scaled = rows.reshape(resized.shape)
     return to_steps(scaled, where).transpose(2, 0, 1)
 
 
-def _raw_entry(folder: str, entry: Entry) -> NDArray[np.int16]:
-    names, array = _raw_folder(folder)
+def _read_raw_frame(folder: str, entry: Entry) -> NDArray[np.int16]:
+    """Return the flow of one frame from a folder of raw flow."""
+    names, array = _open_raw_folder(folder)
     if entry.name not in names:
         raise DataError(f"{folder}: frame {entry.name} has no flow. Run vsodpipe flow again.")
     return flow_raw.entry(Path(folder), array, names[entry.name])
 
 
 @lru_cache(maxsize=4)
-def _raw_folder(folder: str) -> tuple[dict[str, int], Any]:
+def _open_raw_folder(folder: str) -> tuple[dict[str, int], Any]:
     names, array = flow_raw.read(Path(folder))
     return {name: number for number, name in enumerate(names)}, array

@@ -27,7 +27,7 @@ HDF5_FILE = "store.h5"
 
 
 @dataclass(frozen=True)
-class Packed:
+class PackResult:
     """Result of a pack."""
 
     path: str
@@ -47,7 +47,7 @@ def pack(
     *,
     where: str | None = None,
     force: bool = False,
-) -> Packed:
+) -> PackResult:
     """Write the store of `split` (files relative to `root`) to `target`, a path or URL.
 
     `where` is a cluster as in `cluster.map_unordered`. An existing store is kept if its source
@@ -56,12 +56,12 @@ def pack(
     """
     url = str(target).rstrip("/")
     destination.check_name(url, options)
-    plan = pack_plan.make(split, root, options)
+    plan = pack_plan.make_plan(split, root, options)
     is_remote = "://" in url
     is_hdf5 = options.container == "hdf5"
 
     def read_inputs() -> Mapping[str, str]:
-        return pack_plan.make(split, root, options).record.inputs
+        return pack_plan.make_plan(split, root, options).record.inputs
 
     can_keep = partial(destination.can_keep, url, plan, force)
     claim: AbstractContextManager[Path | str | None]
@@ -85,7 +85,7 @@ def pack(
                 feature_index.carry_over_arrays(Path(url), Path(output.url), checksums)
     store = reader.Store(url)
     size = os.path.getsize(url) if is_hdf5 else store.nbytes
-    return Packed(url, len(store), plan.shards, size, kept=folder is None)
+    return PackResult(url, len(store), plan.shards, size, kept=folder is None)
 
 
 def _write_shards(
@@ -105,7 +105,7 @@ def _write_shards(
     total = len(plan.entries)
     finished = total - sum(len(task.entries) for task in missing)
     with reporter.task(f"pack {plan.split.dataset}", total, "frame", finished) as counter:
-        results = cluster.map_unordered(shard.write, missing, where, say=reporter.say)
+        results = cluster.map_unordered(shard.write_shard, missing, where, say=reporter.say)
         for frames, name, note in results:
             notes[name] = note
             counter.advance(frames)
@@ -121,7 +121,7 @@ def _finish_store(
         folder = Path(output.url)
         hdf5_format.assemble(folder / HDF5_FILE, attributes, tables, folder)
         return tables
-    for name, data in zarr_format.metadata_files(attributes, tables):
+    for name, data in zarr_format.encode_metadata_files(attributes, tables):
         output.write(name, data)
     output.remove([*notes])
     if "://" not in output.url:

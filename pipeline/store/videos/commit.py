@@ -1,8 +1,8 @@
-"""Giving a store its new content, on a worker: the tables of all frames are built here.
+"""Committing the new content of a store. Runs on a worker, as it builds the tables of all frames.
 
 Everything that replaces a file of the store is staged first. Once the journal says that all is
-staged, the files are moved into place, the root's metadata last. Whoever finds that mark after an
-interruption finishes the moves.
+staged, the files are moved into place, the root's metadata last. After an interruption, the next
+job finishes the moves.
 """
 
 import json
@@ -22,15 +22,15 @@ from vsodpipe.store.pack.shard import Note, Size
 from vsodpipe.store.reader import Store
 from vsodpipe.store.videos import journal as journal_files
 from vsodpipe.store.videos.journal import Journal
-from vsodpipe.store.videos.layout import Layout, Shard, read_rooms
+from vsodpipe.store.videos.layout import Layout, Shard, read_capacities
 from vsodpipe.store.videos.scanned import VIDEOS, BadVideo, ScannedVideo
 from vsodpipe.store.videos.settings import Settings
+from vsodpipe.store.zarr_format import ROOT
 
-ROOT = "zarr.json"
 SOURCES = "sources/zarr.json"
 """A zarr group whose attributes list the scanned videos. Only `pack` reads it."""
 _OWN_FOLDERS = ("has_", "size_", features.PREFIX)
-"""How the folders of a store begin that the schema does not name."""
+"""Prefixes of the folders of a store that the schema does not list."""
 
 
 @dataclass(frozen=True)
@@ -39,6 +39,7 @@ class Commit:
 
     journal: Journal
     owner: bytes
+    """The token that this job wrote to the journal."""
     dataset: str
     split: str | None
     settings: Settings
@@ -46,7 +47,7 @@ class Commit:
     skipped: Sequence[BadVideo]
     stored: Sequence[ScannedVideo]
     """The videos that the store has now."""
-    rooms: Mapping[Size, int]
+    capacities: Mapping[Size, int]
     """Frames per shard, as the client has planned them."""
 
 
@@ -55,19 +56,20 @@ def commit_store(commit: Commit) -> None:
 
     Raises VsodpipeError if another job has taken over the store.
     """
-    journal, output = commit.journal, commit.journal.output
+    journal = commit.journal
+    output = commit.journal.output
     if output.read(journal_files.OWNER) != commit.owner:
         raise VsodpipeError(f"{output.url}: another process is packing there. Stop one, run again.")
-    layout = Layout(commit.videos, commit.settings, commit.rooms)
+    layout = Layout(commit.videos, commit.settings, commit.capacities)
     old = Store(output.url) if commit.stored else None
-    stored = Layout(commit.stored, commit.settings, read_rooms(old.groups if old else ()))
+    stored = Layout(commit.stored, commit.settings, read_capacities(old.groups if old else ()))
     notes = _collect_notes(journal, layout, stored, old)
     rows = (_list_rows(video, layout) for video in commit.videos)
     attributes, tables = metadata.describe_store(_describe_contents(commit, layout), rows, notes)
     attributes["skipped"] = [{"video": bad.url, "reason": bad.reason} for bad in commit.skipped]
     sources = {"videos": VIDEOS.dump_python(list(commit.videos), mode="json")}
     group = {"zarr_format": 3, "node_type": "group", "attributes": sources}
-    files = dict(zarr_format.metadata_files(attributes, tables))
+    files = dict(zarr_format.encode_metadata_files(attributes, tables))
     files[SOURCES] = json.dumps(group).encode()
     for name, data in files.items():
         journal.staging.write(name, data)
@@ -81,7 +83,7 @@ def commit_store(commit: Commit) -> None:
         name
         for name in output.names()
         if name not in current
-        and _is_own(name)
+        and _is_array_file(name)
         and not (has_same_images and name.startswith(features.PREFIX))
     ]
     output.write(
@@ -93,13 +95,14 @@ def commit_store(commit: Commit) -> None:
 def finish_commit(journal: Journal) -> None:
     """Move the staged files into place and delete the journal, if it says that all are staged."""
     output = journal.output
-    if (data := output.read(journal_files.COMMIT)) is None:
+    data = output.read(journal_files.COMMIT)
+    if data is None:
         return
     plan = json.loads(data)
     staged = set(journal.staging.names()) & set(plan["keep"])
     for name in sorted(staged, key=lambda name: name == ROOT):
         output.move(f"{journal_files.STAGED}/{name}", name)
-    output.remove([name for name in plan["delete"] if _is_own(name)])
+    output.remove([name for name in plan["delete"] if _is_array_file(name)])
     output.remove_empty_folders()
     journal.discard()
 
@@ -119,10 +122,10 @@ def load_videos(output: OutputFolder) -> list[ScannedVideo]:
 
 def name_files(shard: Shard, arrays: Sequence[str]) -> list[str]:
     """Return the file of a shard in each array."""
-    return [zarr_format.shard_file(shard.group.named(array), shard.number) for array in arrays]
+    return [zarr_format.name_shard_file(shard.group.named(array), shard.number) for array in arrays]
 
 
-def _is_own(name: str) -> bool:
+def _is_array_file(name: str) -> bool:
     """Return whether a file in the store is part of an array, or left over from writing one."""
     folder, _, rest = name.partition("/")
     is_array = folder in schema.KINDS or folder in schema.TABLES or folder.startswith(_OWN_FOLDERS)
@@ -130,7 +133,8 @@ def _is_own(name: str) -> bool:
 
 
 def _describe_contents(commit: Commit, layout: Layout) -> metadata.Contents:
-    settings, offsets = commit.settings, layout.offsets
+    settings = commit.settings
+    offsets = layout.offsets
     vectors = settings.describe_flow("raw") if "flow" in layout.arrays else None
     # what lies in a data root, so that readers notice when it changes
     inputs = {
@@ -157,7 +161,8 @@ def _describe_contents(commit: Commit, layout: Layout) -> metadata.Contents:
 
 
 def _list_rows(video: ScannedVideo, layout: Layout) -> metadata.VideoRows:
-    count, files = video.frames.count, video.labels.list_files()
+    count = video.frames.count
+    files = video.labels.list_files()
     has = {array: [array in layout.settings.computed_arrays] * count for array in layout.arrays}
     has |= {array: [url is not None for url in urls] for array, urls in files.items()}
     names = video.frames.list_names()

@@ -30,10 +30,11 @@ from vsodpipe.store.videos.settings import Settings
 from vsodpipe.store.videos.tasks import Run, Segment, ShardTask
 
 DECODED_AHEAD = 8
-"""Frames that wait for the engine at most."""
+"""Maximum decoded frames that wait for the engine."""
 ENCODER_THREADS = 2
+"""Threads that resize and encode frames."""
 WAITING_FRAMES = 8
-"""Frames with their flow that wait for these threads at most."""
+"""Maximum frames with their flow that wait for these threads."""
 
 Row = dict[str, Chunk]
 """The encoded arrays of one frame."""
@@ -71,29 +72,36 @@ class ShardWriter:
         )
 
     def _encode_shard(self, task: ShardTask, advance: Callable[[], None]) -> list[Row]:
+        """Return the encoded frames of a shard, computed or copied from the existing store."""
         rows: list[Row] = []
         size = task.group.size
         with (
             closing(_decode_segments(task.segments)) as decoded,
             read_ahead(decoded, DECODED_AHEAD) as frames,
-            run_behind(ENCODER_THREADS, WAITING_FRAMES) as run,
+            run_behind(ENCODER_THREADS, WAITING_FRAMES) as submit,
         ):
             for segment in task.segments:
                 own: list[Row] = [{} for _ in range(segment.count)]
                 rows += own
-                run(partial(self._add_labels, segment, size, own))
+                submit(partial(self._add_labels, segment, size, own))
                 if segment.decoding is None:
                     for index, row in enumerate(own, segment.stored_at):
-                        run(partial(self._copy_arrays, index, self.settings.computed_arrays, row))
+                        submit(
+                            partial(self._copy_arrays, index, self.settings.computed_arrays, row)
+                        )
                         advance()
                     continue
-                computed = (x for part in segment.decoding.runs for x in self._pair(part, frames))
+                computed = (
+                    pair for run in segment.decoding.runs for pair in self._add_motion(run, frames)
+                )
                 for row, (image, motion) in zip(own, computed, strict=True):
-                    run(partial(self._encode_frame, segment.url, image, motion, size, row))
+                    submit(partial(self._encode_frame, segment.url, image, motion, size, row))
                     advance()
         return rows
 
-    def _pair(self, run: Run, frames: Iterator[Image]) -> Iterator[tuple[Image, Motion | None]]:
+    def _add_motion(
+        self, run: Run, frames: Iterator[Image]
+    ) -> Iterator[tuple[Image, Motion | None]]:
         """Yield each frame of a run with its motion, taking what the run needs from `frames`."""
         own = islice(frames, run.has_previous + run.count + run.has_next)
         if self.get_engine is None:
@@ -118,6 +126,7 @@ class ShardWriter:
             row[array] = shards.encode(values, self._choose_codec(array)), 0
 
     def _add_labels(self, segment: Segment, size: Size, rows: list[Row]) -> None:
+        """Add masks, depth and thermal images to `rows`, from their files or from the store."""
         arrays = [array for array in self.arrays if array not in self.settings.computed_arrays]
         if segment.label_files is None:
             for index, row in enumerate(rows, segment.stored_at):

@@ -76,7 +76,7 @@ def run(options: JobOptions, how: PackOptions, reporter: Reporter) -> Outcome:
 
 def _check_options(options: JobOptions) -> None:
     for name in options.names:
-        if name.endswith(FILES) and not sources.names_videos(name):
+        if name.endswith(FILES) and not sources.is_video_argument(name):
             raise UsageError(f"{name}: a manifest is packed as it is. Name its dataset instead.")
     if options.container != "zarr" or (options.out or "").endswith(hdf5_format.SUFFIXES):
         raise UsageError("videos are packed into zarr stores only. Use --out NAME.zarr.")
@@ -149,7 +149,7 @@ def _estimate(url: str, videos: Sequence[VideoSource], settings: Settings) -> Ou
 
 
 def _measure_video(source: VideoSource, settings: Settings) -> tuple[float, tuple[int, int]]:
-    """Return about the number of frames to store, and their native size."""
+    """Return the approximate number of frames to store, and their native size."""
     if source.frames:
         count = len(source.frames) / (settings.stride or 1)
         return count, images.image_size(source.frames[0].img)
@@ -159,7 +159,8 @@ def _measure_video(source: VideoSource, settings: Settings) -> tuple[float, tupl
 
 
 def _summarize(job: VideoPack, packed: PackedVideos, reporter: Reporter) -> Outcome:
-    layout, attributes = packed.layout, packed.attributes
+    layout = packed.layout
+    attributes = packed.attributes
     frames = layout.offsets[-1]
     size = sum(sum(sizes) for group in attributes["groups"] for sizes in group["bytes"].values())
     cuts = sum(len(video.frames.cuts) for video in layout.videos)
@@ -204,8 +205,9 @@ def _report_masks(job: VideoPack, packed: PackedVideos, reporter: Reporter) -> N
     mask_survey.say(job.dataset, surveys, reporter)
     for note in dict.fromkeys(x.note for x in labels if x.note):
         reporter.say(f"note: {few([v.name for v in videos if v.labels.note == note])}: {note}")
-    if labels and (bare := [video.name for video in videos if "gt" not in video.labels.arrays]):
-        reporter.warn(f"no masks for {counted(len(bare), 'video')}: {few(bare)}.")
+    unlabelled = [video.name for video in videos if "gt" not in video.labels.arrays]
+    if labels and unlabelled:
+        reporter.warn(f"no masks for {counted(len(unlabelled), 'video')}: {few(unlabelled)}.")
 
 
 def _propose_next(job: VideoPack, packed: PackedVideos, file: Path | None) -> str:

@@ -1,4 +1,4 @@
-"""The folder `.pack` in a store: what an interrupted job needs to continue. It goes at the end.
+"""The journal, `.pack` in a store: what an interrupted job needs to resume. A commit deletes it.
 
 owner            token of the job that started last
 scans/HASH/...   scanned videos, by the settings that select their frames
@@ -80,7 +80,7 @@ class Journal:
         return None if data is None else dict(json.loads(data))
 
     def discard(self) -> None:
-        """Delete the journal; its notes first, which vouch for the staged shards."""
+        """Delete the journal. Notes go first, as they mark shards as finished."""
         files = [file for file in self.output.names() if file.startswith(f"{FOLDER}/")]
         self.output.remove([file for file in files if file.startswith(NOTES)])
         self.output.remove(files)

@@ -51,7 +51,7 @@ def scan_labels(source: VideoSource, frames: Frames, masks: MaskSource, known: L
     stamps = {
         url: sources.read_stamp(url) for by_name in files.values() for url in by_name.values()
     }
-    stamp = _hash([stamps, listed, masks.choice, frames.numbers, frames.size])
+    stamp = _hash_json([stamps, listed, masks.choice, frames.numbers, frames.size])
     if not stamps and not listed:
         return Labels()
     if stamp == known.stamp:
@@ -72,7 +72,7 @@ def scan_labels(source: VideoSource, frames: Frames, masks: MaskSource, known: L
         array: [url and _check_file(url, array, frames, survey.reading) for url in urls]
         for array, urls in stored.items()
     }
-    content = _hash([checksums, str(survey.reading)])
+    content = _hash_json([checksums, str(survey.reading)])
     beside = {
         array: {str(place): url for place, url in enumerate(urls) if url}
         for array, urls in stored.items()
@@ -133,5 +133,5 @@ def _check_file(url: str, array: str, frames: Frames, reading: Reading) -> int:
     return zlib.crc32(data)
 
 
-def _hash(values: object) -> str:
+def _hash_json(values: object) -> str:
     return hashlib.sha256(json.dumps(values).encode()).hexdigest()[:16]

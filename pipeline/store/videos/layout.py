@@ -1,4 +1,4 @@
-"""Assigning the frames of all videos to shards. Time and memory follow videos and shards."""
+"""Assigning the frames of all videos to shards. Nothing here loops over single frames."""
 
 import hashlib
 import json
@@ -15,7 +15,7 @@ from vsodpipe.store.videos.scanned import ScannedVideo
 from vsodpipe.store.videos.settings import MAX_STORE_FRAMES, Settings
 
 MAX_SHARD_FRAMES = 256
-"""Frames of a shard at most. Flow is computed at the native size, however small the stored one."""
+"""Maximum frames per shard. Flow is computed at the native size, however small the stored one."""
 
 
 class Span(NamedTuple):
@@ -42,8 +42,8 @@ class Shard:
         return sum(span.stop - span.start for span in self.spans)
 
 
-def read_rooms(groups: Iterable[schema.SizeGroup]) -> dict[Size, int]:
-    """Return the `rooms` of a layout with these groups."""
+def read_capacities(groups: Iterable[schema.SizeGroup]) -> dict[Size, int]:
+    """Return the `capacities` of a layout with these groups."""
     return {group.size: group.shard for group in groups}
 
 
@@ -53,7 +53,7 @@ class Layout:
 
     videos: Sequence[ScannedVideo]
     settings: Settings
-    rooms: Mapping[Size, int] = field(default_factory=dict)
+    capacities: Mapping[Size, int] = field(default_factory=dict)
     """Frames per shard by stored size, where that is decided already, as in an existing store."""
 
     @cached_property
@@ -102,17 +102,18 @@ class Layout:
             path="" if is_alone else f"size_{size[0]}x{size[1]}",
             size=size,
             frames=sum(self.videos[number].frames.count for number in videos),
-            shard=self.rooms.get(
+            shard=self.capacities.get(
                 size, min(MAX_SHARD_FRAMES, schema.shard_frames(self.arrays, size))
             ),
             bytes={},
         )
 
-    def _fill_shards(self, videos: list[int], room: int) -> Iterator[tuple[Span, ...]]:
+    def _fill_shards(self, videos: list[int], capacity: int) -> Iterator[tuple[Span, ...]]:
         spans: list[Span] = []
-        free = room
+        free = capacity
         for number in videos:
-            start, count = 0, self.videos[number].frames.count
+            start = 0
+            count = self.videos[number].frames.count
             while start < count:
                 stop = min(count, start + free)
                 spans.append(Span(number, start, stop))
@@ -120,7 +121,8 @@ class Layout:
                 start = stop
                 if not free:
                     yield tuple(spans)
-                    spans, free = [], room
+                    spans = []
+                    free = capacity
         if spans:
             yield tuple(spans)
 

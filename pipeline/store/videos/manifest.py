@@ -38,10 +38,13 @@ def write_manifest(url: str, attributes: dict[str, Any], layout: Layout) -> Path
         "flow": layout.settings.describe_flow("png"),
         "masks": str(PLAIN) if "gt" in layout.arrays else None,
     }
+    # `[:-1]` leaves an object open, so that the videos can be appended one by one
     with replacing(file) as partial, open(partial, "w", encoding="utf-8") as opened:
-        opened.write(f'{json.dumps(head)[:-1]},\n"datasets": [{_dump(split)[:-1]}, "videos": [\n')
+        opened.write(
+            f'{json.dumps(head)[:-1]},\n"datasets": [{_dump_json(split)[:-1]}, "videos": [\n'
+        )
         for number, video in enumerate(layout.videos):
-            opened.write((",\n" if number else "") + _dump(_describe_video(video, layout)))
+            opened.write((",\n" if number else "") + _dump_json(_describe_video(video, layout)))
         opened.write("\n]}]}\n")
     return file
 
@@ -54,7 +57,7 @@ def _has_root(file: Path, root: str) -> bool:
     return False
 
 
-def _dump(values: dict[str, Any]) -> str:
+def _dump_json(values: dict[str, Any]) -> str:
     return json.dumps({key: value for key, value in values.items() if value is not None})
 
 
@@ -63,10 +66,10 @@ def _describe_video(video: ScannedVideo, layout: Layout) -> dict[str, Any]:
     files = video.labels.list_files()
     always = ("img", "flow") if settings.engine is not None else ("img",)
     sampling = [settings.size, settings.compression, settings.stride, settings.fps]
-    contents = {"img": _hash([video.frames.content, sampling])}
-    contents |= {array: _hash([video.labels.content, sampling]) for array in files}
+    contents = {"img": _hash_json([video.frames.content, sampling])}
+    contents |= {array: _hash_json([video.labels.content, sampling]) for array in files}
     if settings.engine is not None:
-        contents["flow"] = _hash([contents["img"], settings.engine])
+        contents["flow"] = _hash_json([contents["img"], settings.engine])
 
     def list_frames() -> Iterator[dict[str, str]]:
         for index, name in enumerate(video.frames.list_names()):
@@ -82,5 +85,5 @@ def _describe_video(video: ScannedVideo, layout: Layout) -> dict[str, Any]:
     }
 
 
-def _hash(values: object) -> str:
+def _hash_json(values: object) -> str:
     return hashlib.sha256(json.dumps(values, sort_keys=True).encode()).hexdigest()[:16]

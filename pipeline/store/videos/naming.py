@@ -1,4 +1,4 @@
-"""Which listed video is which of the store, and what new ones are called."""
+"""Matching the listed videos to those in the store, and naming new ones."""
 
 import re
 from collections.abc import Collection, Sequence
@@ -8,6 +8,9 @@ from pathlib import PurePosixPath
 from vsodpipe.io.text import name_key
 from vsodpipe.manifest.schema import MAX_NAME
 from vsodpipe.store.videos.scanned import ScannedVideo
+
+_SUFFIX_CHARACTERS = 8
+"""Characters left free in a name for the number that makes it unique."""
 
 
 def merge_videos(
@@ -43,7 +46,7 @@ def clean_name(name: str) -> str:
     """Return a name that a store and a manifest accept."""
     printable = "".join(c if c.isprintable() else "_" for c in name)
     # a colon would look like a drive, as the name starts the paths of a manifest
-    cleaned = name_key(re.sub(r"[/\\:]", "_", printable))[: MAX_NAME - 8]
+    cleaned = name_key(re.sub(r"[/\\:]", "_", printable))[: MAX_NAME - _SUFFIX_CHARACTERS]
     return cleaned if cleaned.strip(".") else "video"
 
 
@@ -52,7 +55,8 @@ def _choose_name(video: ScannedVideo, used_names: Collection[str]) -> str:
     name = clean_name(video.name)
     if name in used_names:
         name = clean_name(f"{PurePosixPath(video.url).parent.name}-{video.name}")
-    candidate, number = name, 1
+    candidate = name
+    number = 1
     while candidate in used_names:
         number += 1
         candidate = f"{name}-{number}"

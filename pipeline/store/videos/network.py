@@ -1,4 +1,4 @@
-"""Telling a bad video from a bad connection: only the first may be skipped."""
+"""Retrying network errors. Unlike a bad video, a bad connection is never skipped."""
 
 import time
 from collections.abc import Callable
@@ -12,7 +12,7 @@ T = TypeVar("T")
 
 
 def retry_network(read: Callable[[], T], url: str) -> T:
-    """Return `read()`, which is repeated if it fails on the way to `url`.
+    """Return `read()`, retrying if the connection to `url` fails.
 
     Errors of vsodpipe pass at once. Raises VsodpipeError, not DataError, if all attempts fail.
     """

@@ -19,24 +19,27 @@ from vsodpipe.runtime import locks
 from vsodpipe.runtime.cluster import Cluster
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import schema
-from vsodpipe.store.videos import commit, journal, naming, sources
+from vsodpipe.store.videos import commit, naming, sources
+from vsodpipe.store.videos import journal as journal_files
 from vsodpipe.store.videos.encode import ShardWriter
 from vsodpipe.store.videos.journal import Journal
 from vsodpipe.store.videos.labels import MaskSource
-from vsodpipe.store.videos.layout import Layout, read_rooms
+from vsodpipe.store.videos.layout import Layout, read_capacities
 from vsodpipe.store.videos.scan import Request, Scanner
 from vsodpipe.store.videos.scanned import BadVideo, ScannedVideo
 from vsodpipe.store.videos.settings import Settings
 from vsodpipe.store.videos.sources import VideoSource
 from vsodpipe.store.videos.tasks import TaskPlanner
+from vsodpipe.store.zarr_format import ROOT
 
 T = TypeVar("T")
 
 MIN_TASKS = 256
 """Tasks into which work is split before any task gets several videos or shards."""
 MAX_VIDEOS_PER_TASK = 64
+"""Maximum videos that one task scans."""
 MAX_SHARDS_PER_TASK = 4
-"""A worker uploads one shard while it computes the next of its task."""
+"""Maximum shards that one task writes. A worker uploads one while it computes the next."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -52,7 +55,7 @@ class VideoPack:
     get_engine: Callable[[], Engine] | None = None
     """Returns the engine of the process that calls it."""
     keep_unlisted: bool = True
-    """Whether videos of the store stay that are not among the `sources`."""
+    """Whether to keep videos of the store that are not among the `sources`."""
     skip_bad: bool = False
     force: bool = False
 
@@ -78,25 +81,25 @@ def pack_videos(job: VideoPack, cluster: Cluster, reporter: Reporter) -> PackedV
     """
     url = job.url if "://" in job.url else os.path.abspath(job.url)
     output = OutputFolder(url)
-    log = Journal(output, f"{job.settings.stride}-{job.settings.fps}")
+    journal = Journal(output, f"{job.settings.stride}-{job.settings.fps}")
     with _hold_store(job.url, reporter):
-        commit.finish_commit(log)
+        commit.finish_commit(journal)
         files = set(output.names())
         attributes = _read_attributes(job, output, files)
         stored = _open_stored(job, output, attributes, files)
         owner = secrets.token_bytes(16)
-        listed, skipped = _scan_videos(job, log, stored.videos, files, cluster, reporter)
+        listed, skipped = _scan_videos(job, journal, stored.videos, files, cluster, reporter)
         videos = naming.merge_videos(stored.videos, listed, job.keep_unlisted)
         sources.check_count(len(videos))
         layout = Layout(videos, job.settings)
         layout.check_size()
         noted = [{"video": bad.url, "reason": bad.reason} for bad in skipped]
         if videos != stored.videos or noted != attributes.get("skipped"):
-            output.write(journal.OWNER, owner)
-            log.save_order([video.url for video in videos])
-            _write_shards(job, log, layout, stored, attributes, cluster, reporter)
+            output.write(journal_files.OWNER, owner)
+            journal.save_order([video.url for video in videos])
+            _write_shards(job, journal, layout, stored, attributes, cluster, reporter)
             final = commit.Commit(
-                journal=log,
+                journal=journal,
                 owner=owner,
                 dataset=job.dataset,
                 split=job.split,
@@ -104,12 +107,12 @@ def pack_videos(job: VideoPack, cluster: Cluster, reporter: Reporter) -> PackedV
                 videos=videos,
                 skipped=skipped,
                 stored=stored.videos,
-                rooms=read_rooms(group for group, _ in layout.groups),
+                capacities=read_capacities(group for group, _ in layout.groups),
             )
             list(cluster.map_unordered(commit.commit_store, [final]))
-            attributes = json.loads(output.read(commit.ROOT) or b"")["attributes"]
+            attributes = json.loads(output.read(ROOT) or b"")["attributes"]
         else:  # a job may have been killed while it cleaned up
-            log.discard()
+            journal.discard()
     contents = {(video.name, video.frames.content) for video in stored.videos}
     computed = [video for video in videos if (video.name, video.frames.content) not in contents]
     return PackedVideos(attributes, layout, computed, skipped, len(videos) - len(listed))
@@ -139,12 +142,12 @@ def _hold_store(url: str, reporter: Reporter) -> Iterator[None]:
 
 def _read_attributes(job: VideoPack, output: OutputFolder, files: set[str]) -> dict[str, Any]:
     """Return the attributes of the store, empty if it is new. Raises DataError for other files."""
-    if commit.ROOT not in files:
-        is_ours = any(file.startswith(f"{journal.FOLDER}/") for file in files)
+    if ROOT not in files:
+        is_ours = any(file.startswith(f"{journal_files.FOLDER}/") for file in files)
         if is_ours or all(map(is_leftover, files)):
             return {}
     try:
-        attributes = json.loads(output.read(commit.ROOT) or b"")["attributes"]
+        attributes = json.loads(output.read(ROOT) or b"")["attributes"]
         if attributes["schema"]["name"] == schema.SCHEMA:
             return dict(attributes)
     except (ValueError, KeyError, TypeError):
@@ -155,14 +158,16 @@ def _read_attributes(job: VideoPack, output: OutputFolder, files: set[str]) -> d
 def _open_stored(
     job: VideoPack, output: OutputFolder, attributes: dict[str, Any], files: set[str]
 ) -> Layout:
-    """Return the videos that the store has and that count; none with `force`."""
+    """Return the layout of the existing store; an empty one if there is none, or with `force`."""
     if not attributes or job.force:
         return Layout([], job.settings)
     record = derived.parse(attributes.get("packed_from"), job.url, "Use --force to replace it.")
     settings = {key: value for key, value in record.settings.items() if key != "dataset"}
     wanted = derived.Record(record.made_by, job.settings.as_record(), {})
     derived.fits(job.url, replace(record, settings=settings, inputs={}), wanted)
-    stored = Layout(commit.load_videos(output), job.settings, read_rooms(_read_groups(attributes)))
+    stored = Layout(
+        commit.load_videos(output), job.settings, read_capacities(_read_groups(attributes))
+    )
     for shard in stored.shards:
         for file in set(commit.name_files(shard, stored.arrays)) - files:
             raise DataError(f"{job.url}/{file}: missing. Restore it, or pack anew with --force.")
@@ -171,14 +176,14 @@ def _open_stored(
 
 def _scan_videos(
     job: VideoPack,
-    log: Journal,
+    journal: Journal,
     stored: Sequence[ScannedVideo],
     files: set[str],
     cluster: Cluster,
     reporter: Reporter,
 ) -> tuple[list[ScannedVideo], list[BadVideo]]:
     """Return the listed videos that are good, in the order in which they came, and the bad ones."""
-    scans = log.load_scans(files)
+    scans = journal.load_scans(files)
     for video in stored:
         scans.setdefault(video.url, []).append(video)
     results: dict[str, ScannedVideo | BadVideo] = {}
@@ -190,7 +195,7 @@ def _scan_videos(
             results[source.url] = replace(known, name=source.name)
         else:
             requests.append((source, known or (earlier[-1] if earlier else None)))
-    scanner = Scanner(log, job.settings, job.masks, job.skip_bad)
+    scanner = Scanner(journal, job.settings, job.masks, job.skip_bad)
     batches = _split_tasks(requests, MAX_VIDEOS_PER_TASK)
     with (
         reporter.task(f"scan {job.dataset}", len(job.sources), "video", len(results)) as counter,
@@ -201,12 +206,20 @@ def _scan_videos(
                 if isinstance(result, BadVideo) and not job.skip_bad:
                     raise DataError(f"{result.reason} To go on without bad videos: --skip-bad.")
                 results[result.url] = result
-    planned = {url: place for place, url in enumerate(log.load_order())}
+    planned = {url: place for place, url in enumerate(journal.load_order())}
     urls = sorted((source.url for source in job.sources), key=lambda u: planned.get(u, math.inf))
     ordered = [results[url] for url in urls]
     good = [result for result in ordered if isinstance(result, ScannedVideo)]
     bad = [result for result in ordered if isinstance(result, BadVideo)]
-    if not good and not (stored and job.keep_unlisted):
+    _check_scans(job, good, bad, has_stored=bool(stored))
+    return good, bad
+
+
+def _check_scans(
+    job: VideoPack, good: Sequence[ScannedVideo], bad: Sequence[BadVideo], *, has_stored: bool
+) -> None:
+    """Raise DataError if the store would be empty, or if `--masks` matches no video."""
+    if not good and not (has_stored and job.keep_unlisted):
         raise DataError(f"none of {counted(len(bad), 'video')} can be packed: {bad[0].reason}")
     if job.masks.folder is not None and not any("gt" in video.labels.arrays for video in good):
         names = few([video.name for video in good])
@@ -214,12 +227,11 @@ def _scan_videos(
             f"--masks {job.masks.folder}: has no folder of images named like a video ({names}). "
             "For the exports of labelling tools, use vsodpipe import --own, then pack its dataset."
         )
-    return good, bad
 
 
 def _write_shards(
     job: VideoPack,
-    log: Journal,
+    journal: Journal,
     layout: Layout,
     stored: Layout,
     attributes: dict[str, Any],
@@ -228,16 +240,16 @@ def _write_shards(
 ) -> None:
     """Write the shards that neither the store nor an interrupted job has."""
     unchanged = {shard.key for shard in stored.shards}
-    notes = {log.name_note(s.key): s for s in layout.shards if s.key not in unchanged}
-    finished = {file for file in log.output.names() if file.startswith(journal.NOTES)}
+    notes = {journal.name_note(s.key): s for s in layout.shards if s.key not in unchanged}
+    finished = {file for file in journal.output.names() if file.startswith(journal_files.NOTES)}
     # those of an earlier plan, whose shards are about to be overwritten
-    log.output.remove(sorted(finished - notes.keys()))
+    journal.output.remove(sorted(finished - notes.keys()))
     occupied = {group.path: group.shards for group in _read_groups(attributes)}
     planner = TaskPlanner(layout, stored, occupied)
     missing = [shard for note, shard in notes.items() if note not in finished]
     batches = _split_tasks([planner.plan_task(shard) for shard in missing], MAX_SHARDS_PER_TASK)
     fingerprint = str(attributes.get("fingerprint"))
-    writer = ShardWriter(log, job.settings, layout.arrays, job.get_engine, fingerprint)
+    writer = ShardWriter(journal, job.settings, layout.arrays, job.get_engine, fingerprint)
     total = layout.offsets[-1]
     finished_frames = total - sum(shard.frames for shard in missing)
     with reporter.task(f"pack {job.dataset}", total, "frame", finished_frames) as counter:
@@ -254,5 +266,6 @@ def _read_groups(attributes: dict[str, Any]) -> list[schema.SizeGroup]:
 
 
 def _split_tasks(items: Sequence[T], most: int) -> list[Sequence[T]]:
+    """Split `items` into tasks of at most `most`, and into MIN_TASKS or more if possible."""
     size = max(1, min(most, len(items) // MIN_TASKS))
     return [items[start : start + size] for start in range(0, len(items), size)]

@@ -30,6 +30,9 @@ from vsodpipe.store.videos.scanned import (
 from vsodpipe.store.videos.settings import MAX_VIDEO_FRAMES, Settings
 from vsodpipe.store.videos.sources import VideoSource
 
+TIMESTAMP_TOLERANCE = 1e-3
+"""Seconds by which a frame may precede its tick: containers round timestamps to a millisecond."""
+
 Request = tuple[VideoSource, ScannedVideo | None]
 """A video, and what an earlier scan found."""
 
@@ -89,8 +92,7 @@ def select_frames(times: Sequence[float], settings: Settings, url: str) -> list[
         return list(range(0, len(times), settings.stride or 1))
     if any(map(math.isnan, times)):
         raise DataError(f"{url}: its frames have no timestamps, which --fps needs. Use --stride.")
-    # containers round timestamps to a millisecond
-    ticks = np.floor((np.array(times) - times[0] + 1e-3) * settings.fps)
+    ticks = np.floor((np.array(times) - times[0] + TIMESTAMP_TOLERANCE) * settings.fps)
     ticks = np.maximum.accumulate(ticks)
     return [0, *(np.flatnonzero(np.diff(ticks)) + 1).tolist()]
 
@@ -104,7 +106,7 @@ def _scan_file(location: Location, stamp: str, settings: Settings) -> Frames:
 def _scan_folder(source: VideoSource, settings: Settings) -> Frames:
     if settings.fps is not None:
         raise UsageError(
-            f"--fps: {source.url} is a folder of frames, without a rate. Use --stride."
+            f"--fps: {source.url} is a folder of frames, without a frame rate. Use --stride."
         )
     frames = ((math.nan, partial(images.read_image, frame.img)) for frame in source.frames)
     try:

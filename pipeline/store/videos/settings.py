@@ -11,11 +11,11 @@ from vsodpipe.store.pack.plan import Flow
 from vsodpipe.store.pack.shard import Size
 
 MAX_VIDEOS = 200_000
-"""Videos of a job, and of a store: every reader loads their names."""
+"""Maximum videos of a job and of a store: every reader loads their names."""
 MAX_VIDEO_FRAMES = 2_000_000
-"""Frames of one video file, 18 hours at 30 frames/s: one worker scans it."""
+"""Maximum frames of one video file, 18 hours at 30 frames/s: one worker scans it."""
 MAX_STORE_FRAMES = 20_000_000
-"""Frames of a store: every reader keeps about 120 bytes for each."""
+"""Maximum frames of a store: every reader keeps about 120 bytes for each."""
 FILE_ARRAYS = ("gt", "depth", "thermal")
 """Arrays that come from files beside the frames."""
 

@@ -37,9 +37,9 @@ class VideoSource:
     """Masks found beside the frames, if they are not matched to them yet."""
 
 
-def names_videos(name: str) -> bool:
+def is_video_argument(name: str) -> bool:
     """Return whether an argument of `pack` names video files, rather than a dataset or manifest."""
-    if _is_list(name):
+    if _is_video_list(name):
         return True
     if "://" in name:
         return name.endswith("/") or _has_wildcards(name) or _is_video_file(name)
@@ -60,8 +60,8 @@ def find_sources(names: Sequence[str], root: Path, reporter: Reporter) -> list[V
     sources: list[VideoSource] = []
     local = []
     for name in names:
-        if _is_list(name):
-            sources += map(_name_file, _read_list(name))
+        if _is_video_list(name):
+            sources += map(_make_source, _read_list(name))
         elif "://" in name:
             sources += _list_remote(name)
         else:
@@ -93,7 +93,7 @@ def read_stamp(url: str) -> str:
         system.invalidate_cache(path)
         return make_stamp(system.info(path))
     except FileNotFoundError as error:
-        raise DataError(f"{url}: no such video file.") from error
+        raise DataError(f"{url}: no such video file. Check the path or URL.") from error
 
 
 def make_stamp(info: Mapping[str, Any]) -> str:
@@ -138,11 +138,11 @@ def _is_video_file(name: str) -> bool:
     return path.suffix.lower() in images.VIDEO_SUFFIXES and not path.name.startswith(".")
 
 
-def _name_file(url: str, stamp: str | None = None) -> VideoSource:
+def _make_source(url: str, stamp: str | None = None) -> VideoSource:
     return VideoSource(url, _to_path(url).stem, stamp)
 
 
-def _is_list(name: str) -> bool:
+def _is_video_list(name: str) -> bool:
     """Return whether `name` is a text file that lists videos, not the frames of a manifest."""
     if _to_path(name).suffix.lower() != ".txt" or not ("://" in name or Path(name).is_file()):
         return False
@@ -167,11 +167,11 @@ def _read_list(name: str) -> Iterator[str]:
 
 def _list_remote(url: str) -> list[VideoSource]:
     if not _has_wildcards(url) and _is_video_file(url):
-        return [_name_file(url)]
+        return [_make_source(url)]
     if not _has_wildcards(url) and _to_path(url).suffix.lower() in (".zip", ".tar", ".gz", ".tgz"):
         raise UsageError(f"{url}: archives are read from a disk only. Download it first.")
     files = retry(lambda: list_files(url, url if _has_wildcards(url) else ""), url)
-    sources = [_name_file(file, stamp) for file, stamp in files.items() if _is_video_file(file)]
+    sources = [_make_source(file, stamp) for file, stamp in files.items() if _is_video_file(file)]
     if not sources:
         raise UsageError(f"{url}: no video files there. Check the URL, and quote a glob.")
     return sources

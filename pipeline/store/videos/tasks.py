@@ -97,9 +97,9 @@ class TaskPlanner:
     def _plan_decoding(self, video: ScannedVideo, span: Span) -> Decoding:
         frames = video.frames
         runs = _split_at_cuts(frames, span, with_flow=self._layout.settings.engine is not None)
-        to_decode = _list_frames(frames)[
-            span.start - runs[0].has_previous : span.stop + runs[-1].has_next
-        ]
+        start = span.start - runs[0].has_previous
+        stop = span.stop + runs[-1].has_next
+        to_decode = _list_frames(frames)[start:stop]
         earlier_points = 0
         if frames.seek_points:
             earlier_points = bisect_right(
@@ -110,13 +110,16 @@ class TaskPlanner:
 
 
 def _split_at_cuts(frames: Frames, span: Span, with_flow: bool) -> tuple[Run, ...]:
+    """Return one run for each shot in `span`, so that no flow crosses a shot boundary."""
     if not with_flow:
         return (Run(span.stop - span.start, False, False),)
     edges = (0, *frames.cuts, frames.count)
     runs = []
     for shot in range(bisect_right(edges, span.start) - 1, bisect_left(edges, span.stop)):
-        first, end = edges[shot], edges[shot + 1]
-        start, stop = max(first, span.start), min(end, span.stop)
+        first = edges[shot]
+        end = edges[shot + 1]
+        start = max(first, span.start)
+        stop = min(end, span.stop)
         runs.append(Run(stop - start, has_previous=first < start == end - 1, has_next=stop < end))
     return tuple(runs)
 
