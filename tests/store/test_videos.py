@@ -296,6 +296,20 @@ def test_a_dataset_with_that_flow_is_packed_from_its_files(vsodpipe, with_flow, 
     assert not computed and "flow_picture" in Store("datasets/TINY_train.zarr").arrays
 
 
+def test_incomplete_flow_files_are_reported_with_a_remedy_that_works(vsodpipe, data_root, computed):
+    words = ("pack", "TINY_train", *ENGINE, *NATIVE)
+    assert "flow files" not in vsodpipe(*words, "--dry-run")[2]
+    assert vsodpipe("flow", "TINY_train", *ENGINE, "--video", "ball")[0] == 0
+    for more, remedy in (((), "complete them"), (("--flow", "raw"), "--format raw")):
+        code, _, err = vsodpipe(*words, *more, "--dry-run")
+        said = " ".join(err.split())
+        assert code == 0 and remedy in said
+        assert "flow files for 1 of 2 videos, but --engine computes the flow of all" in said
+    assert vsodpipe("flow", "TINY_train", *ENGINE)[0] == 0
+    assert vsodpipe("pack", "TINY_train", *NATIVE)[0] == 0
+    assert not computed and Store("datasets/TINY_train.zarr").has("flow_picture").all()
+
+
 def test_train_test_eval_and_report_take_the_manifest(pack, vsodpipe):
     write_masks("masks/a", range(11))
     write_masks("masks/b", range(12))

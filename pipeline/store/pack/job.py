@@ -55,11 +55,17 @@ def _needs_video_pack(options: JobOptions, how: PackOptions, reporter: Reporter)
         return True
     if options.engine is None:
         return options.needs_engine
-    if not is_dataset or how.flow != "picture":
+    if not is_dataset:
+        return True
+    if how.flow != "picture":
+        remedy = "To use them, add vectors with vsodpipe flow --format raw"
+        _report_unused_flow(options, remedy, reporter)
         return True
     try:
         source = open_manifest(options.name, data=options.data, masks_as=options.masks_as)
     except DataError:  # only some videos have flow
+        remedy = "To compute only what is missing, complete them with vsodpipe flow"
+        _report_unused_flow(options, remedy, reporter)
         return True
     (split,) = source.manifest.datasets
     if split.flow is None:
@@ -69,6 +75,21 @@ def _needs_video_pack(options: JobOptions, how: PackOptions, reporter: Reporter)
         return False
     reporter.say(f"note: the flow files of {split.dataset} are of another engine, and not used")
     return True
+
+
+def _report_unused_flow(options: JobOptions, remedy: str, reporter: Reporter) -> None:
+    """Say that the engine computes all flow, if the dataset has flow files that it ignores."""
+    try:
+        videos = catalogue.find(options.name, catalogue.data_root(options.data)).videos
+    except DataError:  # listing the videos reports it
+        return
+    with_flow = sum(any(frame.flow for frame in video.frames) for video in videos)
+    if with_flow:
+        reporter.say(
+            f"note: {options.name} has flow files for {with_flow} of "
+            f"{counted(len(videos), 'video')}, but --engine computes the flow of all. {remedy}, "
+            "then pack without --engine."
+        )
 
 
 def _pack_files(
