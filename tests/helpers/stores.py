@@ -54,6 +54,18 @@ def add_vectors(root: Path, form: str = "raw") -> None:
     flow_job.compute(dataset, engine, options, Reporter(quiet=True))
 
 
+def add_feature_array(url: Path | str) -> str:
+    """Cache the features of a small encoder in a zarr store; return the name of their array."""
+    import torch
+
+    from vsodpipe.models.recipe import Data
+    from vsodpipe.store.pack.add_features import Compute, add_features
+
+    encoder = torch.nn.Conv2d(3, 2, 8, stride=8)
+    store = reader.Store(str(url))
+    return add_features(store, encoder, Data(), Compute(), Reporter(quiet=True)).name
+
+
 def same_bytes(one: Path, two: Path) -> bool:
     """Return whether two folders have the same files."""
     return _read_files(one) == _read_files(two)

@@ -7,7 +7,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from helpers.stores import add_vectors, pack_train
+from helpers.stores import add_feature_array, add_vectors, pack_train
 from vsodpipe.datasets import masks
 from vsodpipe.datasets.masks import PLAIN
 from vsodpipe.io import images
@@ -94,3 +94,15 @@ def test_wrong_options_give_one_line(
 ) -> None:
     code, _, err = vsodpipe("pack", "TINY_test", "--data", data_root, "-q", *arguments)
     assert code == 2 and said in err and err.count("\n") == 1
+
+
+def test_new_frames_are_reported_to_delete_the_features(vsodpipe, data_root):
+    words = ("pack", "TINY_train", "--size", "32x40")
+    assert vsodpipe(*words)[0] == 0
+    name = add_feature_array(data_root / "TINY_train.zarr")
+    assert "cached features" not in vsodpipe(*words)[2]
+    first, second = sorted(data_root.glob("TINY_train/cube/RGB/*"))[:2]
+    first.write_bytes(second.read_bytes())
+    code, _, err = vsodpipe(*words)
+    assert code == 0 and f"cached features ({name}) were deleted" in " ".join(err.split())
+    assert not (data_root / "TINY_train.zarr" / name).exists()

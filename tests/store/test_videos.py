@@ -14,6 +14,7 @@ from torchvision.transforms import v2
 
 import vsodpipe as vp
 from helpers import backbone
+from helpers.stores import add_feature_array
 from helpers.videos import SIZE, SPEED, read_store, render_shot, write_file, write_masks
 from vsodpipe import flows
 from vsodpipe.errors import DataError
@@ -215,6 +216,15 @@ def test_masks_can_come_later_without_new_flow(pack, computed):
     store = Store("s.zarr")
     assert not computed and store.masked() == [(1, 0), (1, 2)]
     assert store.read(1, 2, "gt").sum() == 18 * 12
+
+
+def test_a_store_that_grows_says_that_its_features_are_deleted(pack, vsodpipe):
+    pack()
+    name = add_feature_array("s.zarr")
+    write_file("clips/c.mp4", render_shot(4, 3))
+    code, _, err = vsodpipe("pack", "clips/*.mp4", *ENGINE, *NATIVE, "--out", "s.zarr")
+    assert code == 0 and f"cached features ({name}) were deleted" in " ".join(err.split())
+    assert not Path("s.zarr", name).exists()
 
 
 def test_masks_numbered_from_1_are_paired_in_order(vsodpipe):

@@ -4,6 +4,7 @@ import hashlib
 import json
 import os
 import shutil
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -13,6 +14,7 @@ from numpy.typing import NDArray
 
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.io.output import OutputFolder
+from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.features import PREFIX
 
 METADATA = "zarr.json"
@@ -57,3 +59,13 @@ def carry_over_arrays(old: Path, new: Path, checksums: NDArray[np.uint32]) -> No
                 shutil.rmtree(new / name, ignore_errors=True)
                 shutil.copytree(old / name, new / name, copy_function=os.link)
                 register_array(OutputFolder(str(new)), name, (old / name / METADATA).read_bytes())
+
+
+def report_dropped_arrays(store: OutputFolder, before: Iterable[str], reporter: Reporter) -> None:
+    """Warn of the feature arrays that a store had `before` a pack and has no longer."""
+    dropped = [name for name in before if store.read(f"{name}/{METADATA}") is None]
+    if dropped:
+        reporter.warn(
+            f"{store.url}: its cached features ({', '.join(dropped)}) were deleted with the old "
+            "content. The next train, or pack --for, computes them again for all frames."
+        )

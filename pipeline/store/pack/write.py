@@ -63,6 +63,7 @@ def pack(
     def read_inputs() -> Mapping[str, str]:
         return pack_plan.make_plan(split, root, options).record.inputs
 
+    feature_arrays = feature_index.list_arrays(OutputFolder(url))
     can_keep = partial(destination.can_keep, url, plan, force)
     claim: AbstractContextManager[Path | str | None]
     if is_remote:
@@ -83,6 +84,7 @@ def pack(
             if not (is_remote or is_hdf5 or force):
                 checksums = tables["stored_crc32c"][:, plan.arrays.index("img")]
                 feature_index.carry_over_arrays(Path(url), Path(output.url), checksums)
+    feature_index.report_dropped_arrays(OutputFolder(url), feature_arrays, reporter)
     store = reader.Store(url)
     size = os.path.getsize(url) if is_hdf5 else store.nbytes
     return PackResult(url, len(store), plan.shards, size, kept=folder is None)

@@ -19,6 +19,7 @@ from vsodpipe.runtime import locks
 from vsodpipe.runtime.cluster import Cluster
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import schema
+from vsodpipe.store.pack import feature_index
 from vsodpipe.store.videos import commit, naming, sources
 from vsodpipe.store.videos import journal as journal_files
 from vsodpipe.store.videos.encode import ShardWriter
@@ -95,6 +96,7 @@ def pack_videos(job: VideoPack, cluster: Cluster, reporter: Reporter) -> PackedV
         layout.check_size()
         noted = [{"video": bad.url, "reason": bad.reason} for bad in skipped]
         if videos != stored.videos or noted != attributes.get("skipped"):
+            feature_arrays = feature_index.list_arrays(output)
             output.write(journal_files.OWNER, owner)
             journal.save_order([video.url for video in videos])
             _write_shards(job, journal, layout, stored, attributes, cluster, reporter)
@@ -110,6 +112,7 @@ def pack_videos(job: VideoPack, cluster: Cluster, reporter: Reporter) -> PackedV
                 capacities=read_capacities(group for group, _ in layout.groups),
             )
             list(cluster.map_unordered(commit.commit_store, [final]))
+            feature_index.report_dropped_arrays(output, feature_arrays, reporter)
             attributes = json.loads(output.read(ROOT) or b"")["attributes"]
         else:  # a job may have been killed while it cleaned up
             journal.discard()
