@@ -227,6 +227,15 @@ def test_a_store_that_grows_says_that_its_features_are_deleted(pack, vsodpipe):
     assert not Path("s.zarr", name).exists()
 
 
+def test_new_masks_keep_the_features_listed(pack, vsodpipe):
+    pack()
+    name = add_feature_array("s.zarr")
+    write_masks("masks/b", [0, 1])
+    pack("--masks", "masks")
+    assert name in vsodpipe("store", "s.zarr")[2]
+    assert name in zarr.open_group("s.zarr", mode="r")
+
+
 def test_masks_numbered_from_1_are_paired_in_order(vsodpipe):
     write_masks("masks", range(1, 12))
     code, _, err = vsodpipe("pack", "clips/a.mp4", *NATIVE, "--masks", "masks", "--out", "s.zarr")

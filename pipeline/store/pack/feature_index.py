@@ -61,6 +61,14 @@ def carry_over_arrays(old: Path, new: Path, checksums: NDArray[np.uint32]) -> No
                 register_array(OutputFolder(str(new)), name, (old / name / METADATA).read_bytes())
 
 
+def register_kept_arrays(store: OutputFolder, before: Iterable[str]) -> None:
+    """List those arrays of `before` again whose files outlived a rewrite of the metadata."""
+    for name in before:
+        metadata = store.read(f"{name}/{METADATA}")
+        if metadata is not None:
+            register_array(store, name, metadata)
+
+
 def report_dropped_arrays(store: OutputFolder, before: Iterable[str], reporter: Reporter) -> None:
     """Warn of the feature arrays that a store had `before` a pack and has no longer."""
     dropped = [name for name in before if store.read(f"{name}/{METADATA}") is None]

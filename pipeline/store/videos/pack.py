@@ -112,6 +112,7 @@ def pack_videos(job: VideoPack, cluster: Cluster, reporter: Reporter) -> PackedV
                 capacities=read_capacities(group for group, _ in layout.groups),
             )
             list(cluster.map_unordered(commit.commit_store, [final]))
+            feature_index.register_kept_arrays(output, feature_arrays)
             feature_index.report_dropped_arrays(output, feature_arrays, reporter)
             attributes = json.loads(output.read(ROOT) or b"")["attributes"]
         else:  # a job may have been killed while it cleaned up
