@@ -50,7 +50,7 @@ def sample_training_clip(
 
     In a fully annotated video, the clip starts at the anchor, with a step sampled from `steps`.
     Otherwise it has consecutive frames, with the anchor at a random position. At the end of a
-    video, the rules of `clip` apply.
+    video, it is shifted back to fit.
     """
     if all(annotated):
         return clip(annotated, anchor, length, steps[rng.sample_below(len(steps))])
@@ -72,7 +72,7 @@ def clip(annotated: Sequence[bool], start: int, length: int, step: int) -> ClipF
 
 
 def group_starts(annotated: Sequence[bool], length: int, cuts: Sequence[int] = ()) -> list[int]:
-    """Return the first frames of the `windows` of each shot that have any ground truth."""
+    """Return the first frames of the windows of each shot that have any ground truth."""
     return [
         first + window.start
         for first, end in pairwise((0, *cuts, len(annotated)))
