@@ -14,6 +14,7 @@ from torchvision.transforms import v2
 
 import vsodpipe as vp
 from helpers import backbone
+from helpers.stores import add_feature_array
 from helpers.videos import SIZE, SPEED, read_store, render_shot, write_file, write_masks
 from vsodpipe import flows
 from vsodpipe.errors import DataError
@@ -50,7 +51,8 @@ def pack(vsodpipe):
 @pytest.fixture
 def computed(monkeypatch):
     """The videos of all frames that are decoded for the store, in order."""
-    names, encode_frame = [], encode.ShardWriter._encode_frame
+    names = []
+    encode_frame = encode.ShardWriter._encode_frame
 
     def count(self, url, *rest):
         names.append(Path(url).stem)
@@ -69,7 +71,8 @@ def test_the_store_has_the_frames_and_the_flow_of_the_engine(pack, tmp_path):
     assert (summary["videos"], summary["frames"], summary["cuts"]) == (2, 23, 1)
     assert {path.name for path in tmp_path.iterdir()} == {"clips", "manifests", "s.zarr"}
     assert len(list((tmp_path / "clips").iterdir())) == 2 and not Path("s.zarr/.pack").exists()
-    store, frames = Store("s.zarr"), list(video.frames("clips/a.mp4"))
+    store = Store("s.zarr")
+    frames = list(video.frames("clips/a.mp4"))
     np.testing.assert_array_equal(store.read_clip(0, range(11), "img"), frames)
     expected = list(flows.create("dis", preset="fast").clip([*frames, frames[-2]]))
     np.testing.assert_allclose(read_flow(store, 0), np.moveaxis(expected, 3, 1), atol=0.5 / STEPS)
@@ -215,6 +218,24 @@ def test_masks_can_come_later_without_new_flow(pack, computed):
     assert store.read(1, 2, "gt").sum() == 18 * 12
 
 
+def test_a_store_that_grows_says_that_its_features_are_deleted(pack, vsodpipe):
+    pack()
+    name = add_feature_array("s.zarr")
+    write_file("clips/c.mp4", render_shot(4, 3))
+    code, _, err = vsodpipe("pack", "clips/*.mp4", *ENGINE, *NATIVE, "--out", "s.zarr")
+    assert code == 0 and f"cached features ({name}) were deleted" in " ".join(err.split())
+    assert not Path("s.zarr", name).exists()
+
+
+def test_new_masks_keep_the_features_listed(pack, vsodpipe):
+    pack()
+    name = add_feature_array("s.zarr")
+    write_masks("masks/b", [0, 1])
+    pack("--masks", "masks")
+    assert name in vsodpipe("store", "s.zarr")[2]
+    assert name in zarr.open_group("s.zarr", mode="r")
+
+
 def test_masks_numbered_from_1_are_paired_in_order(vsodpipe):
     write_masks("masks", range(1, 12))
     code, _, err = vsodpipe("pack", "clips/a.mp4", *NATIVE, "--masks", "masks", "--out", "s.zarr")
@@ -259,7 +280,8 @@ def test_a_lost_connection_is_no_bad_video(pack, monkeypatch):
 
 
 def test_all_ways_to_name_videos_give_the_same_store(pack, tmp_path):
-    memory, bucket = fsspec.filesystem("memory"), f"memory://{tmp_path.name}"
+    memory = fsspec.filesystem("memory")
+    bucket = f"memory://{tmp_path.name}"
     memory.put("clips", f"{bucket}/raw", recursive=True)
     Path("list.txt").write_text(f"# mine\nclips/a.mp4\n\n{bucket}/raw/b.mp4\n")
     with zipfile.ZipFile("clips.zip", "w") as archive:
@@ -291,6 +313,20 @@ def test_a_dataset_with_that_flow_is_packed_from_its_files(vsodpipe, with_flow, 
     preset = record["settings"]["engine"]["preset"]
     assert vsodpipe("pack", "TINY_train", "--engine", "dis", "--preset", preset, *NATIVE)[0] == 0
     assert not computed and "flow_picture" in Store("datasets/TINY_train.zarr").arrays
+
+
+def test_incomplete_flow_files_are_reported_with_a_remedy_that_works(vsodpipe, data_root, computed):
+    words = ("pack", "TINY_train", *ENGINE, *NATIVE)
+    assert "flow files" not in vsodpipe(*words, "--dry-run")[2]
+    assert vsodpipe("flow", "TINY_train", *ENGINE, "--video", "ball")[0] == 0
+    for more, remedy in (((), "complete them"), (("--flow", "raw"), "--format raw")):
+        code, _, err = vsodpipe(*words, *more, "--dry-run")
+        said = " ".join(err.split())
+        assert code == 0 and remedy in said
+        assert "flow files for 1 of 2 videos, but --engine computes the flow of all" in said
+    assert vsodpipe("flow", "TINY_train", *ENGINE)[0] == 0
+    assert vsodpipe("pack", "TINY_train", *NATIVE)[0] == 0
+    assert not computed and Store("datasets/TINY_train.zarr").has("flow_picture").all()
 
 
 def test_train_test_eval_and_report_take_the_manifest(pack, vsodpipe):
