@@ -1,4 +1,4 @@
-"""A packed store with augmentation, and a training that can stop and continue at any batch."""
+"""A packed store with augmentation, and training that can stop and resume at any batch."""
 
 from torchvision.transforms import v2
 

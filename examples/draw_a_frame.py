@@ -1,4 +1,4 @@
-"""A frame with its flow and masks as one picture; notebooks display it."""
+"""A frame with its flow and masks as one image; notebooks display it."""
 
 import vsodpipe as vp
 

@@ -1,4 +1,4 @@
-"""Saliency maps of a video from a trained network, as arrays and as pictures."""
+"""Inference with a trained network: the saliency maps of a video, as arrays and as images."""
 
 import vsodpipe as vp
 

@@ -23,5 +23,5 @@ def flow(frame: np.ndarray, following: np.ndarray) -> np.ndarray:
     adapter = IOAdapter(model.output_stride, frame.shape[:2], cuda=device == "cuda")
     images = [np.ascontiguousarray(image[..., ::-1]) for image in (frame, following)]  # BGR
     with torch.inference_mode():
-        found = adapter.unscale(model(adapter.prepare_inputs(images)))
-    return found["flows"][0, 0].permute(1, 2, 0).cpu().numpy()
+        outputs = adapter.unscale(model(adapter.prepare_inputs(images)))
+    return outputs["flows"][0, 0].permute(1, 2, 0).cpu().numpy()

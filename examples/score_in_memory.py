@@ -1,4 +1,4 @@
-"""Your own predictions, in memory, scored as the DAVIS-2016 benchmark does."""
+"""Your own predictions, in memory, evaluated by the DAVIS-2016 protocol."""
 
 from torch.utils.data import DataLoader
 

@@ -1,4 +1,4 @@
-"""Hugging Face Accelerate on several processes. Run it again, and it continues.
+"""Hugging Face Accelerate with DDP. Run it again, and it resumes.
 
 torchrun --nproc-per-node 2 examples/train_with_accelerate.py
 """
@@ -17,7 +17,7 @@ CHECKPOINT = "accelerate_run"
 
 accelerator = Accelerator(cpu=not torch.cuda.is_available())
 data = vp.VideoDataset("demo/manifests/demo.json", "train", size=(96, 144))
-# The loader divides each batch among the processes by itself, so it needs no `prepare`.
+# The loader splits each batch among the ranks itself, so it needs no `prepare`.
 loader = vp.VideoLoader(data, batch_size=8, shuffle=True, drop_last=True)
 network = nn.Conv2d(6, 1, 5, padding=2)
 network, optimiser = accelerator.prepare(network, torch.optim.AdamW(network.parameters(), lr=1e-2))

@@ -1,4 +1,4 @@
-"""Lightning's Trainer on two processes. Run it again, and it continues from its checkpoint."""
+"""Lightning's Trainer with DDP on two ranks. Run it again, and it resumes from its checkpoint."""
 
 from pathlib import Path
 
@@ -24,7 +24,7 @@ class Segmenter(lightning.LightningModule):
 
 
 data = vp.VideoDataset("demo/manifests/demo.json", "train", size=(96, 144))
-# Each process gets 4 samples of a batch. Lightning saves and restores the loader's position.
+# Each rank gets 4 samples of a batch. Lightning saves and restores the loader's position.
 loader = vp.VideoLoader(data, batch_size=8, shuffle=True, drop_last=True)
 trainer = lightning.Trainer(
     accelerator="cpu",

@@ -17,7 +17,7 @@ PACKAGE = tempfile.TemporaryDirectory()
 MENU = {
     "Guides": (
         *("get_started", "predict", "flow", "videos", "your_data", "training", "dbsnet_cpu"),
-        *("own_network", "a2s", "evaluation", "clusters", "service"),
+        *("own_network", "a2s", "evaluation", "clusters", "offline", "service"),
     ),
     "Reference": (
         *("datasets", "data", "layouts", "stores", "models", "recipes", "testing", "protocols"),
@@ -32,7 +32,7 @@ ELSEWHERE = {
     "README.md": "index.md",
     "examples/README.md": "examples.md",
     "benchmarks/README.md": "developers/benchmarks.md",
-    "datasets/cards/README.md": "developers/add_data_set.md",
+    "datasets/cards/README.md": "developers/add_dataset.md",
     "flows/engines/README.md": "developers/add_engine.md",
     "models/networks/README.md": "developers/add_network.md",
 }
@@ -100,13 +100,13 @@ def on_page_markdown(markdown: str, page: Page, config: Any, files: Files) -> st
     uri = page.file.src_uri
     here = posixpath.dirname(sources.get(uri, f"docs/{uri}"))
 
-    def linked(found: re.Match[str]) -> str:
+    def rewrite_link(found: re.Match[str]) -> str:
         before, text, target, anchor = found.groups()
         file = posixpath.normpath(posixpath.join(here, target))
         if file in NAMES:
             there, anchor = "api/names.md", f"#vsodpipe.{NAMES[file]}"
-        elif module_of(file) in MODULES:
-            there, anchor = "api/modules.md", f"#vsodpipe.{module_of(file)}"
+        elif get_module_name(file) in MODULES:
+            there, anchor = "api/modules.md", f"#vsodpipe.{get_module_name(file)}"
         elif file in ELSEWHERE:
             there = ELSEWHERE[file]
         elif file.startswith("docs/"):
@@ -116,9 +116,9 @@ def on_page_markdown(markdown: str, page: Page, config: Any, files: Files) -> st
         relative = posixpath.relpath(there, posixpath.dirname(uri) or ".")
         return f"{before}[{text}]({relative}{anchor or ''})"
 
-    return re.sub(r"(!?)\[([^\]]*)\]\(([^)#:\s]+)(#[^)]*)?\)", linked, markdown)
+    return re.sub(r"(!?)\[([^\]]*)\]\(([^)#:\s]+)(#[^)]*)?\)", rewrite_link, markdown)
 
 
-def module_of(file: str) -> str:
+def get_module_name(file: str) -> str:
     """Return the name of a source file's module below `vsodpipe`."""
     return file.removeprefix("pipeline/").removesuffix(".py").replace("/", ".")

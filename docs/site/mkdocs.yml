@@ -4,7 +4,7 @@ docs_dir: ..
 site_dir: ../../site
 exclude_docs: |
   site/
-  make_pictures.py
+  make_figures.py
 use_directory_urls: false  # works from a disk
 hooks: [hooks.py]
 theme:
