@@ -31,6 +31,7 @@ MENU = {
 ELSEWHERE = {
     "README.md": "index.md",
     "examples/README.md": "examples.md",
+    "CONTRIBUTING.md": "developers/contributing.md",
     "benchmarks/README.md": "developers/benchmarks.md",
     "datasets/cards/README.md": "developers/add_dataset.md",
     "flows/engines/README.md": "developers/add_engine.md",
