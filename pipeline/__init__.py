@@ -1,4 +1,4 @@
-"""vsodpipe: one pipeline for video salient object detection, from raw videos to scores.
+"""A data pipeline for video salient object detection, with training, inference and evaluation.
 
 Names are imported when they are first used, so `import vsodpipe` is fast and loads no torch.
 """

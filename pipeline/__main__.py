@@ -1,4 +1,4 @@
-"""The program `vsodpipe`, or `python -m vsodpipe`: all commands, here or on a server."""
+"""The program `vsodpipe`, or `python -m vsodpipe`: all commands, run locally or on a server."""
 
 import sys
 

@@ -9,15 +9,21 @@ from dataclasses import dataclass
 from importlib import metadata
 from importlib.util import find_spec
 from io import StringIO
+from itertools import groupby
 from typing import Literal
 
+from rich.markup import escape
+from rich.table import Table
+
 from vsodpipe.runtime.cores import core_count
+from vsodpipe.runtime.progress import printable
 
 PACKAGES = (
     *("torch", "torchvision", "timm", "numpy", "opencv-python-headless", "pillow"),
     *("simplejpeg", "zarr", "h5py", "av", "numcodecs", "dask", "fsspec"),
 )
-MODULES = {"opencv-python-headless": "cv2", "pillow": "PIL"}
+"""The dependencies whose versions are reported."""
+IMPORT_NAMES = {"opencv-python-headless": "cv2", "pillow": "PIL"}
 """Packages that another one may provide, with their import names."""
 
 EXTRAS = {
@@ -36,7 +42,7 @@ SPEED_UPS = ("httptools", "uvloop")
 
 @dataclass(frozen=True)
 class Finding:
-    """One line of the report."""
+    """One line of the report. Its fields are the keys of `doctor --json`."""
 
     group: Literal["versions", "devices", "extras"]
     name: str
@@ -45,32 +51,49 @@ class Finding:
     remedy: str = ""
 
 
-def examine() -> list[Finding]:
-    """Return all findings by group."""
-    return [*_versions(), Finding("devices", "CPU", _cpu()), _cuda(), *_extras()]
+def check_environment() -> list[Finding]:
+    """Return all findings, ordered by group."""
+    return [*_check_versions(), _check_cpu(), _check_cuda(), *_check_extras()]
 
 
-def _versions() -> Iterator[Finding]:
+def tabulate_findings(findings: list[Finding]) -> Table:
+    """Return `findings`, which are ordered by group, as a table with a heading for each group."""
+    table = Table(box=None, show_header=False, padding=(0, 2, 0, 0))
+    for group, members in groupby(findings, key=lambda finding: finding.group):
+        table.add_row(f"[bold]{group}[/]")
+        for finding in members:
+            status = "[green]ok[/]" if finding.fine else "[yellow]--[/]"
+            text = escape(printable(finding.found))
+            if finding.remedy:
+                text += f"\n{escape(printable(finding.remedy))}"
+            table.add_row(f"  {status} {escape(finding.name)}", text)
+    return table
+
+
+def _check_versions() -> Iterator[Finding]:
     system = f"{platform.system()} {platform.release()}, {platform.machine()}"
     yield Finding("versions", "python", f"{platform.python_version()} ({system})")
     for package in ("vsodpipe", *PACKAGES):
         try:
             yield Finding("versions", package, metadata.version(package))
         except metadata.PackageNotFoundError:
-            if find_spec(MODULES.get(package, package)) is not None:
+            if find_spec(IMPORT_NAMES.get(package, package)) is not None:
                 yield Finding("versions", package, "provided by another package")
             else:
-                yield Finding("versions", package, "missing", False, f"pip install {package}")
+                remedy = f"pip install {package}"
+                yield Finding("versions", package, "missing", fine=False, remedy=remedy)
 
 
-def _cpu() -> str:
-    pages = (
-        os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") if sys.platform != "win32" else 0
-    )
-    return f"{core_count()} cores" + (f", {pages / 2**30:.0f} GiB memory" if pages else "")
+def _check_cpu() -> Finding:
+    description = f"{core_count()} cores"
+    if sys.platform != "win32":
+        memory_bytes = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+        description += f", {memory_bytes / 2**30:.0f} GiB memory"
+    return Finding("devices", "CPU", description)
 
 
-def _cuda() -> Finding:
+def _check_cuda() -> Finding:
+    devices = []
     try:
         with redirect_stderr(StringIO()):  # torch prints warnings on import
             import torch
@@ -78,23 +101,22 @@ def _cuda() -> Finding:
             from vsodpipe.runtime.devices import resolve
 
             auto = resolve("auto")
-            devices = [
-                f"cuda:{number} {about.name}, {about.total_memory / 2**30:.0f} GiB"
-                for number in range(torch.cuda.device_count())
-                for about in [torch.cuda.get_device_properties(number)]
-            ]
+            for index in range(torch.cuda.device_count()):
+                gpu = torch.cuda.get_device_properties(index)
+                devices.append(f"cuda:{index} {gpu.name}, {gpu.total_memory / 2**30:.0f} GiB")
     except Exception as error:
-        words = " ".join(str(error).split()) or type(error).__name__
-        return Finding(
-            "devices", "CUDA", words, False, "Install a torch build that matches the driver."
-        )
+        cause = " ".join(str(error).split()) or type(error).__name__
+        remedy = "Install a torch build that matches the driver."
+        return Finding("devices", "CUDA", cause, fine=False, remedy=remedy)
     return Finding("devices", "CUDA", "; ".join(devices) or f"none: --device auto is {auto}")
 
 
-def _extras() -> Iterator[Finding]:
-    for extra, (modules, commands) in EXTRAS.items():
+def _check_extras() -> Iterator[Finding]:
+    for extra, (modules, features) in EXTRAS.items():
         needed = (module for module in modules if module not in SPEED_UPS)
         missing = [module for module in needed if find_spec(module) is None]
-        state = f"{', '.join(missing)} missing, needed" if missing else "installed,"
-        remedy = f"pip install '.[{extra}]'" if missing else ""
-        yield Finding("extras", extra, f"{state} for: {commands}", not missing, remedy)
+        if missing:
+            state = f"{', '.join(missing)} missing, needed for: {features}"
+            yield Finding("extras", extra, state, fine=False, remedy=f"pip install '.[{extra}]'")
+        else:
+            yield Finding("extras", extra, f"installed, for: {features}")

@@ -15,7 +15,7 @@ from typer import Argument, Option
 from typer.core import TyperGroup
 
 from vsodpipe import __version__
-from vsodpipe.cli import choices, completion
+from vsodpipe.cli import choices, completion, help_page
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter, is_first_process, printable
@@ -30,37 +30,50 @@ GROUPS = {
         *("pack", "store", "unpack"),
     ),
     "Train": ("train", "recipe", "pseudo-labels", "inspect"),
-    "Score": ("test", "eval", "trace"),
+    "Evaluate": ("test", "eval", "trace"),
     "Share": ("report", "serve"),
 }
 """The commands as listed by --help."""
 
+_HOME = re.compile(r"(?:^|(?<==))~[\w.-]*(?=/|$)")
+"""`~` or `~user` at the start of an argument, or after its `=`."""
 
-class _Commands(TyperGroup):
+
+class _CommandGroup(TyperGroup):
+    """The program itself, whose --help lists the commands as in `GROUPS`."""
+
     def list_commands(self, ctx: Any) -> list[str]:
         return [name for names in GROUPS.values() for name in names if name in self.commands]
 
-    def get_command(self, ctx: Any, cmd_name: str) -> Any:
-        command = super().get_command(ctx, cmd_name)
-        for group, names in GROUPS.items():
-            if command is not None and cmd_name in names:
-                command.rich_help_panel = group  # type: ignore[attr-defined]
-        return command
+    def format_help(self, ctx: Any, formatter: Any) -> None:
+        sections = {
+            title: [(name, self._summarise(name)) for name in names if name in self.commands]
+            for title, names in GROUPS.items()
+        }
+        help_page.print_page(self, ctx, "COMMAND ...", sections)
+
+    def _summarise(self, name: str) -> str:
+        """Return the first paragraph of a command's help."""
+        return " ".join((self.commands[name].help or "").split("\n\n")[0].split())
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         """Replace the `~` of home folders, which shells leave in `--data=~/data` and in quotes."""
-        return super().parse_args(
-            ctx, [_HOME.sub(lambda home: os.path.expanduser(home[0]), word) for word in args]
-        )
+        expanded = [_HOME.sub(lambda home: os.path.expanduser(home[0]), word) for word in args]
+        return super().parse_args(ctx, expanded)
 
 
-_HOME = re.compile(r"(?:^|(?<==))~[\w.-]*(?=/|$)")
+class _Application(typer.Typer):
+    """Gives every command the help page of `help_page`."""
+
+    def command(self, name: str | None = None, **settings: Any) -> Any:
+        return super().command(name, cls=help_page.Command, **settings)
 
 
-app = typer.Typer(
+app = _Application(
     name="vsodpipe",
-    cls=_Commands,
-    help="From raw videos to scores: flow, manifests, stores, training, saliency maps, evaluation.",
+    cls=_CommandGroup,
+    help="A data pipeline for video salient object detection: optical flow, manifests, zarr "
+    "stores, training, inference and evaluation.",
     epilog="First time here? Run: vsodpipe demo",
     no_args_is_help=True,
     pretty_exceptions_enable=False,
@@ -71,7 +84,12 @@ DataOption = Annotated[
     Path | None, Option("--data", help="Data root (default: $VSODPIPE_DATA or ./datasets).")
 ]
 ManifestOption = Annotated[
-    str, Option("--manifest", help="Manifest: a .json, .txt or .csv file, a folder, or a URL.")
+    str,
+    Option(
+        "--manifest",
+        metavar="PATH",
+        help="Manifest: a .json, .txt or .csv file, a folder, or a URL.",
+    ),
 ]
 DeviceOption = Annotated[
     str,
@@ -83,7 +101,9 @@ DeviceOption = Annotated[
 ]
 NetworkOption = Annotated[
     list[str] | None,
-    Option("--network", help="Python file of your own network, if the run used one."),
+    Option(
+        "--network", metavar="FILE", help="Python file of your own network, if the run used one."
+    ),
 ]
 ModelArgument = Annotated[
     str,
@@ -94,29 +114,38 @@ ModelArgument = Annotated[
 DatasetOption = Annotated[
     list[str] | None,
     Option(
-        help="Use only this data set of the manifest; repeatable.",
+        help="Use only this dataset of the manifest; repeatable.",
         autocompletion=completion.of_manifest,
     ),
 ]
 BatchOption = Annotated[
-    int, Option("--batch", min=0, help="Batch size; 0: 8 frames on CUDA, else 1 frame or clip.")
+    int,
+    Option("--batch", min=0, help="Batch size; 0 means 8 frames on CUDA, else 1 frame or clip."),
 ]
 ClusterOption = Annotated[
     str | None,
-    Option("--cluster", help="local:N processes, or the tcp:// address of a dask scheduler."),
+    Option(
+        "--cluster",
+        metavar="ADDRESS",
+        help="Dask cluster: local:N for N processes, or the tcp:// address of a scheduler.",
+    ),
 ]
 ProtocolOption = Annotated[
-    choices.Protocol | None, Option(help="Evaluation protocol (default: that of the data set).")
+    choices.Protocol | None, Option(help="Evaluation protocol (default: that of the dataset).")
 ]
 FramesOption = Annotated[
-    choices.Frames | None, Option(help="Frames to score (default: as the protocol says).")
+    choices.Frames | None, Option(help="Frames to evaluate (default: as the protocol says).")
 ]
 MasksAsOption = Annotated[
     choices.MasksAs | None,
     Option("--masks-as", help="What counts as foreground in the masks (default: detected)."),
 ]
-ResizeOption = Annotated[bool, Option("--resize", help="Resize maps to the size of their masks.")]
-PartialOption = Annotated[bool, Option("--partial", help="Score even if some maps are missing.")]
+ResizeOption = Annotated[
+    bool, Option("--resize", help="Resize saliency maps to the size of the ground truth.")
+]
+PartialOption = Annotated[
+    bool, Option("--partial", help="Evaluate even if some saliency maps are missing.")
+]
 ScorersOption = Annotated[
     int | None, Option("--workers", min=1, help="Number of processes (default: one per core).")
 ]
@@ -125,74 +154,93 @@ JsonOption = Annotated[bool, Option("--json", help="Print the result as JSON.")]
 QuietOption = Annotated[bool, Option("--quiet", "-q", help="Print warnings and errors only.")]
 
 
-def _version(wanted: bool) -> None:
-    if wanted:
+def _print_version(requested: bool) -> None:
+    if requested:
         typer.echo(__version__)
         raise typer.Exit
 
 
 @app.callback()
-def _common(
+def _declare_global_options(
     version: Annotated[
-        bool, Option("--version", callback=_version, is_eager=True, help="Print the version.")
+        bool, Option("--version", callback=_print_version, is_eager=True, help="Print the version.")
     ] = False,
 ) -> None:
-    pass
+    """Only declares --version, which acts through its callback."""
 
 
 def command(
     name: str | None = None, *, job: str = "", **settings: Any
 ) -> Callable[[Function], Function]:
-    """Make a function a command with the options --json and --quiet.
+    """Return a decorator that registers a function as a command, with --json and --quiet.
 
     The function takes a `reporter` beside its own options and returns an Outcome, which is printed.
-    If it only declares options, `job` names the function that takes them, such as `flows.job:run`.
+
+    Args:
+        name: The command's name; by default, that of the function.
+        job: For a function that only declares options: the function that takes them, such as
+            `flows.job:run`.
+        **settings: Passed to `typer.Typer.command`, such as `epilog`.
     """
 
-    def add(function: Function) -> Function:
-        signature = inspect.signature(function, eval_str=True)
-        options = [p for p in signature.parameters.values() if p.name != "reporter"]
-        for option, kind in (("as_json", JsonOption), ("quiet", QuietOption)):
-            parameter = inspect.Parameter(
-                option, inspect.Parameter.KEYWORD_ONLY, default=False, annotation=kind
-            )
-            options.append(parameter)
-
+    def register(function: Function) -> Function:
         @functools.wraps(function)
         def run(*, as_json: bool, quiet: bool, **options: Any) -> None:
-            reporter = Reporter(quiet)
-            if as_json and (form := options.get("form", "json")) not in ("table", "json"):
+            form = options.get("form", "json")
+            if as_json and form not in ("table", "json"):
                 raise UsageError(f"--json and --format {form} exclude each other. Remove one.")
+            reporter = Reporter(quiet)
             if job:
-                outcome = _run(job, options, reporter)
+                outcome = _run_job(job, options, reporter)
             else:
                 outcome = function(reporter=reporter, **options)
-            if not is_first_process():
-                return
-            if as_json and outcome.value is not None:
-                print_json(outcome.value)
-            else:
-                for part in outcome.shown:
-                    show(part) if isinstance(part, str) else print_tables(part)
-            outcome.tell(reporter)
-            if outcome.fault:
-                raise DataError(outcome.fault)
+            if is_first_process():
+                _print_outcome(outcome, reporter, as_json=as_json)
 
+        signature = _build_signature(function)
         del run.__wrapped__  # typer would read the signature of the function itself
-        run.__signature__ = signature.replace(parameters=options, return_annotation=None)  # type: ignore[attr-defined]
-        run.__annotations__ = {option.name: option.annotation for option in options}
+        run.__signature__ = signature  # type: ignore[attr-defined]
+        run.__annotations__ = {p.name: p.annotation for p in signature.parameters.values()}
         app.command(name, **settings)(run)
         return function
 
-    return add
+    return register
 
 
-def _run(job: str, options: dict[str, Any], reporter: Reporter) -> Outcome:
+def _build_signature(function: Callable[..., Any]) -> inspect.Signature:
+    """Return the signature that typer reads: without `reporter`, with --json and --quiet."""
+    signature = inspect.signature(function, eval_str=True)
+    keyword = inspect.Parameter.KEYWORD_ONLY
+    parameters = [
+        *(p for p in signature.parameters.values() if p.name != "reporter"),
+        inspect.Parameter("as_json", keyword, default=False, annotation=JsonOption),
+        inspect.Parameter("quiet", keyword, default=False, annotation=QuietOption),
+    ]
+    return signature.replace(parameters=parameters, return_annotation=None)
+
+
+def _run_job(job: str, options: dict[str, Any], reporter: Reporter) -> Outcome:
     """Run a job, whose options have the names of the command's parameters."""
     module, _, name = job.partition(":")
     run = getattr(import_module(f"vsodpipe.{module}"), name)  # imports torch, unlike --help
-    chosen = {key: value for key, value in options.items() if value is not None}
-    return run(get_type_hints(run)["options"](**chosen), reporter)
+    options_class = get_type_hints(run)["options"]
+    values = {key: value for key, value in options.items() if value is not None}
+    return run(options_class(**values), reporter)
+
+
+def _print_outcome(outcome: Outcome, reporter: Reporter, *, as_json: bool) -> None:
+    """Print the result on stdout and its summary on stderr. Raises DataError if it has a fault."""
+    if as_json and outcome.value is not None:
+        print_json(outcome.value)
+    else:
+        for part in outcome.shown:
+            if isinstance(part, str):
+                show(part)
+            else:
+                print_tables(part)
+    outcome.tell(reporter)
+    if outcome.fault:
+        raise DataError(outcome.fault)
 
 
 def show(text: str) -> None:

@@ -1,4 +1,4 @@
-"""Shell completion of names: data sets, cards, networks, stages, engines, metrics.
+"""Shell completion of names: datasets, cards, networks, stages, engines, metrics.
 
     model: Annotated[str, Argument(autocompletion=completion.models)]
 
@@ -16,7 +16,7 @@ import typer
 
 Completion = Callable[[typer.Context, str], list[str]]
 
-RECORDS = {
+RAFT_WEIGHTS = {
     "raft_large": (
         *("C_T_V1", "C_T_V2", "C_T_SKHT_V1", "C_T_SKHT_V2"),
         *("C_T_SKHT_K_V1", "C_T_SKHT_K_V2"),
@@ -29,12 +29,12 @@ DOWNLOADS = (
     *("dpa", "dpa_pretrain", "a2s", "cornet", "midnet"),
 )
 """Networks and engines that have pretrained weights to download."""
-LARGEST = 32 * 2**20
+MAX_MANIFEST_BYTES = 32 * 2**20
 """Larger manifests, in bytes, are not read for completion."""
 
 
-def suggests(values: Callable[[typer.Context], Iterable[str]]) -> Completion:
-    """Make a function that returns all words one that completes the beginning of a word."""
+def make_completer(values: Callable[[typer.Context], Iterable[str]]) -> Completion:
+    """Turn `values`, which lists all candidates, into a callback that completes a prefix."""
 
     def complete(ctx: typer.Context, incomplete: str) -> list[str]:
         try:
@@ -46,68 +46,73 @@ def suggests(values: Callable[[typer.Context], Iterable[str]]) -> Completion:
 
 
 def words(*values: str) -> Completion:
-    """Complete fixed words."""
-    return suggests(lambda _: values)
+    """Return a callback that completes one of `values`."""
+    return make_completer(lambda _: values)
 
 
-@suggests
+@make_completer
 def present(ctx: typer.Context) -> list[str]:
-    """Return the folders of the data root that may be data sets."""
-    folders = (entry.name for entry in os.scandir(_data_root(ctx)) if entry.is_dir())
+    """Return the folders of the data root that may be datasets."""
+    folders = (entry.name for entry in os.scandir(_find_data_root(ctx)) if entry.is_dir())
     ignored = ("cards", "__pycache__")
-    return sorted(n for n in folders if n[0] != "." and n not in ignored and n[-5:] != ".zarr")
+    return sorted(
+        name
+        for name in folders
+        if name not in ignored and not name.startswith(".") and not name.endswith(".zarr")
+    )
 
 
-@suggests
+@make_completer
 def stores(ctx: typer.Context) -> list[str]:
     """Return the paths of the stores in the data root."""
-    root = _data_root(ctx)
+    root = _find_data_root(ctx)
     return sorted(str(path) for suffix in ("zarr", "h5") for path in root.glob(f"*.{suffix}"))
 
 
-@suggests
+@make_completer
 def cards(ctx: typer.Context) -> list[str]:
-    """Return the names of all data set cards, built-in and private."""
+    """Return the names of all dataset cards, built-in and private."""
     built_in = [entry.name for entry in resources.files("vsodpipe.cards").iterdir()]
-    private = [path.name for path in _data_root(ctx).glob("cards/*.toml")]
-    return sorted({name[:-5] for name in (*built_in, *private) if name.endswith(".toml")})
+    private = [path.name for path in _find_data_root(ctx).glob("cards/*.toml")]
+    files = [name for name in (*built_in, *private) if name.endswith(".toml")]
+    return sorted({name.removesuffix(".toml") for name in files})
 
 
-@suggests
+@make_completer
 def of_manifest(ctx: typer.Context) -> list[str]:
-    """Return the data sets of the manifest given by --manifest, else those of the data root."""
-    named = ctx.params.get("manifest")
-    file = Path(named if isinstance(named, str) else "")
-    if not (file.suffix == ".json" and file.is_file() and file.stat().st_size < LARGEST):
+    """Return the datasets of the manifest given by --manifest, else those of the data root."""
+    manifest = ctx.params.get("manifest")
+    file = Path(manifest if isinstance(manifest, str) else "")
+    if not (file.suffix == ".json" and file.is_file() and file.stat().st_size < MAX_MANIFEST_BYTES):
         return present(ctx, "")
     return [split["dataset"] for split in json.loads(file.read_bytes())["datasets"]]
 
 
-@suggests
+@make_completer
 def stages(ctx: typer.Context) -> tuple[str, ...]:
     """Return the training stages of the network on the command line."""
     # while an option is being completed, the words before it may still be in ctx.args
-    words = (ctx.params.get("model"), *ctx.args)
-    if "a2s-v2" in words:
+    arguments = (ctx.params.get("model"), *ctx.args)
+    if "a2s-v2" in arguments:
         return "msra", "debug"
-    recipes = (resources.files("vsodpipe.models") / f"networks/{word}.toml" for word in words)
+    recipes = (resources.files("vsodpipe.models") / f"networks/{word}.toml" for word in arguments)
     return next(tuple(tomllib.loads(file.read_text())) for file in recipes if file.is_file())
 
 
-def _named(module: str, name: str) -> Iterable[str]:
-    """Return the names that a module has, or a function of it returns; it is imported only now."""
+def _import_names(module: str, name: str) -> Iterable[str]:
+    """Import `module` and return its attribute `name`: a list of names, or a function for one."""
     names = getattr(import_module(f"vsodpipe.{module}"), name)
     return list(names() if callable(names) else names)
 
 
-known = suggests(lambda ctx: [*cards(ctx, ""), *present(ctx, "")])
-models = suggests(lambda _: _named("models", "names"))
-trainable = suggests(lambda _: [*_named("models", "names"), "a2s-v2"])
-engines = suggests(lambda _: _named("flows", "names"))
-records = suggests(lambda ctx: RECORDS.get(ctx.params.get("engine") or "raft_large", ()))
-metrics = suggests(lambda _: _named("score.protocols", "METRICS"))
+known = make_completer(lambda ctx: [*cards(ctx, ""), *present(ctx, "")])
+models = make_completer(lambda _: _import_names("models", "names"))
+trainable = make_completer(lambda _: [*_import_names("models", "names"), "a2s-v2"])
+engines = make_completer(lambda _: _import_names("flows", "names"))
+records = make_completer(lambda ctx: RAFT_WEIGHTS.get(ctx.params.get("engine") or "raft_large", ()))
+metrics = make_completer(lambda _: _import_names("score.protocols", "METRICS"))
 
 
-def _data_root(ctx: typer.Context) -> Path:
+def _find_data_root(ctx: typer.Context) -> Path:
     folder = ctx.params.get("data")
     return Path(folder or os.environ.get("VSODPIPE_DATA") or "datasets").expanduser()

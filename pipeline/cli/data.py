@@ -1,61 +1,75 @@
 """The commands that prepare data: `datasets`, `import`, `synthetic`, `manifest` and `export`."""
 
+from collections.abc import Iterable
 from dataclasses import asdict
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
+from rich.markup import escape
+from rich.table import Table
 from typer import Argument, Option
 
 from vsodpipe.cli import app, choices, completion
-from vsodpipe.errors import counted, shell
+from vsodpipe.errors import counted, shell, unknown
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter, printable
+from vsodpipe.runtime.tables import make_table
+
+if TYPE_CHECKING:
+    from vsodpipe.datasets.inventory import DatasetState
 
 
 @app.command(epilog="Example: vsodpipe datasets davsod")
 def datasets(
     name: Annotated[
         str | None,
-        Argument(help="Data set to describe (default: list all).", autocompletion=completion.known),
+        Argument(help="Dataset to describe (default: list all).", autocompletion=completion.known),
     ] = None,
     data: app.DataOption = None,
     *,
     reporter: Reporter,
 ) -> Outcome:
-    """List data sets and what is installed, or show how to get one."""
-    from rich.markup import escape
-
-    from vsodpipe.datasets import card as known
+    """List datasets and what is installed, or show how to get one."""
+    from vsodpipe.datasets import card as dataset_cards
     from vsodpipe.datasets import catalogue, inventory
-    from vsodpipe.errors import unknown
-    from vsodpipe.runtime.tables import make_table
 
     root = catalogue.data_root(data)
-    cards = known.cards(root)
+    cards = dataset_cards.cards(root)
     if name is not None and name not in cards:
-        owner = known.card_of(name, root)
+        owner = dataset_cards.card_of(name, root)
         installed = catalogue.present(root)
-        if owner is None and name not in installed:
-            raise unknown("data set", name, {*cards, *installed})
-        name = owner[0].key if owner is not None else name
+        if owner is not None:  # DAVIS_train is described by the card davis
+            name = owner[0].key
+        elif name not in installed:
+            raise unknown("dataset", name, {*cards, *installed})
     states = inventory.states(root, name)
-    about = {"card": known.facts(cards[name])} if name in cards else {}
+    about = {"card": dataset_cards.facts(cards[name])} if name in cards else {}
     value = {"root": str(root), **about, "datasets": {s.dataset: vars(s) for s in states}}
-    if name is not None:
-        card = cards.get(name)
-        text = inventory.describe(card, root) if card else inventory.describe_own(name, root)
-        return Outcome(value, shown=(text,))
-    table = make_table(str(root), ["data set", "card", "state"], ["videos", "frames", "masks"])
+    if name is None:
+        hint = "To see how to get a dataset: vsodpipe datasets CARD"
+        return Outcome(value, (hint,), shown=(_tabulate_datasets(root, states),))
+    card = cards.get(name)
+    text = inventory.describe(card, root) if card else inventory.describe_own(name, root)
+    return Outcome(value, shown=(text,))
+
+
+def _tabulate_datasets(root: Path, states: Iterable["DatasetState"]) -> Table:
+    """Return a table of what the data root has of each dataset."""
+    table = make_table(str(root), ["dataset", "card", "state"], ["videos", "frames", "masks"])
     for state in states:
-        names = (escape(printable(text)) for text in (state.dataset, state.card or "-"))
-        videos = _of(state.videos, state.expected_videos)
-        frames = _of(state.frames, state.expected_frames)
-        table.add_row(*names, state.state, videos, frames, str(state.masks or ""))
-    return Outcome(value, ("To see how to get a data set: vsodpipe datasets CARD",), shown=(table,))
+        table.add_row(
+            escape(printable(state.dataset)),
+            escape(printable(state.card or "-")),
+            state.state,
+            _format_count(state.videos, state.expected_videos),
+            _format_count(state.frames, state.expected_frames),
+            str(state.masks or ""),
+        )
+    return table
 
 
-def _of(found: int, expected: int | None) -> str:
-    return f"{found}/{expected}" if expected is not None else str(found or "")
+def _format_count(count: int, expected: int | None) -> str:
+    return f"{count}/{expected}" if expected is not None else str(count or "")
 
 
 @app.command(
@@ -67,7 +81,7 @@ def import_(
     name: Annotated[
         str,
         Argument(
-            help="Data set card, such as davis; with --own, a new name.",
+            help="Dataset card, such as davis; with --own, a new name.",
             autocompletion=completion.cards,
         ),
     ],
@@ -100,14 +114,14 @@ def import_(
     data: app.DataOption = None,
     force: app.ForceOption = False,
 ) -> None:
-    """Check a downloaded data set, or your own videos, and link it into the data root."""
+    """Check a downloaded dataset, or your own videos, and link it into the data root."""
 
 
 @app.command(epilog="Example: vsodpipe synthetic SYNTHETIC_train --videos 8000")
 def synthetic(
-    name: Annotated[str, Argument(help="Name of the new data set, such as MADE_train.")],
+    name: Annotated[str, Argument(help="Name of the new dataset, such as SYNTHETIC_train.")],
     videos: Annotated[int, Option(min=1, help="Number of videos; each has three frames.")],
-    seed: Annotated[int, Option(min=0, help="Random seed; each gives other videos.")] = 0,
+    seed: Annotated[int, Option(min=0, help="Random seed.")] = 0,
     images: Annotated[
         str | None,
         Option(
@@ -123,31 +137,24 @@ def synthetic(
     *,
     reporter: Reporter,
 ) -> Outcome:
-    """Draw videos of moving objects, with masks, for training without real data."""
+    """Render synthetic videos with ground-truth masks, for training without real data."""
     from vsodpipe.datasets import catalogue, drawn, flow_hints
     from vsodpipe.runtime.cores import core_count
 
-    root, count = catalogue.data_root(data), processes or core_count()
+    root = catalogue.data_root(data)
+    processes = processes or core_count()
     result = drawn.draw(
-        name, videos, root, reporter, seed=seed, images=images, processes=count, force=force
+        name, videos, root, reporter, seed=seed, images=images, processes=processes, force=force
     )
-    return Outcome(
-        vars(result),
-        (f"{result.folder}: {counted(result.videos, 'video')}, {result.drawn} of them new",),
-        shell(
-            "vsodpipe",
-            "flow",
-            name,
-            *flow_hints.propose_options(name, root),
-            *catalogue.data_option(root),
-        ),
-    )
+    summary = f"{result.folder}: {counted(result.videos, 'video')}, {result.drawn} of them new"
+    flow_options = [*flow_hints.propose_options(name, root), *catalogue.data_option(root)]
+    return Outcome(vars(result), (summary,), shell("vsodpipe", "flow", name, *flow_options))
 
 
 NamesArgument = Annotated[
     list[str] | None,
     Argument(
-        help="Data sets, groups, or .json, .txt and .csv manifests (default: all data sets).",
+        help="Datasets, groups, or .json, .txt and .csv manifests (default: all datasets).",
         autocompletion=completion.present,
     ),
 ]
@@ -169,18 +176,18 @@ def manifest(
         list[str] | None, Option(help="Only videos with this name or quoted glob; repeatable.")
     ] = None,
     sample: Annotated[
-        int | None, Option(min=1, help="Random sample of N videos per data set.")
+        int | None, Option(min=1, help="Random sample of N videos per dataset.")
     ] = None,
     seed: Annotated[int | None, Option(help="Random seed of --sample (default: 0).")] = None,
     weight: Annotated[
         list[str] | None,
-        Option(help="DATASET=NUMBER: its sampling weight in training; repeatable."),
+        Option(metavar="DATASET=W", help="Sampling weight of a dataset in training; repeatable."),
     ] = None,
     check: Annotated[
         bool, Option("--check", help="Check existing manifests and all their files.")
     ] = False,
     quick: Annotated[
-        bool, Option("--quick", help="With --check: read only headers of some pictures.")
+        bool, Option("--quick", help="With --check: read only the headers of some images.")
     ] = False,
     start: Annotated[
         Path | None, Option("--root", help="Folder that the paths in a .txt are relative to.")
@@ -191,30 +198,30 @@ def manifest(
     masks_as: app.MasksAsOption = None,
     preview: Annotated[
         int | None,
-        Option(min=1, max=50, help="Also write a contact sheet with N frames per data set."),
+        Option(min=1, max=50, help="Also write a contact sheet with N frames per dataset."),
     ] = None,
     out: Annotated[Path, Option(help="Output folder.")] = Path("manifests"),
     data: app.DataOption = None,
 ) -> None:
-    """Write manifests: checked lists of frames, masks and flow, for training and scoring."""
+    """Write manifests: checked lists of frames, masks and flow, for training and evaluation."""
 
 
 @app.command(epilog="Example: vsodpipe export DAVIS_train DAVIS_test --layout dpa --out dpa")
 def export(
     names: Annotated[
         list[str],
-        Argument(help="Data sets, groups, or .json manifests.", autocompletion=completion.present),
+        Argument(help="Datasets, groups, or .json manifests.", autocompletion=completion.present),
     ],
-    layout: Annotated[choices.Layout, Option(help="Published code to write for.")],
+    layout: Annotated[choices.Layout, Option(help="Published code base whose layout to write.")],
     out: Annotated[Path, Option(help="Output folder: new, or of an earlier export.")],
     data: app.DataOption = None,
     *,
     reporter: Reporter,
 ) -> Outcome:
-    """Link data sets into the folder layout that a published code base expects."""
+    """Link datasets into the folder layout that a published code base expects."""
     from vsodpipe.datasets import catalogue
     from vsodpipe.manifest.layouts import export as layouts_export
 
     exported = layouts_export.run(names, layout, out, catalogue.data_root(data), reporter)
-    step = f"train the published code on {out}, and score its maps with vsodpipe eval"
-    return Outcome(asdict(exported), tuple(layouts_export.lines(exported, out)), step)
+    next_step = f"train the published code on {out}, and evaluate its maps with vsodpipe eval"
+    return Outcome(asdict(exported), tuple(layouts_export.lines(exported, out)), next_step)

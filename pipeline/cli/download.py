@@ -18,7 +18,7 @@ def download(
         ),
     ] = None,
     out: Annotated[
-        Path | None, Option(help="Also copy the files to this folder, for another machine.")
+        Path | None, Option(help="Also copy the files to this folder, for an offline machine.")
     ] = None,
 ) -> None:
-    """Download all pretrained weights at once, to work without internet afterwards."""
+    """Download pretrained weights in advance, to work offline."""

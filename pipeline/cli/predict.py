@@ -1,5 +1,6 @@
 """The commands `flow`, `predict`, `demo` and `doctor`."""
 
+from dataclasses import asdict
 from pathlib import Path
 from typing import Annotated, Literal
 
@@ -7,33 +8,82 @@ from typer import Argument, Option
 
 from vsodpipe.cli import app, choices, completion
 from vsodpipe.runtime.outcome import Outcome
-from vsodpipe.runtime.progress import Reporter, printable
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.runtime.tables import print_tables
+
+ENGINE_SECTION = "Flow engine"
+"""Title of the section of --help with the options of the flow engine."""
 
 WeightsOption = Annotated[
     str | None,
     Option(
         "--weights",
+        metavar="FILE|NAME",
         help="RAFT weights: a file, which also selects its network, or a name such as C_T_V1.",
+        rich_help_panel=ENGINE_SECTION,
         autocompletion=completion.records,
     ),
 ]
 UpdatesOption = Annotated[
-    int | None, Option("--updates", min=1, help="RAFT iterations per frame pair (default: 20).")
+    int | None,
+    Option(
+        "--updates",
+        min=1,
+        help="RAFT iterations per frame pair (default: 20).",
+        rich_help_panel=ENGINE_SECTION,
+    ),
 ]
 PresetOption = Annotated[
-    choices.Preset | None, Option("--preset", help="DIS preset (default: medium).")
+    choices.Preset | None,
+    Option("--preset", help="DIS preset (default: medium).", rich_help_panel=ENGINE_SECTION),
 ]
 PrecisionOption = Annotated[
-    choices.Precision | None, Option("--precision", help="RAFT precision (default: fp32).")
+    choices.Precision | None,
+    Option(
+        "--precision",
+        help="Precision of the convolutions of RAFT (default: fp32).",
+        rich_help_panel=ENGINE_SECTION,
+    ),
 ]
 MaxSideOption = Annotated[
     int | None,
-    Option("--max-side", min=1, help="Shrink frames to this longest side (px) for flow."),
+    Option(
+        "--max-side",
+        min=1,
+        help="Compute flow on frames downscaled to this longest side, in pixels.",
+        rich_help_panel=ENGINE_SECTION,
+    ),
+]
+FlowBatchOption = Annotated[
+    int | None,
+    Option(
+        "--batch",
+        min=1,
+        help="RAFT batch size in frame pairs (default: by device).",
+        rich_help_panel=ENGINE_SECTION,
+    ),
+]
+CompileOption = Annotated[
+    bool,
+    Option(
+        "--compile",
+        help="Use torch.compile for RAFT: slow start, then faster.",
+        rich_help_panel=ENGINE_SECTION,
+    ),
+]
+MemoryOption = Annotated[
+    float | None,
+    Option(
+        "--memory",
+        metavar="GIB",
+        help="Limit of RAFT's peak memory, RAM or VRAM (default: what is free).",
+        rich_help_panel=ENGINE_SECTION,
+    ),
 ]
 FlowNames = Annotated[
     list[str],
     Argument(
-        help="Data sets, folders of frames, video files, or quoted globs.",
+        help="Datasets, folders of frames, video files, or quoted globs.",
         autocompletion=completion.present,
     ),
 ]
@@ -42,16 +92,21 @@ EngineOption = Annotated[
     Option(
         help="raft_large, raft_small, dis (fast on a CPU), or your own: FILE.py.",
         autocompletion=completion.engines,
+        rich_help_panel=ENGINE_SECTION,
     ),
 ]
 FormatsOption = Annotated[
     list[choices.FlowFormat] | None,
-    Option("--format", help="Colour picture (jpg, png) or vectors; repeatable (default: jpg)."),
+    Option("--format", help="Flow images (jpg, png) or flow vectors; repeatable (default: jpg)."),
 ]
 ColourOption = Annotated[
     str,
     Option(
-        help="Motion with full colour: largest of the frame or video, or radius:N px.",
+        "--colour",
+        "--color",
+        metavar="RULE",
+        help="Normalisation of flow images: by the largest motion of the frame or of the video, or "
+        "radius:N for N pixels.",
         autocompletion=completion.words("frame", "video", "radius:"),
     ),
 ]
@@ -65,15 +120,9 @@ def flow(
     updates: UpdatesOption = None,
     preset: PresetOption = None,
     precision: PrecisionOption = None,
-    batch: Annotated[
-        int | None, Option(min=1, help="RAFT batch size in frame pairs (default: by device).")
-    ] = None,
-    compile: Annotated[
-        bool, Option("--compile", help="Use torch.compile for RAFT: slow start, then faster.")
-    ] = False,
-    memory: Annotated[
-        float | None, Option(help="Memory limit for RAFT in GiB (default: free memory).")
-    ] = None,
+    batch: FlowBatchOption = None,
+    compile: CompileOption = False,
+    memory: MemoryOption = None,
     max_side: MaxSideOption = None,
     direction: Annotated[
         choices.Direction, Option(help="forward: frame t to t+gap; backward: t to t-gap.")
@@ -90,7 +139,7 @@ def flow(
     out: Annotated[Path | None, Option(help="Output folder (default: next to the frames).")] = None,
     video: Annotated[list[str] | None, Option(help="Only this video; repeatable.")] = None,
     preview: Annotated[
-        Path | None, Option(help="Show frames next to their flow: .png, .jpg or .mp4.")
+        Path | None, Option(help="Visualise frames next to their flow: .png, .jpg or .mp4.")
     ] = None,
     dry_run: Annotated[
         bool, Option("--dry-run", help="Only estimate size, memory and time.")
@@ -100,22 +149,24 @@ def flow(
     data: app.DataOption = None,
     force: app.ForceOption = False,
 ) -> None:
-    """Compute the optical flow of data sets or videos."""
+    """Compute the optical flow of datasets or videos."""
 
 
 CheckpointsOption = Annotated[
     list[str] | None,
     Option(
-        help="Run folder or checkpoint, or NAME=PATH; repeat it to compare networks "
-        "(default: objects; without its download motion, which comes with vsodpipe)."
+        metavar="PATH",
+        help="Run folder or checkpoint, or NAME=PATH; repeat it to compare networks (default: "
+        "`objects`, or `motion` if the backbones of `objects` cannot be downloaded).",
     ),
 ]
 WriteOption = Annotated[
     str,
     Option(
-        help="What to write, separated by commas: maps, overlay (side by side), tint (the "
-        "tinted video), matte (the maps as a video), cutout (transparent PNG files), prores, "
-        "webm (transparent videos), boxes (JSON as in COCO)."
+        metavar="NAME,...",
+        help="Outputs: maps (saliency maps), overlay (side by side), tint (the tinted video), "
+        "matte (the saliency maps as a video), cutout (transparent PNG files), prores, webm "
+        "(transparent videos), boxes (JSON as in COCO).",
     ),
 ]
 PredictEngineOption = Annotated[
@@ -123,6 +174,7 @@ PredictEngineOption = Annotated[
     Option(
         help="Flow engine (default: as in training if known, else raft_large).",
         autocompletion=completion.engines,
+        rich_help_panel=ENGINE_SECTION,
     ),
 ]
 RateOption = Annotated[
@@ -133,23 +185,28 @@ RateOption = Annotated[
 @app.command(job="predict.job:run", epilog="Example: vsodpipe predict holiday.mp4")
 def predict(
     names: Annotated[
-        list[str], Argument(help="Video files, folders of frames or videos, or quoted globs.")
+        list[str],
+        Argument(
+            metavar="VIDEOS", help="Video files, folders of frames or videos, or quoted globs."
+        ),
     ],
     checkpoint: CheckpointsOption = None,
     out: Annotated[Path | None, Option(help="Output folder (default: next to the videos).")] = None,
     no_overlay: Annotated[
-        bool, Option("--no-overlay", help="Write only the maps, no side-by-side video.")
+        bool, Option("--no-overlay", help="Write only the saliency maps, no side-by-side video.")
     ] = False,
     write: WriteOption = "maps,overlay",
     audio: Annotated[
-        bool, Option("--audio", help="Copy the video's sound track into the overlay.")
+        bool, Option("--audio", help="Copy the video's audio track into the overlay.")
     ] = False,
     fps: RateOption = None,
     keep_flow: Annotated[
         bool, Option("--keep-flow", help="Also save the optical flow, as `vsodpipe flow` does.")
     ] = False,
     network: app.NetworkOption = None,
-    crf: Annotated[choices.Crf | None, Option(help="Refine the maps with a dense CRF.")] = None,
+    crf: Annotated[
+        choices.Crf | None, Option(help="Refine the saliency maps with a dense CRF.")
+    ] = None,
     engine: PredictEngineOption = None,
     weights: WeightsOption = None,
     updates: UpdatesOption = None,
@@ -157,7 +214,13 @@ def predict(
     precision: PrecisionOption = None,
     max_side: MaxSideOption = None,
     colour: Annotated[
-        str | None, Option(help="Flow colours: frame, video or radius:N (default: as in training).")
+        str | None,
+        Option(
+            "--colour",
+            "--color",
+            metavar="RULE",
+            help="Flow image normalisation: frame, video or radius:N (default: as in training).",
+        ),
     ] = None,
     tail: Annotated[
         Literal["backward", "repeat", "zero"] | None,
@@ -168,7 +231,7 @@ def predict(
     data: app.DataOption = None,
     force: app.ForceOption = False,
 ) -> None:
-    """Predict saliency maps for any video, and show frame, flow and maps side by side."""
+    """Run inference on any video: saliency maps, and a video that shows them beside the flow."""
 
 
 @app.command(epilog="Example: vsodpipe demo --out /tmp/demo")
@@ -186,23 +249,10 @@ def demo(
 @app.app.command(epilog="Example: vsodpipe doctor --json")
 def doctor(as_json: app.JsonOption = False) -> None:
     """Show versions and devices of this machine, and what is missing for which command."""
-    from dataclasses import asdict
+    from vsodpipe.doctor import check_environment, tabulate_findings
 
-    from rich.markup import escape
-    from rich.table import Table
-
-    from vsodpipe import doctor as examination
-    from vsodpipe.runtime.tables import print_tables
-
-    findings = examination.examine()
+    findings = check_environment()
     if as_json:
-        return app.print_json({"findings": [asdict(finding) for finding in findings]})
-    table = Table(box=None, show_header=False, padding=(0, 2, 0, 0))
-    for group in dict.fromkeys(finding.group for finding in findings):
-        table.add_row(f"[bold]{group}[/]")
-        for finding in (finding for finding in findings if finding.group == group):
-            mark = "[green]ok[/]" if finding.fine else "[yellow]--[/]"
-            remedy = f"\n{escape(printable(finding.remedy))}" if finding.remedy else ""
-            text = escape(printable(finding.found)) + remedy
-            table.add_row(f"  {mark} {escape(finding.name)}", text)
-    print_tables(table)
+        app.print_json({"findings": [asdict(finding) for finding in findings]})
+    else:
+        print_tables(tabulate_findings(findings))

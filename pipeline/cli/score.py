@@ -1,13 +1,17 @@
 """The commands `test`, `inspect`, `eval`, `report` and `trace`."""
 
+from dataclasses import asdict
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 from typer import Argument, Option
 
 from vsodpipe.cli import app, choices, completion
 from vsodpipe.errors import shell
+
+if TYPE_CHECKING:
+    from vsodpipe.models.identify import WeightsReport
 
 
 @app.command(
@@ -20,19 +24,20 @@ def test(
     manifest: app.ManifestOption,
     dataset: app.DatasetOption = None,
     out: Annotated[
-        Path | None, Option(help="Folder for the maps (default: maps in the run folder).")
+        Path | None, Option(help="Folder for the saliency maps (default: maps in the run folder).")
     ] = None,
     crf: Annotated[
-        choices.Crf | None, Option(help="Refine the maps with a dense CRF; they go to maps-NAME.")
+        choices.Crf | None,
+        Option(help="Refine the saliency maps with a dense CRF; they go to maps-NAME."),
     ] = None,
     batch: app.BatchOption = 0,
     device: Annotated[
-        str, Option(help="auto, cpu, cuda, or several GPUs: cuda:0,cuda:1.")
+        str, Option(help="auto, cpu, cuda, or a list for multi-GPU inference: cuda:0,cuda:1.")
     ] = "auto",
     network: app.NetworkOption = None,
     force: app.ForceOption = False,
 ) -> None:
-    """Predict saliency maps for a manifest: all its data sets but the training sets."""
+    """Run inference on a manifest: saliency maps for all its datasets but the training sets."""
 
 
 @app.app.command(epilog="Example: vsodpipe inspect raft-things.pth")
@@ -42,29 +47,38 @@ def inspect(
     as_json: app.JsonOption = False,
 ) -> None:
     """Identify a weights file: its network, its origin, and whether it loads."""
-    from vsodpipe import models
-    from vsodpipe.models import identify as files
-    from vsodpipe.models import own_file
+    from vsodpipe.models import identify, own_file
 
-    for word in network or []:
-        own_file.find(word)
-    report = files.examine(file)
+    for network_file in network or []:
+        own_file.find(network_file)
+    report = identify.examine(file)
     if as_json:
         app.print_json(report.as_dict())
     else:
-        app.show(f"{report.file}: {report.network or 'unknown network'} ({report.origin})")
-        app.show(f"  {report.tensors} tensors, {report.parameters:,} parameters")
-        app.show(f"  SHA-256 {report.sha256}")
-        if report.loads and report.kind == "flow":
-            words = ["flow", "NAME", "--engine", report.network, "--weights", report.file]
-        else:
-            name = models.code(report.network or "").get("file", report.network)
-            words = ["test", name, "--checkpoint", report.file, "--manifest", "MANIFEST"]
-        app.show(f"  loads: {shell('vsodpipe', *words)}" if report.loads else "  does not load:")
-        for problem in report.problems:
-            app.show(f"    {problem}")
+        _print_weights_report(report)
     if not report.loads:
         raise typer.Exit(2)
+
+
+def _print_weights_report(report: "WeightsReport") -> None:
+    app.show(f"{report.file}: {report.network or 'unknown network'} ({report.origin})")
+    app.show(f"  {report.tensors} tensors, {report.parameters:,} parameters")
+    app.show(f"  SHA-256 {report.sha256}")
+    app.show(f"  loads: {_suggest_command(report)}" if report.loads else "  does not load:")
+    for problem in report.problems:
+        app.show(f"    {problem}")
+
+
+def _suggest_command(report: "WeightsReport") -> str:
+    """Return a command that uses the weights of `report`."""
+    from vsodpipe import models
+
+    if report.kind == "flow":
+        words = ["flow", "NAME", "--engine", report.network, "--weights", report.file]
+    else:
+        name = models.code(report.network or "").get("file", report.network)
+        words = ["test", name, "--checkpoint", report.file, "--manifest", "MANIFEST"]
+    return shell("vsodpipe", *words)
 
 
 @app.command(
@@ -77,12 +91,16 @@ def eval_(
         list[Path],
         Argument(
             metavar="MAPS",
-            help="Folders or zip files of maps: one per method, dataset or video. "
+            help="Folders or zip files of saliency maps: one per method, dataset or video. "
             "With --truth: folders of flow.",
         ),
     ],
     manifest: Annotated[
-        list[str] | None, Option(help="Manifest with the masks; repeatable. Needed for maps.")
+        list[str] | None,
+        Option(
+            metavar="PATH",
+            help="Manifest with the ground truth; repeatable. Needed for saliency maps.",
+        ),
     ] = None,
     truth: Annotated[
         Path | None, Option(help="Evaluate flow against this ground truth: .flo or KITTI PNG.")
@@ -105,13 +123,13 @@ def eval_(
         Path | None, Option(help="Plot precision-recall and F-measure curves: .png, .svg or .pdf.")
     ] = None,
     attributes: Annotated[
-        Path | None, Option(help="Scores per attribute, from the db_info.yml of DAVIS.")
+        Path | None, Option(help="Metrics per attribute, from the db_info.yml of DAVIS.")
     ] = None,
     compare: Annotated[
         bool, Option("--compare", help="Significance test of the first method against the others.")
     ] = False,
 ) -> None:
-    """Score saliency maps or optical flow of one or more methods, per video and in total."""
+    """Evaluate saliency maps or optical flow of one or more methods, per video and in total."""
 
 
 @app.command(
@@ -120,11 +138,15 @@ def eval_(
 def report(
     places: Annotated[
         list[Path],
-        Argument(metavar="RUN|MAPS", help="Run folders, or folders of maps as for eval."),
+        Argument(metavar="RUN|MAPS", help="Run folders, or folders of saliency maps as for eval."),
     ],
     manifests: Annotated[
         list[str] | None,
-        Option("--manifest", help="Manifest with masks; repeatable (default: that of the run)."),
+        Option(
+            "--manifest",
+            metavar="PATH",
+            help="Manifest with the ground truth; repeatable (default: that of the run).",
+        ),
     ] = None,
     out: Annotated[Path, Option(help="HTML file to write.")] = Path("report.html"),
     protocol: app.ProtocolOption = None,
@@ -134,30 +156,30 @@ def report(
     workers: app.ScorersOption = None,
     quoted: Annotated[
         Path | None,
-        Option(help="CSV file with published scores to show beside yours: see docs/evaluation.md."),
+        Option(help="CSV file of published results to show beside yours; see docs/evaluation.md."),
     ] = None,
 ) -> None:
-    """Write an HTML report that compares runs: scores, curves, example frames, training."""
+    """Write an HTML report that compares runs: metrics, curves, example frames, training."""
 
 
 @app.app.command(epilog="Example: vsodpipe trace runs/RUN/scores.json")
 def trace(
     path: Annotated[
-        Path, Argument(help="Scores, maps, run, checkpoint, store, manifest, flow or report.")
+        Path,
+        Argument(help="Metrics, saliency maps, run, checkpoint, store, manifest, flow or report."),
     ],
     as_json: app.JsonOption = False,
 ) -> None:
-    """Show what a result was made from, step by step, and what has changed since."""
-    from dataclasses import asdict
-
+    """Show the provenance of a result, step by step, and which inputs have changed since."""
     from vsodpipe.report import trace as tracing
 
     steps = tracing.trace(path)
     if as_json:
-        return app.print_json(
-            {"fits": not any(s.fault for s in steps), "steps": list(map(asdict, steps))}
-        )
+        is_current = not any(step.fault for step in steps)
+        app.print_json({"fits": is_current, "steps": [asdict(step) for step in steps]})
+        return
     for step in steps:
-        app.show(f"{step.what:9} {step.place}{f': {step.about}' if step.about else ''}")
+        details = f": {step.about}" if step.about else ""
+        app.show(f"{step.what:9} {step.place}{details}")
         if step.fault:
             app.show(f"{'':9} OUTDATED: {step.fault}")

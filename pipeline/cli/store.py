@@ -20,6 +20,116 @@ StoreArgument = Annotated[
         autocompletion=completion.stores,
     ),
 ]
+SourceArgument = Annotated[
+    str,
+    Argument(
+        metavar="SOURCE",
+        help="Dataset or manifest; or videos: a file, folder, glob, archive, URL or .txt list.",
+        autocompletion=completion.present,
+    ),
+]
+MoreVideosArgument = Annotated[list[str] | None, Argument(metavar="VIDEOS", help="More videos.")]
+
+STORE_SECTION = "Store"
+"""Title of the section of --help with the options for the contents and format of the store."""
+ContainerOption = Annotated[
+    choices.Container, Option("--format", help="Store format.", rich_help_panel=STORE_SECTION)
+]
+SizeOption = Annotated[
+    str | None,
+    Option(
+        metavar="SIZE",
+        help="Stored size in pixels: N, HEIGHTxWIDTH, 480p or native (default: 384).",
+        rich_help_panel=STORE_SECTION,
+    ),
+]
+CompressionOption = Annotated[
+    choices.Compression,
+    Option(
+        help="raw loads fastest; small is jpeg at a lower quality.", rich_help_panel=STORE_SECTION
+    ),
+]
+StoredFlowOption = Annotated[
+    choices.StoredFlow | None,
+    Option(
+        help="Store flow images (picture), vectors (raw) or both (default: both if the flow is "
+        "computed here, else flow images).",
+        rich_help_panel=STORE_SECTION,
+    ),
+]
+ForNetworkOption = Annotated[
+    str | None,
+    Option(
+        "--for",
+        help="Take size and arrays from the recipe of this network, cached features included.",
+        autocompletion=completion.trainable,
+        rich_help_panel=STORE_SECTION,
+    ),
+]
+ForStageOption = Annotated[
+    str | None,
+    Option(
+        help="With --for: the stage (default: the last that train runs here).",
+        rich_help_panel=STORE_SECTION,
+    ),
+]
+OutOption = Annotated[
+    str | None,
+    Option(
+        metavar="PATH",
+        help="Path or URL to write (default: DATA/NAME.zarr, where train finds it).",
+        rich_help_panel=STORE_SECTION,
+    ),
+]
+
+EngineOption = Annotated[
+    str | None,
+    Option(
+        help="Compute flow while packing: raft_large, raft_small, dis, or your own FILE.py.",
+        autocompletion=completion.engines,
+        rich_help_panel=flow_cli.ENGINE_SECTION,
+    ),
+]
+OcclusionOption = Annotated[
+    bool,
+    Option(
+        "--occlusion",
+        help="Also store occlusion masks (forward-backward consistency).",
+        rich_help_panel=flow_cli.ENGINE_SECTION,
+    ),
+]
+
+VIDEO_SECTION = "Video files"
+"""Title of the section of --help with the options for reading video files."""
+MasksOption = Annotated[
+    str | None,
+    Option(
+        metavar="PATH",
+        help="Folder, archive or URL with a folder of masks for each video.",
+        rich_help_panel=VIDEO_SECTION,
+    ),
+]
+StrideOption = Annotated[
+    int | None,
+    Option(min=1, help="Store every Nth frame of a video.", rich_help_panel=VIDEO_SECTION),
+]
+FpsOption = Annotated[
+    float | None,
+    Option(
+        min=0.001, help="Store at most this many frames per second.", rich_help_panel=VIDEO_SECTION
+    ),
+]
+SkipBadOption = Annotated[
+    bool,
+    Option(
+        "--skip-bad",
+        help="List videos that cannot be read, and continue without them.",
+        rich_help_panel=VIDEO_SECTION,
+    ),
+]
+
+MAX_LISTED_FAULTS = 10
+"""`store --check` prints this many faults; --json has all."""
 
 
 @app.command(
@@ -27,70 +137,30 @@ StoreArgument = Annotated[
     epilog="Example: vsodpipe pack 'clips/*.mp4' --engine dis --out clips.zarr",
 )
 def pack(
-    name: Annotated[
-        str,
-        Argument(
-            help="Dataset or manifest; or videos: a file, folder, glob, archive, URL or .txt list.",
-            autocompletion=completion.present,
-        ),
-    ],
-    more: Annotated[list[str] | None, Argument(help="More videos.")] = None,
-    container: Annotated[choices.Container, Option("--format", help="Store format.")] = "zarr",
-    size: Annotated[
-        str | None,
-        Option(help="Stored size in pixels: N, HEIGHTxWIDTH, 480p or native (default: 384)."),
-    ] = None,
-    compression: Annotated[
-        choices.Compression, Option(help="raw loads fastest; small is jpeg at a lower quality.")
-    ] = "raw",
-    flow: Annotated[
-        choices.StoredFlow | None,
-        Option(help="Flow images, raw vectors or both (default: both if computed, else images)."),
-    ] = None,
-    network: Annotated[
-        str | None,
-        Option(
-            "--for",
-            help="Take size and arrays from the recipe of this network, cached features included.",
-            autocompletion=completion.trainable,
-        ),
-    ] = None,
-    stage: Annotated[
-        str | None, Option(help="With --for: the stage (default: the last that train runs here).")
-    ] = None,
-    out: Annotated[
-        str | None,
-        Option(help="Path or URL to write (default: DATA/NAME.zarr, where train finds it)."),
-    ] = None,
-    engine: Annotated[
-        str | None,
-        Option(
-            help="Compute flow on the way: raft_large, raft_small, dis, or your own FILE.py.",
-            autocompletion=completion.engines,
-        ),
-    ] = None,
+    name: SourceArgument,
+    more: MoreVideosArgument = None,
+    container: ContainerOption = "zarr",
+    size: SizeOption = None,
+    compression: CompressionOption = "raw",
+    flow: StoredFlowOption = None,
+    network: ForNetworkOption = None,
+    stage: ForStageOption = None,
+    out: OutOption = None,
+    engine: EngineOption = None,
     weights: flow_cli.WeightsOption = None,
     updates: flow_cli.UpdatesOption = None,
     preset: flow_cli.PresetOption = None,
     precision: flow_cli.PrecisionOption = None,
-    batch: Annotated[int | None, Option(min=1, help="Frame pairs that RAFT takes at once.")] = None,
-    compile: Annotated[bool, Option("--compile", help="Use torch.compile for RAFT.")] = False,
-    memory: Annotated[float | None, Option(help="Memory limit for RAFT in GiB.")] = None,
+    batch: flow_cli.FlowBatchOption = None,
+    compile: flow_cli.CompileOption = False,
+    memory: flow_cli.MemoryOption = None,
     max_side: flow_cli.MaxSideOption = None,
-    occlusion: Annotated[
-        bool, Option("--occlusion", help="Also store where forward and backward flow disagree.")
-    ] = False,
-    masks: Annotated[
-        str | None, Option(help="Folder, archive or URL with a folder of masks for each video.")
-    ] = None,
+    occlusion: OcclusionOption = False,
+    masks: MasksOption = None,
     masks_as: app.MasksAsOption = None,
-    stride: Annotated[int | None, Option(min=1, help="Store every Nth frame of a video.")] = None,
-    fps: Annotated[
-        float | None, Option(min=0.001, help="Store at most this many frames per second.")
-    ] = None,
-    skip_bad: Annotated[
-        bool, Option("--skip-bad", help="List videos that cannot be read, and go on without them.")
-    ] = False,
+    stride: StrideOption = None,
+    fps: FpsOption = None,
+    skip_bad: SkipBadOption = False,
     dry_run: Annotated[bool, Option("--dry-run", help="Only estimate size and time.")] = False,
     cluster: app.ClusterOption = None,
     device: app.DeviceOption = "auto",
@@ -128,16 +198,15 @@ def store(
         frames = store_inspect.write_preview(preview, opened)
         about["preview"] = str(preview)
         reporter.say(f"wrote {preview}: {frames} stored frames")
-    fault = ""
-    if check:
-        checked = store_inspect.check(opened, catalogue.data_root(data), reporter)
-        about["check"] = asdict(checked)
-        outcome = f"{len(checked.faults)} faults" if checked.faults else "all intact"
-        reporter.say(f"checked {checked.chunks} chunks and {checked.sources} files: {outcome}")
-        for problem in checked.faults[:10]:
-            reporter.warn(problem)
-        if checked.faults:
-            fault = f"{url}: {outcome}. Re-pack it with --force."
+    if not check:
+        return Outcome(about)
+    result = store_inspect.check(opened, catalogue.data_root(data), reporter)
+    about["check"] = asdict(result)
+    verdict = f"{len(result.faults)} faults" if result.faults else "all intact"
+    reporter.say(f"checked {result.chunks} chunks and {result.sources} files: {verdict}")
+    for problem in result.faults[:MAX_LISTED_FAULTS]:
+        reporter.warn(problem)
+    fault = f"{url}: {verdict}. Re-pack it with --force." if result.faults else ""
     return Outcome(about, fault=fault)
 
 
@@ -155,7 +224,8 @@ def unpack(
 
     store = reader.Store(url)
     folder = store_unpack.unpack(store, out, reporter, force=force)
-    videos, frames = len(store.videos), len(store)
+    videos = len(store.videos)
+    frames = len(store)
     return Outcome(
         {"folder": folder, "videos": videos, "frames": frames},
         (f"{folder}: {counted(videos, 'video')}, {counted(frames, 'frame')}",),

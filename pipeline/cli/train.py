@@ -13,7 +13,11 @@ RecipeOption = Annotated[
 ]
 SetOption = Annotated[
     list[str] | None,
-    Option("--set", help="Change a recipe key, such as optim.lr=1e-4; repeatable."),
+    Option(
+        "--set",
+        metavar="KEY=VALUE",
+        help="Override a recipe key, such as optim.lr=1e-4; repeatable.",
+    ),
 ]
 
 
@@ -36,7 +40,7 @@ def recipe(
     model = own_file.find_one(model)
     names = stage or ([*models.stages(model)] if file is None else [])
     stages = choose_stages(model, names, assignments or [], None, file)
-    typer.echo(to_toml({stage.name: stage for stage in stages}, explain=True), nl=False)
+    typer.echo(to_toml({chosen.name: chosen for chosen in stages}, explain=True), nl=False)
 
 
 TrainableArgument = Annotated[
@@ -49,14 +53,15 @@ TrainableArgument = Annotated[
 BackboneOption = Annotated[
     str | None,
     Option(
-        help="Backbone weights: imagenet, a FILE, or none (random).",
+        metavar="FILE|NAME",
+        help="Pretrained weights of the backbone: imagenet, a file, or none (random).",
         autocompletion=completion.words("imagenet", "none"),
     ),
 ]
 TaskOption = Annotated[
     str | None,
     Option(
-        help="For a2s-v2: c, d, o, t, or several jointly: cdot.",
+        help="For a2s-v2: c (RGB), d (RGB-D), o (video), t (RGB-T), or several jointly: cdot.",
         autocompletion=completion.words("c", "d", "o", "t", "cdot"),
     ),
 ]
@@ -84,14 +89,14 @@ def train(
         Option(help="Run, checkpoint or state dict to start from; repeat it to join several."),
     ] = None,
     strict_data: Annotated[
-        bool, Option("--strict-data", help="Fail if the manifest lacks a data set of the recipe.")
+        bool, Option("--strict-data", help="Fail if the manifest lacks a dataset of the recipe.")
     ] = False,
     run: Annotated[
         Path | None,
-        Option(help="Run folder; the same command continues it (default: runs/MODEL-TIME)."),
+        Option(help="Run folder; the same command resumes it (default: runs/MODEL-TIME)."),
     ] = None,
     resume: Annotated[
-        Path | None, Option(help="Run folder to continue, with its saved recipe.")
+        Path | None, Option(help="Run folder to resume, with its saved recipe.")
     ] = None,
     log: Annotated[list[choices.Log] | None, Option(help="Additional logger; repeatable.")] = None,
     compiled: Annotated[bool, Option("--compile", help="Use torch.compile.")] = False,
@@ -101,14 +106,19 @@ def train(
     cache_dir: Annotated[
         Path | None, Option(help="Local cache for a remote store (default: none).")
     ] = None,
-    cache_size: Annotated[float, Option(min=0.1, help="Maximum size of the cache in GiB.")] = 16.0,
+    cache_size: Annotated[
+        float, Option(min=0.1, metavar="GIB", help="Maximum size of the cache.")
+    ] = 16.0,
     device: app.DeviceOption = "auto",
     cluster: Annotated[
         str | None,
-        Option(help="Pack stores and compute features on local:N workers or tcp://SCHEDULER:PORT."),
+        Option(
+            metavar="ADDRESS",
+            help="Dask cluster for packing stores and features: local:N or tcp://SCHEDULER:PORT.",
+        ),
     ] = None,
 ) -> None:
-    """Train a network with its published settings or your own. Supports torchrun."""
+    """Train a network with its published recipe or your own. Multi-GPU (DDP) with torchrun."""
 
 
 @app.command(
@@ -133,4 +143,4 @@ def pseudo_labels(
     device: app.DeviceOption = "auto",
     force: app.ForceOption = False,
 ) -> None:
-    """Label training data with a trained a2s network, for stage 2 of A2S-v2."""
+    """Generate pseudo-labels with a trained a2s network, for stage 2 of A2S-v2."""

@@ -49,7 +49,7 @@ def test_extras_equal_those_of_the_package() -> None:
 def test_speed_ups_are_not_missing(monkeypatch):
     monkeypatch.setattr(doctor, "find_spec", lambda name: None if name in absent else name)
     absent = {"uvloop", "httptools"}
-    assert all(finding.fine for finding in doctor.examine() if finding.group == "extras")
+    assert all(finding.fine for finding in doctor.check_environment() if finding.group == "extras")
     absent.add("uvicorn")
-    (serve,) = (finding for finding in doctor.examine() if finding.name == "serve")
+    (serve,) = (finding for finding in doctor.check_environment() if finding.name == "serve")
     assert not serve.fine and serve.found.startswith("uvicorn missing")

@@ -628,5 +628,5 @@ def test_an_error_stays_short(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit):
         cli_main._exit(2, "x" * 10**6 + "\n\x1b[2J. Fix it.")
     printed = capsys.readouterr().err
-    assert printed.count("\n") == 1 and len(printed) < cli_main.LONGEST + 100
+    assert printed.count("\n") == 1 and len(printed) < cli_main.MAX_MESSAGE_LENGTH + 100
     assert printed.endswith("\\x1b[2J. Fix it.\n")

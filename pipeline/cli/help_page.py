@@ -1,0 +1,128 @@
+"""The page that --help prints.
+
+Typer shows Python types, such as `<bool>` and `<list[str]>`. This page shows flags without a value,
+and a placeholder for each other value: `PATH`, `N`, `NAME`, or the option's own `metavar`. It
+follows from the annotations of a command, so a new command needs nothing for it.
+"""
+
+import inspect
+from collections.abc import Iterator, Mapping, Sequence
+from enum import Enum
+from pathlib import Path
+from typing import Any, Literal, get_args, get_origin, get_type_hints
+
+from rich.console import Console
+from rich.padding import Padding
+from rich.panel import Panel
+from rich.table import Table
+from rich.text import Text
+from typer.core import TyperCommand
+
+PLACEHOLDERS = {Path: "PATH", int: "N", float: "NUMBER"}
+"""Type of a value -> its placeholder. Strings and fixed choices are a NAME."""
+
+Row = tuple[str, str]
+"""What a user types, and its description."""
+
+
+class Command(TyperCommand):
+    """A command with this help page. Its arguments have upper-case names, also in errors."""
+
+    def __init__(self, *args: Any, **settings: Any) -> None:
+        super().__init__(*args, **settings)
+        for parameter in self.params:
+            if _is_argument(parameter):
+                parameter.metavar = parameter.metavar or str(parameter.name).upper()
+
+    def format_help(self, ctx: Any, formatter: Any) -> None:
+        arguments = [_format_argument(p) for p in self.params if _is_argument(p)]
+        print_page(self, ctx, " ".join(arguments), {})
+
+
+def print_page(command: Any, ctx: Any, usage: str, sections: Mapping[str, Sequence[Row]]) -> None:
+    """Print the help of a command, or of the whole program.
+
+    `usage` follows `[OPTIONS]` in the first line. `sections` come before those of the parameters.
+    """
+    sections = {**sections, **_describe_parameters(command, ctx)}
+    width = max(len(term) for rows in sections.values() for term, _ in rows)
+    console = Console(markup=False, highlight=False, emoji=False)
+    usage = f"Usage: {ctx.command_path} [OPTIONS] {usage}".rstrip()
+    console.print(Padding(Text(usage, style="bold"), (1, 1, 0, 1), expand=False))
+    console.print(Padding(inspect.cleandoc(command.help or ""), 1, expand=False))
+    for title, rows in sections.items():
+        table = Table.grid(padding=(0, 2))
+        table.add_column(style="bold cyan", width=width, overflow="fold")
+        table.add_column(overflow="fold")
+        for row in rows:
+            table.add_row(*row)
+        console.print(Panel(table, title=title, title_align="left", border_style="dim"))
+    if command.epilog:  # not wrapped, so that it can be copied
+        console.print(f"\n {command.epilog}", soft_wrap=True)
+
+
+def _describe_parameters(command: Any, ctx: Any) -> dict[str, list[Row]]:
+    """Return the rows of the arguments and options by the titles of their sections."""
+    annotations = get_type_hints(command.callback)
+    sections: dict[str, list[Row]] = {"Arguments": [], "Options": []}
+    for parameter in command.get_params(ctx):
+        if parameter.hidden:
+            continue
+        annotation = annotations.get(parameter.name)  # --help has none
+        if _is_argument(parameter):
+            title = "Arguments"
+            term = _format_argument(parameter)
+        else:
+            title = parameter.rich_help_panel or "Options"
+            term = _format_option(parameter, annotation)
+        sections.setdefault(title, []).append((term, _describe_parameter(parameter, annotation)))
+    return {title: rows for title, rows in sections.items() if rows}
+
+
+def _is_argument(parameter: Any) -> bool:
+    return parameter.param_type_name == "argument"
+
+
+def _format_argument(argument: Any) -> str:
+    """Return `NAME`, with `...` if it takes several values, in brackets if it is optional."""
+    term = argument.metavar + ("" if argument.nargs == 1 else "...")
+    return term if argument.required else f"[{term}]"
+
+
+def _format_option(option: Any, annotation: Any) -> str:
+    """Return the spellings of an option, and the placeholder of its value unless it is a flag."""
+    spellings = ", ".join(sorted([*option.opts, *option.secondary_opts], key=len, reverse=True))
+    if option.is_flag:
+        return spellings
+    by_type = (PLACEHOLDERS[part] for part in _walk_type(annotation) if part in PLACEHOLDERS)
+    return f"{spellings} {option.metavar or next(by_type, 'NAME')}"
+
+
+def _describe_parameter(parameter: Any, annotation: Any) -> str:
+    """Return the help text of a parameter, with its choices and its default."""
+    text = parameter.help or ""
+    has_default = not parameter.required and parameter.default is not None
+    if has_default and not isinstance(parameter.default, bool):
+        text = f"{text.removesuffix('.')} (default: {parameter.default})."
+    if choices := _list_choices(annotation):
+        text += f" Choices: {', '.join(choices)}."
+    if parameter.required and not _is_argument(parameter):  # the usage line shows the arguments
+        text += " Required."
+    return text
+
+
+def _list_choices(annotation: Any) -> list[str]:
+    """Return the values of the `Literal` or enum in an annotation, if it has one."""
+    for part in _walk_type(annotation):
+        if get_origin(part) is Literal:
+            return [str(value) for value in get_args(part)]
+        if isinstance(part, type) and issubclass(part, Enum):
+            return [str(member.value) for member in part]
+    return []
+
+
+def _walk_type(annotation: Any) -> Iterator[Any]:
+    """Yield a type and all types in it: for `list[Path] | None`, also `list[Path]` and `Path`."""
+    yield annotation
+    for part in get_args(annotation):
+        yield from _walk_type(part)
