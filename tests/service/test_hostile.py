@@ -71,7 +71,8 @@ PIECES = st.one_of(
 
 @settings(max_examples=int(os.environ.get("VSODPIPE_HTTP_FUZZ", "60")), deadline=None)
 @given(first=st.one_of(st.sampled_from(ASKS), st.binary(max_size=60)), rest=st.lists(PIECES))
-def test_any_bytes(server: Server, first: bytes, rest: list[bytes]) -> None:
+def send_random_requests(server: Server, first: bytes, rest: list[bytes]) -> None:
+    """Send malformed requests, none of which may cause an internal error."""
     host, port = server.url.removeprefix("http://").split(":")
     with socket.create_connection((host, int(port)), 60) as raw:
         try:
@@ -85,11 +86,20 @@ def test_any_bytes(server: Server, first: bytes, rest: list[bytes]) -> None:
 
 
 def test_the_server_survives_fuzzing(server: Server) -> None:
-    assert (
-        server.get("/healthz").json == {"ok": True} and server.get("/api/jobs").json["jobs"] == []
-    )
-    log = server.log.read_text()
-    assert '"trace"' not in log and "Traceback" not in log and TOKEN not in log
+    """Other tests share the server, so only the changes during this one count."""
+    jobs_before = list_job_ids(server)
+    log_length = len(server.log.read_text())
+    send_random_requests(server)
+    assert server.get("/healthz").json == {"ok": True}
+    assert list_job_ids(server) == jobs_before
+    log = server.log.read_text()[log_length:]
+    assert log, "the requests did not reach the server"
+    assert '"trace"' not in log and "Traceback" not in log
+    assert TOKEN not in server.log.read_text()
+
+
+def list_job_ids(server: Server) -> list[int]:
+    return [job["id"] for job in server.get("/api/jobs").json["jobs"]]
 
 
 def test_numbers_and_roots(server: Server) -> None:
