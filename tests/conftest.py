@@ -16,10 +16,11 @@ os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")
 # Every process starts seconds faster with compiled modules. If these are not wanted in the
 # checkout, they are kept elsewhere.
 if os.environ.pop("PYTHONDONTWRITEBYTECODE", ""):
-    kept = os.environ.setdefault(
+    cache_folder = os.environ.setdefault(
         "PYTHONPYCACHEPREFIX", f"{tempfile.gettempdir()}/vsodpipe-compiled"
     )
-    sys.pycache_prefix, sys.dont_write_bytecode = kept, False
+    sys.pycache_prefix = cache_folder
+    sys.dont_write_bytecode = False
 
 # Imports make no garbage, and there are hundreds of thousands of objects to look through.
 gc.disable()
@@ -42,5 +43,10 @@ def pytest_configure(config: pytest.Config) -> None:
 
     That process would import torch for nothing while the workers wait for it.
     """
+    real_data = os.environ.get("VSODPIPE_TEST_DATA")
+    if real_data and not os.path.isdir(real_data):  # or a typo would only skip tests
+        raise pytest.UsageError(
+            f"VSODPIPE_TEST_DATA={real_data}: no such folder. See CONTRIBUTING.md, or unset it."
+        )
     if hasattr(config, "workerinput") or not config.getoption("numprocesses", None):
         config.pluginmanager.import_plugin("helpers.fixtures")

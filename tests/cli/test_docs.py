@@ -114,7 +114,7 @@ def anchors(page: Path) -> set[str]:
 def test_links() -> None:
     """Linked files and their headings exist."""
     elsewhere = [file for folder in FOLDERS for file in (ROOT / folder).rglob("README.md")]
-    for page in (*PAGES, *elsewhere):
+    for page in (*PAGES, *elsewhere, ROOT / "CONTRIBUTING.md"):
         text = page.read_text(encoding="utf-8")
         for target, anchor in re.findall(r"\]\(([^)#:\s]*)(?:#([^)]*))?\)", text):
             linked = (page.parent / target).resolve() if target else page

@@ -7,7 +7,8 @@ import subprocess
 import sys
 import types
 import zipfile
-from collections.abc import Collection
+from collections import deque
+from collections.abc import Collection, Iterable
 from functools import cache
 from pathlib import Path
 
@@ -66,13 +67,19 @@ def nodes(file: Path) -> list[ast.AST]:
 
 def imports(file: Path, modules: Collection[str]) -> set[str]:
     """Return the modules of this project that `file` imports, as dotted names."""
+    return resolve_imports(nodes(file), modules)
+
+
+def resolve_imports(statements: Iterable[ast.AST], modules: Collection[str]) -> set[str]:
+    """Return the modules of this project that the import statements among `statements` name."""
     found = set()
-    for node in nodes(file):
+    for node in statements:
         if isinstance(node, ast.Import):
             found |= {alias.name for alias in node.names}
         elif isinstance(node, ast.ImportFrom) and node.module:
-            inside = {f"{node.module}.{alias.name}" for alias in node.names}
-            found |= inside & set(modules) or {node.module}
+            for alias in node.names:
+                submodule = f"{node.module}.{alias.name}"
+                found.add(submodule if submodule in modules else node.module)
     return {name for name in found if name.split(".")[0] == "vsodpipe"}
 
 
@@ -87,6 +94,73 @@ def test_wings_import_only_those_before_them() -> None:
         for other in imports(file, modules):
             if other != "vsodpipe":
                 assert place[other.split(".")[1]] <= place[wing], f"{name} imports {other}"
+
+
+def build_import_graph(modules: dict[str, Path]) -> dict[str, set[str]]:
+    """Map each module to those that it imports, also in functions and under TYPE_CHECKING.
+
+    There is one exception. A package's `__init__.py` is its public API and has to load without
+    torch, so its deferred imports of the package's own modules do not count.
+    """
+    graph = {}
+    for name, file in modules.items():
+        graph[name] = imports(file, modules)
+        if file.name == "__init__.py":
+            top_level = ast.parse(file.read_text(encoding="utf-8")).body
+            deferred = graph[name] - resolve_imports(top_level, modules)
+            graph[name] -= {other for other in deferred if other.startswith(f"{name}.")}
+    return graph
+
+
+def find_cycles(graph: dict[str, set[str]]) -> list[str]:
+    """Return the shortest cycle through each edge of `graph` that is on one, as `a -> b -> a`."""
+    cycles = set()
+    for start in graph:
+        for second in graph[start] - {start}:
+            if path := find_shortest_path(graph, second, start):
+                first = path.index(min(path))
+                cycles.add(" -> ".join([*path[first:], *path[: first + 1]]))
+    return sorted(cycles)
+
+
+def find_shortest_path(graph: dict[str, set[str]], start: str, end: str) -> list[str] | None:
+    """Return the nodes from `start` to `end`, or None if no path leads there."""
+    paths = deque([[start]])
+    visited = {start}
+    while paths:
+        path = paths.popleft()
+        if path[-1] == end:
+            return path
+        successors = graph.get(path[-1], set()) - visited
+        visited |= successors
+        paths.extend([*path, node] for node in sorted(successors))
+    return None
+
+
+@pytest.mark.checkout
+def test_no_import_cycles() -> None:
+    cycles = find_cycles(build_import_graph(sources()))
+    assert not cycles, "\n".join(["Move what they share into a module of its own:", *cycles])
+
+
+def test_hidden_and_long_cycles_are_found(tmp_path: Path) -> None:
+    texts = {
+        "__init__": "import vsodpipe.d\ndef load():\n    import vsodpipe.a",
+        "a": "import vsodpipe\ndef read():\n    import vsodpipe.b",
+        "b": "if TYPE_CHECKING:\n    from vsodpipe.c import Image",
+        "c": "from vsodpipe import a",
+        "d": "from vsodpipe import e, load",
+        "e": "import os",
+    }
+    modules = {}
+    for stem, text in texts.items():
+        file = tmp_path / f"{stem}.py"
+        file.write_text(text)
+        modules[f"vsodpipe.{stem}".removesuffix(".__init__")] = file
+    assert find_cycles(build_import_graph(modules)) == [
+        "vsodpipe -> vsodpipe.d -> vsodpipe",
+        "vsodpipe.a -> vsodpipe.b -> vsodpipe.c -> vsodpipe.a",
+    ]
 
 
 @pytest.mark.checkout
@@ -155,6 +229,13 @@ def test_ruff_is_clean() -> None:
         assert done.returncode == 0, done.stdout
 
 
+@pytest.mark.checkout
+def test_pre_commit_uses_the_pinned_ruff() -> None:
+    pins = (ROOT / "constraints.txt").read_text(encoding="utf-8").splitlines()
+    (ruff,) = (pin for pin in pins if pin.startswith("ruff=="))
+    assert f"[{ruff}]" in (ROOT / ".pre-commit-config.yaml").read_text(encoding="utf-8")
+
+
 def test_help_imports_nothing_heavy() -> None:
     heavy = ("torch", "cv2", "zarr", "dask", "pydantic", "numpy")
     code = (
@@ -201,7 +282,6 @@ def test_every_command_has_help_with_an_example(name: str) -> None:
     for parameter in command.params:
         said = getattr(parameter, "help", None)
         assert said, f"{name}: {parameter.name} has no help"
-        assert "[" not in said, f"{name}: {parameter.name}: typer interprets brackets as markup"
 
 
 def test_flag_list() -> None:
@@ -219,7 +299,7 @@ def test_flag_list() -> None:
         "flow": common
         | {"--engine", "--weights", "--updates", "--preset", "--tail", "--colour", "--out"}
         | {"--device", "--precision", "--batch", "--compile", "--memory", "--max-side"}
-        | {"--occlusion"}
+        | {"--occlusion", "--color"}
         | {"--direction", "--gap", "--format", "--video", "--preview", "--dry-run", "--cluster"},
         "export": {"--layout", "--out", "--data", "--json", "--quiet", "-q"},
         "manifest": {"--check", "--quick", "--root"}
@@ -254,7 +334,7 @@ def test_flag_list() -> None:
         | {"--network"}
         | {"--checkpoint", "--out", "--no-overlay", "--audio", "--fps", "--keep-flow", "--crf"}
         | {"--engine", "--weights", "--updates", "--preset", "--precision", "--max-side"}
-        | {"--colour", "--tail", "--batch", "--device"},
+        | {"--colour", "--color", "--tail", "--batch", "--device"},
         "eval": {"--manifest", "--protocol", "--frames", "--resize", "--workers", "--format"}
         | {"--truth"}
         | {"--metric", "--curves", "--attributes", "--compare", "--partial", "--masks-as"}

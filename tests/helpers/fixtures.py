@@ -104,8 +104,8 @@ def forks(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Zygote]:
 def device(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> str:
     """Each available type of device, with convolutions in full float32."""
     monkeypatch.setattr(torch.backends.cudnn, "allow_tf32", False)
-    found: str = request.param
-    return found
+    name: str = request.param
+    return name
 
 
 @pytest.fixture(autouse=True)
@@ -130,9 +130,9 @@ def quiet() -> Reporter:
 
 @pytest.fixture
 def davis() -> Path:
-    """The real DAVIS sample, if it is next to this checkout."""
+    """Six real videos of DAVIS; CONTRIBUTING.md says how to provide them."""
     if not DAVIS.is_dir():
-        pytest.skip(f"no real DAVIS frames in {DAVIS}")
+        pytest.skip(f"no real DAVIS frames in {DAVIS}: set VSODPIPE_TEST_DATA")
     return DAVIS
 
 
