@@ -38,7 +38,7 @@ def count_saved_bytes(name: str, stage: recipe.Stage) -> int:
         network = model.build(recipe.without_backbone_weights(stage.network))
     storages = {}
 
-    def note(tensor: torch.Tensor) -> torch.Tensor:
+    def record_tensor(tensor: torch.Tensor) -> torch.Tensor:
         storage = tensor.untyped_storage()
         storages[id(storage)] = storage  # kept, so that its id stays unique
         return tensor
@@ -51,7 +51,7 @@ def count_saved_bytes(name: str, stage: recipe.Stage) -> int:
                         fake = torch.empty(value.shape, dtype=value.dtype)
                         tensors[key] = fake.requires_grad_(value.requires_grad)
         batch = fed(name, make_batch(stage))
-        with torch.autograd.graph.saved_tensors_hooks(note, lambda tensor: tensor):
+        with torch.autograd.graph.saved_tensors_hooks(record_tensor, lambda tensor: tensor):
             logits = network(*(batch[key] for key in stage.data.inputs))
             model.loss(logits, batch, stage.loss_weights)
         weights = {id(value.untyped_storage()) for value in network.parameters()}

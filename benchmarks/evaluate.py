@@ -1,11 +1,11 @@
-"""Compare the speed of scoring with PySODMetrics and vos-benchmark, and time a whole data set.
+"""Compare the speed of evaluation with PySODMetrics and vos-benchmark, and time a whole dataset.
 
     pip install --no-deps pysodmetrics==1.6.2 vos-benchmark==0.1.0
     pip install scipy scikit-image scikit-learn tqdm        # their dependencies
     python benchmarks/evaluate.py MASKS [--frames 9] [--rounds 5] [--set 1376]
 
 MASKS is a folder of videos with masks (DAVIS: Annotations/480p), from which soft predictions are
-made. The script first checks that the scores are equal (1e-6). The variants then take turns in
+made. The script first checks that the metrics are equal (1e-6). The variants then take turns in
 random order, with one thread and arrays in memory. A ratio above 1 means that vsodpipe is faster.
 
 --set N also times `vsodpipe eval` with one and with two processes, on a DAVIS_test of N frames (the
@@ -134,7 +134,7 @@ def check(ours: dict[str, float], theirs: dict[str, float]) -> None:
     for name, expected in theirs.items():
         if abs(ours[name] - expected) > 1e-6:
             sys.exit(
-                f"{name}: got {ours[name]:.9f}, expected {expected:.9f}; the scores must be equal"
+                f"{name}: got {ours[name]:.9f}, expected {expected:.9f}; the metrics must be equal"
             )
     largest = max(abs(ours[name] - expected) for name, expected in theirs.items())
     print(f"{', '.join(theirs)}: equal, largest difference {largest:.1g}")
@@ -147,7 +147,8 @@ def whole_set(frames: list[Frame], count: int) -> None:
         cost = {}
         for processes in (2, 1):
             options = evaluate.EvalOptions(workers=processes)
-            before, start = os.times(), time.perf_counter()
+            before = os.times()
+            start = time.perf_counter()
             evaluate.evaluate(folders, options, Reporter(quiet=True))
             cost[processes] = time.perf_counter() - start
             for child in active_children():
@@ -157,7 +158,7 @@ def whole_set(frames: list[Frame], count: int) -> None:
                 before[:4]
             )  # user and system time, including child processes
             print(
-                f"{count} frames, all scores, {processes} processes: {cost[processes]:.1f} s, "
+                f"{count} frames, all metrics, {processes} processes: {cost[processes]:.1f} s, "
                 f"{cpu:.1f} s of CPU time, load {os.getloadavg()[0]:.1f}"
             )
         print(f"two processes                            x {cost[1] / cost[2]:.2f}")
@@ -168,13 +169,15 @@ def made_set(root: Path, frames: list[Frame], count: int) -> list[match_maps.Fol
     for number, (prediction, gt) in enumerate(frames):
         write_bytes(root / f"{number}_map.png", images.encode_png(prediction))
         write_bytes(root / f"{number}_gt.png", images.encode_png(gt.view(np.uint8) * 255))
-    videos, left = [], count
+    videos = []
+    left = count
     for name, length in dict(card.cards()["davis"].splits["test"].videos).items():
         made = []
         for t in range(min(length, left)):
             # each video alternates between two frames
             number = (len(videos) * 2 + t % 2) % len(frames)
-            gt, file = f"gt/{name}/{t:05d}.png", root / "maps" / "DAVIS" / name / f"{t:05d}.png"
+            gt = f"gt/{name}/{t:05d}.png"
+            file = root / "maps" / "DAVIS" / name / f"{t:05d}.png"
             for link, target in ((root / gt, "gt"), (file, "map")):
                 link.parent.mkdir(parents=True, exist_ok=True)
                 link.symlink_to(root / f"{number}_{target}.png")

@@ -64,18 +64,20 @@ def untrained(name: str) -> optical_flow.RAFT:
 @torch.inference_mode()
 def plain(network: optical_flow.RAFT, clip: list[np.ndarray], updates: int) -> Flows:
     """Return the forward flow of `clip`, computed as in torchvision's documentation."""
-    found, device = [], next(network.parameters()).device
+    found = []
+    device = next(network.parameters()).device
     for pair in zip(clip[:-1], clip[1:], strict=True):
-        pictures = [torch.from_numpy(f).to(device).permute(2, 0, 1)[None] for f in pair]
-        pictures = [picture.float() / 255 * 2 - 1 for picture in pictures]
-        flow = network(*pictures, num_flow_updates=updates)[-1]
+        images = [torch.from_numpy(f).to(device).permute(2, 0, 1)[None] for f in pair]
+        images = [image.float() / 255 * 2 - 1 for image in images]
+        flow = network(*images, num_flow_updates=updates)[-1]
         found.append(flow[0].permute(1, 2, 0).cpu().numpy())
     return np.stack(found)
 
 
 def equal(found: Flows, expected: Flows, out: TextIO = sys.stdout) -> bool:
     """Print the largest difference; return whether it is no more than rounding."""
-    largest, difference = np.abs(expected).max(), np.abs(found - expected).max()
+    largest = np.abs(expected).max()
+    difference = np.abs(found - expected).max()
     print(f"largest flow {largest:.3g} px, largest difference {difference:.2g} px", file=out)
     return bool(difference <= 1e-3 + 1e-5 * largest)
 

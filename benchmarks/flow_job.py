@@ -54,18 +54,19 @@ def main() -> None:
     images = list(video.images())
     if len(images) < 2:
         sys.exit("expected a folder with at least two frames")
-    quiet, options = Reporter(quiet=True), flow_job.FlowOptions()
+    quiet = Reporter(quiet=True)
+    options = flow_job.FlowOptions()
 
-    def job() -> None:
+    def run_job() -> None:
         with tempfile.TemporaryDirectory() as out:
             target = flow_video.with_flow_in(dataset, Path(out) / "flow")
             flow_job.compute(target, engine, options, quiet)
 
-    def alone() -> None:
+    def run_engine_alone() -> None:
         list(engine.clip(images))
         list(engine.clip(images[-2:]))  # the flow of the last frame
 
-    variants = {"flow alone": alone, "whole job": job}
+    variants = {"flow alone": run_engine_alone, "whole job": run_job}
     found: dict[str, list[float]] = {name: [] for name in variants}
     for number in range(chosen.rounds + 1):
         for name in random.sample(list(variants), len(variants)):
@@ -82,11 +83,11 @@ def main() -> None:
         ratio = medians["flow alone"] / spent
         print(f"{name:12}{len(images) / spent:8.1f} frame/s   x {ratio:.2f}")
     flow = next(iter(engine.clip(images[:2])))
-    picture = flow_to_picture(flow)
+    flow_image = flow_to_picture(flow)
     steps = {
         "decode": lambda: io_images.read_image(video.frames[0].img),
         "colour": lambda: flow_to_picture(flow),
-        "encode": lambda: io_images.encode_jpeg(picture, JPEG_QUALITY),
+        "encode": lambda: io_images.encode_jpeg(flow_image, JPEG_QUALITY),
     }
     for name, step in steps.items():
         spent = statistics.median(seconds(step) for _ in range(20))

@@ -98,7 +98,8 @@ def idle(run: Callable[[], object], device: str) -> str:
         for event in profile.events()
         if event.device_type.name == kind.upper()
     )
-    busy, last = 0.0, -math.inf
+    busy = 0.0
+    last = -math.inf
     for start, end in spans:  # several may overlap
         busy += max(0.0, end - max(start, last))
         last = max(last, end)
@@ -174,7 +175,8 @@ def inference_table(device: str, small: bool) -> None:
 
 def made_data(folder: Path, small: bool) -> Source:
     """Write made clips with flow, a manifest and a store; return the manifest."""
-    root, size = folder / "datasets", (48, 64) if small else (480, 854)
+    root = folder / "datasets"
+    size = (48, 64) if small else (480, 854)
     for number in range(2 if small else 8):
         clip = synthetic.make_clip(number, 5 if small else 24, size=size)
         for t, (frame, mask) in enumerate(zip(clip.img, clip.gt, strict=True)):

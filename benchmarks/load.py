@@ -8,7 +8,7 @@
 
 Each size runs in its own process. The table shows the CPU time of each step and the peak memory
 (RSS), without that of the imports. The steps are: write and read the manifest, check its names,
-list and order the training samples, and match maps to frames. No picture is opened, and the maps
+list and order the training samples, and match maps to frames. No image is opened, and the maps
 are empty files.
 """
 
@@ -94,7 +94,8 @@ def sized(videos: int, frames: int, longer: int) -> None:
         return value
 
     with tempfile.TemporaryDirectory() as name:
-        folder, total = Path(name), videos * frames
+        folder = Path(name)
+        total = videos * frames
         whole: Manifest | None = made(videos, frames, longer)
         file = step("write", lambda: write_manifest(whole, folder, folder))[0]
         whole = None
@@ -157,9 +158,12 @@ def soak(samples: int, workers: int) -> None:
         readers = {"files": Files(source, split), "store": Store(str(folder / "big.zarr"))}
         for kind, reader in readers.items():
             clips = loader.Clips([reader], STAGE)
-            seen, epoch, every = 0, 0, samples // 10
+            seen = 0
+            epoch = 0
+            every = samples // 10
             print(f"{kind}: samples, RSS MiB, open files, threads, seconds", flush=True)
-            started, due = time.perf_counter(), 0
+            started = time.perf_counter()
+            due = 0
             while seen < samples:
                 for batch in loader.loader(clips, epoch, 0, workers):
                     seen += len(batch["key"])

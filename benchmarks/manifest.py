@@ -5,7 +5,7 @@
     python benchmarks/manifest.py --headers 100000        --check --quick for this many rows
 
 `--rows` writes and reads in separate processes, to measure the peak memory (RSS) of each.
-`--frames` creates pictures with the size of DAVIS files (480x854), and checks them with one thread
+`--frames` creates images with the size of DAVIS files (480x854), and checks them with one thread
 and with one per core, in turns. `--headers` creates the files of each row as hard links, and checks
 them once.
 """
@@ -121,7 +121,7 @@ def headers(folder: Path, rows: int) -> None:
 
 
 def check(folder: Path, count: int, rounds: int) -> None:
-    """Time `--check` for the pictures in `folder`."""
+    """Time `--check` for the images in `folder`."""
     whole = made(count, count)
     source = read_manifest(write_manifest(whole, folder, folder)[0])
     base = folder / "BIG_train/video00000"

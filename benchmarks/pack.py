@@ -74,7 +74,8 @@ def write_tiny_videos(folder: Path, count: int) -> None:
     folder.mkdir()
     with av.open(str(folder / "0.mp4"), "w") as container:
         stream = container.add_stream("libx264", rate=24)
-        stream.height, stream.width = 48, 64
+        stream.height = 48
+        stream.width = 64
         texture = np.random.default_rng(0).integers(0, 255, (48, 64, 3), np.uint8)
         for shift in range(4):
             frame = av.VideoFrame.from_ndarray(np.roll(texture, shift, 1), "rgb24")
@@ -137,7 +138,8 @@ def count_requests(count: int) -> None:
         log.setLevel(logging.ERROR)
         s3fs.S3FileSystem().mkdir("bucket")
         s3fs.S3FileSystem().put(f"{name}/raw", "bucket/raw", recursive=True)
-        log.handlers, log.propagate = [Count()], False
+        log.handlers = [Count()]
+        log.propagate = False
         log.setLevel(logging.INFO)
         measure_process(pack_tiny_videos("s3://bucket/raw/*.mp4", "s3://bucket/s.zarr"), Path(name))
     server.stop()

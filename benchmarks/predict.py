@@ -1,4 +1,4 @@
-"""Scores and CPU time of the networks that come with vsodpipe, as a Markdown table.
+"""J, F and CPU time of the pretrained networks, as a Markdown table.
 
     python benchmarks/predict.py ~/Downloads/DAVIS [--videos dog blackswan]
 
@@ -54,7 +54,7 @@ def main() -> None:
 
 
 def measured(predictor: vp.Predictor, video: Path, truth: Masks) -> list[float]:
-    """Return the `COLUMNS`; as in the protocol davis16, the first and last frame are not scored."""
+    """Return the `COLUMNS`; as in the protocol davis16, the first and last frame are left out."""
     start = time.process_time()
     masks = [saliency > 0.5 for saliency in predictor(video)]
     seconds = (time.process_time() - start) / len(masks)

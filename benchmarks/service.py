@@ -72,7 +72,8 @@ def queue(server: Server, root: Path, jobs: int) -> None:
         started = time.perf_counter()
         server.submit("manifest", names=[f"SET{number}_train"])
         times.append(time.perf_counter() - started)
-    first, last = statistics.median(times[:500]), statistics.median(times[-500:])
+    first = statistics.median(times[:500])
+    last = statistics.median(times[-500:])
     print(f"{jobs} jobs: {sum(times):.0f} s, {jobs / sum(times):.0f} per second; median request:")
     print(f"  {1e3 * first:.1f} ms (first 500), {1e3 * last:.1f} ms (last 500)")
     print(f"  memory {before:.0f} -> {memory(server):.0f} MB")
@@ -88,7 +89,9 @@ def queue(server: Server, root: Path, jobs: int) -> None:
 def follow(server: Server, clients: int) -> None:
     """Let many clients follow one job."""
     job = server.submit("flow", names=["MADE_train"], engine="dis")["id"]
-    used, before, started = processor(server), memory(server), time.perf_counter()
+    used = processor(server)
+    before = memory(server)
+    started = time.perf_counter()
     heard = asyncio.run(_heard(server.url, job, clients))
     seconds = time.perf_counter() - started
     ends = [times[-1] for _, times in heard]
@@ -106,7 +109,8 @@ async def _heard(url: str, job: int, clients: int) -> list[tuple[str, list[float
     async def client() -> tuple[str, list[float]]:
         reader, writer = await asyncio.open_connection(host, int(port))
         writer.write(f"GET /api/events?job={job} HTTP/1.1\r\nHost: {host}\r\n\r\n".encode())
-        times, state = [], ""
+        times = []
+        state = ""
         while state not in ("done", "failed"):
             line = await reader.readline()
             if not line:
@@ -131,7 +135,8 @@ def ranges(server: Server, root: Path, file: Path, readers: int) -> None:
     )
     assert other.stdout is not None
     port = other.stdout.readline().partition("port ")[2].split()[0]
-    own, whole = f"{server.url}/data/{file.name}", file.stat().st_size
+    own = f"{server.url}/data/{file.name}"
+    whole = file.stat().st_size
     places = {
         "vsodpipe serve, ranges of 1 MiB": (own, 2**20),
         "vsodpipe serve, whole files": (own, whole),

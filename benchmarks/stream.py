@@ -2,7 +2,7 @@
 
     python benchmarks/stream.py DATA --flow FLOW [--size 384] [--clip 1] [--batch 8] [--rounds 7]
 
-DATA has the folders JPEGImages/480p, Annotations/480p and FLOW (colour pictures), each with one per
+DATA has the folders JPEGImages/480p, Annotations/480p and FLOW (flow images), each with one per
 video. All variants return the same batches: img, gt and flow of random frames at training size,
 as normalised float32 or uint8. Each runs in its own process with one thread, and they take turns in
 random order. Ratios are of the median CPU time, relative to `files, PIL`, which loads files like
@@ -61,7 +61,8 @@ AUGMENTS = {
     "flips, as A2S-v2": Augment(flip=0.5),
     "all, as DBSNet": models.load("dbsnet").STAGES[0].augment,
 }
-MEAN, STD = (0.485, 0.456, 0.406), (0.229, 0.224, 0.225)
+MEAN = (0.485, 0.456, 0.406)
+STD = (0.229, 0.224, 0.225)
 Batch = dict[str, torch.Tensor]
 Places = list[tuple[int, ...]]
 """Frame numbers of each sample in a batch, counted over all videos."""
@@ -70,22 +71,22 @@ Make = Callable[[bool], Callable[[Places], Batch]]
 
 
 def split_of(data: Path, flow: str) -> Split:
-    """Return the manifest entry of a folder in DAVIS layout, with flow pictures from any source.
+    """Return the manifest entry of a folder in DAVIS layout, with flow images from any source.
 
-    Frames without a mask or a flow picture are left out.
+    Frames without a mask or a flow image are left out.
     """
     videos = []
     for folder in sorted((data / "JPEGImages" / "480p").iterdir()):
         frames = []
-        pictures = {file.stem: file for file in (data / flow / folder.name).glob("*.*")}
+        flow_files = {file.stem: file for file in (data / flow / folder.name).glob("*.*")}
         for file in sorted(folder.glob("*.jpg")):
             mask = data / "Annotations" / "480p" / folder.name / f"{file.stem}.png"
-            if file.stem not in pictures or not mask.is_file():
+            if file.stem not in flow_files or not mask.is_file():
                 continue
-            img, gt, picture = (
-                path.relative_to(data).as_posix() for path in (file, mask, pictures[file.stem])
+            img, gt, flow_image = (
+                path.relative_to(data).as_posix() for path in (file, mask, flow_files[file.stem])
             )
-            frames.append(Frame(name=file.stem, img=img, gt=gt, flow=picture))
+            frames.append(Frame(name=file.stem, img=img, gt=gt, flow=flow_image))
         if not frames:
             continue
         size = images.image_size(data / frames[0].img)
@@ -174,7 +175,8 @@ def draw(source: Source, clip: int, batch: int, seed: int) -> Places:
     """Return the frames of a random batch: clips of `clip` frames within a video."""
     rng = random.Random(seed)
     videos = source.manifest.datasets[0].videos
-    starts, first = [], 0
+    starts = []
+    first = 0
     for video in videos:
         starts += range(first, first + len(video.frames) - clip + 1)
         first += len(video.frames)
@@ -198,7 +200,9 @@ def serve(make: Make, uint8: bool, turns: Connection) -> None:
 
 def medians(variants: dict[str, Make], uint8: bool, draws: list[list[Places]]) -> dict[str, float]:
     """Return the median CPU time of a round in seconds, after a warm-up."""
-    context, ends, processes = get_context("spawn"), {}, []
+    context = get_context("spawn")
+    ends = {}
+    processes = []
     for name, make in variants.items():
         ends[name], other = context.Pipe()
         processes.append(context.Process(target=serve, args=(make, uint8, other), daemon=True))
@@ -223,11 +227,12 @@ def _asked(end: Any, what: Any) -> Any:
 
 
 def check(found: dict[str, dict[str, Any]]) -> None:
-    """Raise AssertionError unless all variants return nearly the same pictures."""
+    """Raise AssertionError unless all variants return nearly the same images."""
     want = found["ours, raw"]
     for name, batch in found.items():
         for key in ("img", "gt", "flow"):
-            a, b = batch[key], want[key].reshape(batch[key].shape)
+            a = batch[key]
+            b = want[key].reshape(batch[key].shape)
             assert a.dtype == b.dtype, (name, key, a.dtype, b.dtype)
             if name != "WebDataset":  # it returns frames in its own order
                 span = 255.0 if a.dtype == np.uint8 and key != "gt" else 1.0
@@ -240,7 +245,8 @@ def augmented(source: Source, size: int, batch: int) -> dict[str, dict[str, floa
     result = {}
     for name, augment in AUGMENTS.items():
         clips = clips_of(source, size, 1, batch, False, augment)
-        taken, start = [], time.process_time()
+        taken = []
+        start = time.process_time()
         for epoch in range(8):
             for items in itertools.islice(clips.batches(epoch, 0), 4):
                 clips.batch(items)
@@ -257,7 +263,7 @@ def augmented(source: Source, size: int, batch: int) -> dict[str, dict[str, floa
 def compare_augmentations(source: Source, size: int, clip: int, rounds: int) -> dict[str, Any]:
     """Return the CPU time per float32 frame in ms with DBSNet's augmentations, reading included.
 
-    Ours and torchvision's take turns on the same batches, with the same random draws.
+    Ours and torchvision's take turns on the same batches, with the same random parameters.
     `mean_difference` is between their results, in grey levels.
     """
     import stream_augment
@@ -363,7 +369,7 @@ def arguments() -> argparse.Namespace:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("data", type=Path)
-    parser.add_argument("--flow", default="FLOW", help="folder of flow pictures in DATA")
+    parser.add_argument("--flow", default="FLOW", help="folder of flow images in DATA")
     parser.add_argument("--size", type=int, default=384)
     parser.add_argument("--clip", type=int, default=1)
     parser.add_argument("--batch", type=int, default=8, help="samples in a batch")
@@ -384,7 +390,8 @@ def main() -> None:
 
 
 def report(chosen: argparse.Namespace, scratch: Path) -> None:
-    data, size = chosen.data, chosen.size
+    data = chosen.data
+    size = chosen.size
     started = time.process_time()
     sources = {"raw": packed(data, scratch / "raw", chosen.flow, size)}
     packing = time.process_time() - started
@@ -432,7 +439,8 @@ def in_torch(source: Source, size: int, scratch: Path) -> dict[str, int]:
     data = Data(datasets=("BENCH_train",), source="store", sample="frame", size=(size, size))
     stage = Stage(name="bench", network=None, data=data, batch=8)
     store = Store(f"{source.root}/BENCH_train.zarr")
-    clips, own = stream_loader.Clips([store], stage), VideoDataset(store)
+    clips = stream_loader.Clips([store], stage)
+    own = VideoDataset(store)
     ways: dict[str, Callable[[], Iterator[Any]]] = {
         "trainer": lambda: stream_loader.loader(clips, 0, 0, 0),
         "DataLoader(VideoDataset)": lambda: iter(DataLoader(own, batch_size=8, shuffle=True)),
@@ -454,7 +462,8 @@ def in_torch(source: Source, size: int, scratch: Path) -> dict[str, int]:
     found: dict[str, list[float]] = {name: [] for name in ways}
     for turn in range(8):
         for name, way in ways.items():
-            start, count = time.process_time(), 0
+            start = time.process_time()
+            count = 0
             for batch in itertools.islice(way(), 8):
                 count += len(batch["img"])
             if turn:  # the first compares checksums
@@ -471,7 +480,8 @@ def compare(
     """Print the CPU time per frame of each variant, and its ratio to `files, PIL`."""
     import stream_others
 
-    size, clip = chosen.size, chosen.clip
+    size = chosen.size
+    clip = chosen.clip
     store = readers.open_reader(sources["raw"], "BENCH_train", "store")
     assert isinstance(store, Store)
     shapes = {"img": (size, size, 3), "flow": (size, size, 3), "gt": (size, size)}

@@ -2,7 +2,7 @@
 
 The functions in `FILES` read image files. `PEERS` are other storage libraries: one function writes
 the frames to a folder, as uint8 arrays at training size, another one reads them. To be fair,
-pictures are channels-last views here too, so no variant needs additional copies.
+images are channels-last views here too, so no variant needs additional copies.
 """
 
 from __future__ import annotations
@@ -20,7 +20,8 @@ from PIL import Image
 
 from vsodpipe.stream.buffers import Buffers
 
-MEAN, STD = (0.485, 0.456, 0.406), (0.229, 0.224, 0.225)
+MEAN = (0.485, 0.456, 0.406)
+STD = (0.229, 0.224, 0.225)
 KEYS = ("img", "flow", "gt")
 Batch = dict[str, torch.Tensor]
 Places = list[tuple[int, ...]]
@@ -77,8 +78,8 @@ def cv2_files(files: list[dict[str, str]], size: int, uint8: bool) -> Read:
             for key, out in rows.items():
                 mode = cv2.IMREAD_GRAYSCALE if key == "gt" else cv2.IMREAD_COLOR_RGB
                 how = cv2.INTER_NEAREST if key == "gt" else cv2.INTER_LINEAR
-                picture = cv2.imread(files[number][key], mode)
-                out.append(cv2.resize(picture, (size, size), None, 0, 0, how))
+                image = cv2.imread(files[number][key], mode)
+                out.append(cv2.resize(image, (size, size), None, 0, 0, how))
         arrays = {key: np.stack(value) for key, value in rows.items()}
         return tensors({**arrays, "gt": (arrays["gt"] > 128).view(np.uint8)}, uint8)
 
@@ -136,7 +137,7 @@ def sample(arrays: dict[str, Any], number: int) -> dict[str, Any]:
 
 
 def from_rows(row: Callable[[int], dict[str, Any]], uint8: bool) -> Read:
-    """Read batches from a data set that returns single frames."""
+    """Read batches from a dataset that returns single frames."""
 
     def read(places: Places) -> Batch:
         rows = [row(number) for number in numbers(places)]

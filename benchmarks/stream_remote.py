@@ -20,8 +20,10 @@ from vsodpipe.manifest.schema import Source
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import loader, readers
 
-LATENCY, RATE = 0.03, 60e6
-"""Simulated latency in seconds, and bytes per second of each connection."""
+LATENCY = 0.03
+"""Simulated latency of a request, in seconds."""
+RATE = 60e6
+"""Simulated throughput of each connection, in bytes per second."""
 TURNS = 3
 """Number of epochs, each with an empty cache; the median is reported."""
 
@@ -57,7 +59,8 @@ def epoch(
     start = time.perf_counter()
     opened = clips(far, cache=cache)
     opening = served(url)[0] - before[0]
-    first_batch, frames = 0.0, 0
+    first_batch = 0.0
+    frames = 0
     for batch in loader.loader(opened, 0, 0, 4):
         first_batch = first_batch or time.perf_counter() - start
         frames += len(batch["key"])
@@ -78,8 +81,10 @@ def fetch_alone(source: Source, url: str) -> float:
     """Return the MB/s of fsspec itself, with 32 parallel requests of one frame each."""
     store = readers.open_reader(source, "BENCH_train", "store")
     assert isinstance(store, Store)
-    frame, total = 3 * store.stored[0] * store.stored[1], min(128, len(store))
-    system, start = fsspec.filesystem("http"), time.perf_counter()
+    frame = 3 * store.stored[0] * store.stored[1]
+    total = min(128, len(store))
+    system = fsspec.filesystem("http")
+    start = time.perf_counter()
     for first in range(0, total, 32):
         starts = [n * frame for n in range(first, min(total, first + 32))]
         paths = [f"{url}/BENCH_train.zarr/img/c/0/0/0/0"] * len(starts)
