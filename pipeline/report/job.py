@@ -4,7 +4,7 @@ It has scores, curves, pictures, and the commands to reproduce them.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -38,6 +38,10 @@ class ReportOptions(EvalOptions):
     workers: int | None = None
     quoted: Path | None = None
     """CSV file with published scores, as `report.scores.quoted` describes it."""
+    names: Mapping[Path, str] = field(default_factory=dict)
+    """Names of methods by the resolved folder of a dataset's maps; by default, that of the run."""
+    scores: Mapping[Path, dict[str, Any]] = field(default_factory=dict)
+    """Results of `vsodpipe eval` by the same folders, which are then not evaluated again."""
 
 
 def run(options: ReportOptions, reporter: Reporter) -> Outcome:
@@ -50,7 +54,10 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
     if out.is_dir():
         raise DataError(f"{out}: is a folder. Choose another file with --out.")
     runs, sources, folders = _subjects(options, reporter)
-    result = report_scores.scores(folders, options, reporter) if folders else {"methods": {}}
+    folders = [replace(f, method=options.names.get(f.path.resolve(), f.method)) for f in folders]
+    result: dict[str, Any] = {"methods": {}}
+    if folders:
+        result = report_scores.scores(folders, options, reporter, options.scores)
     strips, pictures, notes = report_strips.strips(result, folders, reporter)
     used = [source for source in sources if any(f.source is source for f in folders)]
     datasets = {row["name"]: row for row in report_scores.described(result, folders)}

@@ -22,9 +22,22 @@ COSTS = {"parameters": (1000, "their number, such as 27300000"), "fps": (0, "suc
 CURVES = ("precision", "recall", "f_curve")
 
 
-def scores(folders: Sequence[Folder], options: EvalOptions, reporter: Reporter) -> dict[str, Any]:
-    """Return the result of `evaluate.evaluate` for all `folders`, reusing valid `scores.json`."""
-    rows = {folder.path: saved.load(folder, options.of(folder), reporter) for folder in folders}
+def scores(
+    folders: Sequence[Folder],
+    options: EvalOptions,
+    reporter: Reporter,
+    evaluated: Mapping[Path, dict[str, Any]] | None = None,
+) -> dict[str, Any]:
+    """Return the result of `evaluate.evaluate` for all `folders`, reusing valid `scores.json`.
+
+    `evaluated` has the scores that the caller has already, by the resolved path of their folder.
+    """
+    evaluated = evaluated or {}
+    rows = {
+        folder.path: evaluated.get(folder.path.resolve())
+        or saved.load(folder, options.of(folder), reporter)
+        for folder in folders
+    }
     valid = {path: row for path, row in rows.items() if row is not None}
     todo = [folder for folder in folders if folder.path not in valid]
     fresh = evaluate.by_folder(todo, options, reporter) if todo else {}
@@ -56,7 +69,7 @@ def described(result: Mapping[str, Any], folders: Sequence[Folder]) -> list[dict
                     {
                         "name": printable(method),
                         "total": scored["total"],
-                        **_cost(places[method]),
+                        **read_cost(places[method]),
                         "means": {k: v for k, v in scored.items() if k.endswith("_mean")},
                         "classes": {
                             printable(n): row for n, row in scored.get("classes", {}).items()
@@ -80,7 +93,7 @@ def described(result: Mapping[str, Any], folders: Sequence[Folder]) -> list[dict
     return rows
 
 
-def _cost(folder: Folder) -> dict[str, Any]:
+def read_cost(folder: Folder) -> dict[str, Any]:
     """Return what the records of the maps say of the network: its parameters, speed and device.
 
     The speed is the median over the videos, and left out if they were made on several devices.

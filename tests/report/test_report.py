@@ -326,17 +326,17 @@ def test_the_test_of_maps_outside_a_run(vsodpipe: Run, made: Source, tmp_path: P
 
 def test_what_a_network_costs(made: Source) -> None:
     (folder,) = match_maps.find([Path(made.root).parent / "all" / "good"], [made])
-    assert report_scores._cost(folder) == {}, "a number for maps from elsewhere"
+    assert report_scores.read_cost(folder) == {}, "a number for maps from elsewhere"
     for video, fps in (("camel", 20.0), ("goat", 30.0), ("<b>x", float("nan"))):
         about = {"parameters": 5000, "device": "cpu", "frames_per_second": fps}
         record = Record("vsodpipe test", {}, {}, about)
         write_bytes(folder.path / video / MAPS_RECORD, record.dump())
-    assert report_scores._cost(folder) == {"parameters": 5000, "fps": 25.0, "device": "cpu"}
+    assert report_scores.read_cost(folder) == {"parameters": 5000, "fps": 25.0, "device": "cpu"}
     write_bytes(
         folder.path / "goat" / MAPS_RECORD,
         Record("", {}, {}, {**about, "device": "mps"}).dump(),
     )
-    assert report_scores._cost(folder) == {"parameters": 5000}, "a speed of two devices"
+    assert report_scores.read_cost(folder) == {"parameters": 5000}, "a speed of two devices"
 
 
 def test_saved_scores_are_reused_while_valid(vsodpipe: Run, made: Source, tmp_path: Path) -> None:

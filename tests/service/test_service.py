@@ -219,7 +219,7 @@ def test_descriptions(server: Server) -> None:
         "type": "integer",
     }
     assert set(server.get("/api/kinds").json) == {
-        *("import", "flow", "manifest", "pack", "train", "test", "predict", "eval")
+        *("import", "flow", "manifest", "pack", "train", "test", "predict", "eval", "run")
     }
     page = server.get("/docs").body.decode()
     assert "POST /api/jobs" in page and "http" not in page.replace(server.url, "")

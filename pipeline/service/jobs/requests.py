@@ -185,6 +185,9 @@ def words(job: dict[str, Any], settings: Settings) -> list[str]:
         values["json"] = True
     if kind == "manifest":
         values["out"] = settings.manifests
+    if kind == "run":
+        values["manifests"] = settings.manifests
+        values.setdefault("out", settings.runs / values["name"].lower())
     folder = default_folder(job, settings)
     if kind == "predict" and "out" not in values:
         if len(names) == 1 and names[0][0] != "/" and (settings.data / names[0]).is_dir():
@@ -228,9 +231,10 @@ def _locks(kind: str, values: dict[str, Any], data: Path) -> dict[str, bool]:
     for option, alone in ((KINDS[kind].writes, True), (KINDS[kind].reads, False)):
         if option is None:
             continue
-        named = values.get(option) or ["*"]
+        named = values.get(option) or ([] if kind == "run" else ["*"])
         for name in [named] if isinstance(named, str) else named:
-            locks |= dict.fromkeys(_groups(name, data), alone)
+            # `run` computes flow and packs stores for the datasets that it reads, too
+            locks |= dict.fromkeys(_groups(name, data), alone or kind == "run")
     if kind == "manifest" and "name" in values:
         locks[_group(values["name"])] = True
     # DIS runs on the CPU

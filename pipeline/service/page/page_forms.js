@@ -2,7 +2,7 @@
 import { ask, at, bytes, h } from "./page_dom.js";
 
 // Common options; the others are under "More options".
-const MAIN = { import: ["own"], flow: ["engine"], pack: ["size"], train: ["stage", "set"], test: ["dataset"] };
+const MAIN = { import: ["own"], flow: ["engine"], pack: ["size"], train: ["stage", "set"], test: ["dataset"], run: ["network"] };
 const HINTS = { names: "known-data", name: "known-data", folders: "known-runs", manifest: "known-manifests", checkpoint: "known-runs", resume: "known-runs", dataset: "known-data" };
 const SLICE = 8 * 2 ** 20;
 

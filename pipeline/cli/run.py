@@ -1,0 +1,96 @@
+"""The command `run`."""
+
+from pathlib import Path
+from typing import Annotated
+
+from typer import Argument, Option
+
+from vsodpipe.cli import app, choices, completion
+
+
+@app.command(job="run.job:run", epilog="Example: vsodpipe run davis ~/Downloads/DAVIS")
+def run(
+    name: Annotated[
+        str,
+        Argument(
+            help="Dataset, such as davis; or cars for your own cars_train and cars_test.",
+            autocompletion=completion.cards,
+        ),
+    ],
+    source: Annotated[
+        str | None, Argument(help="Its downloaded folder or archive, unless it is imported.")
+    ] = None,
+    network: Annotated[
+        list[str] | None,
+        Option(
+            help="Network to train: a name, a2s-v2, or your FILE.py; repeatable (default: dbsnet).",
+            autocompletion=completion.trainable,
+        ),
+    ] = None,
+    extra: Annotated[
+        list[str] | None,
+        Option(
+            "--with",
+            help="Add the training split of another imported dataset, such as duts; repeatable.",
+            autocompletion=completion.cards,
+        ),
+    ] = None,
+    no_objects: Annotated[
+        bool,
+        Option("--no-objects", help="Leave out the pretrained network objects and its download."),
+    ] = False,
+    stage: Annotated[
+        list[str] | None,
+        Option(help="Stage of every network; repeatable (default: the paper's; on a CPU, cpu)."),
+    ] = None,
+    assignments: Annotated[
+        list[str] | None,
+        Option("--set", help="Change a recipe key of every network, such as epochs=2; repeatable."),
+    ] = None,
+    backbone_weights: Annotated[
+        str | None,
+        Option(
+            help="Backbone weights of every network: imagenet, a FILE, or none (random).",
+            autocompletion=completion.words("imagenet", "none"),
+        ),
+    ] = None,
+    task: Annotated[
+        str | None,
+        Option(
+            help="For a2s-v2: c, d, o or t (default: o for videos, c for still images).",
+            autocompletion=completion.words("c", "d", "o", "t"),
+        ),
+    ] = None,
+    engine: Annotated[
+        str | None,
+        Option(
+            help="Flow engine (default: that of existing flow, else raft_large; dis on a CPU).",
+            autocompletion=completion.engines,
+        ),
+    ] = None,
+    weights: Annotated[
+        str | None, Option(help="RAFT weights: a file, or a name such as C_T_V1.")
+    ] = None,
+    updates: Annotated[
+        int | None, Option(min=1, help="RAFT iterations per frame pair (default: 20).")
+    ] = None,
+    preset: Annotated[choices.Preset | None, Option(help="DIS preset (default: medium).")] = None,
+    precision: Annotated[
+        choices.Precision | None, Option(help="RAFT precision (default: fp32).")
+    ] = None,
+    max_side: Annotated[
+        int | None, Option(min=1, help="Shrink frames to this longest side (px) for flow.")
+    ] = None,
+    out: Annotated[
+        Path | None, Option(help="Folder for runs, table and report (default: runs/NAME).")
+    ] = None,
+    manifests: Annotated[Path, Option(help="Folder for the manifest.")] = Path("manifests"),
+    dry_run: Annotated[bool, Option("--dry-run", help="Only print the plan.")] = False,
+    force: Annotated[
+        bool, Option("--force", help="Replace flow and maps of other settings, but never a run.")
+    ] = False,
+    cluster: app.ClusterOption = None,
+    device: app.DeviceOption = "auto",
+    data: app.DataOption = None,
+) -> None:
+    """Go from a download to a table: import, flow, train, test and compare networks."""

@@ -1,0 +1,1 @@
+"""All steps in one command: from a download to a table that compares networks."""

@@ -1,0 +1,108 @@
+"""Saliency maps of trivial methods, which every network should beat."""
+
+import hashlib
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import lru_cache
+from pathlib import Path
+
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe.io import derived, images
+from vsodpipe.manifest import current
+from vsodpipe.manifest.schema import Frame, Source, Split, Video, require_flow
+from vsodpipe.runtime.progress import Reporter
+
+RECORD = ".baseline.json"
+BLOB_RADIUS = 0.25
+"""Distance from the centre at which the blob has fallen to 1/e, in image heights and widths."""
+
+
+@dataclass(frozen=True)
+class Baseline:
+    """A method without training."""
+
+    name: str
+    render: Callable[[Source, Video, Frame], bytes]
+    """Returns the saliency map of a frame as a PNG file."""
+    needs_flow: bool = False
+
+    def locate_maps(self, folder: Path) -> Path:
+        """Return the folder of its maps, below the `folder` of a comparison."""
+        return folder / "baselines" / self.name.replace(" ", "-")
+
+
+def _encode_map(saliency: NDArray[np.floating]) -> bytes:
+    return images.encode_png(np.rint(255 * saliency).astype(np.uint8))
+
+
+@lru_cache(maxsize=16)
+def _render_foreground(size: tuple[int, int]) -> bytes:
+    return _encode_map(np.ones(size))
+
+
+@lru_cache(maxsize=16)
+def _render_blob(size: tuple[int, int]) -> bytes:
+    height, width = size
+    y, x = np.ogrid[:height, :width]
+    distance = np.hypot((y + 0.5) / height - 0.5, (x + 0.5) / width - 0.5)
+    return _encode_map(np.exp(-((distance / BLOB_RADIUS) ** 2)))
+
+
+def _render_flow_magnitude(source: Source, _: Video, frame: Frame) -> bytes:
+    """Return the magnitude of the flow that the networks get, relative to the frame's largest.
+
+    Every hue of the colour wheel has a channel at zero, and fades linearly to white with the
+    magnitude. So the darkest channel of a flow image holds the magnitude.
+    """
+    magnitude = 255.0 - images.read_image(source.path(str(frame.flow))).min(axis=2)
+    return _encode_map(magnitude / max(float(magnitude.max()), 1.0))
+
+
+BASELINES = (
+    Baseline("all foreground", lambda _source, video, _frame: _render_foreground(video.size)),
+    Baseline("centre blob", lambda _source, video, _frame: _render_blob(video.size)),
+    Baseline("flow magnitude", _render_flow_magnitude, needs_flow=True),
+)
+
+
+def choose_baselines(*, has_flow: bool) -> list[Baseline]:
+    """Return the baselines for test data with or without flow."""
+    return [baseline for baseline in BASELINES if has_flow or not baseline.needs_flow]
+
+
+def write_maps(
+    baseline: Baseline, source: Source, split: Split, maps: Path, reporter: Reporter
+) -> None:
+    """Write the saliency maps of `baseline` to `maps`/DATASET, unless they are there."""
+    if baseline.needs_flow:
+        require_flow(split, source.root)
+    folder = maps / split.dataset
+    record = derived.Record("vsodpipe run", {}, _hash_inputs(baseline, source, split))
+    with derived.draft(
+        folder / RECORD,
+        record,
+        lambda: _hash_inputs(baseline, source, split),
+        is_whole=lambda _: sum(1 for _ in folder.glob("*/*.png")) == split.frames,
+        say=reporter.say,
+    ) as draft:
+        if draft is None:
+            return
+        with reporter.task(f"{baseline.name} on {split.dataset}", split.frames, "frame") as counter:
+            for video in split.videos:
+                (draft / video.name).mkdir()
+                for frame in video.frames:
+                    file = draft / video.name / f"{frame.name}.png"
+                    file.write_bytes(baseline.render(source, video, frame))
+                    counter.advance()
+
+
+def _hash_inputs(baseline: Baseline, source: Source, split: Split) -> dict[str, str]:
+    """Return video -> hash of what its maps depend on: size, frame names, and flow if used."""
+    flow = current.contents(source, split, ("flow",) if baseline.needs_flow else ())
+    hashes = {}
+    for video in split.videos:
+        inputs = (video.size, [frame.name for frame in video.frames], flow[video.name])
+        hashes[video.name] = hashlib.sha256(ascii(inputs).encode()).hexdigest()[:16]
+    return hashes

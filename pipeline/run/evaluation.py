@@ -1,0 +1,76 @@
+"""Evaluate the saliency maps of one method, or reuse its scores while they are valid."""
+
+import json
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from vsodpipe.errors import DataError
+from vsodpipe.io.files import read_json, write_bytes
+from vsodpipe.manifest.schema import Source
+from vsodpipe.run.options import RunOptions
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.score import job as score_job
+from vsodpipe.score import match_maps, saved
+from vsodpipe.score.evaluate import EvalOptions
+from vsodpipe.score.match_maps import Folder
+
+
+@dataclass(frozen=True)
+class Evaluation:
+    """The result of one method on one dataset."""
+
+    method: str
+    folder: Folder
+    scores: dict[str, Any]
+    """As `vsodpipe eval` gives them: `total`, `videos`, `curves`, `protocol` and more."""
+
+
+def locate_scores(method: str, options: RunOptions) -> Path:
+    """Return the file with the result of `vsodpipe eval` for `method`."""
+    return options.folder / "scores" / f"{method.replace(' ', '-')}.json"
+
+
+def load_evaluations(
+    method: str, places: list[Path], source: Source, options: RunOptions, reporter: Reporter
+) -> list[Evaluation] | None:
+    """Return the saved results for the maps in `places`; None unless all are still valid."""
+    evaluations = []
+    for folder in match_maps.find(places, [source]):
+        scores = saved.load(folder, EvalOptions().of(folder), reporter)  # those of a run
+        scores = scores or _load_scores(locate_scores(method, options), folder, reporter)
+        if scores is None:
+            return None
+        evaluations.append(Evaluation(method, folder, scores))
+    return evaluations
+
+
+def evaluate_maps(
+    method: str, places: list[Path], source: Source, options: RunOptions, reporter: Reporter
+) -> list[Evaluation]:
+    """Return the results for the maps in `places`, one folder for each dataset of `source`."""
+    if evaluations := load_evaluations(method, places, source, options, reporter):
+        return evaluations
+    job = score_job.ScoreOptions(
+        folders=places, manifest=[str(source.file)], form="json", workers=options.workers
+    )
+    result = score_job.run(job, reporter).value
+    write_bytes(locate_scores(method, options), json.dumps(result, indent=1).encode() + b"\n")
+    (scores,) = result["methods"].values()
+    return [
+        Evaluation(method, folder, scores["datasets"][folder.split.dataset])
+        for folder in match_maps.find(places, [source])
+    ]
+
+
+def _load_scores(file: Path, folder: Folder, reporter: Reporter) -> dict[str, Any] | None:
+    """Return the scores in `file`, unless maps, masks or protocol have changed."""
+    protocol = json.loads(json.dumps(EvalOptions().of(folder).facts()))
+    scores = None
+    with suppress(DataError, KeyError, TypeError, ValueError, AttributeError):  # missing or corrupt
+        (method,) = read_json(file)["methods"].values()
+        candidate = method["datasets"][folder.split.dataset]
+        if candidate["protocol"] == protocol and candidate["record"] == saved.record(folder):
+            scores = candidate
+    return scores and {**scores, "notes": saved.notes(folder, reporter)}

@@ -1,0 +1,75 @@
+"""Choose the flow that all networks of a comparison share."""
+
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from vsodpipe import flows
+from vsodpipe.datasets import flow_hints
+from vsodpipe.datasets.catalogue import Dataset
+from vsodpipe.flows import job as flow_job
+from vsodpipe.run.datasets import Splits, has_videos
+from vsodpipe.run.options import RunOptions
+from vsodpipe.runtime import devices, own_code
+
+CPU_ENGINE = "dis"
+"""The engine on a CPU, where the default one takes hours for a benchmark."""
+
+
+@dataclass(frozen=True)
+class FlowChoice:
+    """The flow to compute."""
+
+    jobs: tuple[flow_job.JobOptions, ...]
+    """One for each dataset of videos, unless its flow is kept as it is."""
+    reason: str = ""
+    """Why this engine is used, if the user has not named it."""
+
+
+def choose_flow(options: RunOptions, splits: Splits, root: Path) -> FlowChoice:
+    """Return the flow jobs for `splits` in the data root `root`.
+
+    Without options of the engine, flow that is there stays, and the rest gets its settings.
+    """
+    datasets = [dataset for dataset in splits.datasets if has_videos(dataset)]
+    started = [dataset for dataset in datasets if _count_videos_with_flow(dataset)]
+    settings: dict[str, Any] = {}
+    reason = ""
+    if not options.engine_options:
+        datasets = [d for d in datasets if _count_videos_with_flow(d) < len(d.videos)]
+    if options.engine is None and started:
+        settings = _read_settings(started[0], root)
+        reason = f"as the flow that {started[0].name} has"
+    elif options.engine is None and options.weights is None:
+        if devices.resolve(options.device) == "cpu":
+            settings = {"engine": CPU_ENGINE}
+            default = flow_job.JobOptions.engine
+            reason = f"as {default} takes hours on a CPU; to use it: --engine {default}"
+    settings |= options.engine_options
+    engine = own_code.absolute(settings.get("engine", flow_job.JobOptions.engine))
+    if datasets and "device" in flows.options(engine):
+        settings["device"] = options.device
+    jobs = (
+        flow_job.JobOptions(
+            names=[dataset.name],
+            data=root,
+            cluster=options.cluster,
+            force=options.force,
+            **settings,
+        )
+        for dataset in datasets
+    )
+    return FlowChoice(tuple(jobs), reason)
+
+
+def _count_videos_with_flow(dataset: Dataset) -> int:
+    return sum(any(frame.flow for frame in video.frames) for video in dataset.videos)
+
+
+def _read_settings(dataset: Dataset, root: Path) -> dict[str, Any]:
+    """Return the options of `vsodpipe flow` that reproduce the flow of `dataset`."""
+    settings = flow_hints.propose_arguments(dataset.name, root)
+    del settings["names"]
+    if "format" in settings:
+        settings["formats"] = tuple(settings.pop("format"))
+    return settings

@@ -1,0 +1,173 @@
+"""What `vsodpipe run` does: import, flow, manifest, pack, train, test, eval and report.
+
+    OUT/NETWORK/       an ordinary run folder, with its maps
+    OUT/objects/maps/  the maps of the network that comes with vsodpipe
+    OUT/baselines/     the maps of the baselines
+    OUT/scores/        the result of `vsodpipe eval` for each method
+    OUT/table.md, OUT/report.html, and OUT/papers.csv with the figures that they quote
+
+Each step is the job of its own command, which keeps what is done and continues what has begun. So
+this job has no state of its own.
+"""
+
+import os
+import traceback
+from collections.abc import Sequence
+from dataclasses import asdict
+from pathlib import Path
+
+from vsodpipe.datasets.importing import job as import_job
+from vsodpipe.errors import Interrupted, VsodpipeError
+from vsodpipe.flows import job as flow_job
+from vsodpipe.io.files import remove, write_bytes
+from vsodpipe.manifest.schema import Source
+from vsodpipe.predict import job as predict_job
+from vsodpipe.report import job as report_job
+from vsodpipe.run import baselines, manifests, papers, plan, table, training
+from vsodpipe.run.datasets import Splits, find_splits
+from vsodpipe.run.evaluation import Evaluation, evaluate_maps
+from vsodpipe.run.flow import choose_flow
+from vsodpipe.run.options import Network, RunOptions
+from vsodpipe.runtime import cluster, devices, own_code
+from vsodpipe.runtime.outcome import Outcome
+from vsodpipe.runtime.progress import Reporter
+
+
+def run(options: RunOptions, reporter: Reporter) -> Outcome:
+    """Compare networks on a dataset; the value has the plan, the rows of the table and the files.
+
+    A network that fails is listed under `failed`, and makes a fault of the outcome. Raises the
+    errors of `plan.make_plan` and of the steps that all networks share.
+    """
+    cluster.check(options.cluster)
+    devices.resolve(options.device)
+    if options.source is not None and not options.dry_run and Path(options.source).is_file():
+        _import_download(options, reporter)  # an archive can be planned only when it is unpacked
+    steps = plan.make_plan(options)
+    value = {"plan": [asdict(step) for step in steps]}
+    if options.dry_run:
+        return Outcome(value, shown=tuple(plan.format_plan(steps)))
+    for line in (*plan.format_plan(steps), ""):
+        reporter.say(line)
+
+    _import_download(options, reporter)
+    for job in choose_flow(options, find_splits(options, options.root), options.root).jobs:
+        flow_job.run(job, reporter)
+    splits = find_splits(options, options.root)  # now with their flow
+    networks = training.choose_networks(options, splits)
+    source = manifests.find_manifest(options, splits, networks)
+    source = source or manifests.write_manifest(options, splits, reporter)
+
+    evaluations: list[Evaluation] = []
+    rows: list[table.Row] = []
+    failed: dict[str, str] = {}
+    for network in networks:
+        try:
+            results = _run_network(network, source, splits, options, reporter)
+            rows += [table.describe_network(network, result) for result in results]
+            evaluations += results
+        except Interrupted:
+            raise Interrupted("interrupted. Run the same command again to continue.") from None
+        except Exception as error:  # also of the user's own code; the other networks go on
+            failed[network.name] = _describe_failure(error)
+            reporter.warn(f"{network.name} failed: {failed[network.name]}")
+    results = _run_baselines(source, splits, options, reporter)
+    rows += map(table.describe_baseline, results)
+    evaluations += results
+
+    markdown = options.folder / "table.md"
+    write_bytes(markdown, table.format_markdown(rows).encode())
+    report = _write_report(evaluations, rows, source, options, reporter)
+    files = {"manifest": str(source.file), "table": str(markdown), "report": str(report)}
+    return Outcome(
+        {**value, **files, "rows": [asdict(row) for row in rows], "failed": failed},
+        (f"table: {markdown}", f"report: {report}"),
+        shown=tuple(table.format_terminal(rows)),
+        fault=" ".join(f"{name} failed: {reason}" for name, reason in failed.items()),
+    )
+
+
+def _import_download(options: RunOptions, reporter: Reporter) -> None:
+    if options.source is not None:
+        job = import_job.ImportOptions(
+            name=options.name, source=[options.source], data=options.data
+        )
+        for line in import_job.run(job, reporter).lines:
+            reporter.say(line)
+
+
+def _run_network(
+    network: Network, source: Source, splits: Splits, options: RunOptions, reporter: Reporter
+) -> list[Evaluation]:
+    """Train, test and evaluate one network."""
+    if network.run is not None:
+        training.check_run(network, source)
+        is_trained = training.is_trained(network)
+        if not is_trained:
+            training.pack_stores(network, source, options, reporter)
+        training.train(network, source, options, Reporter(quiet=True) if is_trained else reporter)
+    test = predict_job.TestOptions(
+        training.locate_weights(network),
+        source,
+        dataset=splits.test_names,
+        out=network.maps,
+        device=options.device,
+        force=options.force,
+    )
+    predict_job.test(test, reporter)
+    places = [network.maps / name for name in splits.test_names]
+    return evaluate_maps(network.name, places, source, options, reporter)
+
+
+def _describe_failure(error: Exception) -> str:
+    """Return the cause of a network's failure in one line."""
+    if isinstance(error, VsodpipeError):
+        return " ".join(str(error).split())
+    if os.environ.get("VSODPIPE_DEBUG"):
+        traceback.print_exception(error)
+    reason = f"{type(error).__name__}: {error} (VSODPIPE_DEBUG=1 shows the traceback)."
+    place = own_code.line_of(error)
+    return " ".join((f"{place}: {reason}" if place else reason).split())
+
+
+def _run_baselines(
+    source: Source, splits: Splits, options: RunOptions, reporter: Reporter
+) -> list[Evaluation]:
+    """Write and evaluate the maps of the baselines."""
+    silent = Reporter(quiet=True)
+    silent.console.quiet = True  # it would warn that these maps, poor on purpose, look wrong
+    evaluations = []
+    for baseline in baselines.choose_baselines(has_flow=splits.tests_videos):
+        maps = baseline.locate_maps(options.folder)
+        for name in splits.test_names:
+            baselines.write_maps(baseline, source, source.split(name), maps, reporter)
+        reporter.say(f"eval {baseline.name}")
+        places = [maps / name for name in splits.test_names]
+        evaluations += evaluate_maps(baseline.name, places, source, options, silent)
+    return evaluations
+
+
+def _write_report(
+    evaluations: Sequence[Evaluation],
+    rows: Sequence[table.Row],
+    source: Source,
+    options: RunOptions,
+    reporter: Reporter,
+) -> Path:
+    """Write the HTML report, and return its file."""
+    quotes = [row.paper for row in rows if row.paper is not None]
+    quoted = options.folder / "papers.csv"
+    if quotes:
+        write_bytes(quoted, papers.format_csv(quotes).encode())
+    else:
+        remove(quoted)
+    job = report_job.ReportOptions(
+        places=[evaluation.folder.path for evaluation in evaluations],
+        manifests=[str(source.file)],
+        out=options.folder / "report.html",
+        quoted=quoted if quotes else None,
+        names={e.folder.path.resolve(): e.method for e in evaluations},
+        scores={e.folder.path.resolve(): e.scores for e in evaluations},
+    )
+    report_job.run(job, reporter)
+    return job.out

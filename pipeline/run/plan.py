@@ -1,0 +1,209 @@
+"""The plan of a comparison: its steps, which of them are done, and how long the others take.
+
+Planning changes nothing in the data root or the output folder. It raises for results that are there
+but do not fit, so that such a conflict ends the command before hours of work.
+"""
+
+import tempfile
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Literal
+
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.folders import MAPS_RECORD
+from vsodpipe.datasets.importing import job as import_job
+from vsodpipe.errors import DataError, UsageError, counted
+from vsodpipe.flows import job as flow_job
+from vsodpipe.io import derived
+from vsodpipe.io.fingerprints import digests
+from vsodpipe.manifest.build import group_in
+from vsodpipe.manifest.schema import Source, read_manifest
+from vsodpipe.run import baselines, evaluation, manifests, training
+from vsodpipe.run.datasets import Splits, find_splits, has_videos
+from vsodpipe.run.flow import choose_flow
+from vsodpipe.run.options import Network, RunOptions
+from vsodpipe.runtime.progress import Reporter, duration
+
+State = Literal["done", "begun", "to do"]
+
+
+@dataclass(frozen=True)
+class Step:
+    """One line of the plan."""
+
+    name: str
+    state: State
+    detail: str = ""
+    seconds: float | None = None
+    """Estimate of the time that is left, from a measurement; None if there is none."""
+
+
+def make_plan(options: RunOptions) -> list[Step]:
+    """Return the steps of a comparison.
+
+    Raises UsageError and DataError for wrong options, missing data, and results that do not fit.
+    """
+    try:
+        splits = find_splits(options, options.root)
+    except (UsageError, DataError):
+        if options.source is None:
+            raise
+        return _plan_with_import(options, options.source)
+    detail = ", ".join(dataset.name for dataset in splits.datasets)
+    return [Step("import", "done", detail), *_plan_after_import(options, splits, options.root)]
+
+
+def _plan_with_import(options: RunOptions, download: str) -> list[Step]:
+    """Return the plan for data that is not imported yet, from a trial import that is removed."""
+    if Path(download).is_file():  # a trial would unpack all of it
+        later = "flow, manifest, train, test, eval, report"
+        return [Step("import", "to do", download), Step(later, "to do", "planned after the import")]
+    with tempfile.TemporaryDirectory(prefix="vsodpipe-plan-") as folder:
+        root = Path(folder)
+        _link_other_datasets(options, root)
+        job = import_job.ImportOptions(name=options.name, source=[download], data=root)
+        import_job.run(job, Reporter(quiet=True))
+        try:
+            splits = find_splits(options, root)
+        except (UsageError, DataError) as error:
+            raise type(error)(str(error).replace(folder, str(options.root))) from None
+        detail = f"{', '.join(dataset.name for dataset in splits.own)} from {download}"
+        return [Step("import", "to do", detail), *_plan_after_import(options, splits, root)]
+
+
+def _link_other_datasets(options: RunOptions, root: Path) -> None:
+    """Link all of the data root into `root`, except the datasets that the import writes."""
+    cards = catalogue.cards(options.root)
+    for path in options.root.iterdir() if options.root.is_dir() else ():
+        if group_in(cards, path.name)[0] != options.name.lower():
+            (root / path.name).symlink_to(path.resolve())
+
+
+def _plan_after_import(options: RunOptions, splits: Splits, root: Path) -> list[Step]:
+    networks = training.choose_networks(options, splits)
+    steps = list(_plan_flow(options, splits, root))
+    source = None
+    if root == options.root and all(step.state == "done" for step in steps):
+        source = manifests.find_manifest(options, splits, networks)
+    for network in networks:
+        if source is not None:
+            training.check_run(network, source)
+        else:
+            _check_datasets_of_run(network, splits)
+    if source is not None:
+        steps.append(Step("manifest", "done", str(source.file)))
+    else:
+        manifests.check_replaceable(options, splits)
+        steps.append(Step("manifest", "to do", str(manifests.name_manifest(options, splits))))
+    tests = {network.name: _plan_test(network, splits) for network in networks}
+    for network in networks:
+        if network.run is not None:
+            steps.append(_plan_training(network))
+        steps.append(tests[network.name])
+    maps = {network.name: network.maps for network in networks}
+    for baseline in baselines.choose_baselines(has_flow=splits.tests_videos):
+        maps[baseline.name] = baseline.locate_maps(options.folder)
+    pending = [
+        method
+        for method, folder in maps.items()
+        if (method in tests and tests[method].state != "done")
+        or not _is_evaluated(method, folder, splits, source, options)
+    ]
+    steps.append(Step("eval", "to do" if pending else "done", ", ".join(pending or maps)))
+    return [*steps, Step("report", "to do", str(options.folder / "report.html"))]
+
+
+def _plan_flow(options: RunOptions, splits: Splits, root: Path) -> Iterator[Step]:
+    choice = choose_flow(options, splits, root)
+    jobs = {job.names[0]: job for job in choice.jobs}
+    reason = choice.reason
+    for dataset in filter(has_videos, splits.datasets):
+        name = f"flow {dataset.name}"
+        if dataset.name not in jobs:
+            yield Step(name, "done", "the flow that is there")
+            continue
+        job = replace(jobs[dataset.name], dry_run=True, cluster=None)
+        estimate = flow_job.run(job, Reporter(quiet=True)).value
+        if not estimate["computed"]:
+            yield Step(name, "done", job.engine)
+            continue
+        parts = (counted(estimate["computed"], "frame"), job.engine, reason)
+        state: State = "begun" if estimate["kept"] else "to do"
+        yield Step(name, state, ", ".join(filter(None, parts)), estimate["seconds"])
+        reason = ""  # once is enough
+
+
+def _check_datasets_of_run(network: Network, splits: Splits) -> None:
+    """Raise UsageError if it is clear without the new manifest that a run will not fit it."""
+    if (origin := training.read_origin(network)) is None:
+        return
+    with suppress(DataError):  # its manifest is gone; the new one may be the same
+        names = set(read_manifest(origin.manifest).names())
+        if names != {dataset.name for dataset in splits.datasets}:
+            raise training.explain_other_data(network)
+
+
+def _plan_training(network: Network) -> Step:
+    name = f"train {network.name}"
+    seconds = training.sum_training_seconds(network)
+    detail = f"task {network.task}"
+    if network.stages:
+        noun = "stage" if len(network.stages) == 1 else "stages"
+        detail = f"{noun} {', '.join(stage.name for stage in network.stages)}"
+    if training.is_trained(network):
+        return Step(name, "done", f"{detail}, took {duration(seconds or 0)}")
+    if any(stage.data.features for stage in network.stages):
+        detail += ", from stores with cached features"
+    elif any(stage.data.source == "store" for stage in network.stages):
+        detail += ", from stores"
+    if seconds is not None:
+        return Step(name, "begun", f"{detail}, {duration(seconds)} so far")
+    return Step(name, "to do", detail)
+
+
+def _plan_test(network: Network, splits: Splits) -> Step:
+    name = f"test {network.name}"
+    digest = digests([training.locate_weights(network)])[0] if training.is_trained(network) else ""
+    total = missing = 0
+    for dataset in splits.test:
+        for video in dataset.videos:
+            record = derived.read(network.maps / dataset.name / video.name / MAPS_RECORD)
+            total += len(video.frames)
+            if record is None or record.made.get("checkpoint_digest") != digest:
+                missing += len(video.frames)
+    if not missing:
+        return Step(name, "done", str(network.maps))
+    detail = f"{counted(missing, 'frame')} of {', '.join(splits.test_names)}"
+    if network.run is None and network.model == training.REFERENCE:
+        detail += "; --no-objects leaves it out"
+    return Step(name, "begun" if missing < total else "to do", detail)
+
+
+def _is_evaluated(
+    method: str, maps: Path, splits: Splits, source: Source | None, options: RunOptions
+) -> bool:
+    places = [maps / name for name in splits.test_names]
+    if source is None or not all(place.is_dir() for place in places):
+        return False
+    with suppress(DataError):  # outdated maps, which are made again
+        return bool(evaluation.load_evaluations(method, places, source, options, Reporter(True)))
+    return False
+
+
+def format_plan(steps: Sequence[Step]) -> list[str]:
+    """Return the plan as aligned lines of text."""
+    rows = [("step", "state", "time", "")]
+    rows += [(step.name, step.state, _format_time(step), step.detail) for step in steps]
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    lines = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
+    if any(step.state != "done" and step.seconds is None for step in steps):
+        lines.append("?: not known yet. The step shows its remaining time soon after it starts.")
+    return lines
+
+
+def _format_time(step: Step) -> str:
+    if step.state == "done":
+        return ""
+    return "?" if step.seconds is None else f"about {duration(max(step.seconds, 1))}"

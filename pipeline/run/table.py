@@ -1,0 +1,174 @@
+"""The table of a comparison: one row for each method, for the terminal and as Markdown."""
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from rich.markup import escape
+from rich.table import Table
+
+from vsodpipe.errors import counted
+from vsodpipe.models import checkpoint, frozen
+from vsodpipe.report.scores import read_cost
+from vsodpipe.run import papers, training
+from vsodpipe.run.evaluation import Evaluation
+from vsodpipe.run.options import Network
+from vsodpipe.runtime.progress import duration
+from vsodpipe.runtime.tables import make_table
+from vsodpipe.score import tables
+from vsodpipe.score.protocols import METRICS
+
+TEXT_COLUMNS = ("network", "backbone")
+METRIC_COLUMNS = ("j_mean", "f_mean", "s_measure", "adaptive_f", "mae")
+COST_COLUMNS = ("trained", "frozen", "training", "frames/s", "paper (quoted)")
+NUMBER_COLUMNS = (*(METRICS[key].heading for key in METRIC_COLUMNS), *COST_COLUMNS)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Row:
+    """The result of one method on one dataset. None stands for unknown, or not applicable."""
+
+    method: str
+    dataset: str
+    protocol: str
+    scores: dict[str, Any]
+    """The totals of all metrics, with the number of frames."""
+    notes: tuple[str, ...] = ()
+    """Remarks on the scores, such as an unfinished training."""
+    maps: str
+    backbone: str | None = None
+    trained_parameters: int | None = None
+    frozen_parameters: int | None = None
+    training_seconds: float | None = None
+    frames_per_second: float | None = None
+    device: str | None = None
+    """Where `frames_per_second` was measured."""
+    paper: papers.Quote | None = None
+
+
+def describe_baseline(evaluation: Evaluation) -> Row:
+    """Return the row of a method that has only scores."""
+    scores = dict(evaluation.scores["total"])
+    protocol = evaluation.scores["protocol"]["name"]
+    if protocol == "a2s":  # whose "mean F" is the F at the adaptive threshold
+        scores.setdefault("adaptive_f", scores["mean_f"])
+    return Row(
+        method=evaluation.method,
+        dataset=evaluation.folder.split.dataset,
+        protocol=protocol,
+        scores=scores,
+        notes=tuple(tables.notes(evaluation.scores)),
+        maps=str(evaluation.folder.root),
+    )
+
+
+def describe_network(network: Network, evaluation: Evaluation) -> Row:
+    """Return the row of a network, from its checkpoint and what its run and maps have recorded."""
+    weights = checkpoint.read(training.locate_weights(network), None)
+    module = checkpoint.build(weights)
+    frozen.freeze_encoder(module)
+    trained = sum(weight.numel() for weight in module.parameters() if weight.requires_grad)
+    cost = read_cost(evaluation.folder)
+    return replace(
+        describe_baseline(evaluation),
+        backbone=_name_backbone(module, weights.stage.network),
+        trained_parameters=trained,
+        frozen_parameters=cost["parameters"] - trained if "parameters" in cost else None,
+        training_seconds=training.sum_training_seconds(network),
+        frames_per_second=cost.get("fps"),
+        device=cost.get("device"),
+        paper=papers.find_quote(network, evaluation.folder.split.dataset),
+    )
+
+
+def _name_backbone(module: object, options: object) -> str | None:
+    has_dinov2 = getattr(options, "encoder", None) == "dinov2"  # then `backbone` is not used
+    names = (
+        getattr(module, "backbone_name", None),
+        "DINOv2-small" if has_dinov2 else getattr(options, "backbone", None),
+    )
+    return next((name for name in names if isinstance(name, str)), None)
+
+
+def format_terminal(rows: Sequence[Row]) -> list[Table | str]:
+    """Return a table for each dataset, each followed by its footnotes."""
+    parts: list[Table | str] = []
+    for group in _group_by_dataset(rows):
+        table = make_table(_format_title(group), TEXT_COLUMNS, NUMBER_COLUMNS)
+        for row in group:
+            table.add_row(*map(escape, _format_cells(row)))
+        parts += [table, *_list_footnotes(group)]
+    return parts
+
+
+def format_markdown(rows: Sequence[Row]) -> str:
+    """Return the tables of `format_terminal` as Markdown."""
+    lines = []
+    for group in _group_by_dataset(rows):
+        lines += [f"**{_escape_markdown(_format_title(group))}**", ""]
+        lines.append(_join_cells([*TEXT_COLUMNS, *NUMBER_COLUMNS]))
+        lines.append("|" + " --- |" * len(TEXT_COLUMNS) + " ---: |" * len(NUMBER_COLUMNS))
+        lines += [_join_cells(_format_cells(row)) for row in group]
+        lines += ["", *(f"- {_escape_markdown(note)}" for note in _list_footnotes(group)), ""]
+    return "\n".join(lines)
+
+
+def _group_by_dataset(rows: Sequence[Row]) -> list[list[Row]]:
+    datasets = dict.fromkeys(row.dataset for row in rows)
+    return [[row for row in rows if row.dataset == dataset] for dataset in datasets]
+
+
+def _format_title(rows: Sequence[Row]) -> str:
+    first = rows[0]
+    frames = counted(first.scores["frames"], "frame")
+    return f"{tables.printable(first.dataset)}, {frames}, protocol {first.protocol}"
+
+
+def _format_cells(row: Row) -> list[str]:
+    paper = "-"
+    if row.paper is not None:
+        key, value = next(iter(row.paper.scores.items()))
+        paper = f"{METRICS[key].heading} {tables.number(value)}"
+    return [
+        tables.printable(row.method),
+        tables.printable(row.backbone or "-"),
+        *(tables.number(row.scores.get(key)) for key in METRIC_COLUMNS),
+        _format_count(row.trained_parameters),
+        _format_count(row.frozen_parameters),
+        "-" if row.training_seconds is None else duration(row.training_seconds),
+        "-" if row.frames_per_second is None else f"{row.frames_per_second:.1f}",
+        paper,
+    ]
+
+
+def _format_count(count: int | None) -> str:
+    """Return a number of parameters, such as 640, 85 k or 22.1 M."""
+    if count is None:
+        return "-"
+    if count >= 10**6:
+        return f"{count / 10**6:.1f} M"
+    return f"{count / 10**3:.0f} k" if count >= 10**4 else str(count)
+
+
+def _list_footnotes(rows: Sequence[Row]) -> list[str]:
+    notes = []
+    if devices := list(dict.fromkeys(row.device for row in rows if row.device)):
+        notes.append(
+            "trained, frozen: parameters. training: all steps, without packing, caching features "
+            f"and validation. frames/s: the network alone, on {' or '.join(devices)}."
+        )
+    for row in rows:
+        if row.notes:
+            notes.append(f"{row.method}: {'; '.join(row.notes)}.")
+        if row.paper is not None:
+            notes.append(f"{row.method}: quoted from {row.paper.source}.")
+    return notes
+
+
+def _join_cells(cells: Sequence[str]) -> str:
+    return f"| {' | '.join(map(_escape_markdown, cells))} |"
+
+
+def _escape_markdown(text: str) -> str:
+    return re.sub(r"([\\`*\[\]<>&|~$]|\b_|_\b)", r"\\\1", text)

@@ -1,0 +1,197 @@
+"""Choose the networks of a comparison, read the state of their run folders, and train them."""
+
+import json
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from vsodpipe import models
+from vsodpipe.errors import DataError, UsageError, shell, unknown
+from vsodpipe.io.files import read_json
+from vsodpipe.manifest.schema import Source
+from vsodpipe.models import checkpoint, own_file
+from vsodpipe.models.choose import choose_stages, name_cpu_stages
+from vsodpipe.run.datasets import Splits
+from vsodpipe.run.options import Network, RunOptions
+from vsodpipe.runtime import devices, own_code
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.score import saved
+from vsodpipe.store.pack import for_stage
+from vsodpipe.store.pack import job as pack_job
+from vsodpipe.train import continuing, run_folder
+from vsodpipe.train import job as train_job
+from vsodpipe.train.job import A2S_V2
+
+DEFAULT_NETWORK = "dbsnet"
+REFERENCE = "objects"
+"""The network that comes with vsodpipe, and is tested beside the trained ones."""
+RESERVED = ("baselines", "scores")
+"""Folders beside those of the networks."""
+TASKS = ("c", "d", "o", "t")
+
+
+@dataclass(frozen=True)
+class Origin:
+    """The manifest that a run began with."""
+
+    manifest: Path
+    sha256: str
+
+
+def choose_networks(options: RunOptions, splits: Splits) -> list[Network]:
+    """Return the networks to train, then those that are only tested.
+
+    Raises UsageError for an unknown network, stage or recipe key, and for a name that comes twice.
+    """
+    if options.networks:
+        return list(options.networks)
+    words = list(dict.fromkeys(options.network)) or [DEFAULT_NETWORK]
+    if options.task is not None and A2S_V2 not in words:
+        raise UsageError(f"--task is only for {A2S_V2}. Add --network {A2S_V2}, or remove it.")
+    networks = [_choose_network(word, options, splits) for word in words]
+    if splits.tests_videos and not options.no_objects:
+        if REFERENCE in words:
+            raise UsageError(
+                f"--network {REFERENCE} needs the folder of the pretrained one. Add --no-objects."
+            )
+        maps = options.folder / REFERENCE / "maps"
+        networks.append(Network(name=REFERENCE, model=REFERENCE, maps=maps))
+    names = [*RESERVED, *(network.name for network in networks)]
+    if twice := [name for name in names if names.count(name) > 1]:
+        raise UsageError(f"{options.folder / twice[0]} is needed twice. Rename your network.")
+    return networks
+
+
+def _choose_network(word: str, options: RunOptions, splits: Splits) -> Network:
+    if word == A2S_V2:
+        task = options.task or ("o" if splits.tests_videos else "c")
+        if task not in TASKS:
+            raise unknown("task", task, TASKS)
+        run = options.folder / word
+        maps = run / f"stage2-{task}" / "maps"
+        return Network(name=word, model=word, run=run, maps=maps, task=task)
+    if own_code.parse(word) is None and word not in models.names():
+        raise unknown("network", word, (*models.names(), A2S_V2))
+    name = own_file.find_one(word)
+    run = options.folder / name
+    names = options.stage or _choose_stage_names(name, run, options.device)
+    stages = choose_stages(name, names, options.assignments, options.backbone_weights)
+    return Network(name=name, model=word, run=run, maps=run / "maps", stages=stages)
+
+
+def _choose_stage_names(model: str, run: Path, device: str) -> tuple[str, ...]:
+    """Return the stages for `device`. A run that has begun keeps its choice on another one."""
+    on_cpu = name_cpu_stages(model)
+    published = tuple(models.load(model).CHAIN)
+    begun = tuple(_read_metadata(run).get("stages", ()))
+    if begun and begun in (on_cpu, published):
+        return begun
+    return on_cpu if on_cpu and devices.resolve(device) == "cpu" else published
+
+
+def list_runs(network: Network) -> list[Path]:
+    """Return the run folders in which `network` is trained, in order."""
+    if network.run is None or network.final_run is None:
+        return []
+    return [network.run / "stage1", network.final_run] if network.task else [network.run]
+
+
+def _read_metadata(run: Path) -> dict[str, Any]:
+    """Return the run.json of a run folder; empty if the run has not begun."""
+    file = run / "run.json"
+    metadata = read_json(file) if file.is_file() else {}
+    if not isinstance(metadata, dict):
+        raise DataError(f"{file}: expected an object. Restore the file, or delete {run}.")
+    return metadata
+
+
+def read_origin(network: Network) -> Origin | None:
+    """Return the manifest that the training of `network` began with; None if it has not begun."""
+    for run in list_runs(network)[:1]:
+        if metadata := _read_metadata(run):
+            file = saved.located(str(metadata.get("manifest")), run / "run.json")
+            return Origin(file, str(metadata.get("manifest_sha256")))
+    return None
+
+
+def is_trained(network: Network) -> bool:
+    """Return whether the weights of `network` are final."""
+    if network.final_run is None:
+        return True
+    stages = _read_metadata(network.final_run).get("stages", ())
+    return bool(stages) and (network.final_run / "checkpoints" / f"{stages[-1]}.pt").is_file()
+
+
+def locate_weights(network: Network) -> Path:
+    """Return the checkpoint of `network` that is tested."""
+    return checkpoint.locate(network.final_run or checkpoint.SHIPPED / f"{network.model}.pt")
+
+
+def sum_training_seconds(network: Network) -> float | None:
+    """Return the time of all training steps so far, from the event logs; None without any."""
+    seconds = []
+    for file in (run / "events.jsonl" for run in list_runs(network)):
+        text = file.read_text(encoding="utf-8", errors="replace") if file.is_file() else ""
+        for line in text.splitlines():
+            with suppress(ValueError, KeyError, TypeError):  # a validation, or a row cut by a kill
+                seconds.append(float(json.loads(line)["seconds"]))
+    return sum(seconds) if seconds else None
+
+
+def check_run(network: Network, source: Source) -> None:
+    """Raise UsageError if the run folder of `network` has a run of other data or settings."""
+    origin = read_origin(network)
+    if origin is None or network.run is None:
+        return
+    if origin.sha256 != source.sha256():
+        raise explain_other_data(network)
+    if network.stages:
+        stages = run_folder.resumed(network.run, own_file.find_one(network.model), source)
+        if difference := continuing.compare_recipes(stages, network.stages):
+            raise _explain_misfit(network, f"has other settings ({difference})")
+
+
+def explain_other_data(network: Network) -> UsageError:
+    """Return the error for a run that began with other datasets, frames or flow."""
+    return _explain_misfit(network, "was trained on other datasets, frames or flow")
+
+
+def _explain_misfit(network: Network, problem: str) -> UsageError:
+    return UsageError(
+        f"{network.run} {problem}. Repeat the options that it began with, choose another folder "
+        f"with --out, or train again after: {shell('rm', '-r', network.run)}"
+    )
+
+
+def pack_stores(network: Network, source: Source, options: RunOptions, reporter: Reporter) -> None:
+    """Pack the stores that stages with `data.source = "store"` stream from.
+
+    Training packs those with cached features itself, as it has the encoder.
+    """
+    for stage in network.stages:
+        if stage.data.source != "store" or stage.data.features:
+            continue
+        splits = [s for s in source.manifest.datasets if s.dataset in stage.data.datasets]
+        for split in splits or for_stage.select_training_splits(source.manifest.datasets):
+            if for_stage.find_store(source, split, stage.data) is None:
+                how = for_stage.choose_options(stage.data)
+                target = for_stage.choose_target(source, split, stage.data, how)
+                pack_job.pack(split, source.root, target, how, reporter, where=options.cluster)
+
+
+def train(network: Network, source: Source, options: RunOptions, reporter: Reporter) -> None:
+    """Train `network`, or continue its run. A finished run is checked and kept."""
+    job = train_job.TrainOptions(
+        model=network.model,
+        manifest=source,
+        recipe=network.stages,
+        stage=options.stage if network.task else (),
+        assignments=options.assignments if network.task else (),
+        backbone_weights=options.backbone_weights if network.task else None,
+        task=network.task,
+        run=network.run,
+        device=options.device,
+        cluster=options.cluster,
+    )
+    train_job.run(job, reporter)
