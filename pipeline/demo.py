@@ -1,4 +1,4 @@
-"""All steps on synthetic clips: flow, manifest, store, training, evaluation.
+"""`vsodpipe run` on synthetic clips: flow, manifest, store, training, evaluation, report.
 
 A fish, a car, a kite, an elephant and a boat move through landscapes. Their exact masks and flow
 are known, so the flow engine and the trained network can both be evaluated, offline, in a minute.
@@ -14,103 +14,95 @@ import numpy as np
 from vsodpipe import flows, models
 from vsodpipe.datasets import catalogue, masks
 from vsodpipe.errors import DataError
-from vsodpipe.flows import job as flow_job
 from vsodpipe.io import contact_sheet, video_writer
 from vsodpipe.io import images as io_images
 from vsodpipe.io.files import is_free, remove, write_bytes
-from vsodpipe.manifest.build import build_manifests, write_manifest
+from vsodpipe.manifest.build import write_manifest
 from vsodpipe.manifest.schema import Source, read_manifest
 from vsodpipe.models.recipe import Stage
 from vsodpipe.predict import default
-from vsodpipe.predict import job as predict_job
+from vsodpipe.run import job as run_job
+from vsodpipe.run.options import Network, RunOptions
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.score import evaluate, match_maps, tables
 from vsodpipe.score.metrics import flow_error
-from vsodpipe.score.protocols import METRICS
-from vsodpipe.store.pack import job as pack_job
 from vsodpipe.synthetic import SCENES, MadeClip, make_clip
-from vsodpipe.train import job as train_job
 
-FRAMES, SIZE = 16, (180, 320)
+FRAMES = 16
+SIZE = (180, 320)
 VIDEOS = {"DEMO_train": 10, "DEMO_test": 5}
 EMBEDDED = ("objects", "motion")
-"""The networks that come with vsodpipe; they are shown first."""
-MODEL, STAGE = "dbsnet", "debug"
+"""The pretrained networks that come with vsodpipe; those that need no download are shown first."""
+MODEL = "dbsnet"
+STAGE = "debug"
+ENGINE = "dis"
 MARK = "vsodpipe-demo.txt"
-WRITTEN = ("datasets", "manifests", "run", "baselines", "demo.png", "video.mp4")
-COLUMNS = [METRICS[key] for key in ("jf", "j_mean", "f_mean", "s_measure", "max_f", "mae")]
-"""Columns of the table of scores."""
+WRITTEN = (
+    *("datasets", "manifests", "run", "baselines", "scores"),
+    *("table.md", "report.html", "demo.png", "video.mp4"),
+)
+"""What a new demo replaces, besides the maps of `EMBEDDED`."""
 
 
 def run(out: Path, reporter: Reporter) -> Outcome:
     """Run the demo in folder `out`. Raises DataError if the folder holds anything else.
 
-    The value has the scores of each method, the mean distance in pixels of the engine's flow from
-    the exact one, and the mean length of the latter: the error of an engine that sees no motion.
+    The value has the scores of each method, the mean end-point error of the engine's flow in
+    pixels, and the mean length of the exact flow: the error of an engine that sees no motion.
     """
     started = time.monotonic()
-    _prepare(out)
+    _prepare_folder(out)
     root = out / "datasets"
-    exact = {name: _make(root / name, count) for name, count in VIDEOS.items()}
-    reporter.say(f"made {sum(VIDEOS.values())} clips of {FRAMES} frames in {root}")
-    with closing(video_writer.VideoWriter(out / "video.mp4", SIZE, rate=12)) as writer:
-        for frame in exact["DEMO_test"]["fish"].img:
-            writer.write(frame)
-        writer.finish()
-    flow_job.run(flow_job.JobOptions(names=list(VIDEOS), engine="dis", data=root), reporter)
-    manifest = build_manifests([], root, out / "manifests", reporter)["demo"]
-    # rows start inside the folder, so that it can be renamed
-    source = read_manifest(write_manifest(manifest, out / "manifests", Path(root.name))[0])
-    stage = _stage()
-    size = "x".join(map(str, stage.data.size))
-    pack_job.run(pack_job.JobOptions("DEMO_train", size=size, data=root), reporter)
-    training = train_job.TrainOptions(
-        model=MODEL, manifest=source, recipe=(stage,), run=out / "run", device="cpu"
+    clips = {name: _write_clips(root / name, count) for name, count in VIDEOS.items()}
+    reporter.say(f"rendered {sum(VIDEOS.values())} clips of {FRAMES} frames in {root}")
+    _write_video(out / "video.mp4", clips["DEMO_test"]["fish"])
+
+    networks = _choose_networks(out)
+    options = RunOptions(
+        name="demo",
+        networks=networks,
+        engine=ENGINE,
+        out=out,
+        manifests=out / "manifests",
+        data=root,
+        device="cpu",
+        workers=1,  # more take longer to start than to evaluate these few frames
     )
-    train_job.run(training, reporter)
-    embedded = {name: out / name for name in EMBEDDED if default.is_at_hand(name)}
-    networks = {**embedded, f"{MODEL} ({STAGE})": out / "run" / "maps"}
-    checkpoints = [*map(Path, embedded), out / "run"]
-    for checkpoint, maps in zip(checkpoints, networks.values(), strict=True):
-        test = predict_job.TestOptions(checkpoint, source, out=maps, device="cpu")
-        predict_job.test(test, reporter)
-    engine = flows.create("dis")
-    methods = {**networks, **_baselines(out / "baselines", source, engine)}
-    folders = [
-        replace(folder, method=method)
-        for method, path in methods.items()
-        for folder in match_maps.find([path], [source])
-    ]
-    silent = Reporter(quiet=True)
-    silent.console.quiet = True  # it would warn that the baselines, poor on purpose, score badly
-    scored = evaluate.evaluate(folders, evaluate.EvalOptions(), silent)["methods"]
-    scores = {method: row["datasets"]["DEMO_test"]["total"] for method, row in scored.items()}
-    picture = out / "demo.png"
-    _sheet(picture, source, networks)
-    error, motion = _flow_error(root / "DEMO_test", exact["DEMO_test"], engine)
+    comparison = run_job.run(options, reporter)
+    if comparison.fault:
+        raise DataError(comparison.fault)
+
+    source = read_manifest(Path(comparison.value["manifest"]))
+    # txt rows that start inside the folder, so that it can be renamed
+    write_manifest(source.manifest, options.manifests, Path(root.name))
+    _write_sheet(out / "demo.png", source, {network.name: network.maps for network in networks})
+    error, motion = _measure_flow_error(
+        root / "DEMO_test", clips["DEMO_test"], flows.create(ENGINE)
+    )
     written = {
         "frames, masks, flow": root,
         "manifests": source.file,
         "store": root / "DEMO_train.zarr",
-        **{f"maps of {name}": maps for name, maps in embedded.items()},
+        **{f"maps of {network.name}": network.maps for network in networks if not network.run},
         "run, weights, maps": out / "run",
-        "picture": picture,
+        "table": comparison.value["table"],
+        "report": comparison.value["report"],
+        "picture": out / "demo.png",
         "video": out / "video.mp4",
     }
-    title = "DEMO_test (synthetic clips)"
-    table = tables.table(title, [*scores.items()], COLUMNS, "method", best=True)
-    flow = f"Flow (dis): end-point error {error:.2f} px; the true flow is {motion:.2f} px long."
-    value = {"scores": scores, "end_point_error": error, "motion": motion, "written": written}
+    scores = {row["method"]: row["scores"] for row in comparison.value["rows"]}
+    flow = (
+        f"Flow ({ENGINE}): end-point error {error:.2f} px; the true flow is {motion:.2f} px long."
+    )
     return Outcome(
-        value,
+        {"scores": scores, "end_point_error": error, "motion": motion, "written": written},
         (f"Done in {time.monotonic() - started:.0f} s.",),
-        "vsodpipe import --help",
-        shown=(table, flow, *(f"  {what}: {path}" for what, path in written.items())),
+        "vsodpipe run --help",
+        shown=(*comparison.shown, flow, *(f"  {what}: {path}" for what, path in written.items())),
     )
 
 
-def _prepare(out: Path) -> None:
+def _prepare_folder(out: Path) -> None:
     if out.exists() and not (out / MARK).is_file():
         if not out.is_dir() or not is_free(out):
             raise DataError(f"{out}: already exists and is not a demo folder. Use --out FOLDER.")
@@ -119,13 +111,26 @@ def _prepare(out: Path) -> None:
     write_bytes(out / MARK, b"Written by vsodpipe demo, which replaces what it wrote here.\n")
 
 
+def _choose_networks(out: Path) -> list[Network]:
+    """Return the pretrained networks that work offline, and a small DBSNet to train."""
+    names = [name for name in EMBEDDED if default.is_at_hand(name)]
+    trained = Network(
+        name=f"{MODEL} ({STAGE})",
+        model=MODEL,
+        run=out / "run",
+        maps=out / "run" / "maps",
+        stages=(_stage(),),
+    )
+    return [*(Network(name=name, model=name, maps=out / name) for name in names), trained]
+
+
 def _stage() -> Stage:
     stage = models.stages(MODEL)[STAGE]
     data = replace(stage.data, datasets=("DEMO_train",), source="store")
     return replace(stage, data=data, epochs=2, steps_per_epoch=60)
 
 
-def _make(folder: Path, count: int) -> dict[str, MadeClip]:
+def _write_clips(folder: Path, count: int) -> dict[str, MadeClip]:
     """Write `count` clips as frames and masks; return them by name, with their exact flow."""
     first_seed = sum(map(ord, folder.name))  # train and test clips differ
     clips = {}
@@ -141,7 +146,14 @@ def _make(folder: Path, count: int) -> dict[str, MadeClip]:
     return clips
 
 
-def _flow_error(
+def _write_video(path: Path, clip: MadeClip) -> None:
+    with closing(video_writer.VideoWriter(path, SIZE, rate=12)) as writer:
+        for frame in clip.img:
+            writer.write(frame)
+        writer.finish()
+
+
+def _measure_flow_error(
     folder: Path, clips: dict[str, MadeClip], engine: flows.Engine
 ) -> tuple[float, float]:
     """Return the engine's mean end-point error in pixels, and the mean length of the exact flow."""
@@ -155,31 +167,7 @@ def _flow_error(
     return float(np.mean(errors)), float(np.mean(lengths))
 
 
-def _baselines(out: Path, source: Source, engine: flows.Engine) -> dict[str, Path]:
-    """Write the maps of three trivial methods; return their folders by name."""
-    y, x = np.mgrid[: SIZE[0], : SIZE[1]]
-    distance = np.hypot((y + 0.5) / SIZE[0] - 0.5, (x + 0.5) / SIZE[1] - 0.5)
-    blob = np.exp(-((distance / 0.25) ** 2))
-    split, methods = source.split("DEMO_test"), {}
-    for video in split.videos:
-        frames = [io_images.read_image(source.path(frame.img)) for frame in video.frames]
-        motion = [np.hypot(flow[..., 0], flow[..., 1]) for flow in engine.clip(frames)]
-        motion = [length / max(float(length.max()), 1e-6) for length in motion]
-        drawn = {
-            "all foreground": [np.ones(SIZE)] * FRAMES,
-            "centre blob": [blob] * FRAMES,
-            "flow magnitude": [*motion, motion[-1]],  # the last frame has no flow of its own
-        }
-        for method, maps in drawn.items():
-            methods[method] = out / method
-            folder = methods[method] / split.dataset / video.name
-            for frame, saliency in zip(video.frames, maps, strict=True):
-                levels = np.rint(255 * saliency).astype(np.uint8)
-                write_bytes(folder / f"{frame.name}.png", io_images.encode_png(levels))
-    return methods
-
-
-def _sheet(path: Path, source: Source, networks: dict[str, Path]) -> None:
+def _write_sheet(path: Path, source: Source, networks: dict[str, Path]) -> None:
     """Draw a frame of each video with its mask, its flow and the maps of the networks."""
     split = source.split("DEMO_test")
     rows = []
