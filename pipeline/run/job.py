@@ -10,25 +10,23 @@ Each step is the job of its own command, which keeps what is done and continues 
 this job has no state of its own.
 """
 
-import os
-import traceback
 from collections.abc import Sequence
 from dataclasses import asdict
 from pathlib import Path
 
 from vsodpipe.datasets.importing import job as import_job
-from vsodpipe.errors import Interrupted, VsodpipeError
+from vsodpipe.errors import Interrupted
 from vsodpipe.flows import job as flow_job
 from vsodpipe.io.files import remove, write_bytes
 from vsodpipe.manifest.schema import Source
-from vsodpipe.predict import job as predict_job
 from vsodpipe.report import job as report_job
-from vsodpipe.run import baselines, manifests, papers, plan, table, training
+from vsodpipe.run import baselines, inference, manifests, papers, plan, table, training
 from vsodpipe.run.datasets import Splits, find_splits
 from vsodpipe.run.evaluation import Evaluation, evaluate_maps
+from vsodpipe.run.failures import describe_failure
 from vsodpipe.run.flow import choose_flow
 from vsodpipe.run.options import Network, RunOptions
-from vsodpipe.runtime import cluster, devices, own_code
+from vsodpipe.runtime import cluster, devices
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 
@@ -43,11 +41,11 @@ def run(options: RunOptions, reporter: Reporter) -> Outcome:
     devices.resolve(options.device)
     if options.source is not None and not options.dry_run and Path(options.source).is_file():
         _import_download(options, reporter)  # an archive can be planned only when it is unpacked
-    steps = plan.make_plan(options)
+    steps = plan.make_plan(options, reporter)
     value = {"plan": [asdict(step) for step in steps]}
     if options.dry_run:
-        return Outcome(value, shown=tuple(plan.format_plan(steps)))
-    for line in (*plan.format_plan(steps), ""):
+        return Outcome(value, shown=tuple(plan.format_plan(steps, is_timed=True)))
+    for line in (*plan.format_plan(steps, is_timed=False), ""):
         reporter.say(line)
 
     _import_download(options, reporter)
@@ -69,7 +67,7 @@ def run(options: RunOptions, reporter: Reporter) -> Outcome:
         except Interrupted:
             raise Interrupted("interrupted. Run the same command again to continue.") from None
         except Exception as error:  # also of the user's own code; the other networks go on
-            failed[network.name] = _describe_failure(error)
+            failed[network.name] = describe_failure(error)
             reporter.warn(f"{network.name} failed: {failed[network.name]}")
     results = _run_baselines(source, splits, options, reporter)
     rows += map(table.describe_baseline, results)
@@ -99,35 +97,20 @@ def _import_download(options: RunOptions, reporter: Reporter) -> None:
 def _run_network(
     network: Network, source: Source, splits: Splits, options: RunOptions, reporter: Reporter
 ) -> list[Evaluation]:
-    """Train, test and evaluate one network."""
+    """Train, test and evaluate one network. Steps that are done still check their results."""
+    checking = Reporter(quiet=True)
     if network.run is not None:
         training.check_run(network, source)
         is_trained = training.is_trained(network)
         if not is_trained:
             training.pack_stores(network, source, options, reporter)
-        training.train(network, source, options, Reporter(quiet=True) if is_trained else reporter)
-    test = predict_job.TestOptions(
-        training.locate_weights(network),
-        source,
-        dataset=splits.test_names,
-        out=network.maps,
-        device=options.device,
-        force=options.force,
+        training.train(network, source, options, checking if is_trained else reporter)
+    has_maps = not inference.count_missing_maps(network, splits.test)
+    inference.write_maps(
+        network, source, splits.test_names, options, checking if has_maps else reporter
     )
-    predict_job.test(test, reporter)
     places = [network.maps / name for name in splits.test_names]
     return evaluate_maps(network.name, places, source, options, reporter)
-
-
-def _describe_failure(error: Exception) -> str:
-    """Return the cause of a network's failure in one line."""
-    if isinstance(error, VsodpipeError):
-        return " ".join(str(error).split())
-    if os.environ.get("VSODPIPE_DEBUG"):
-        traceback.print_exception(error)
-    reason = f"{type(error).__name__}: {error} (VSODPIPE_DEBUG=1 shows the traceback)."
-    place = own_code.line_of(error)
-    return " ".join((f"{place}: {reason}" if place else reason).split())
 
 
 def _run_baselines(
@@ -136,12 +119,12 @@ def _run_baselines(
     """Write and evaluate the maps of the baselines."""
     silent = Reporter(quiet=True)
     silent.console.quiet = True  # it would warn that these maps, poor on purpose, look wrong
+    reporter.say("evaluating the baselines")
     evaluations = []
     for baseline in baselines.choose_baselines(has_flow=splits.tests_videos):
         maps = baseline.locate_maps(options.folder)
         for name in splits.test_names:
             baselines.write_maps(baseline, source, source.split(name), maps, reporter)
-        reporter.say(f"eval {baseline.name}")
         places = [maps / name for name in splits.test_names]
         evaluations += evaluate_maps(baseline.name, places, source, options, silent)
     return evaluations

@@ -58,17 +58,13 @@ def write_manifest(options: RunOptions, splits: Splits, reporter: Reporter) -> S
     check_replaceable(options, splits)
     file = name_manifest(options, splits)
     job = manifest_job.ManifestOptions(
-        names=[dataset.name for dataset in (*splits.own, *sorted(splits.extra, key=_get_name))],
+        names=[*(d.name for d in splits.own), *sorted(d.name for d in splits.extra)],
         name=file.stem if splits.extra else None,
         out=options.manifests,
         data=options.data,
     )
     (files,) = manifest_job.run(job, reporter).value.values()
     return read_manifest(Path(files[0]))
-
-
-def _get_name(dataset: Dataset) -> str:
-    return dataset.name
 
 
 def _list_candidates(

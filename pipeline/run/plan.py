@@ -5,6 +5,7 @@ but do not fit, so that such a conflict ends the command before hours of work.
 """
 
 import tempfile
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -12,15 +13,12 @@ from pathlib import Path
 from typing import Literal
 
 from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.folders import MAPS_RECORD
 from vsodpipe.datasets.importing import job as import_job
 from vsodpipe.errors import DataError, UsageError, counted
 from vsodpipe.flows import job as flow_job
-from vsodpipe.io import derived
-from vsodpipe.io.fingerprints import digests
 from vsodpipe.manifest.build import group_in
 from vsodpipe.manifest.schema import Source, read_manifest
-from vsodpipe.run import baselines, evaluation, manifests, training
+from vsodpipe.run import baselines, evaluation, inference, manifests, training, trial
 from vsodpipe.run.datasets import Splits, find_splits, has_videos
 from vsodpipe.run.flow import choose_flow
 from vsodpipe.run.options import Network, RunOptions
@@ -40,8 +38,8 @@ class Step:
     """Estimate of the time that is left, from a measurement; None if there is none."""
 
 
-def make_plan(options: RunOptions) -> list[Step]:
-    """Return the steps of a comparison.
+def make_plan(options: RunOptions, reporter: Reporter) -> list[Step]:
+    """Return the steps of a comparison. A dry run also times the networks, which takes a while.
 
     Raises UsageError and DataError for wrong options, missing data, and results that do not fit.
     """
@@ -50,12 +48,13 @@ def make_plan(options: RunOptions) -> list[Step]:
     except (UsageError, DataError):
         if options.source is None:
             raise
-        return _plan_with_import(options, options.source)
+        return _plan_with_import(options, options.source, reporter)
     detail = ", ".join(dataset.name for dataset in splits.datasets)
-    return [Step("import", "done", detail), *_plan_after_import(options, splits, options.root)]
+    steps = _plan_after_import(options, splits, options.root, reporter)
+    return [Step("import", "done", detail), *steps]
 
 
-def _plan_with_import(options: RunOptions, download: str) -> list[Step]:
+def _plan_with_import(options: RunOptions, download: str, reporter: Reporter) -> list[Step]:
     """Return the plan for data that is not imported yet, from a trial import that is removed."""
     if Path(download).is_file():  # a trial would unpack all of it
         later = "flow, manifest, train, test, eval, report"
@@ -64,13 +63,16 @@ def _plan_with_import(options: RunOptions, download: str) -> list[Step]:
         root = Path(folder)
         _link_other_datasets(options, root)
         job = import_job.ImportOptions(name=options.name, source=[download], data=root)
+        started = time.monotonic()
         import_job.run(job, Reporter(quiet=True))
+        seconds = time.monotonic() - started
         try:
             splits = find_splits(options, root)
         except (UsageError, DataError) as error:
             raise type(error)(str(error).replace(folder, str(options.root))) from None
         detail = f"{', '.join(dataset.name for dataset in splits.own)} from {download}"
-        return [Step("import", "to do", detail), *_plan_after_import(options, splits, root)]
+        steps = _plan_after_import(options, splits, root, reporter)
+        return [Step("import", "to do", detail, seconds), *steps]
 
 
 def _link_other_datasets(options: RunOptions, root: Path) -> None:
@@ -81,7 +83,9 @@ def _link_other_datasets(options: RunOptions, root: Path) -> None:
             (root / path.name).symlink_to(path.resolve())
 
 
-def _plan_after_import(options: RunOptions, splits: Splits, root: Path) -> list[Step]:
+def _plan_after_import(
+    options: RunOptions, splits: Splits, root: Path, reporter: Reporter
+) -> list[Step]:
     networks = training.choose_networks(options, splits)
     steps = list(_plan_flow(options, splits, root))
     source = None
@@ -97,19 +101,25 @@ def _plan_after_import(options: RunOptions, splits: Splits, root: Path) -> list[
     else:
         manifests.check_replaceable(options, splits)
         steps.append(Step("manifest", "to do", str(manifests.name_manifest(options, splits))))
-    tests = {network.name: _plan_test(network, splits) for network in networks}
+    missing = {n.name: inference.count_missing_maps(n, splits.test) for n in networks}
+    untested = [network for network in networks if missing[network.name]]
+    timings = {}
+    if options.dry_run:
+        timings = trial.time_networks(untested, splits, root, options, reporter)
     for network in networks:
+        timing = timings.get(network.name, trial.Timing())
+        if timing.failure:
+            reporter.warn(f"{network.name} failed on a few frames: {timing.failure}")
         if network.run is not None:
-            steps.append(_plan_training(network))
-        steps.append(tests[network.name])
+            steps.append(_plan_training(network, timing))
+        steps.append(_plan_test(network, splits, missing[network.name], timing))
     maps = {network.name: network.maps for network in networks}
     for baseline in baselines.choose_baselines(has_flow=splits.tests_videos):
         maps[baseline.name] = baseline.locate_maps(options.folder)
     pending = [
         method
         for method, folder in maps.items()
-        if (method in tests and tests[method].state != "done")
-        or not _is_evaluated(method, folder, splits, source, options)
+        if missing.get(method) or not _is_evaluated(method, folder, splits, source, options)
     ]
     steps.append(Step("eval", "to do" if pending else "done", ", ".join(pending or maps)))
     return [*steps, Step("report", "to do", str(options.folder / "report.html"))]
@@ -145,40 +155,36 @@ def _check_datasets_of_run(network: Network, splits: Splits) -> None:
             raise training.explain_other_data(network)
 
 
-def _plan_training(network: Network) -> Step:
+def _plan_training(network: Network, timing: trial.Timing) -> Step:
     name = f"train {network.name}"
-    seconds = training.sum_training_seconds(network)
+    spent = training.sum_training_seconds(network)
     detail = f"task {network.task}"
     if network.stages:
         noun = "stage" if len(network.stages) == 1 else "stages"
         detail = f"{noun} {', '.join(stage.name for stage in network.stages)}"
     if training.is_trained(network):
-        return Step(name, "done", f"{detail}, took {duration(seconds or 0)}")
+        return Step(name, "done", detail + (f", took {duration(spent)}" if spent else ""))
+    if spent is not None:
+        detail += f", {duration(spent)} so far"
     if any(stage.data.features for stage in network.stages):
-        detail += ", from stores with cached features"
+        detail += "; plus, once, packing stores and caching features"
     elif any(stage.data.source == "store" for stage in network.stages):
-        detail += ", from stores"
-    if seconds is not None:
-        return Step(name, "begun", f"{detail}, {duration(seconds)} so far")
-    return Step(name, "to do", detail)
+        detail += "; plus, once, packing stores"
+    seconds = timing.training_seconds
+    if spent is None:
+        return Step(name, "to do", detail, seconds)
+    return Step(name, "begun", detail, seconds - spent if seconds and seconds > spent else None)
 
 
-def _plan_test(network: Network, splits: Splits) -> Step:
+def _plan_test(network: Network, splits: Splits, missing: int, timing: trial.Timing) -> Step:
+    """Return the step that writes the `missing` saliency maps."""
     name = f"test {network.name}"
-    digest = digests([training.locate_weights(network)])[0] if training.is_trained(network) else ""
-    total = missing = 0
-    for dataset in splits.test:
-        for video in dataset.videos:
-            record = derived.read(network.maps / dataset.name / video.name / MAPS_RECORD)
-            total += len(video.frames)
-            if record is None or record.made.get("checkpoint_digest") != digest:
-                missing += len(video.frames)
     if not missing:
         return Step(name, "done", str(network.maps))
     detail = f"{counted(missing, 'frame')} of {', '.join(splits.test_names)}"
-    if network.run is None and network.model == training.REFERENCE:
-        detail += "; --no-objects leaves it out"
-    return Step(name, "begun" if missing < total else "to do", detail)
+    total = sum(len(video.frames) for dataset in splits.test for video in dataset.videos)
+    seconds = timing.seconds_per_frame and timing.seconds_per_frame * missing
+    return Step(name, "begun" if missing < total else "to do", detail, seconds)
 
 
 def _is_evaluated(
@@ -192,14 +198,15 @@ def _is_evaluated(
     return False
 
 
-def format_plan(steps: Sequence[Step]) -> list[str]:
-    """Return the plan as aligned lines of text."""
+def format_plan(steps: Sequence[Step], *, is_timed: bool) -> list[str]:
+    """Return the plan as aligned lines of text; `is_timed` if the networks had their trial."""
     rows = [("step", "state", "time", "")]
     rows += [(step.name, step.state, _format_time(step), step.detail) for step in steps]
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     lines = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
     if any(step.state != "done" and step.seconds is None for step in steps):
-        lines.append("?: not known yet. The step shows its remaining time soon after it starts.")
+        hint = "" if is_timed else " vsodpipe run --dry-run times the networks."
+        lines.append(f"?: not measured. The step shows its remaining time once it runs.{hint}")
     return lines
 
 

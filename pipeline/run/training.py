@@ -84,7 +84,7 @@ def _choose_stage_names(model: str, run: Path, device: str) -> tuple[str, ...]:
     """Return the stages for `device`. A run that has begun keeps its choice on another one."""
     on_cpu = name_cpu_stages(model)
     published = tuple(models.load(model).CHAIN)
-    begun = tuple(_read_metadata(run).get("stages", ()))
+    begun = tuple(read_metadata(run).get("stages", ()))
     if begun and begun in (on_cpu, published):
         return begun
     return on_cpu if on_cpu and devices.resolve(device) == "cpu" else published
@@ -97,7 +97,7 @@ def list_runs(network: Network) -> list[Path]:
     return [network.run / "stage1", network.final_run] if network.task else [network.run]
 
 
-def _read_metadata(run: Path) -> dict[str, Any]:
+def read_metadata(run: Path) -> dict[str, Any]:
     """Return the run.json of a run folder; empty if the run has not begun."""
     file = run / "run.json"
     metadata = read_json(file) if file.is_file() else {}
@@ -109,7 +109,7 @@ def _read_metadata(run: Path) -> dict[str, Any]:
 def read_origin(network: Network) -> Origin | None:
     """Return the manifest that the training of `network` began with; None if it has not begun."""
     for run in list_runs(network)[:1]:
-        if metadata := _read_metadata(run):
+        if metadata := read_metadata(run):
             file = saved.located(str(metadata.get("manifest")), run / "run.json")
             return Origin(file, str(metadata.get("manifest_sha256")))
     return None
@@ -119,7 +119,7 @@ def is_trained(network: Network) -> bool:
     """Return whether the weights of `network` are final."""
     if network.final_run is None:
         return True
-    stages = _read_metadata(network.final_run).get("stages", ())
+    stages = read_metadata(network.final_run).get("stages", ())
     return bool(stages) and (network.final_run / "checkpoints" / f"{stages[-1]}.pt").is_file()
 
 
@@ -128,15 +128,23 @@ def locate_weights(network: Network) -> Path:
     return checkpoint.locate(network.final_run or checkpoint.SHIPPED / f"{network.model}.pt")
 
 
+def read_step_seconds(run: Path) -> dict[str, list[float]]:
+    """Return the time of each training step in the event log of a run folder, by stage."""
+    file = run / "events.jsonl"
+    text = file.read_text(encoding="utf-8", errors="replace") if file.is_file() else ""
+    stages: dict[str, list[float]] = {}
+    for line in text.splitlines():
+        with suppress(ValueError, KeyError, TypeError):  # a validation, or a row cut by a kill
+            row = json.loads(line)
+            seconds = float(row["seconds"])
+            stages.setdefault(row["stage"], []).append(seconds)
+    return stages
+
+
 def sum_training_seconds(network: Network) -> float | None:
-    """Return the time of all training steps so far, from the event logs; None without any."""
-    seconds = []
-    for file in (run / "events.jsonl" for run in list_runs(network)):
-        text = file.read_text(encoding="utf-8", errors="replace") if file.is_file() else ""
-        for line in text.splitlines():
-            with suppress(ValueError, KeyError, TypeError):  # a validation, or a row cut by a kill
-                seconds.append(float(json.loads(line)["seconds"]))
-    return sum(seconds) if seconds else None
+    """Return the time of all training steps so far; None before the first."""
+    stages = [steps for run in list_runs(network) for steps in read_step_seconds(run).values()]
+    return sum(map(sum, stages)) if stages else None
 
 
 def check_run(network: Network, source: Source) -> None:

@@ -1,0 +1,19 @@
+"""Describe the failure of one network, which must not end the comparison of the others."""
+
+import os
+import traceback
+
+from vsodpipe.errors import VsodpipeError
+from vsodpipe.runtime import own_code
+
+
+def describe_failure(error: Exception) -> str:
+    """Return the cause in one line, with its place if that is in the user's own code."""
+    reason = str(error)
+    if not isinstance(error, VsodpipeError):
+        if os.environ.get("VSODPIPE_DEBUG"):
+            traceback.print_exception(error)
+        reason = f"{type(error).__name__}: {error} (VSODPIPE_DEBUG=1 shows the traceback)."
+        if place := own_code.line_of(error):
+            reason = f"{place}: {reason}"
+    return " ".join(reason.split())

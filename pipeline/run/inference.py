@@ -1,0 +1,44 @@
+"""The saliency maps of a network in a comparison: count the missing ones, and write them."""
+
+from collections.abc import Sequence
+
+from vsodpipe.datasets.catalogue import Dataset
+from vsodpipe.datasets.folders import MAPS_RECORD
+from vsodpipe.io import derived
+from vsodpipe.io.fingerprints import digests
+from vsodpipe.manifest.schema import Source
+from vsodpipe.predict import job as predict_job
+from vsodpipe.run import training
+from vsodpipe.run.options import Network, RunOptions
+from vsodpipe.runtime.progress import Reporter
+
+
+def count_missing_maps(network: Network, datasets: Sequence[Dataset]) -> int:
+    """Return the number of frames without a saliency map from the final weights of `network`."""
+    digest = digests([training.locate_weights(network)])[0] if training.is_trained(network) else ""
+    missing = 0
+    for dataset in datasets:
+        for video in dataset.videos:
+            record = derived.read(network.maps / dataset.name / video.name / MAPS_RECORD)
+            if record is None or record.made.get("checkpoint_digest") != digest:
+                missing += len(video.frames)
+    return missing
+
+
+def write_maps(
+    network: Network,
+    source: Source,
+    datasets: Sequence[str],
+    options: RunOptions,
+    reporter: Reporter,
+) -> None:
+    """Write the saliency maps of `network` for `datasets`; those that still fit are kept."""
+    job = predict_job.TestOptions(
+        training.locate_weights(network),
+        source,
+        dataset=datasets,
+        out=network.maps,
+        device=options.device,
+        force=options.force,
+    )
+    predict_job.test(job, reporter)
