@@ -39,7 +39,8 @@ def run(options: RunOptions, reporter: Reporter) -> Outcome:
     """
     cluster.check(options.cluster)
     devices.resolve(options.device)
-    if options.source is not None and not options.dry_run and Path(options.source).is_file():
+    is_archive = options.source is not None and Path(options.source).is_file()
+    if is_archive and not options.dry_run:
         _import_download(options, reporter)  # an archive can be planned only when it is unpacked
     steps = plan.make_plan(options, reporter)
     value = {"plan": [asdict(step) for step in steps]}
@@ -48,7 +49,8 @@ def run(options: RunOptions, reporter: Reporter) -> Outcome:
     for line in (*plan.format_plan(steps, is_timed=False), ""):
         reporter.say(line)
 
-    _import_download(options, reporter)
+    if not is_archive:
+        _import_download(options, reporter)
     for job in choose_flow(options, find_splits(options, options.root), options.root).jobs:
         flow_job.run(job, reporter)
     splits = find_splits(options, options.root)  # now with their flow
@@ -88,7 +90,7 @@ def run(options: RunOptions, reporter: Reporter) -> Outcome:
 def _import_download(options: RunOptions, reporter: Reporter) -> None:
     if options.source is not None:
         job = import_job.ImportOptions(
-            name=options.name, source=[options.source], data=options.data
+            name=options.name.lower(), source=[options.source], data=options.data
         )
         for line in import_job.run(job, reporter).lines:
             reporter.say(line)
@@ -98,17 +100,13 @@ def _run_network(
     network: Network, source: Source, splits: Splits, options: RunOptions, reporter: Reporter
 ) -> list[Evaluation]:
     """Train, test and evaluate one network. Steps that are done still check their results."""
-    checking = Reporter(quiet=True)
     if network.run is not None:
         training.check_run(network, source)
-        is_trained = training.is_trained(network)
-        if not is_trained:
+        if not training.is_trained(network):
             training.pack_stores(network, source, options, reporter)
-        training.train(network, source, options, checking if is_trained else reporter)
-    has_maps = not inference.count_missing_maps(network, splits.test)
-    inference.write_maps(
-        network, source, splits.test_names, options, checking if has_maps else reporter
-    )
+        is_done = not inference.count_missing_maps(network, splits.test)
+        training.train(network, source, options, Reporter(quiet=True) if is_done else reporter)
+    inference.write_maps(network, source, splits.test_names, options, reporter)
     places = [network.maps / name for name in splits.test_names]
     return evaluate_maps(network.name, places, source, options, reporter)
 

@@ -62,7 +62,7 @@ def _plan_with_import(options: RunOptions, download: str, reporter: Reporter) ->
     with tempfile.TemporaryDirectory(prefix="vsodpipe-plan-") as folder:
         root = Path(folder)
         _link_other_datasets(options, root)
-        job = import_job.ImportOptions(name=options.name, source=[download], data=root)
+        job = import_job.ImportOptions(name=options.name.lower(), source=[download], data=root)
         started = time.monotonic()
         import_job.run(job, Reporter(quiet=True))
         seconds = time.monotonic() - started
@@ -109,7 +109,7 @@ def _plan_after_import(
     for network in networks:
         timing = timings.get(network.name, trial.Timing())
         if timing.failure:
-            reporter.warn(f"{network.name} failed on a few frames: {timing.failure}")
+            reporter.warn(f"the trial of {network.name} failed: {timing.failure}")
         if network.run is not None:
             steps.append(_plan_training(network, timing))
         steps.append(_plan_test(network, splits, missing[network.name], timing))

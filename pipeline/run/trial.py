@@ -13,8 +13,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from vsodpipe.datasets.card import PRIVATE
 from vsodpipe.datasets.catalogue import Dataset
-from vsodpipe.errors import Interrupted
+from vsodpipe.errors import DataError, Interrupted, UsageError
 from vsodpipe.flows import job as flow_job
 from vsodpipe.manifest.schema import KINDS, Source
 from vsodpipe.models.recipe import Stage
@@ -75,7 +76,13 @@ def time_networks(
         for dataset in splits.datasets:
             count = FRAMES if dataset.name in splits.test_names else FRAMES + batch
             _link_frames(dataset, count, root, options.root)
-        sample = _prepare_sample(options)
+        if (root / PRIVATE).is_dir():  # the user's own cards
+            (options.root / PRIVATE).symlink_to((root / PRIVATE).resolve())
+        try:
+            sample = _prepare_sample(options)
+        except (DataError, UsageError) as error:  # such as no mask in these few frames
+            reporter.warn(f"the networks cannot be timed on the first frames: {error}")
+            return {}
         for network in networks:
             reporter.say(f"timing {network.name} on a few frames")
             try:
