@@ -25,7 +25,6 @@ from vsodpipe.run.datasets import Splits, find_splits, has_videos
 from vsodpipe.run.failures import describe_failure
 from vsodpipe.run.options import Network, RunOptions
 from vsodpipe.runtime.progress import Counter, Reporter
-from vsodpipe.stream import order
 
 STEPS = 4
 """Training steps of each stage. The first one warms up, and does not count."""
@@ -163,4 +162,5 @@ def _count_steps(stage: Stage, datasets: Sequence[Dataset]) -> int:
         for video in dataset.videos:
             anchors = sum(frame.gt is not None or not stage.data.labels for frame in video.frames)
             samples += math.ceil(anchors / stride)
-    return stage.epochs * order.steps(samples, stage.batch, stage.steps_per_epoch)
+    batches = max(1, samples // stage.batch)
+    return stage.epochs * min(batches, stage.steps_per_epoch or batches)
