@@ -24,7 +24,7 @@ from vsodpipe.runtime.progress import Reporter
 
 Direction = Literal["forward", "backward"]
 
-PAIRS = 5
+MAX_PAIRS = 5
 """Frame pairs of a video to examine, at most; the first clear one decides."""
 MIN_MOTION = 0.25
 """Pixels that move less (px) look the same in both directions."""
@@ -53,43 +53,44 @@ class VideoFlow:
     def named_direction(self) -> Direction | None:
         """The direction by the files' numbers; None unless just the first or last is missing."""
         names = list(self.frames)
-        lacking = [name for name in names if name not in self.flows]
-        if len(names) < 2 or lacking not in (names[:1], names[-1:]):
+        missing = [name for name in names if name not in self.flows]
+        if len(names) < 2 or missing not in (names[:1], names[-1:]):
             return None
-        return "backward" if lacking == names[:1] else "forward"
+        return "backward" if missing == names[:1] else "forward"
 
-    def ordered_flows(self) -> list[Path]:
+    def list_flow_files(self) -> list[Path]:
         """Return the flow files in the order of the frames."""
         return [self.flows[name] for name in self.frames if name in self.flows]
 
 
-def align(
+def align_flow_files(
     dataset: str, videos: Mapping[str, VideoFlow], reporter: Reporter
 ) -> dict[str, dict[str, Path]]:
     """Return the flow file of each frame of each video, and report what was found or assumed.
 
-    A video with too little motion follows the others, if they agree. Else its numbers count.
+    A video with too little motion follows the others if they agree, and else its file numbers.
     """
-    named = {name: way for name, video in videos.items() if (way := video.named_direction)}
-    # flow images are weaker evidence than vectors, so they are not asked if the numbers are usual
+    named = {name: found for name, video in videos.items() if (found := video.named_direction)}
+    # flow images are weaker evidence than vectors, so they are only examined for unusual numbers
     measured = {
         name: detect_direction(videos[name])
-        for name, way in named.items()
-        if way == "backward" or videos[name].read_vectors
+        for name, found in named.items()
+        if found == "backward" or videos[name].read_vectors
     }
-    verdicts = {(named[name], way) for name, way in measured.items() if way}
+    verdicts = {(named[name], found) for name, found in measured.items() if found}
     aligned = {name: dict(video.flows) for name, video in videos.items()}
     outcomes: Counter[tuple[Direction, Direction]] = Counter()
     unclear = []
     for name, direction in measured.items():
-        votes = [way for by_numbers, way in verdicts if by_numbers == named[name]]
+        votes = [found for by_numbers, found in verdicts if by_numbers == named[name]]
         direction = direction or (votes[0] if len(votes) == 1 else None)
         if direction is None:
-            unclear += [name] if named[name] == "backward" else []
+            if named[name] == "backward":
+                unclear.append(name)
             continue
         frames = list(videos[name].frames)
-        owners = frames[:-1] if direction == "forward" else frames[1:]
-        aligned[name] = dict(zip(owners, videos[name].ordered_flows(), strict=True))
+        source_frames = frames[:-1] if direction == "forward" else frames[1:]
+        aligned[name] = dict(zip(source_frames, videos[name].list_flow_files(), strict=True))
         outcomes[named[name], direction] += 1
     for outcome, count in outcomes.items():
         if outcome in _NOTES:
@@ -119,8 +120,9 @@ _NOTES: dict[tuple[Direction, Direction], str] = {
 
 def detect_direction(video: VideoFlow) -> Direction | None:
     """Return the direction of N - 1 flow files for N frames; None if the frames do not show it."""
-    frames, files = list(video.frames.values()), video.ordered_flows()
-    for number in images.spaced(range(len(files)), PAIRS):
+    frames = list(video.frames.values())
+    files = video.list_flow_files()
+    for number in images.spaced(range(len(files)), MAX_PAIRS):
         first, second = (images.read_image(frame) for frame in frames[number : number + 2])
         field = (video.read_vectors or images.read_image)(files[number])
         if not field.shape[:2] == first.shape[:2] == second.shape[:2]:
@@ -136,7 +138,8 @@ def _compare_warps(first: Image, second: Image, flow: NDArray[np.generic]) -> Di
     height, width = flow.shape[:2]
     rows, columns = np.mgrid[:height, :width].astype(np.float32)
     u, v = flow.astype(np.float32).transpose(2, 0, 1)
-    x, y = columns + u, rows + v
+    x = columns + u
+    y = rows + v
     is_inside = (x >= 0) & (x <= width - 1) & (y >= 0) & (y <= height - 1)
     is_used = is_inside & (np.hypot(u, v) > MIN_MOTION)
     if not is_used.any():
@@ -146,7 +149,8 @@ def _compare_warps(first: Image, second: Image, flow: NDArray[np.generic]) -> Di
         warped = cv2.remap(target, x, y, cv2.INTER_LINEAR)
         return cv2.mean(cv2.absdiff(warped, source), is_used.astype(np.uint8))[1] + ERROR_FLOOR
 
-    forward, backward = measure_error(first, second), measure_error(second, first)
+    forward = measure_error(first, second)
+    backward = measure_error(second, first)
     if min(forward, backward) > ERROR_RATIO * max(forward, backward):
         return None
     return "forward" if forward < backward else "backward"

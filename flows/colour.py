@@ -1,10 +1,10 @@
-"""Flow as a colour picture: hue is direction, saturation is speed, white is no motion.
+"""Flow visualisation: hue is direction, saturation is magnitude, white is no motion.
 
 The colour wheel of Baker et al., "A Database and Evaluation Methodology for Optical Flow" (IJCV
 2011), computed as in Princeton's RAFT and torchvision, but normalised per frame. torchvision
 normalises per batch, so its colours depend on the batch.
 
-Colours are looked up in a table of the unit disc in steps of 1/512 of its radius. They differ from
+Colours come from a lookup table of the unit disc in steps of 1/512 of its radius. They differ from
 the formula by at most 2 of 255 levels (1 in all measurements), and this is six times as fast.
 """
 
@@ -17,16 +17,29 @@ from numpy.typing import NDArray
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows import Flow, Image
 
-# Red to yellow to green to cyan to blue to magenta and back: hues per step, the channel that
-# changes, and whether it rises.
-_STEPS = ((15, 1, True), (6, 0, False), (4, 2, True), (11, 1, False), (13, 0, True), (6, 2, False))
+_SEGMENTS = (
+    (15, 1, True),  # red to yellow
+    (6, 0, False),  # to green
+    (4, 2, True),  # to cyan
+    (11, 1, False),  # to blue
+    (13, 0, True),  # to magenta
+    (6, 2, False),  # to red
+)
+"""Segments of the wheel: number of hues, the channel that changes, and whether it rises."""
+_TABLE_RADIUS = 512
+"""Table entries per radius. A channel changes by about one level per entry (255 per radius
+outwards, 550 around the disc), so the nearest entry is within about 0.6 levels."""
+_MAX_REMAP_SIDE = 2**15 - 1
+"""Size limit of OpenCV's remap, in pixels."""
+_HUE_STEPS = 16
+"""Table entries per degree of hue."""
 
 
-def _wheel() -> NDArray[np.float32]:
+def _make_colour_wheel() -> NDArray[np.float32]:
     """Return the 55 hues as float32 RGB in 0..255, (55, 3)."""
     hues = []
     colour = [255.0, 0.0, 0.0]
-    for count, channel, rises in _STEPS:
+    for count, channel, rises in _SEGMENTS:
         for i in range(count):
             level = 255 * i // count
             colour[channel] = level if rises else 255 - level
@@ -35,22 +48,19 @@ def _wheel() -> NDArray[np.float32]:
     return np.array(hues, np.float32)
 
 
-# What each hue subtracts from white, and the difference to the next hue, by channel.
-_INK = np.ascontiguousarray(255 - _wheel().T)
-_NEXT = np.roll(_INK, -1, axis=1) - _INK
-
-
-# Table steps per radius. A channel changes by about one level per step (255 per radius outwards,
-# 550 around the disc), so the nearest entry is within about 0.6.
-_STEP = 512
-_REMAP_SIDE = 2**15 - 1  # size limit of OpenCV's remap
+_INK = np.ascontiguousarray(255 - _make_colour_wheel().T)
+"""What each hue subtracts from white, (channel, hue)."""
+_INK_TO_NEXT = np.roll(_INK, -1, axis=1) - _INK
+"""Its difference to the next hue."""
 
 
 def flow_to_picture(flow: Flow, radius: float | None = None, longest: float | None = None) -> Image:
-    """Return `flow`, (H, W, 2) in pixels, as a uint8 RGB picture (H, W, 3).
+    """Return the flow image of `flow`, uint8 RGB (H, W, 3).
 
-    Colours saturate at the largest motion of this flow, or at `radius` pixels. Pass the result of
-    `longest_motion` as `longest` if you already have it.
+    Args:
+        flow: (H, W, 2) in pixels.
+        radius: Magnitude in pixels at which colours saturate; by default the largest of `flow`.
+        longest: The result of `longest_motion`, if you already have it.
     """
     if radius is not None and not 0 < radius < np.inf:
         raise UsageError(f"flow colours: expected a radius above 0 px, got {radius}.")
@@ -58,7 +68,7 @@ def flow_to_picture(flow: Flow, radius: float | None = None, longest: float | No
         longest = longest_motion(flow)
     u, v = (np.asarray(x, np.float32) for x in cv2.split(np.asarray(flow, np.float32)))
     if radius is None:
-        scale = np.float32(_STEP / (longest + np.finfo(np.float32).eps))
+        scale = np.float32(_TABLE_RADIUS / (longest + np.finfo(np.float32).eps))
         u *= scale
         v *= scale
     else:
@@ -68,42 +78,42 @@ def flow_to_picture(flow: Flow, radius: float | None = None, longest: float | No
             beyond = np.maximum(np.hypot(u, v), 1)
             u /= beyond
             v /= beyond
-        u *= _STEP
-        v *= _STEP
-    # the first and the last hue meet where v changes its sign, also that of zero: two halves
+        u *= _TABLE_RADIUS
+        v *= _TABLE_RADIUS
+    # The wheel has a seam where v changes its sign (also of zero), so the table has two halves.
     row = np.abs(v)
-    row += np.signbit(v) * np.float32(_STEP + 1)
-    u += _STEP
-    if max(u.shape) >= _REMAP_SIDE:
+    row += np.signbit(v) * np.float32(_TABLE_RADIUS + 1)
+    u += _TABLE_RADIUS
+    if max(u.shape) >= _MAX_REMAP_SIDE:
         return np.asarray(_disc()[np.rint(row).astype(np.intp), np.rint(u).astype(np.intp)])
     return np.asarray(cv2.remap(_disc(), u, row, cv2.INTER_NEAREST), np.uint8)
 
 
 def turned(picture: Image, *, mirrored: bool, angle: float = 0.0) -> Image:
-    """Return a flow picture recoloured as if its motion had been flipped and rotated.
+    """Return a flow image recoloured as if its vectors had been flipped and rotated.
 
-    Left and right are swapped if `mirrored`, then all directions turn counter-clockwise by `angle`
-    degrees. Pixels do not move.
+    Only the colours change; pixels do not move.
+
+    Args:
+        picture: The flow image, uint8 RGB (H, W, 3).
+        mirrored: Whether to swap left and right first.
+        angle: Counter-clockwise rotation in degrees.
     """
     hue, saturation, value = cv2.split(cv2.cvtColor(picture.astype(np.float32), cv2.COLOR_RGB2HSV))
-    table = _turned_hues(mirrored, angle)
+    table = _make_hue_table(mirrored, angle)
     hue = table[np.rint(hue * _HUE_STEPS).astype(np.intp)]
     recoloured = cv2.cvtColor(cv2.merge((hue, saturation, value)), cv2.COLOR_HSV2RGB)
     return np.rint(recoloured).astype(np.uint8)
 
 
-_HUE_STEPS = 16
-"""Table entries per degree of hue."""
-
-
-def _turned_hues(mirrored: bool, angle: float) -> NDArray[np.float32]:
+def _make_hue_table(mirrored: bool, angle: float) -> NDArray[np.float32]:
     """Return the hue in degrees that each hue becomes, in steps of 1 / _HUE_STEPS degrees."""
-    wheel_hues = cv2.cvtColor(_wheel()[None], cv2.COLOR_RGB2HSV)[0, :, 0]
-    places = np.arange(len(wheel_hues))
+    wheel_hues = cv2.cvtColor(_make_colour_wheel()[None], cv2.COLOR_RGB2HSV)[0, :, 0]
+    positions = np.arange(len(wheel_hues))
     last = len(wheel_hues) - 1  # a whole turn
-    place = np.interp(np.arange(360 * _HUE_STEPS + 1) / _HUE_STEPS, wheel_hues, places)
-    place = (1.5 * last - place if mirrored else place) - angle / 360 * last
-    return np.interp(place % last, places, wheel_hues).astype(np.float32)
+    position = np.interp(np.arange(360 * _HUE_STEPS + 1) / _HUE_STEPS, wheel_hues, positions)
+    position = (1.5 * last - position if mirrored else position) - angle / 360 * last
+    return np.interp(position % last, positions, wheel_hues).astype(np.float32)
 
 
 def longest_motion(flow: Flow) -> float:
@@ -123,20 +133,20 @@ def longest_motion(flow: Flow) -> float:
 
 @cache
 def _disc() -> Image:
-    """Return the colours of all motions in the unit disc, (2 * (_STEP + 1), 2 * _STEP + 1, 3).
+    """Return the lookup table of the unit disc, (2 * (R + 1), 2 * R + 1, 3) for radius R.
 
     The columns are u from -1 to 1; the rows |v| from 0 to 1, for v down and then for v up.
     """
-    down = np.arange(_STEP + 1, dtype=np.float32) / _STEP
-    u = (np.arange(-_STEP, _STEP + 1, dtype=np.float32) / _STEP)[None]
+    down = np.arange(_TABLE_RADIUS + 1, dtype=np.float32) / _TABLE_RADIUS
+    u = (np.arange(-_TABLE_RADIUS, _TABLE_RADIUS + 1, dtype=np.float32) / _TABLE_RADIUS)[None]
     v = np.concatenate([down, -down])[:, None]
     length = np.minimum(np.hypot(u, v), 1)
     # -pi..pi onto the positions 0..54 of the wheel
     position = (np.arctan2(-v, -u) / np.float32(np.pi) + 1) / 2 * (_INK.shape[1] - 1)
     hue = position.astype(np.intp)
-    share = position - hue
-    picture = np.empty((*length.shape, 3), np.uint8)
+    fraction = position - hue
+    table = np.empty((*length.shape, 3), np.uint8)
     for channel in range(3):
-        ink = _INK[channel][hue] + share * _NEXT[channel][hue]
-        picture[..., channel] = 255 - length * ink
-    return picture
+        ink = _INK[channel][hue] + fraction * _INK_TO_NEXT[channel][hue]
+        table[..., channel] = 255 - length * ink
+    return table

@@ -11,7 +11,8 @@ from rich import filesize
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.errors import counted
 from vsodpipe.flows import Engine, record
-from vsodpipe.flows.video import FlowOptions, outputs, survey
+from vsodpipe.flows.flow_options import FlowOptions
+from vsodpipe.flows.video import FlowTask, outputs, plan_tasks
 from vsodpipe.io import images
 from vsodpipe.io import video as video_files
 from vsodpipe.runtime.progress import duration
@@ -25,7 +26,7 @@ PIXEL_BYTES = {
     "occlusion": 4e3 / (480 * 854),
 }
 """Bytes per pixel: measured at 480p; exact for flo, an upper limit for raw, which is compressed."""
-FLO_HEADER = 12
+FLO_HEADER_BYTES = 12
 
 
 @dataclass
@@ -54,50 +55,42 @@ class FlowEstimate:
     """Peak working memory of the engine in bytes; None if there is nothing to compute."""
     batch: int | None
     volume: str | None
-    """How correlations are stored, see `vsodpipe.flows.MemoryPlan`."""
+    """How the correlation volume is stored, see `vsodpipe.flows.MemoryPlan`."""
     seconds: float | None
     """Estimated time in one process, from a few timed pairs; None if nothing is to be computed."""
     measured: int
     """Pairs that were timed."""
 
 
-def estimate(
+def estimate_job(
     dataset: Dataset, engine: Engine, options: FlowOptions, *, force: bool
 ) -> FlowEstimate:
     """Estimate `job.compute`, with the same checks.
 
     The time is measured on the first pairs of the first unfinished video.
     """
-    _complete(engine.fingerprint, dataset, options)
-    works = survey(dataset, engine, options, force=force)
-    todo = [work for work in works if work.todo]
-    written: dict[str, FormatEstimate] = {}
-    pixels = {work.video.name: _size(work.video) for work in todo}
-    for work in todo:
-        height, width = pixels[work.video.name]
-        for output in work.todo:
-            form = written.setdefault(f"{output.form} {output.way}", FormatEstimate())
-            header = FLO_HEADER if output.form == "flo" else 0
-            form.files += work.entries if output.form != "raw" else 1
-            form.bytes += work.entries * round(height * width * PIXEL_BYTES[output.form] + header)
-    direction, gap = _engine_direction(options), options.gap
-    plans = [engine.plan(*size, direction, gap) for size in set(pixels.values())]
+    _complete_weights_hash(engine.fingerprint, dataset, options)
+    tasks = plan_tasks(dataset, engine, options, force=force)
+    todo = [task for task in tasks if task.todo]
+    sizes = {task.video.name: _read_frame_size(task.video) for task in todo}
+    direction = _get_engine_direction(options)
+    plans = [engine.plan(*size, direction, options.gap) for size in set(sizes.values())]
     largest = max(plans, key=lambda plan: plan.bytes, default=None)
-    seconds, measured = None, 0
+    seconds = None
+    measured = 0
     if todo:
         first = todo[0].video
-        height, width = pixels[first.name]
-        batch = engine.plan(height, width, direction, gap).batch
-        pair, measured = _time(first, engine, options, batch)
+        batch = engine.plan(*sizes[first.name], direction, options.gap).batch
+        seconds_per_pair, measured = _time_pairs(first, engine, options, batch)
         if measured:
-            scale = sum(w.entries * math.prod(pixels[w.video.name]) for w in todo)
-            seconds = pair * scale / (height * width)
+            pixels = sum(task.entries * math.prod(sizes[task.video.name]) for task in todo)
+            seconds = seconds_per_pair * pixels / math.prod(sizes[first.name])
     return FlowEstimate(
-        videos=len(works),
-        frames=sum(work.entries for work in works),
-        computed=sum(work.entries for work in todo),
-        kept=len(works) - len(todo),
-        written=written,
+        videos=len(tasks),
+        frames=sum(task.entries for task in tasks),
+        computed=sum(task.entries for task in todo),
+        kept=len(tasks) - len(todo),
+        written=_estimate_files(todo, sizes),
         memory=largest.bytes if largest else None,
         batch=largest.batch if largest else None,
         volume=largest.volume if largest else None,
@@ -106,45 +99,68 @@ def estimate(
     )
 
 
-def _complete(fingerprint: dict[str, Any], dataset: Dataset, options: FlowOptions) -> None:
-    """Complete the hash of weights that are not on this machine from existing flow made with them.
+def _estimate_files(
+    tasks: list[FlowTask], sizes: dict[str, tuple[int, int]]
+) -> dict[str, FormatEstimate]:
+    """Return files and bytes by format and direction; `sizes` has the frame size of each video."""
+    estimates: dict[str, FormatEstimate] = {}
+    for task in tasks:
+        pixels = math.prod(sizes[task.video.name])
+        for output in task.todo:
+            total = estimates.setdefault(f"{output.form} {output.way}", FormatEstimate())
+            header = FLO_HEADER_BYTES if output.form == "flo" else 0
+            total.files += task.entries if output.form != "raw" else 1
+            total.bytes += task.entries * round(pixels * PIXEL_BYTES[output.form] + header)
+    return estimates
 
-    Else that flow would seem to have other settings.
+
+def _complete_weights_hash(
+    fingerprint: dict[str, Any], dataset: Dataset, options: FlowOptions
+) -> None:
+    """Complete a partial hash of the weights in `fingerprint` from the metadata of existing flow.
+
+    A dry run downloads nothing, so it only knows the start of the hash. Flow that was computed with
+    these weights would seem to have other settings.
     """
     names = ("engine", "weights")
-    start = str(fingerprint.get("weights_sha256", ""))
-    if len(start) in (0, 64):
+    prefix = str(fingerprint.get("weights_sha256", ""))
+    if len(prefix) in (0, 64):
         return
     for video in dataset.videos:
         for output in outputs(video, fingerprint, options):
             engine = (record.read(output.folder) or {}).get("engine", {})
             digest = str(engine.get("weights_sha256"))
-            if digest.startswith(start) and all(engine[n] == fingerprint[n] for n in names):
+            if digest.startswith(prefix) and all(engine[n] == fingerprint[n] for n in names):
                 fingerprint["weights_sha256"] = digest
                 return
 
 
-def _engine_direction(options: FlowOptions) -> str:
+def _get_engine_direction(options: FlowOptions) -> str:
     """Return the direction that the engine computes; occlusion masks need both."""
     return "both" if options.occlusion else options.direction
 
 
-def _size(video: VideoFiles) -> tuple[int, int]:
+def _read_frame_size(video: VideoFiles) -> tuple[int, int]:
     return video_files.size(video.file) if video.file else images.image_size(video.frames[0].img)
 
 
-def _time(video: VideoFiles, engine: Engine, options: FlowOptions, batch: int) -> tuple[float, int]:
+def _time_pairs(
+    video: VideoFiles, engine: Engine, options: FlowOptions, batch: int
+) -> tuple[float, int]:
     """Return seconds per pair and the number of timed pairs, after a warm-up batch if possible."""
     frames = list(itertools.islice(video.images(video_files.ignore), 2 * batch + options.gap))
-    started, warm, count = time.perf_counter(), 0, 0
-    for count, _ in enumerate(engine.clip(frames, _engine_direction(options), options.gap), 1):
+    started = time.perf_counter()
+    warm_up_pairs = 0
+    count = 0
+    for count, _ in enumerate(engine.clip(frames, _get_engine_direction(options), options.gap), 1):
         if count == batch and len(frames) > batch + options.gap:
-            started, warm = time.perf_counter(), batch
-    timed = count - warm
+            started = time.perf_counter()
+            warm_up_pairs = batch
+    timed = count - warm_up_pairs
     return (time.perf_counter() - started) / max(timed, 1), timed
 
 
-def lines(plan: FlowEstimate) -> list[str]:
+def format_estimate(plan: FlowEstimate) -> list[str]:
     """Return the estimate as lines of text."""
     text = [
         f"{counted(plan.videos, 'video')}, {counted(plan.frames, 'frame')}: "

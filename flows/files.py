@@ -20,41 +20,43 @@ from vsodpipe.io.files import write_bytes
 from vsodpipe.io.images import MAX_PIXELS
 
 _MAGIC = b"PIEH"
-_HEADER = len(_MAGIC) + 2 * 4
-_LONGEST_SIDE = 99_999  # the limit of Middlebury's own reader
+_HEADER_BYTES = len(_MAGIC) + 2 * 4
+_MAX_SIDE = 99_999
+"""The limit of Middlebury's own reader, in pixels."""
 
 _REMEDY = "Replace the file, or delete it and run vsodpipe flow again."
 
 STEPS = 64
 """Steps per pixel of flow stored in 16 bits; the range is -512 px to just below 512 px."""
-_ZERO = 2**15  # of KITTI's unsigned numbers
+_KITTI_ZERO = 2**15
+"""Zero flow in KITTI's unsigned numbers."""
 
 
 def read_flo(path: str | Path) -> Flow:
-    """Return the flow in a `.flo` file: float32 (H, W, 2), (u, v) in pixels."""
+    """Return the flow in the `.flo` file `path`: float32 (H, W, 2), (u, v) in pixels."""
     try:
         with open(path, "rb") as file:
-            header = file.read(_HEADER)
+            header = file.read(_HEADER_BYTES)
             size = os.fstat(file.fileno()).st_size
-            height, width = _size(header, size, path)
+            height, width = _parse_flo_header(header, size, path)
             values = np.fromfile(file, "<f4", height * width * 2)
     except OSError as error:
         raise DataError(f"{path}: flow file cannot be read: {error.strerror}.") from error
     return values.reshape(height, width, 2).astype(np.float32, copy=False)
 
 
-def _size(header: bytes, size: int, path: str | Path) -> tuple[int, int]:
+def _parse_flo_header(header: bytes, size: int, path: str | Path) -> tuple[int, int]:
     """Return height and width. Raises DataError if they do not match the file's `size` in bytes."""
-    if len(header) < _HEADER or not header.startswith(_MAGIC):
+    if len(header) < _HEADER_BYTES or not header.startswith(_MAGIC):
         raise DataError(
             f"{path}: expected Middlebury's header (PIEH, width, height), got {header!r}. {_REMEDY}"
         )
     width, height = (int(side) for side in np.frombuffer(header, "<i4", 2, len(_MAGIC)))
-    if not (1 <= width <= _LONGEST_SIDE and 1 <= height <= _LONGEST_SIDE):
+    if not (1 <= width <= _MAX_SIDE and 1 <= height <= _MAX_SIDE):
         raise DataError(
-            f"{path}: expected sides of 1 to {_LONGEST_SIDE} px, got {width}x{height}. {_REMEDY}"
+            f"{path}: expected sides of 1 to {_MAX_SIDE} px, got {width}x{height}. {_REMEDY}"
         )
-    expected = _HEADER + height * width * 8
+    expected = _HEADER_BYTES + height * width * 8
     if size != expected:
         raise DataError(
             f"{path}: expected {expected} bytes for {width}x{height}, got {size}. {_REMEDY}"
@@ -63,12 +65,11 @@ def _size(header: bytes, size: int, path: str | Path) -> tuple[int, int]:
 
 
 def write_flo(path: str | Path, flow: Flow) -> None:
-    """Write `flow`, (H, W, 2) by atomic rename."""
+    """Write `flow`, (H, W, 2), to the `.flo` file `path` by atomic rename."""
     path = Path(path)
-    if flow.ndim != 3 or flow.shape[2] != 2 or not flow.size or max(flow.shape) > _LONGEST_SIDE:
+    if flow.ndim != 3 or flow.shape[2] != 2 or not flow.size or max(flow.shape) > _MAX_SIDE:
         raise DataError(
-            f"{path}: expected flow (H, W, 2) with sides of 1 to {_LONGEST_SIDE} px, got "
-            f"{flow.shape}."
+            f"{path}: expected flow (H, W, 2) with sides of 1 to {_MAX_SIDE} px, got {flow.shape}."
         )
     height, width = flow.shape[:2]
     header = _MAGIC + np.array([width, height], "<i4").tobytes()
@@ -76,7 +77,7 @@ def write_flo(path: str | Path, flow: Flow) -> None:
 
 
 def read_kitti(path: str | Path) -> tuple[Flow, NDArray[np.bool_]]:
-    """Return the flow in a KITTI PNG, float32 (H, W, 2) in pixels, and where it is valid, (H, W).
+    """Return the flow in the KITTI PNG `path`, float32 (H, W, 2) in pixels, and its valid mask.
 
     Flow is 0 where it is not valid.
     """
@@ -84,21 +85,21 @@ def read_kitti(path: str | Path) -> tuple[Flow, NDArray[np.bool_]]:
         data = np.fromfile(path, np.uint8)
     except OSError as error:
         raise DataError(f"{path}: cannot be read: {error.strerror}. {_REMEDY}") from error
-    image = _decoded(data)
+    image = _decode_png(data)
     if image is None or image.dtype != np.uint16 or image.ndim != 3 or image.shape[2] != 3:
-        actual = "no picture" if image is None else f"{image.dtype} {image.shape}"
+        actual = "no image" if image is None else f"{image.dtype} {image.shape}"
         raise DataError(
             f"{path}: expected KITTI's flow PNG with 3 channels of 16 bits, got {actual}. {_REMEDY}"
         )
     valid = image[..., 0] != 0  # OpenCV's order is B, G, R
-    flow = np.asarray((image[..., :0:-1].astype(np.float32) - _ZERO) / STEPS, np.float32)
+    flow = np.asarray((image[..., :0:-1].astype(np.float32) - _KITTI_ZERO) / STEPS, np.float32)
     flow[~valid] = 0
     return flow, valid
 
 
-def _decoded(data: NDArray[np.uint8]) -> NDArray[Any] | None:
-    """Return the picture in the bytes of a PNG, None for anything else."""
-    sides = data[16:24].tobytes()  # width and height stand in the first chunk
+def _decode_png(data: NDArray[np.uint8]) -> NDArray[Any] | None:
+    """Return the image in the bytes of a PNG, None for anything else."""
+    sides = data[16:24].tobytes()  # width and height are in the first chunk
     if data[:8].tobytes() != b"\x89PNG\r\n\x1a\n" or len(sides) < 8:
         return None
     if int.from_bytes(sides[:4], "big") * int.from_bytes(sides[4:], "big") > MAX_PIXELS:
@@ -110,7 +111,7 @@ def _decoded(data: NDArray[np.uint8]) -> NDArray[Any] | None:
 
 
 def write_kitti(path: str | Path, flow: Flow, where: str = "") -> None:
-    """Write `flow`, (H, W, 2) as KITTI's PNG by atomic rename, all of it marked valid.
+    """Write `flow`, (H, W, 2), to `path` as a KITTI PNG by atomic rename, all pixels valid.
 
     Raises DataError, naming `where` or the path, for motion outside the 16-bit range.
     """
@@ -118,7 +119,7 @@ def write_kitti(path: str | Path, flow: Flow, where: str = "") -> None:
     bgr = np.empty((*flow.shape[:2], 3), np.uint16)
     bgr[..., 0] = 1
     # int16 to uint16 with zero in the middle: the highest bit changes
-    bgr[..., :0:-1] = steps.view(np.uint16) ^ np.uint16(_ZERO)
+    bgr[..., :0:-1] = steps.view(np.uint16) ^ np.uint16(_KITTI_ZERO)
     is_encoded, encoded = cv2.imencode(".png", bgr, [cv2.IMWRITE_PNG_COMPRESSION, 1])
     if not is_encoded:
         raise DataError(f"{path}: flow of shape {flow.shape} cannot be written as PNG.")
@@ -133,8 +134,9 @@ def to_steps(flow: Flow, where: str) -> NDArray[np.int16]:
     if flow.ndim != 3 or flow.shape[2] != 2 or not flow.size:
         raise DataError(f"{where}: expected flow (H, W, 2), got {flow.shape}.")
     steps = np.rint(np.multiply(flow, STEPS, dtype=np.float32))
-    low, high = float(steps.min()), float(steps.max())
-    if not (low >= -_ZERO and high < _ZERO):  # also true for NaN
+    low = float(steps.min())
+    high = float(steps.max())
+    if not (low >= -_KITTI_ZERO and high < _KITTI_ZERO):  # also true for NaN
         raise DataError(
             f"{where}: expected motion within ±512 px, the range of 16-bit flow, got "
             f"{low / STEPS:.0f} to {high / STEPS:.0f} px. Save it as .flo."

@@ -13,10 +13,10 @@ from typing import Any
 import numpy as np
 
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.flows import Engine, Flow, Image, MemoryPlan, check_clip, pairwise, silent
+from vsodpipe.flows.interface import Engine, Flow, Image, MemoryPlan, check_clip, pairwise, silent
 from vsodpipe.runtime import own_code
 
-NAME = "flow"
+DEFAULT_FUNCTION = "flow"
 """Default name of the function in a file."""
 
 Function = Callable[[Image, Image], Any]
@@ -26,7 +26,8 @@ class FunctionEngine:
     """Flow by a function of two frames; its source code is part of the fingerprint."""
 
     def __init__(self, function: Function, name: str, source: bytes) -> None:
-        self._function, self._name = function, name
+        self._function = function
+        self._name = name
         digest = hashlib.sha256(source).hexdigest()[:16]
         self.fingerprint: dict[str, object] = {"engine": name, "source": digest}
         self.say: Callable[[str], None] = silent
@@ -40,9 +41,9 @@ class FunctionEngine:
         self, frames: Iterable[Image], direction: str = "forward", gap: int = 1
     ) -> Iterator[Any]:
         """See `vsodpipe.flows.Engine.clip`."""
-        return pairwise(self._flow, frames, direction, gap, least=1)
+        return pairwise(self._compute_flow, frames, direction, gap, least=1)
 
-    def _flow(self, frame: Image, following: Image) -> Flow:
+    def _compute_flow(self, frame: Image, following: Image) -> Flow:
         flow = self._function(frame, following)
         flow = np.asarray(flow.detach().cpu() if hasattr(flow, "detach") else flow)
         if flow.shape != (*frame.shape[:2], 2):
@@ -53,7 +54,7 @@ class FunctionEngine:
         return flow.astype(np.float32, copy=False)
 
 
-def of_function(function: Function) -> Engine:
+def create_from_function(function: Function) -> Engine:
     """Return a Python function as an engine. Raises UsageError if it is not callable."""
     if not callable(function):
         raise UsageError(
@@ -67,7 +68,7 @@ def of_function(function: Function) -> Engine:
     return FunctionEngine(function, name, source.encode())
 
 
-def of_file(file: Path, name: str | None) -> Callable[..., Engine]:
+def load_factory(file: Path, name: str | None) -> Callable[..., Engine]:
     """Return the `create` function of an engine file, or one for its function `name`.
 
     Raises UsageError if the file has neither.
@@ -75,14 +76,14 @@ def of_file(file: Path, name: str | None) -> Callable[..., Engine]:
     module = own_code.load(file)
     if name is None and callable(create := getattr(module, "create", None)):
         return create
-    function = getattr(module, name or NAME, None)
+    function = getattr(module, name or DEFAULT_FUNCTION, None)
     if not callable(function):
         raise UsageError(
-            f"{file}: has no function {name or NAME}(frame, following). Add it, or name "
-            f"another function: {file}:FUNCTION."
+            f"{file}: has no function {name or DEFAULT_FUNCTION}(frame, following). Add it, or "
+            f"name another function: {file}:FUNCTION."
         )
 
-    def made(name: str) -> Engine:
+    def create_engine(name: str) -> Engine:
         return FunctionEngine(function, file.stem, file.read_bytes())
 
-    return made
+    return create_engine

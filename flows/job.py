@@ -1,6 +1,6 @@
-"""Compute the flow of a data set, with one folder per video and format.
+"""Compute the flow of a dataset, with one folder per video and format.
 
-Folders appear only when complete, and an interrupted run continues inside the video at work.
+Folders appear only when complete, and an interrupted run resumes within a video.
 """
 
 import time
@@ -16,13 +16,27 @@ from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.errors import UsageError, counted, few, shell
 from vsodpipe.flows import Engine
 from vsodpipe.flows import video as flow_video
-from vsodpipe.flows.formats import FORMS, OUTPUT_FORMS
-from vsodpipe.flows.video import FlowOptions, FlowTask, WrittenFlow, survey
+from vsodpipe.flows.compute_video import WrittenFlow, compute_video_flow
+from vsodpipe.flows.flow_options import FlowOptions
+from vsodpipe.flows.formats import FORMS
+from vsodpipe.flows.video import FlowTask, plan_tasks
 from vsodpipe.flows.workers import EngineSpec, require_engine
 from vsodpipe.runtime import cluster as clusters
 from vsodpipe.runtime import own_code
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter, duration
+
+_ENGINE_OPTIONS = (
+    "weights",
+    "updates",
+    "preset",
+    "precision",
+    "batch",
+    "compile",
+    "memory",
+    "max_side",
+)
+"""The fields of `JobOptions` that are passed on to the engine."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -69,7 +83,7 @@ class FlowSummary:
     kept: int
     """Videos finished by earlier runs or other processes."""
     folders: tuple[Path, ...]
-    """All flow folders by video, colour pictures first."""
+    """All flow folders by video, flow images first."""
     record: dict[str, Any]
     """The flow.json of the first format."""
     largest: float
@@ -86,26 +100,31 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
 
     clusters.check(options.cluster)
     if options.preview is not None:
-        preview.check(options.preview, options.formats)
-    root, out = catalogue.data_root(options.data), options.out
-    if options.cluster is not None:  # whose workers may run in another folder
-        root, out = root.absolute(), out and out.absolute()
+        preview.check_options(options.preview, options.formats)
+    root = catalogue.data_root(options.data)
+    out = options.out
+    if options.cluster is not None:  # its workers may have another working directory
+        root = root.absolute()
+        out = out and out.absolute()
     dataset = select.find(options.names, root, reporter)
     if out is not None:
-        several = len(options.output_forms) * len(options.ways) > 1
-        dataset = flow_video.with_flow_in(dataset, out, several)
+        has_several_outputs = len(options.output_forms) * len(options.ways) > 1
+        dataset = flow_video.with_flow_in(dataset, out, has_several_outputs)
     if options.video:  # after --out, so that output paths do not depend on --video
         dataset = select.only(dataset, options.video)
     engine, spec = create_engine(options, reporter)
     if options.dry_run:
-        plan = estimate.estimate(dataset, engine, options, force=options.force)
-        return Outcome({"dataset": dataset.name, **asdict(plan)}, tuple(estimate.lines(plan)))
+        plan = estimate.estimate_job(dataset, engine, options, force=options.force)
+        return Outcome(
+            {"dataset": dataset.name, **asdict(plan)}, tuple(estimate.format_estimate(plan))
+        )
     summary = compute(
         dataset, engine, options, reporter, force=options.force, where=options.cluster, spec=spec
     )
-    text = lines(summary)
+    text = format_summary(summary)
     if options.preview is not None:
-        preview.write(options.preview, pictures(dataset, engine, options))
+        videos = preview.find_flow_images(dataset, engine, options)
+        preview.write_preview(options.preview, videos)
         text.append(f"Preview: {options.preview}")
     value = {"dataset": dataset.name, **vars(summary)}
     return Outcome(value, tuple(text), _propose_next(options, root))
@@ -141,14 +160,14 @@ def create_engine(options: JobOptions, reporter: Reporter) -> tuple[Engine, Engi
     """Return the engine of this process, and what the workers of a cluster create theirs from."""
     options = _match_engine_to_weights(options, reporter)
     name = own_code.absolute(options.engine)
-    names = ("weights", "updates", "preset", "precision", "batch", "compile", "memory", "max_side")
-    settings = {key: getattr(options, key) for key in names}
-    settings = {k: v for k, v in settings.items() if v is not None and v is not False}
-    remote = dict(settings)
+    given = {key: getattr(options, key) for key in _ENGINE_OPTIONS}
+    settings = {k: v for k, v in given.items() if v is not None and v is not False}
+    worker_settings = dict(settings)
     if "device" in flows.options(name):
         from vsodpipe.runtime.devices import resolve  # imports torch, which DIS does not need
 
-        settings["device"], remote["device"] = resolve(options.device), options.device
+        settings["device"] = resolve(options.device)
+        worker_settings["device"] = options.device
     elif options.device not in ("auto", "cpu"):
         raise UsageError(f"{name} runs on the CPU only. Leave out --device {options.device}.")
     if options.dry_run and "untrained" in flows.options(name):
@@ -157,10 +176,10 @@ def create_engine(options: JobOptions, reporter: Reporter) -> tuple[Engine, Engi
     if options.cluster is None:
         return engine, None
     if options.weights is not None and Path(options.weights).is_file():
-        remote["weights"] = str(Path(options.weights).absolute())
+        worker_settings["weights"] = str(Path(options.weights).absolute())
     if "precision" in flows.options(name):  # the same on every worker
-        remote["precision"] = engine.fingerprint["precision"]
-    return engine, EngineSpec(name, remote, *clusters.cores_and_workers(options.cluster))
+        worker_settings["precision"] = engine.fingerprint["precision"]
+    return engine, EngineSpec(name, worker_settings, *clusters.cores_and_workers(options.cluster))
 
 
 def compute(
@@ -181,15 +200,16 @@ def compute(
     files and, unless `force`, flow with other settings; all but the first before it starts.
     """
     started = time.monotonic()
-    tasks = survey(dataset, engine, options, force=force, say=reporter.say)
+    tasks = plan_tasks(dataset, engine, options, force=force, say=reporter.say)
     todo = [task for task in tasks if task.todo]
     warn_of_gaps([task.video for task in todo], reporter)
-    total, missing = (sum(task.entries for task in part) for part in (tasks, todo))
-    write: Callable[..., WrittenFlow] = partial(flow_video.write, engine, options, reporter.say)
+    total = sum(task.entries for task in tasks)
+    missing = sum(task.entries for task in todo)
+    write: Callable[..., WrittenFlow] = partial(compute_video_flow, engine, options, reporter.say)
     engine.say = reporter.say
     if where is not None:
         assert spec is not None
-        write = partial(_remote, spec, dict(engine.fingerprint), options)
+        write = partial(_compute_on_worker, spec, dict(engine.fingerprint), options)
         todo.sort(key=lambda task: -task.entries)  # longest first, to balance the load
     with reporter.task(f"flow {dataset.name}", total, "frame", total - missing) as counter:
         # without work, no cluster is needed
@@ -199,12 +219,12 @@ def compute(
         written = list(results)
     for damage in filter(None, (video.damage for video in written)):
         reporter.warn(damage)
-    mine = [video for video in written if not video.kept]
-    computed = sum(video.entries - video.resumed for video in mine)
-    still = sum(video.still for video in mine)
+    computed_here = [video for video in written if not video.kept]
+    computed = sum(video.entries - video.resumed for video in computed_here)
+    still = sum(video.still for video in computed_here)
     if still and options.colour == "frame" and any(FORMS[f].is_picture for f in options.formats):
         reporter.warn(
-            f"{still} of {computed} frames have less than 1 px of motion, so their pictures "
+            f"{still} of {computed} frames have less than 1 px of motion, so their images "
             "mostly show noise. Use --colour video or radius:N."
         )
     return FlowSummary(
@@ -212,7 +232,7 @@ def compute(
         # count what was written: a video file's header only estimates its length
         frames=total - missing + sum(video.entries for video in written),
         computed=computed,
-        kept=len(tasks) - len(mine),
+        kept=len(tasks) - len(computed_here),
         folders=tuple(output.folder for task in tasks for output in task.outputs),
         record=tasks[0].outputs[0].record,
         largest=max((video.largest for video in written), default=0.0),
@@ -236,19 +256,7 @@ def warn_of_gaps(videos: Sequence[VideoFiles], reporter: Reporter) -> None:
         )
 
 
-def pictures(
-    dataset: Dataset, engine: Engine, options: FlowOptions
-) -> list[tuple[VideoFiles, Path]]:
-    """Return every video with the folder of its flow pictures."""
-    folders_by_video = []
-    for video in dataset.videos:
-        outputs = flow_video.outputs(video, engine.fingerprint, options)
-        coloured = [output for output in outputs if OUTPUT_FORMS[output.form].is_picture]
-        folders_by_video += [(video, output.folder) for output in coloured[:1]]
-    return folders_by_video
-
-
-def lines(summary: FlowSummary) -> list[str]:
+def format_summary(summary: FlowSummary) -> list[str]:
     """Return the summary as lines of text."""
     unchanged = f", {summary.kept} videos were already done" if summary.kept else ""
     text = [f"{counted(summary.frames, 'frame')} of {counted(summary.videos, 'video')}{unchanged}"]
@@ -257,14 +265,15 @@ def lines(summary: FlowSummary) -> list[str]:
             f"Computed {summary.computed} in {duration(summary.seconds)}; the largest motion is "
             f"{summary.largest:.1f} px"
         )
-    further = len(summary.folders) - 1
+    other_folders = len(summary.folders) - 1
     text.append(
-        f"Flow is in {summary.folders[0]}" + (f" and {further} more folders" if further else "")
+        f"Flow is in {summary.folders[0]}"
+        + (f" and {other_folders} more folders" if other_folders else "")
     )
     return text
 
 
-def _remote(
+def _compute_on_worker(
     spec: EngineSpec,
     fingerprint: dict[str, object],
     options: FlowOptions,
@@ -273,4 +282,4 @@ def _remote(
 ) -> WrittenFlow:
     """Process one video on a cluster worker."""
     engine = require_engine(spec, fingerprint)
-    return flow_video.write(engine, options, lambda _: None, task, advance)
+    return compute_video_flow(engine, options, lambda _: None, task, advance)

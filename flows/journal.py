@@ -1,7 +1,7 @@
 """The journal of an unfinished flow folder, from which an interrupted run continues.
 
 Each line is a checkpoint in JSON: the number of frame pairs that are done, the state of the writer,
-and the checksums of the files that were written or given up since the line before. A line is
+and the checksums of the files that were written or discarded since the line before. A line is
 appended only when its files are complete. Files that no line lists are never reused.
 """
 
@@ -31,7 +31,7 @@ class Checkpoint:
 
 
 class Journal:
-    """Notes the files of one folder. `add` and `discard` may be called from several threads."""
+    """Tracks the files of one folder. `add` and `discard` may be called from several threads."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -40,8 +40,8 @@ class Journal:
         self.last = Checkpoint()
 
     def add(self, file: Path) -> None:
-        """Note a file that is completely written."""
-        self._changes[file.relative_to(self._folder).as_posix()] = _checksum(file)
+        """Register a file that is completely written."""
+        self._changes[file.relative_to(self._folder).as_posix()] = _compute_checksum(file)
 
     def discard(self, file: Path) -> None:
         """Delete a file as soon as the last checkpoint no longer needs it."""
@@ -73,18 +73,18 @@ class Journal:
                 listed.update(fields.pop("files"))
                 checkpoint = Checkpoint(**fields)
         except (ValueError, TypeError, KeyError, AttributeError):
-            return self._clear(derived.JOURNAL)
+            return self._start_over(derived.JOURNAL)
         checksums = {name: checksum for name, checksum in listed.items() if checksum is not None}
         present = self._keep_only({derived.JOURNAL, *checksums})
         for name, checksum in checksums.items():
-            if name not in present or _checksum(self._folder / name) != checksum:
-                return self._clear(name)
+            if name not in present or _compute_checksum(self._folder / name) != checksum:
+                return self._start_over(name)
         if text:
             os.truncate(self._file, text.rfind(b"\n") + 1)
         self.last = checkpoint
         return None
 
-    def _clear(self, damaged: str) -> str:
+    def _start_over(self, damaged: str) -> str:
         remove(self._file)
         self._keep_only(set())
         return damaged
@@ -104,5 +104,5 @@ class Journal:
         return present
 
 
-def _checksum(file: Path) -> int:
+def _compute_checksum(file: Path) -> int:
     return zlib.crc32(file.read_bytes())

@@ -1,7 +1,7 @@
 """Flow for every frame of a video, forward and backward, at any gap.
 
-Flow forward leads from frame t to t+gap, flow backward from t to t-gap. The frames without such a
-partner, the last ones forward and the first ones backward, follow the tail rule.
+Forward flow leads from frame t to t+gap, backward flow from t to t-gap. The frames that have no
+such target, the last ones forward and the first ones backward, follow the tail rule.
 """
 
 from collections import deque
@@ -16,6 +16,7 @@ from vsodpipe.flows import Engine, Flow, Image
 
 Tail = Literal["backward", "repeat", "zero", "none"]
 Way = Literal["forward", "backward"]
+_FlowAndReverse = tuple[Flow, Flow | None]
 
 
 @dataclass(frozen=True)
@@ -68,25 +69,14 @@ def compute_frame_flows(
     of the whole video, read as needed; at most 2 * gap at either end are kept. `check` is called
     with their number before the tail rule is applied, and raises for too few.
     """
-    start: list[Image] = []
-    end: deque[Image] = deque(maxlen=2 * gap)
-    seen = 0
-
-    def kept() -> Iterator[Image]:
-        nonlocal seen
-        for image in images:
-            seen += 1
-            end.append(image)
-            if len(start) < 2 * gap:
-                start.append(image)
-            yield image
-
+    ends = _VideoEnds(2 * gap)
     direction = "both" if len(ways) == 2 or with_reverse else ways[0]
-    last: tuple[Flow, Flow | None] | None = None
-    remaining = islice(kept(), first_pair, None)
-    for pair, (flow, reverse) in enumerate(_clip(engine, remaining, direction, gap), first_pair):
+    last_forward: _FlowAndReverse | None = None
+    remaining = islice(ends.observe(images), first_pair, None)
+    results = _run_engine(engine, remaining, direction, gap)
+    for pair, (flow, reverse) in enumerate(results, first_pair):
         if "forward" in ways:
-            last = flow, reverse
+            last_forward = flow, reverse
             yield FrameFlow("forward", pair, flow, reverse, pair)
         if "backward" in ways:
             if reverse is not None:
@@ -94,27 +84,49 @@ def compute_frame_flows(
             repeats = range(gap) if tail == "repeat" and pair == 0 else ()
             for frame in (pair + gap, *repeats):
                 yield FrameFlow("backward", frame, flow, reverse, pair)
-    check(seen)
-    partnerless = min(gap, seen)
+
+    check(ends.count)
+    tail_length = min(gap, ends.count)
     for way in ways:
-        frames = range(seen - partnerless, seen) if way == "forward" else range(partnerless)
-        fills: Iterable[tuple[Flow, Flow | None]] = ()
+        first_frame = ends.count - tail_length if way == "forward" else 0
+        frames = range(first_frame, first_frame + tail_length)
+        fills: Iterable[_FlowAndReverse] = ()
         if tail == "backward":
             # backward flow belongs to the later frame of each pair
-            order = [*end][gap:] + [*end][:gap] if way == "forward" else start
-            fills = _clip(engine, order, "both" if with_reverse else "forward", gap)
-        elif tail == "repeat" and way == "forward" and last is not None:
-            fills = [last] * partnerless
-        elif tail == "zero" and end:
-            zero = np.zeros((*end[-1].shape[:2], 2), np.float32)
-            fills = [(zero, zero)] * partnerless
+            last = list(ends.last)
+            order = last[gap:] + last[:gap] if way == "forward" else ends.first
+            fills = _run_engine(engine, order, "both" if with_reverse else "forward", gap)
+        elif tail == "repeat" and way == "forward" and last_forward is not None:
+            fills = [last_forward] * tail_length
+        elif tail == "zero" and ends.last:
+            zero = np.zeros((*ends.last[-1].shape[:2], 2), np.float32)
+            fills = [(zero, zero)] * tail_length
         for frame, (flow, reverse) in zip(frames, fills, strict=False):
             yield FrameFlow(way, frame, flow, reverse, None)
 
 
-def _clip(
+class _VideoEnds:
+    """Counts the frames of a video as they are read, and keeps `length` of them at either end."""
+
+    def __init__(self, length: int) -> None:
+        self._length = length
+        self.first: list[Image] = []
+        self.last: deque[Image] = deque(maxlen=length)
+        self.count = 0
+
+    def observe(self, images: Iterable[Image]) -> Iterator[Image]:
+        """Yield `images` unchanged."""
+        for image in images:
+            self.count += 1
+            self.last.append(image)
+            if len(self.first) < self._length:
+                self.first.append(image)
+            yield image
+
+
+def _run_engine(
     engine: Engine, frames: Iterable[Image], direction: str, gap: int
-) -> Iterator[tuple[Flow, Flow | None]]:
+) -> Iterator[_FlowAndReverse]:
     """Yield the flow of each pair, with its reverse if `direction` is `both`."""
     # simple engines may lack the argument `gap`
     results = engine.clip(frames, direction, gap) if gap > 1 else engine.clip(frames, direction)

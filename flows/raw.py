@@ -10,6 +10,7 @@ import json
 import math
 import threading
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -27,6 +28,16 @@ from vsodpipe.io.images import MAX_PIXELS
 STORE = "flow.zarr"
 SHARD_BYTES = 64 * 2**20
 """Approximate shard size in bytes before compression."""
+_MAX_NAMES_BYTES = 256 * 2**24
+"""Largest array of frame names that is read; a larger one is corrupt."""
+
+
+@dataclass
+class _OpenShard:
+    """A shard that is still in memory."""
+
+    data: NDArray[np.int16]
+    filled_rows: list[int] = field(default_factory=list)
 
 
 class RawFlowWriter(FlowWriter):
@@ -51,8 +62,8 @@ class RawFlowWriter(FlowWriter):
         }
         self._lock = threading.Lock()
         self._array: zarr.Array[Any] | None = None
-        self._shard = 1
-        self._blocks: dict[int, tuple[NDArray[np.int16], list[int]]] = {}
+        self._shard_frames = 1
+        self._open_shards: dict[int, _OpenShard] = {}
         self._names: dict[int, str] = {}
         self._saved: set[int] = set()  # entries in `.npy` files
         self._unsaved_names: dict[int, str] = {}
@@ -62,30 +73,29 @@ class RawFlowWriter(FlowWriter):
         steps = to_steps(entry.flow, entry.where).transpose(2, 0, 1)
         with self._lock:
             if self._array is None:
-                self._create(*steps.shape[1:])
-            number, row = divmod(entry.number, self._shard)
-            block, rows = self._open_block(number, steps.shape)
-            rows.append(row)
+                self._create_array(*steps.shape[1:])
+            number, row = divmod(entry.number, self._shard_frames)
+            shard = self._open_shard(number, steps.shape)
             self._names[entry.number] = entry.name
             self._unsaved_names[entry.number] = entry.name
-        block[row] = steps
+        shard.data[row] = steps
         with self._lock:
-            rows.append(-1)  # the thread that completes a shard writes it
-            full = len(rows) == 2 * self._shard
-            if full:
-                del self._blocks[number]
-                self._grow((number + 1) * self._shard)
-        if full:
-            self._write(number, block)
+            shard.filled_rows.append(row)
+            is_full = len(shard.filled_rows) == self._shard_frames
+            if is_full:
+                del self._open_shards[number]
+                self._grow_array((number + 1) * self._shard_frames)
+        if is_full:  # the thread that completes a shard writes it
+            self._write_shard(number, shard.data)
 
     def finish(self, run: Callable[[Callable[[], None]], None]) -> None:
         """Write the partial shards and the names."""
         if self._array is None:
             return
-        self._grow(len(self._names))
-        for number, (block, _) in sorted(self._blocks.items()):
-            self._write(number, block[: len(self._names) - number * self._shard])
-        self._blocks.clear()
+        self._grow_array(len(self._names))
+        for number, shard in sorted(self._open_shards.items()):
+            self._write_shard(number, shard.data[: len(self._names) - number * self._shard_frames])
+        self._open_shards.clear()
         self._array.resize((len(self._names), *self._array.shape[1:]))
         letters = names_as_letters([self._names[n] for n in sorted(self._names)])
         zarr.open_group(self._path, mode="r+").create_array(
@@ -106,10 +116,9 @@ class RawFlowWriter(FlowWriter):
         """Save the entries of unfinished shards, and the names of new entries."""
         assert self._array is not None
         waiting = {
-            number * self._shard + row: block[row]
-            for number, (block, rows) in self._blocks.items()
-            for row in rows
-            if row >= 0
+            number * self._shard_frames + row: shard.data[row]
+            for number, shard in self._open_shards.items()
+            for row in shard.filled_rows
         }
         for number in waiting.keys() - self._saved:
             np.save(self._folder / f"{number}.npy", waiting[number])
@@ -126,39 +135,37 @@ class RawFlowWriter(FlowWriter):
     def load_state(self, state: Mapping[str, Any]) -> None:
         """Create the metadata around the finished shards, and load the other entries."""
         height, width = state["size"]
-        self._create(height, width, overwrite=False)
+        self._create_array(height, width, overwrite=False)
         for file in self._folder.glob("*.names"):
             self._names |= {int(n): name for n, name in json.loads(file.read_bytes()).items()}
-        self._grow(max(self._names) + 1)
+        self._grow_array(max(self._names) + 1)
         for file in self._folder.glob("*.npy"):
             steps = np.load(file)
-            number, row = divmod(int(file.stem), self._shard)
-            block, rows = self._open_block(number, steps.shape)
-            block[row] = steps
-            rows += [row, -1]
+            number, row = divmod(int(file.stem), self._shard_frames)
+            shard = self._open_shard(number, steps.shape)
+            shard.data[row] = steps
+            shard.filled_rows.append(row)
             self._saved.add(int(file.stem))
 
     def count(self) -> int:
         """Return the number of entries; 0 if any is missing."""
         return len(self._names) if set(self._names) == set(range(len(self._names))) else 0
 
-    def _open_block(
-        self, number: int, shape: tuple[int, ...]
-    ) -> tuple[NDArray[np.int16], list[int]]:
-        """Return an unfinished shard and its rows, with a -1 for each row that is filled."""
-        if number not in self._blocks:
-            self._blocks[number] = np.empty((self._shard, *shape), np.int16), []
-        return self._blocks[number]
+    def _open_shard(self, number: int, shape: tuple[int, ...]) -> _OpenShard:
+        """Return shard `number` in memory, which is allocated for entries of `shape` if new."""
+        if number not in self._open_shards:
+            self._open_shards[number] = _OpenShard(np.empty((self._shard_frames, *shape), np.int16))
+        return self._open_shards[number]
 
-    def _create(self, height: int, width: int, overwrite: bool = True) -> None:
+    def _create_array(self, height: int, width: int, overwrite: bool = True) -> None:
         # a power of two of frames, near 64 MB, as in packed stores
-        self._shard = 2 ** max(0, round(math.log2(SHARD_BYTES / (4 * height * width))))
+        self._shard_frames = 2 ** max(0, round(math.log2(SHARD_BYTES / (4 * height * width))))
         group = zarr.create_group(self._path, zarr_format=3, overwrite=overwrite)
         self._array = group.create_array(
             "flow",
-            shape=(self._shard, 2, height, width),
+            shape=(self._shard_frames, 2, height, width),
             chunks=(1, 2, height, width),
-            shards=(self._shard, 2, height, width),
+            shards=(self._shard_frames, 2, height, width),
             dtype="int16",
             compressors=BloscCodec(cname="lz4", shuffle="shuffle", typesize=2),
             dimension_names=("frame", "component", "y", "x"),
@@ -166,20 +173,24 @@ class RawFlowWriter(FlowWriter):
             config={"write_empty_chunks": True},
         )
 
-    def _grow(self, frames: int) -> None:
+    def _grow_array(self, frames: int) -> None:
         assert self._array is not None
         if frames > self._array.shape[0]:
             self._array.resize((frames, *self._array.shape[1:]))
 
-    def _write(self, number: int, block: NDArray[np.int16]) -> None:
+    def _write_shard(self, number: int, block: NDArray[np.int16]) -> None:
         assert self._array is not None
-        start = number * self._shard
+        start = number * self._shard_frames
         self._array[start : start + len(block)] = block
         self._journal.add(self._path / "flow" / "c" / str(number) / "0" / "0" / "0")
 
 
-def _damaged(folder: Path, problem: str) -> DataError:
+def _corruption_error(folder: Path, problem: str) -> DataError:
     return DataError(f"{folder}: {problem}. Delete it and run vsodpipe flow again.")
+
+
+def _is_array(node: object, dtype: str, ndim: int) -> bool:
+    return isinstance(node, zarr.Array) and (node.dtype, node.ndim) == (dtype, ndim)
 
 
 def read(folder: Path) -> tuple[list[str], zarr.Array[Any]]:
@@ -190,25 +201,25 @@ def read(folder: Path) -> tuple[list[str], zarr.Array[Any]]:
     try:
         # only format 3: arrays of format 2 may contain pickles
         group = zarr.open_group(folder / STORE, mode="r", zarr_format=3)
-        array, letters = group["flow"], group["frame_name"]
+        array = group["flow"]
+        letters = group["frame_name"]
     except Exception as error:  # zarr raises anything for corrupt metadata
-        raise _damaged(folder, "not readable as raw flow") from error
-    kinds = (array, "int16", 4), (letters, "uint8", 2)
-    if not all(isinstance(a, zarr.Array) and (a.dtype, a.ndim) == (t, n) for a, t, n in kinds):
-        raise _damaged(folder, "not raw flow of vsodpipe")
+        raise _corruption_error(folder, "not readable as raw flow") from error
+    if not (_is_array(array, "int16", 4) and _is_array(letters, "uint8", 2)):
+        raise _corruption_error(folder, "not raw flow of vsodpipe")
     assert isinstance(array, zarr.Array) and isinstance(letters, zarr.Array)
-    shard = (array.shards or array.chunks)[0]
-    large = letters.nbytes > 256 * 2**24 or math.prod(array.shape[1:]) > 2 * MAX_PIXELS
-    if large or not shard:
-        raise _damaged(folder, f"unexpected shape {array.shape}")
-    expected = -(-array.shape[0] // shard)
+    shard_frames = (array.shards or array.chunks)[0]
+    is_too_large = letters.nbytes > _MAX_NAMES_BYTES or math.prod(array.shape[1:]) > 2 * MAX_PIXELS
+    if is_too_large or not shard_frames:
+        raise _corruption_error(folder, f"unexpected shape {array.shape}")
+    expected = -(-array.shape[0] // shard_frames)
     shards_present = sum(file.is_file() for file in (folder / STORE / "flow" / "c").rglob("*"))
     if shards_present != expected:
-        raise _damaged(folder, f"only {shards_present} of {expected} flow shards exist")
+        raise _corruption_error(folder, f"only {shards_present} of {expected} flow shards exist")
     try:
         names = [bytes(row).rstrip(b"\0").decode() for row in np.asarray(letters[:], np.uint8)]
     except Exception as error:
-        raise _damaged(folder, "corrupt frame names") from error
+        raise _corruption_error(folder, "corrupt frame names") from error
     return names, array
 
 
@@ -219,7 +230,7 @@ def entry(folder: Path, array: zarr.Array[Any], number: int) -> NDArray[np.int16
     except MemoryError:
         raise
     except Exception as error:  # zarr and its codecs raise anything
-        raise _damaged(folder, "corrupt flow") from error
+        raise _corruption_error(folder, "corrupt flow") from error
 
 
 def is_whole(folder: Path) -> bool:

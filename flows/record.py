@@ -1,4 +1,4 @@
-"""flow.json: the settings that a flow folder was computed with."""
+"""flow.json: the metadata of a flow folder, with the settings and frames it was computed from."""
 
 import hashlib
 import json
@@ -13,6 +13,9 @@ from vsodpipe.datasets.folders import FLOW_RECORD
 from vsodpipe.errors import DataError, shell
 from vsodpipe.io import derived
 
+_NOT_SETTINGS = frozenset({"engine", "fingerprint", "version", "source"})
+"""Keys of flow.json that a description leaves out."""
+
 
 def make(settings: Mapping[str, Any]) -> dict[str, Any]:
     """Return `settings` with a `fingerprint`: a hash of everything that affects the result."""
@@ -21,7 +24,7 @@ def make(settings: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def read(folder: Path | str) -> dict[str, Any] | None:
-    """Return the record of the flow in a folder or URL, or None without flow.
+    """Return the metadata of the flow in a folder or URL, or None without flow.
 
     Its `source` has the digest of every source frame.
     """
@@ -31,18 +34,18 @@ def read(folder: Path | str) -> dict[str, Any] | None:
     if note is None:
         return None
     try:
-        return check({**make(note.settings), "source": dict(note.inputs)})
+        return validate_metadata({**make(note.settings), "source": dict(note.inputs)})
     except ValueError as error:
         raise DataError(f"{folder}: not a flow record ({error}). Delete {folder}.") from error
 
 
-def beside(picture: Path) -> dict[str, Any] | None:
-    """Return the flow.json next to a flow picture, following links."""
+def read_beside(flow_image: Path) -> dict[str, Any] | None:
+    """Return the flow.json next to a flow image, following links."""
     # resolve() would raise for circular links
-    return read(picture.parent) or read(Path(os.path.realpath(picture)).parent)
+    return read(flow_image.parent) or read(Path(os.path.realpath(flow_image)).parent)
 
 
-def check(record: Any) -> dict[str, Any]:
+def validate_metadata(record: Any) -> dict[str, Any]:
     """Return `record` if it is a valid flow record, else raise ValueError."""
     if not isinstance(record, dict) or not isinstance(record.get("fingerprint"), str):
         raise ValueError("no fingerprint")
@@ -61,7 +64,7 @@ def note(record: Mapping[str, Any], entries: int = 0) -> derived.Record:
 def common(
     dataset: str, records: Mapping[str, dict[str, Any] | None], root: str | Path
 ) -> dict[str, Any] | None:
-    """Return the record that all videos share, without `source`; None if no video has flow.
+    """Return the metadata that all videos share, without `source`; None if no video has flow.
 
     `root` has their files. Raises DataError if the videos have flow with different settings, or if
     only some have flow.
@@ -70,41 +73,43 @@ def common(
     if not with_flow:
         return None
     first, record = next(iter(with_flow.items()))
-    for video, second in with_flow.items():
-        if second["fingerprint"] != record["fingerprint"]:
-            strange = any(flow.get("engine") == {"engine": "unknown"} for flow in (record, second))
-            how = "Remove one of them." if strange else remedy(dataset, root, " --force")
+    for video, other in with_flow.items():
+        if other["fingerprint"] != record["fingerprint"]:
+            is_foreign = any(
+                flow.get("engine") == {"engine": "unknown"} for flow in (record, other)
+            )
+            advice = "Remove one of them." if is_foreign else remedy(dataset, root, " --force")
             raise DataError(
                 f"{dataset}: flow with different settings: {describe(record)} ({first}) and "
-                f"{describe(second)} ({video}). {how}"
+                f"{describe(other)} ({video}). {advice}"
             )
-    if lacking := [video for video in records if video not in with_flow]:
+    if missing := [video for video in records if video not in with_flow]:
         raise DataError(
-            f"{dataset}: {len(lacking)} of {len(records)} videos have no flow (first: "
-            f"{lacking[0]}). {remedy(dataset, root)}"
+            f"{dataset}: {len(missing)} of {len(records)} videos have no flow (first: "
+            f"{missing[0]}). {remedy(dataset, root)}"
         )
     return {key: value for key, value in record.items() if key != "source"}
 
 
 def remedy(dataset: str, root: str | Path, more: str = "") -> str:
-    """Return the command that computes the flow of a data set in `root`, a folder or URL.
+    """Return the command that computes the flow of a dataset in `root`, a folder or URL.
 
     It has the settings of the flow that is already there. `more` are further options, which replace
     those of the same name.
     """
-    usual = data_root(None)
+    default_root = data_root(None)
     # the root that has the files first, as the default one may have another dataset of this name
-    roots = [usual] if "://" in str(root) else [Path(root), usual]
-    home = next((folder for folder in roots if (folder / dataset).is_dir()), None)
-    if home is None:
+    roots = [default_root] if "://" in str(root) else [Path(root), default_root]
+    dataset_root = next((folder for folder in roots if (folder / dataset).is_dir()), None)
+    if dataset_root is None:
         return (
-            f"Its files are in {root}, outside the data root {usual}. Run vsodpipe import, "
+            f"Its files are in {root}, outside the data root {default_root}. Run vsodpipe import, "
             "vsodpipe flow and vsodpipe manifest."
         )
-    proposed = flow_hints.propose_options(dataset, home)
+    proposed = flow_hints.propose_options(dataset, dataset_root)
     pairs = zip(proposed[::2], proposed[1::2], strict=True)
     settings = [word for pair in pairs if pair[0] not in more.split() for word in pair]
-    data = data_option(home)
+    data = data_option(dataset_root)
     flow = shell("vsodpipe", "flow", dataset, *data, *settings)
     return f"Run: {flow}{more}, then {shell('vsodpipe', 'manifest', *data)}{'' if data else '.'}"
 
@@ -121,6 +126,3 @@ def describe(record: Mapping[str, Any]) -> str:
     settings = {**engine, **{k: v for k, v in record.items() if k not in _NOT_SETTINGS}}
     words = " ".join(f"{k}={str(v)[:16]}" for k, v in settings.items())
     return f"{name} {words} [{record['fingerprint']}]"
-
-
-_NOT_SETTINGS = frozenset({"engine", "fingerprint", "version", "source"})

@@ -9,9 +9,9 @@ from collections.abc import Sequence
 THUMBNAIL = (18, 32)
 """(height, width) at which frames are compared."""
 MIN_CUT_CHANGE = 20.0
-"""Least mean difference of two thumbnails at a cut, in grey levels."""
+"""Minimum mean difference of two thumbnails at a cut, in grey levels."""
 MIN_CUT_RATIO = 3
-"""Least ratio of that difference to each of the two before it and the two after it."""
+"""Minimum ratio of that difference to each of the two before it and the two after it."""
 
 
 def find_cuts(changes: Sequence[float]) -> list[int]:

@@ -23,18 +23,18 @@ class EngineSpec:
 
 
 # One engine per thread, since engines need not be thread-safe.
-_mine = threading.local()
+_thread_state = threading.local()
 # Python 3.11 cannot parse source code in two threads at once, which `flows.create` does.
-_making = threading.Lock()
+_creation_lock = threading.Lock()
 
 
-def engine_of(spec: EngineSpec) -> flows.Engine:
+def get_engine(spec: EngineSpec) -> flows.Engine:
     """Return the cached engine of this worker."""
-    engines: dict[str, flows.Engine] = _mine.__dict__.setdefault("engines", {})
+    engines: dict[str, flows.Engine] = _thread_state.__dict__.setdefault("engines", {})
     key = repr((spec.name, sorted(spec.options.items()), spec.threads))
     if key in engines:
         return engines[key]
-    with _making:
+    with _creation_lock:
         settings = dict(spec.options)
         if spec.threads is not None:
             import cv2
@@ -45,7 +45,7 @@ def engine_of(spec: EngineSpec) -> flows.Engine:
         if spec.sharing > 1 and settings.get("device") == "cpu":
             if "memory" in flows.options(spec.name):
                 # otherwise each would plan with all free memory
-                settings.setdefault("memory", _free() / spec.sharing)
+                settings.setdefault("memory", _get_memory_budget() / spec.sharing)
         engines.clear()  # frees the memory of the last job's engine
         engines[key] = flows.create(spec.name, **settings)
     return engines[key]
@@ -53,7 +53,7 @@ def engine_of(spec: EngineSpec) -> flows.Engine:
 
 def require_engine(spec: EngineSpec, fingerprint: Mapping[str, object]) -> flows.Engine:
     """Return the engine of this worker. Raises VsodpipeError if it differs from the client's."""
-    engine = engine_of(spec)
+    engine = get_engine(spec)
     if engine.fingerprint != fingerprint:
         raise VsodpipeError(
             f"cluster: the engine of a worker is {engine.fingerprint}, expected {fingerprint}. "
@@ -63,20 +63,21 @@ def require_engine(spec: EngineSpec, fingerprint: Mapping[str, object]) -> flows
 
 
 def choose_device(name: str, threads: int | None) -> str:
-    """Return the device of this worker: with several GPUs, the one with its number."""
+    """Return the device of this worker: on a multi-GPU machine, the GPU of its rank."""
     import torch
 
     from vsodpipe.runtime.devices import resolve
 
     if threads is not None:
         torch.set_num_threads(threads)
-    device, number = resolve(name), cluster.worker_number()
+    device = resolve(name)
+    number = cluster.worker_number()
     if device != "cuda" or number is None:
         return device
     return f"cuda:{number % torch.cuda.device_count()}"
 
 
-def _free() -> float:
+def _get_memory_budget() -> float:
     """Return the memory in GiB that a single engine on this machine would use."""
     from vsodpipe.flows.engines.raft.memory import budget  # imports torch
 

@@ -21,11 +21,12 @@ PRESETS = {
     "medium": cv2.DISOPTICAL_FLOW_PRESET_MEDIUM,
 }
 
-# OpenCV reads out of bounds on smaller frames: below 32 px it can crash the process, below 90 px
-# the flow of a pair depends on earlier pairs.
 LEAST_SIDE = 96
+"""Frames are padded to this side in pixels. OpenCV reads out of bounds on smaller ones: below 32 px
+it can crash the process, below 90 px the flow of a pair depends on earlier pairs."""
 
-_BYTES = 60  # OpenCV's buffers per pixel, measured at 1080p with the largest preset
+_BYTES_PER_PIXEL = 60
+"""OpenCV's buffers, measured at 1080p with the largest preset."""
 
 
 class Dis:
@@ -47,7 +48,7 @@ class Dis:
         """See `vsodpipe.flows.Engine.plan`. Memory only depends on the frame size."""
         check_clip(direction, gap)
         pixels = max(height, LEAST_SIDE) * max(width, LEAST_SIDE)
-        return MemoryPlan(1, "none", pixels * (_BYTES + 3 * (gap + 1)))
+        return MemoryPlan(1, "none", pixels * (_BYTES_PER_PIXEL + 3 * (gap + 1)))
 
     def clip(
         self, frames: Iterable[Image], direction: str = "forward", gap: int = 1
@@ -57,11 +58,11 @@ class Dis:
         # (Any, because OpenCV's type stubs reject None as initial flow)
         dis: Any = cv2.DISOpticalFlow.create(self._preset)
 
-        def flow(source: Image, target: Image) -> Flow:
+        def compute_flow(source: Image, target: Image) -> Flow:
             grey = [cv2.cvtColor(frame, cv2.COLOR_RGB2GRAY) for frame in (source, target)]
             return dis.calc(grey[0], grey[1], None)
 
-        return pairwise(flow, frames, direction, gap, least=LEAST_SIDE)
+        return pairwise(compute_flow, frames, direction, gap, least=LEAST_SIDE)
 
 
 create = Dis

@@ -12,9 +12,9 @@ import cv2
 import numpy as np
 
 from vsodpipe.errors import check_whole
-from vsodpipe.flows import Engine, Flow, Image, MemoryPlan, checked
+from vsodpipe.flows.interface import Engine, Flow, Image, MemoryPlan, checked
 
-LEAST = 32
+MIN_SIDE = 32
 """Minimum of `max_side` in pixels; engines fail on smaller frames."""
 
 
@@ -22,7 +22,7 @@ class Resized:
     """Wraps an engine and shrinks frames with a side above `max_side`."""
 
     def __init__(self, engine: Engine, max_side: int) -> None:
-        check_whole("flow max_side", max_side, LEAST)
+        check_whole("flow max_side", max_side, MIN_SIDE)
         self.engine = engine
         self._max_side = max_side
         self.fingerprint: dict[str, object] = {**engine.fingerprint, "max_side": max_side}
@@ -38,7 +38,7 @@ class Resized:
 
     def plan(self, height: int, width: int, direction: str = "forward", gap: int = 1) -> MemoryPlan:
         """See `vsodpipe.flows.Engine.plan`."""
-        return self.engine.plan(*fitted(height, width, self._max_side), direction, gap)
+        return self.engine.plan(*fit_size(height, width, self._max_side), direction, gap)
 
     def clip(
         self, frames: Iterable[Image], direction: str = "forward", gap: int = 1
@@ -46,25 +46,25 @@ class Resized:
         """See `vsodpipe.flows.Engine.clip`."""
         size = (0, 0)
 
-        def sized() -> Iterator[Image]:
+        def note_size() -> Iterator[Image]:
             nonlocal size
             for frame in frames:
                 size = np.shape(frame)[:2]
                 yield frame
 
-        flows = self.engine.clip(self.shrunk(sized()), direction, gap)
+        flows = self.engine.clip(self.shrunk(note_size()), direction, gap)
         if direction == "both":
-            return (tuple(enlarged(way, size) for way in ways) for ways in flows)
-        return (enlarged(flow, size) for flow in flows)
+            return (tuple(upscale_flow(flow, size) for flow in pair) for pair in flows)
+        return (upscale_flow(flow, size) for flow in flows)
 
     def shrunk(self, frames: Iterable[Image]) -> Iterator[Image]:
         """Yield the frames as `engine` gets them."""
         for frame in checked(frames):
             height, width = frame.shape[:2]
-            yield _resized(frame, fitted(height, width, self._max_side), cv2.INTER_AREA)
+            yield _resize(frame, fit_size(height, width, self._max_side), cv2.INTER_AREA)
 
 
-def fitted(height: int, width: int, max_side: int) -> tuple[int, int]:
+def fit_size(height: int, width: int, max_side: int) -> tuple[int, int]:
     """Return height and width scaled to fit `max_side`, with the same aspect ratio."""
     longer = max(height, width)
     if longer <= max_side:
@@ -73,15 +73,15 @@ def fitted(height: int, width: int, max_side: int) -> tuple[int, int]:
     return (max_side, shorter) if height == longer else (shorter, max_side)
 
 
-def enlarged(flow: Flow, size: tuple[int, int]) -> Flow:
+def upscale_flow(flow: Flow, size: tuple[int, int]) -> Flow:
     """Return `flow`, (h, w, 2), resized and rescaled to `size` (H, W)."""
     if flow.shape[:2] == size:
         return flow
     ratios = np.array([size[1] / flow.shape[1], size[0] / flow.shape[0]], np.float32)
-    return _resized(flow, size, cv2.INTER_LINEAR) * ratios
+    return _resize(flow, size, cv2.INTER_LINEAR) * ratios
 
 
-def _resized(array: Any, size: tuple[int, int], interpolation: int) -> Any:
+def _resize(array: Any, size: tuple[int, int], interpolation: int) -> Any:
     if array.shape[:2] == size:
         return array
     return cv2.resize(array, (size[1], size[0]), interpolation=interpolation)

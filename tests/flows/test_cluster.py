@@ -120,7 +120,7 @@ def test_another_engine_on_the_workers_is_noticed(root: Path, quiet: Reporter) -
     work = flow_job.survey(catalogue.find("S", root), engine, FlowOptions(), force=False)[0]
     with pytest.raises(VsodpipeError, match="the engine of a worker is"):
         spec = EngineSpec("dis", {"preset": "medium"})
-        flow_job._remote(spec, engine.fingerprint, FlowOptions(), work, lambda: None)
+        flow_job._compute_on_worker(spec, engine.fingerprint, FlowOptions(), work, lambda: None)
     assert not (root / "S/a/FLOW").exists()
 
 
@@ -245,12 +245,12 @@ def test_workers_of_one_machine_share_its_memory(monkeypatch: pytest.MonkeyPatch
         return object()
 
     monkeypatch.setattr(flows, "create", create)
-    monkeypatch.setattr(workers, "_free", lambda: 12.0)
+    monkeypatch.setattr(workers, "_get_memory_budget", lambda: 12.0)
     assert cluster.cores_and_workers("tcp://host:1") == (None, 1)
     cores, count = cluster.cores_and_workers("local:4")
     assert cores is not None and cores >= 1 and count == 4
-    workers.engine_of(EngineSpec("raft_small", {"device": "cpu"}, None, 4))
+    workers.get_engine(EngineSpec("raft_small", {"device": "cpu"}, None, 4))
     assert chosen["raft_small"] == {"device": "cpu", "memory": 3.0}
-    workers.engine_of(EngineSpec("raft_small", {"device": "cpu", "memory": 1.0}, None, 4))
+    workers.get_engine(EngineSpec("raft_small", {"device": "cpu", "memory": 1.0}, None, 4))
     assert chosen["raft_small"] == {"device": "cpu", "memory": 1.0}
-    workers._mine.__dict__.clear()
+    workers._thread_state.__dict__.clear()

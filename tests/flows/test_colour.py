@@ -28,7 +28,7 @@ def exact(flow: Flow, radius: float | None = None) -> np.ndarray:
         length = np.minimum(length / np.float32(radius), 1)
     position = (np.arctan2(-v, -u) / np.float32(np.pi) + 1) / 2 * 54
     hue = position.astype(np.intp)
-    wheel = colour._wheel()
+    wheel = colour._make_colour_wheel()
     ink = 255 - wheel[hue]
     ink += (position - hue)[..., None] * (wheel[hue] - wheel[(hue + 1) % 55])
     return (255 - length[..., None] * ink).astype(np.uint8)
@@ -79,7 +79,7 @@ def test_every_angle_agrees_with_torchvision() -> None:
 
 
 def test_the_largest_motion_is_rounded_as_float32_arithmetic() -> None:
-    """Else the pictures of one flow differ from run to run."""
+    """Else the images of one flow differ from run to run."""
     rng = np.random.default_rng(0)
     for height, width in rng.integers(1, 9, (200, 2)):
         flow = rng.normal(0, 9, (height, width, 2)).astype(np.float32)
@@ -142,7 +142,7 @@ def test_the_flow_is_not_changed() -> None:
 
 @pytest.mark.parametrize(("mirrored", "angle"), [(True, 0.0), (False, 10.0), (True, -10.0)])
 def test_colours_turn_with_the_motion(mirrored: bool, angle: float) -> None:
-    """The result equals a picture of the rotated flow, except at the seam of the colour wheel."""
+    """The result equals an image of the rotated flow, except at the seam of the colour wheel."""
     small = np.random.default_rng(0).normal(size=(6, 8, 2)).astype(np.float32)
     flow = cv2.resize(small, (160, 96), interpolation=cv2.INTER_CUBIC)
     u, v = -flow[..., 0] if mirrored else flow[..., 0], flow[..., 1]

@@ -25,7 +25,7 @@ from vsodpipe.runtime.devices import convolution_precision
 def test_a_pair_has_one_device_and_no_waiting(
     name: str, dtype: torch.dtype, kind: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    fake, direct = FakeTensorMode(), stream._direct
+    fake, direct = FakeTensorMode(), stream._make_direct_convolution
 
     def there(tensor: Tensor) -> Tensor:
         with fake:
@@ -36,7 +36,7 @@ def test_a_pair_has_one_device_and_no_waiting(
             return direct(there(weight), None if bias is None else there(bias))
 
     # create the engine with real weights, then move them to the GPU
-    monkeypatch.setattr(stream, "_direct", direct_there)
+    monkeypatch.setattr(stream, "_make_direct_convolution", direct_there)
     network = getattr(optical_flow, name)(weights=None).eval()
     streaming = stream.StreamingRaft(network, dtype)
     for module in network.modules():
@@ -48,11 +48,13 @@ def test_a_pair_has_one_device_and_no_waiting(
         pictures = [torch.zeros(128, 136, 3, dtype=torch.uint8, device=GPU) for _ in range(2)]
         with watched():
             before, after = map(streaming.encode, pictures)
-        volume = streaming.volume(1, before, kind)  # once per clip, with constants from the host
+        volume = streaming.allocate_volume(
+            1, before, kind
+        )  # once per clip, with constants from the host
         with watched():
             volume.fill([(before, after)])
-            flow = streaming.flow([before], volume, updates=2)
-            volume.turn([(before, after)])
+            flow = streaming.compute_flow([before], volume, iterations=2)
+            volume.reverse([(before, after)])
     assert flow.shape == (1, 2, 128, 136) and flow.device == GPU
 
 

@@ -123,7 +123,7 @@ def test_other_files_than_kitti_png_are_named(tmp_path: Path) -> None:
             read_kitti(file)
     for content in (b"", b"text"):
         file.write_bytes(content)
-        with pytest.raises(DataError, match="got no picture"):
+        with pytest.raises(DataError, match="got no image"):
             read_kitti(file)
     for path in (tmp_path / "none.png", tmp_path):
         with pytest.raises(DataError, match="cannot be read"):

@@ -221,7 +221,7 @@ def test_a_new_engine_is_one_new_file(tmp_path: Path, monkeypatch: pytest.Monkey
         assert {"still", "gale"} <= set(flows.names()) and flows.options("still") == ("max_side",)
         engine = flows.create("still")
         assert len(list(engine.clip(made_clip(3, 5, 7)))) == 2
-        # invalid numbers of an engine must not get into a data set
+        # invalid numbers of an engine must not get into a dataset
         monkeypatch.setattr(type(engine), "flow", lambda *_: np.full((5, 7, 2), np.nan, np.float32))
         with pytest.raises(VsodpipeError, match=r"expected finite numbers.*7x5"):
             list(engine.clip(made_clip(2, 5, 7)))
@@ -477,7 +477,7 @@ def test_failed_raft_download_names_the_alternatives(name: str, file: str, hub: 
 def test_raft_download_has_a_timeout(hub: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     over = threading.Event()
     monkeypatch.setattr(raft_weights, "urlopen", lambda *_, **__: over.wait(30))
-    monkeypatch.setattr(raft_weights, "PATIENCE", 0.05)
+    monkeypatch.setattr(raft_weights, "CONNECT_TIMEOUT", 0.05)
     with pytest.raises(WeightsError, match="no answer within 0.05 seconds"):
         flows.create("raft_small")
     assert not over.is_set()
@@ -499,7 +499,7 @@ def test_raft_weights_are_downloaded_once(
 
     # use the hash of our file as the expected one
     monkeypatch.setattr(
-        raft_weights, "_hash", lambda record: digest[:8] if "V1" in record.url else "-"
+        raft_weights, "_get_hash_prefix", lambda record: digest[:8] if "V1" in record.url else "-"
     )
     with monkeypatch.context() as online:
         online.setattr(raft_weights, "urlopen", lambda *_, **__: open(weights["raft_small"], "rb"))

@@ -272,7 +272,7 @@ def test_the_summary_and_the_warning_of_still_frames(root: Path, quiet: Reporter
     dataset = catalogue.find("S", root)
     done = flow_job.compute(dataset, Difference(), FlowOptions(), quiet)
     assert done.largest == pytest.approx(np.hypot(30, 100), abs=0.1) and done.still == 0
-    assert "the largest motion is 104.4 px" in flow_job.lines(done)[1]
+    assert "the largest motion is 104.4 px" in flow_job.format_summary(done)[1]
     assert not warned
     rng = np.random.default_rng(0)
     noise = rng.integers(0, 255, (48, 64, 3), dtype=np.uint8)
@@ -290,7 +290,7 @@ def test_an_estimate_writes_nothing_and_is_about_right(root: Path, quiet: Report
     dataset = catalogue.find("S", root)
     options = FlowOptions(formats=("jpg", "flo"), direction="both")
     engine = flows.create("dis")
-    plan = flow_estimate.estimate(dataset, engine, options, force=False)
+    plan = flow_estimate.estimate_job(dataset, engine, options, force=False)
     assert files_below(root) == before
     assert (plan.videos, plan.frames, plan.computed, plan.kept) == (2, 5, 5, 0)
     assert set(plan.written) == {"jpg forward", "jpg backward", "flo forward", "flo backward"}
@@ -299,9 +299,9 @@ def test_an_estimate_writes_nothing_and_is_about_right(root: Path, quiet: Report
     flow_job.compute(dataset, engine, options, quiet)
     flo = [*root.glob("S/*/FLOW_FLO/*.flo")]
     assert sum(file.stat().st_size for file in flo) == plan.written["flo forward"].bytes
-    plan = flow_estimate.estimate(catalogue.find("S", root), engine, options, force=False)
+    plan = flow_estimate.estimate_job(catalogue.find("S", root), engine, options, force=False)
     assert (plan.computed, plan.kept, plan.written, plan.seconds) == (0, 2, {}, None)
-    (line,) = flow_estimate.lines(plan)
+    (line,) = flow_estimate.format_estimate(plan)
     assert line == "2 videos, 5 frames: 0 to compute, 2 videos are already done"
 
 

@@ -11,7 +11,7 @@ from vsodpipe.datasets import catalogue, select
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.files import read_flo
-from vsodpipe.flows.video import FlowOptions
+from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.runtime.progress import Reporter

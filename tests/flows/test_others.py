@@ -1,4 +1,4 @@
-"""Flow files of other programs become colour pictures, with a record of their origin."""
+"""Flow files of other programs become flow images, with a record of their origin."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -9,7 +9,7 @@ import pytest
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError
-from vsodpipe.flows import Flow, others
+from vsodpipe.flows import Flow, others, vector_files
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.files import write_flo, write_kitti
@@ -57,7 +57,7 @@ FORMS: dict[str, Write] = {
 
 @pytest.mark.parametrize("name", FORMS)
 @pytest.mark.parametrize("count", [4, 3])
-def test_vectors_become_pictures(tmp_path: Path, name: str, count: int) -> None:
+def test_vectors_become_images(tmp_path: Path, name: str, count: int) -> None:
     folder = make_frames(tmp_path)
     for t in range(count):
         FORMS[name](folder / name.format(t), motion(t))
@@ -77,12 +77,12 @@ def test_vectors_become_pictures(tmp_path: Path, name: str, count: int) -> None:
     assert picture.stat().st_mtime_ns != before, "new flow was ignored"
 
 
-def test_pictures_without_a_record(tmp_path: Path) -> None:
+def test_images_without_a_record(tmp_path: Path) -> None:
     folder = make_frames(tmp_path, first=1)
     for t in range(3):  # numbered from 0, but the frames from 1
         write_bytes(folder / f"{t:05d}.jpg", images.encode_jpeg(flow_to_picture(motion(t))))
     made = split_at(tmp_path)
-    assert made.flow == {**others.PICTURES, "tail": "repeat"}
+    assert made.flow == {**others.UNKNOWN_METADATA, "tail": "repeat"}
     assert [Path(frame.flow or "").stem for frame in made.videos[0].frames] == [
         "00000",
         "00001",
@@ -115,12 +115,12 @@ def test_flow_that_does_not_match_the_frames(tmp_path: Path) -> None:
 def test_files_without_flow(tmp_path: Path, name: str) -> None:
     (tmp_path / name).write_bytes(b"\x93NUMPY nothing")
     with pytest.raises(DataError, match=name):
-        others.read(tmp_path / name)
+        vector_files.read_vectors(tmp_path / name)
     np.save(tmp_path / "b.npy", np.zeros((4, 4, 3), np.float32))
     with pytest.raises(DataError, match="expected flow"):
-        others.read(tmp_path / "b.npy")
+        vector_files.read_vectors(tmp_path / "b.npy")
     np.save(tmp_path / "c.npy", np.full((4, 5, 2), 1.7e9))
-    assert not others.read(tmp_path / "c.npy").any(), "unknown flow is not 0"
+    assert not vector_files.read_vectors(tmp_path / "c.npy").any(), "unknown flow is not 0"
 
 
 def test_the_remedy_suits_the_location_of_the_data(

@@ -18,17 +18,17 @@ from vsodpipe.io.files import write_bytes
 Run = Callable[..., tuple[int, str, str]]
 
 
-def shown(root: Path) -> list[flow_preview.Shown]:
+def shown(root: Path) -> list[flow_preview.VideoWithFlow]:
     return [(v, v.flow_folder) for v in catalogue.find("TINY_train", root).videos]
 
 
 @pytest.mark.parametrize("name", ["look.png", "deep/look.jpg"])
 def test_a_sheet_has_eight_frames_over_all_videos(with_flow: Path, name: str) -> None:
     path = with_flow / name
-    flow_preview.write(path, shown(with_flow))
+    flow_preview.write_preview(path, shown(with_flow))
     sheet = images.read_image(path)
-    assert sheet.shape[0] > 4 * flow_preview.HEIGHT
-    assert sheet.shape[1] > 4 * flow_preview.HEIGHT * 64 / 48
+    assert sheet.shape[0] > 4 * flow_preview.CELL_HEIGHT
+    assert sheet.shape[1] > 4 * flow_preview.CELL_HEIGHT * 64 / 48
     assert not [n for n in files_below(with_flow) if "partial" in n]
 
 
@@ -38,7 +38,7 @@ def test_a_frame_is_above_its_own_flow(tmp_path: Path) -> None:
         write_bytes(tmp_path / f"v/f{t + 8}.png", images.encode_png(frame))
         write_bytes(tmp_path / f"v_FLOW/f{t + 8}.png", images.encode_png(flow))
     (video,) = catalogue.find(str(tmp_path / "v"), tmp_path).videos
-    flow_preview.write(tmp_path / "look.png", [(video, video.flow_folder)])
+    flow_preview.write_preview(tmp_path / "look.png", [(video, video.flow_folder)])
     sheet = images.read_image(tmp_path / "look.png")[..., 0].astype(int)
     for t in range(3):
         columns = np.flatnonzero((sheet == 20 * t + 100).sum(axis=0) >= 180)
@@ -50,7 +50,7 @@ def test_a_frame_is_above_its_own_flow(tmp_path: Path) -> None:
 
 def test_a_preview_video_has_all_frames_at_one_size(with_flow: Path) -> None:
     path = with_flow / "look.mp4"
-    flow_preview.write(path, shown(with_flow))
+    flow_preview.write_preview(path, shown(with_flow))
     frames = list(video_files.frames(path))
     assert [f.shape for f in frames] == [(48, 128, 3)] * (5 + 4)
     video, folder = shown(with_flow)[0]
@@ -79,10 +79,10 @@ def test_preview_of_a_video_file_and_of_different_sizes(tmp_path: Path, vsodpipe
 
 def test_invalid_previews_are_refused(tmp_path: Path) -> None:
     with pytest.raises(UsageError, match=r"look.gif: expected a file ending in .png, .jpg"):
-        flow_preview.check(Path("look.gif"), ("jpg",))
-    with pytest.raises(UsageError, match="needs flow pictures. Add --format jpg"):
-        flow_preview.check(Path("look.png"), ("flo", "raw"))
+        flow_preview.check_options(Path("look.gif"), ("jpg",))
+    with pytest.raises(UsageError, match="needs flow images. Add --format jpg"):
+        flow_preview.check_options(Path("look.png"), ("flo", "raw"))
     for name in ("look.png", "look.mp4"):
-        with pytest.raises(DataError, match="no flow picture"):
-            flow_preview.write(tmp_path / name, [])
+        with pytest.raises(DataError, match="no flow image"):
+            flow_preview.write_preview(tmp_path / name, [])
     assert not files_below(tmp_path)

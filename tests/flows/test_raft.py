@@ -175,26 +175,26 @@ def test_nothing_is_computed_twice(
 ) -> None:
     """For 5 frames: features once per frame, context once per source frame, one upsampling."""
     calls: list[str] = []
-    for place, name in ((stream, "_features"), (stream.StreamingRaft, "_upsampled")):
+    for place, name in ((stream, "_run_encoder"), (stream.StreamingRaft, "_upsample_flow")):
         monkeypatch.setattr(place, name, _noted(getattr(place, name), name, calls))
     engine = make(batch=batch, updates=1)
     list(engine.clip(made_clip(3, 5, 16, 16), direction))
-    assert calls.count("_features") == encoded
-    assert calls.count("_upsampled") == 4 // batch * (2 if direction == "both" else 1)
+    assert calls.count("_run_encoder") == encoded
+    assert calls.count("_upsample_flow") == 4 // batch * (2 if direction == "both" else 1)
 
 
 def test_threads_share_the_features_and_contexts(
     make: Callable[..., flows.Engine], monkeypatch: pytest.MonkeyPatch, two_threads: None
 ) -> None:
     calls = []
-    inner = stream._features
+    inner = stream._run_encoder
 
     def slow(*given: Any) -> Any:
         calls.append(None)
         time.sleep(0.02)  # long enough for the next thread to need the same
         return inner(*given)
 
-    monkeypatch.setattr(stream, "_features", slow)
+    monkeypatch.setattr(stream, "_run_encoder", slow)
     list(make(updates=1).clip(made_clip(3, 8, 16, 16), "both"))
     assert len(calls) == 16
 
@@ -244,7 +244,7 @@ def test_gradient_mode_of_the_caller_is_kept(make: Callable[..., flows.Engine]) 
 def test_transpose_in_place(n: int) -> None:
     square = torch.arange(n * n, dtype=torch.float32).view(n, n)
     expected = square.t().clone()
-    volume._transpose(square, block=4)
+    volume._transpose_in_place(square, block=4)
     assert torch.equal(square, expected)
 
 

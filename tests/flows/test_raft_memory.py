@@ -15,9 +15,9 @@ from helpers.raft_clips import assert_same_flow, made_clip, network
 from helpers.slow import slow_except
 from vsodpipe import flows
 from vsodpipe.errors import UsageError, VsodpipeError
+from vsodpipe.flows.engines.raft import free_memory, stream
 from vsodpipe.flows.engines.raft import memory as raft_memory
 from vsodpipe.flows.engines.raft import plan as raft_plan
-from vsodpipe.flows.engines.raft import stream
 from vsodpipe.flows.engines.raft import volume as raft_volume
 
 GIB = 2**30
@@ -38,7 +38,7 @@ def make(state: State) -> Callable[..., Any]:
 
 
 def plan_only(monkeypatch: pytest.MonkeyPatch, options: list[tuple[int, str]]) -> None:
-    monkeypatch.setattr(raft_plan, "steps", lambda batch: list(options))
+    monkeypatch.setattr(raft_plan, "list_fallbacks", lambda batch: list(options))
 
 
 # Kinds of correlation
@@ -68,8 +68,8 @@ def test_large_frames_return_free_memory(
     """It does so before 3 encoders, 2 contexts and 2 upsamplings."""
     engine = flows.create("raft_large", weights=network("raft_large").state_dict(), updates=1)
     calls: list[None] = []
-    monkeypatch.setattr(stream, "_LARGE", least)
-    monkeypatch.setattr(stream, "give_back", lambda: calls.append(None))
+    monkeypatch.setattr(stream, "_MIN_PIXELS_TO_RELEASE", least)
+    monkeypatch.setattr(stream, "release_freed_memory", lambda: calls.append(None))
     list(engine.clip(made_clip(1, 3, 16, 16)))
     assert len(calls) == times
 
@@ -77,8 +77,8 @@ def test_large_frames_return_free_memory(
 def test_large_products_are_complete() -> None:
     torch.manual_seed(0)
     levels = [torch.randn(h * w, 8) for h, w in ((45, 50), (22, 25))]
-    volume = raft_volume.Volume(1, (45, 50), 2, 4, levels[0])
-    frame: Any = stream.Encoded(None, (45, 50), levels)
+    volume = raft_volume.FullVolume(1, (45, 50), 2, 4, levels[0])
+    frame: Any = stream.EncodedFrame(None, (45, 50), levels)
     volume.fill([(frame, frame)])
     for found, features in zip(volume._levels, levels, strict=True):
         torch.testing.assert_close(found[0], levels[0] @ features.t())
@@ -88,8 +88,8 @@ def test_large_products_are_complete() -> None:
 def test_windows_beyond_the_frame_are_zero(kind: str) -> None:
     levels = [torch.rand(16 * 17 // 4**level, 8) for level in (0, 1)]
     levels[1] = torch.rand(8 * 8, 8)
-    features: Any = stream.Encoded(None, (16, 17), levels)
-    volume = raft_volume.made(kind, 1, (16, 17), 2, 4, levels[0])
+    features: Any = stream.EncodedFrame(None, (16, 17), levels)
+    volume = raft_volume.create_volume(kind, 1, (16, 17), 2, 4, levels[0])
     volume.fill([(features, features)])
     centres = torch.full((1, 2, 16, 17), -3e9)
     centres[:, :, 8:] = 3e9
@@ -97,8 +97,8 @@ def test_windows_beyond_the_frame_are_zero(kind: str) -> None:
 
 
 def test_half_precision_volume_holds_large_products() -> None:
-    features: Any = stream.Encoded(None, (16, 16), [torch.full((256, 8), 1e3)])
-    volume = raft_volume.made("half", 1, (16, 16), 1, 4, features.levels[0])
+    features: Any = stream.EncodedFrame(None, (16, 16), [torch.full((256, 8), 1e3)])
+    volume = raft_volume.create_volume("half", 1, (16, 16), 1, 4, features.levels[0])
     volume.fill([(features, features)])
     assert volume.lookup(torch.full((1, 2, 16, 16), 8.0)).isfinite().all()
 
@@ -112,7 +112,7 @@ def test_plan_shrinks_with_the_memory(make: Callable[..., Any]) -> None:
         plan = make(batch=4, memory=memory).plan(720, 1280)
         assert plan.bytes <= memory * GIB
         found.append((plan.batch, plan.volume))
-    order = raft_memory.steps(4)
+    order = raft_memory.list_fallbacks(4)
     assert order == [(4, "full"), (2, "full"), (1, "full"), (1, "half"), (1, "on demand")]
     assert [order.index(step) for step in found] == sorted(order.index(step) for step in found)
     assert found[0] == order[0] and make(memory=0.5).plan(720, 1280).volume == "on demand"
@@ -120,11 +120,11 @@ def test_plan_shrinks_with_the_memory(make: Callable[..., Any]) -> None:
 
 @pytest.mark.parametrize("name", ["raft_large", "raft_small"])
 def test_4k_is_within_8_gib(name: str) -> None:
-    bytes_needed = raft_memory.needed(name, 2160, 3840, 1, "on demand")
+    bytes_needed = raft_memory.estimate_peak_bytes(name, 2160, 3840, 1, "on demand")
     assert GIB < bytes_needed < 8e9
     # larger inputs never need less
-    assert raft_memory.needed(name, 2160, 3840, 1, "half") > bytes_needed
-    assert raft_memory.needed(name, 2160, 3840, 2, "on demand", gap=3) > bytes_needed
+    assert raft_memory.estimate_peak_bytes(name, 2160, 3840, 1, "half") > bytes_needed
+    assert raft_memory.estimate_peak_bytes(name, 2160, 3840, 2, "on demand", gap=3) > bytes_needed
 
 
 def test_too_large_frames_are_refused_with_a_remedy(make: Callable[..., Any]) -> None:
@@ -161,7 +161,7 @@ def test_memory_limits_of_containers_are_used(monkeypatch: pytest.MonkeyPatch) -
         "/sys/fs/cgroup/memory.current": "500000000\n",
         "/sys/fs/cgroup/memory.stat": "anon 1\ninactive_file 100000000\n",
     }
-    monkeypatch.setattr(raft_memory, "_text", lambda file: texts.get(file.as_posix(), ""))
+    monkeypatch.setattr(free_memory, "_read_text", lambda file: texts.get(file.as_posix(), ""))
     free = SimpleNamespace(available=8_000_000_000)
     monkeypatch.setattr(psutil, "virtual_memory", lambda: free)
     assert raft_memory.budget("cpu", None) == 540_000_000
@@ -187,7 +187,7 @@ def test_uses_less_memory_step_by_step_after_a_failure(
 ) -> None:
     clip = made_clip(3, 5, 16, 24)
     expected = list(make(updates=1).clip(clip, "both"))
-    volume = stream.StreamingRaft.volume
+    volume = stream.StreamingRaft.allocate_volume
     made: list[tuple[int, str]] = []
 
     def full(self: Any, pairs: int, like: Any, kind: str = "full") -> Any:
@@ -198,12 +198,12 @@ def test_uses_less_memory_step_by_step_after_a_failure(
             )
         return volume(self, pairs, like, kind)
 
-    monkeypatch.setattr(stream.StreamingRaft, "volume", full)
+    monkeypatch.setattr(stream.StreamingRaft, "allocate_volume", full)
     engine = make(batch=4, updates=1)
     said: list[str] = []
     engine.say = said.append
     assert_same_flow(list(engine.clip(clip, "both")), expected)
-    assert made == raft_memory.steps(4) and len(said) == 4
+    assert made == raft_memory.list_fallbacks(4) and len(said) == 4
     list(engine.clip(clip, "both"))  # the next clip of this size starts with the reduced plan
     assert len(made) == 6 and len(said) == 5
 
@@ -213,7 +213,7 @@ def test_flow_before_the_failure_is_not_repeated(
 ) -> None:
     clip = made_clip(4, 8, 16, 24)
     expected = list(make(updates=1).clip(clip))
-    flow = stream.StreamingRaft.flow
+    flow = stream.StreamingRaft.compute_flow
     calls = 0
 
     def failing(self: Any, *parts: Any) -> Any:
@@ -223,7 +223,7 @@ def test_flow_before_the_failure_is_not_repeated(
             raise torch.OutOfMemoryError("CUDA out of memory")
         return flow(self, *parts)
 
-    monkeypatch.setattr(stream.StreamingRaft, "flow", failing)
+    monkeypatch.setattr(stream.StreamingRaft, "compute_flow", failing)
     assert_same_flow(list(make(batch=4, updates=1).clip(clip)), expected)
     assert calls == 4  # 4 pairs, 3 that fail, then 2 and 1
 
@@ -234,7 +234,7 @@ def test_failure_at_the_smallest_step_is_one_clear_error(
     def failing(*_: Any) -> Any:
         raise torch.OutOfMemoryError("out of memory")
 
-    monkeypatch.setattr(stream.StreamingRaft, "flow", failing)
+    monkeypatch.setattr(stream.StreamingRaft, "compute_flow", failing)
     with pytest.raises(VsodpipeError, match="128x128.*out of memory.*--max-side"):
         list(make(batch=2).clip(made_clip(5, 3, 16, 16)))
 
@@ -245,7 +245,7 @@ def test_other_failures_are_not_hidden(
     def failing(*_: Any) -> Any:
         raise RuntimeError("a mistake")
 
-    monkeypatch.setattr(stream.StreamingRaft, "flow", failing)
+    monkeypatch.setattr(stream.StreamingRaft, "compute_flow", failing)
     with pytest.raises(RuntimeError, match="a mistake"):
         list(make().clip(made_clip(5, 3, 16, 16)))
 
@@ -259,7 +259,7 @@ def test_memory_that_runs_out_in_threads(
 ) -> None:
     clip = made_clip(3, 6, 16, 16)
     expected = list(make(updates=1).clip(clip, "both"))
-    flow, lock, calls = stream.StreamingRaft.flow, threading.Lock(), 0
+    flow, lock, calls = stream.StreamingRaft.compute_flow, threading.Lock(), 0
 
     def failing(self: Any, *parts: Any) -> Any:
         nonlocal calls
@@ -270,7 +270,7 @@ def test_memory_that_runs_out_in_threads(
             raise RuntimeError("DefaultCPUAllocator: can't allocate memory: you tried 7 bytes")
         return flow(self, *parts)
 
-    monkeypatch.setattr(stream.StreamingRaft, "flow", failing)
+    monkeypatch.setattr(stream.StreamingRaft, "compute_flow", failing)
     engine = make(updates=1)
     said: list[str] = []
     engine.say = said.append

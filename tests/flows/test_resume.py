@@ -9,12 +9,12 @@ import pytest
 
 from faults.world import differences, tree
 from vsodpipe.datasets import catalogue
+from vsodpipe.flows import compute_video, pairwise
 from vsodpipe.flows import job as flow_job
-from vsodpipe.flows import pairwise
 from vsodpipe.flows import raw as flow_raw
 from vsodpipe.flows import video as flow_video
+from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.flows.journal import Journal
-from vsodpipe.flows.video import FlowOptions
 from vsodpipe.io import derived, images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.runtime.progress import Reporter
@@ -45,7 +45,7 @@ class Counting:
 
 @pytest.fixture(autouse=True)
 def small_steps(monkeypatch):
-    monkeypatch.setattr(flow_video, "CHECKPOINT_PAIRS", PAIRS)
+    monkeypatch.setattr(compute_video, "CHECKPOINT_PAIRS", PAIRS)
     monkeypatch.setattr(flow_raw, "SHARD_BYTES", 4 * 8 * 12 * 4)  # of 4 frames
 
 
@@ -86,7 +86,7 @@ def test_every_format_direction_gap_and_tail_continues(tmp_path, direction, gap,
     summary = compute(root, options, engine)
     tail_pairs = gap * len(options.ways) if tail == "backward" else 0
     assert engine.pairs == FRAMES - gap - PAIRS + tail_pairs
-    assert summary.frames == flow_video.entries(FRAMES, options)
+    assert summary.frames == flow_video.count_entries(FRAMES, options)
     assert summary.computed <= summary.frames - PAIRS
     check_result(root, options)
 

@@ -13,13 +13,15 @@ from vsodpipe import flows
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.errors import DataError, UsageError, VsodpipeError
-from vsodpipe.flows import Flow, pairwise
+from vsodpipe.flows import Flow, compute_video, pairwise
 from vsodpipe.flows import raw as flow_raw
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows import video as flow_video
 from vsodpipe.flows.colour import flow_to_picture
+from vsodpipe.flows.compute_video import WrittenFlow
 from vsodpipe.flows.files import read_flo, read_kitti
-from vsodpipe.flows.video import FlowOptions, FlowTask, Output, WrittenFlow
+from vsodpipe.flows.flow_options import FlowOptions
+from vsodpipe.flows.video import FlowTask, Output
 from vsodpipe.io import images
 from vsodpipe.io.files import remove, write_bytes
 
@@ -61,7 +63,7 @@ def write(
     advance: Callable[[], None],
 ) -> WrittenFlow:
     task = FlowTask(video, tuple(todo), tuple(todo), len(video.frames))
-    return flow_video.write(engine, options, print, task, advance)  # type: ignore[arg-type]
+    return compute_video.compute_video_flow(engine, options, print, task, advance)  # type: ignore[arg-type]
 
 
 def run(video: VideoFiles, options: FlowOptions, engine: object = None) -> WrittenFlow:
@@ -112,7 +114,7 @@ def test_every_direction_gap_and_tail(tmp_path: Path, gap: int, tail: str, count
             assert {p.name for p in (tmp_path / "S/a").iterdir()} == {"RGB"}
             continue
         done = run(video, options)
-        assert done.entries == flow_video.entries(count, options)
+        assert done.entries == flow_video.count_entries(count, options)
         for way, name in (("forward", "FLOW_FLO"), ("backward", "FLOW_BACKWARD_FLO")):
             wanted = expected(LEVELS[:count], way, gap, tail)
             assert pairs(tmp_path / "S/a" / name) == (wanted if way in options.ways else {})
@@ -369,7 +371,7 @@ def test_an_error_ends_all_threads_and_leaves_no_files(
         read = images.read_image
         monkeypatch.setattr(images, "read_image", lambda path: (step(), read(path))[1])
     elif place == "engine":
-        monkeypatch.setattr(flow_video, "DECODED", 1)
+        monkeypatch.setattr(compute_video, "PREFETCHED_FRAMES", 1)
         whole = engine.clip
         monkeypatch.setattr(
             engine, "clip", lambda *a: ((step(), flow)[1] for flow in whole(*a)), raising=False

@@ -14,7 +14,7 @@ from vsodpipe.flows.engines.raft import winograd
 def test_equal_to_the_direct_convolution(
     kernel: tuple[int, int], size: tuple[int, int], block: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(winograd, "_BLOCK", block)
+    monkeypatch.setattr(winograd, "_BLOCK_VALUES", block)
     torch.manual_seed(0)
     weight = torch.randn(20, 8, *kernel) / (8 * kernel[0] * kernel[1]) ** 0.5
     bias, x = torch.randn(20), torch.randn(2, 8, *size)
@@ -41,7 +41,7 @@ def test_only_wide_3x3_convolutions_of_stride_1_are_replaced() -> None:
     layers = nn.ModuleList(kinds).requires_grad_(False)
     x = torch.randn(2, 4, 9, 11)
     before = [kind(x) for kind in kinds]
-    winograd.quicken(layers)
+    winograd.replace_convolutions(layers)
     assert [isinstance(module, nn.Conv2d) for module in layers] == [False] * 2 + [True] * 7
     for module, expected in zip(layers, before, strict=True):
         torch.testing.assert_close(module(x), expected, rtol=0, atol=2e-4)

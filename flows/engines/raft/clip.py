@@ -1,4 +1,4 @@
-"""Process the pairs of a clip with all threads together, or one pair per thread.
+"""Process the frame pairs of a clip: in batches, or one pair per CPU thread.
 
 Every frame is encoded only once.
 """
@@ -14,127 +14,131 @@ from typing import Any
 import torch
 
 from vsodpipe.flows import Flow, Image, cropped
-from vsodpipe.flows.engines.raft.memory import noticed
-from vsodpipe.flows.engines.raft.stream import Encoded, StreamingRaft
-from vsodpipe.flows.engines.raft.volume import Correlation
+from vsodpipe.flows.engines.raft.memory import detect_out_of_memory
+from vsodpipe.flows.engines.raft.stream import EncodedFrame, StreamingRaft
+from vsodpipe.flows.engines.raft.volume import CorrelationVolume
 from vsodpipe.runtime.devices import send, torch_thread_pool
 
-Pair = tuple[Encoded, Encoded]
+Pair = tuple[EncodedFrame, EncodedFrame]
 
 
 @dataclass(frozen=True)
-class Work:
-    """Processes padded frames of one size, and pairs of them."""
+class PairProcessor:
+    """Runs the network on padded frames of one size, and on pairs of them."""
 
     network: StreamingRaft
     device: str
-    updates: int
+    iterations: int
     volume_kind: str
     """One of `volume.KINDS`."""
     direction: str
     window: tuple[slice, slice]
     """Where the frame is in the padded one."""
-    precisely: Callable[[], AbstractContextManager[None]]
+    precision_context: Callable[[], AbstractContextManager[None]]
     """Returns a context that sets the precision of convolutions."""
 
     # on these methods, not on the generators, whose callers would run in inference mode too
     @torch.inference_mode()
-    def encode(self, picture: Image) -> Encoded:
-        """Return the features of a `picture`."""
-        with noticed(), self.precisely():
-            return self.network.encode(send(torch.from_numpy(picture), self.device))
+    def encode(self, image: Image) -> EncodedFrame:
+        """Return the features of a padded frame."""
+        with detect_out_of_memory(), self.precision_context():
+            return self.network.encode(send(torch.from_numpy(image), self.device))
 
-    def volume(self, pairs: int, like: Encoded) -> Correlation:
+    def allocate_volume(self, pairs: int, like: EncodedFrame) -> CorrelationVolume:
         """Allocate the correlation volume of that many pairs."""
-        with noticed():
-            return self.network.volume(pairs, like, self.volume_kind)
+        with detect_out_of_memory():
+            return self.network.allocate_volume(pairs, like, self.volume_kind)
 
     @torch.inference_mode()
-    def flows(self, pairs: list[Pair], volume: Correlation) -> list[Any]:
+    def compute_flows(self, pairs: list[Pair], volume: CorrelationVolume) -> list[Any]:
         """Return the flow of each of the `pairs`."""
-        flows_by_way: list[list[Flow]] = []
+        flows_by_direction: list[list[Flow]] = []
         if self.direction == "backward":
-            pairs = [(after, source) for source, after in pairs]
-        with noticed(), self.precisely():
+            pairs = [(target, source) for source, target in pairs]
+        with detect_out_of_memory(), self.precision_context():
             volume.fill(pairs)
-            for way in range(2 if self.direction == "both" else 1):
-                if way == 1:
-                    volume.turn(pairs)
-                flows = self.network.flow([pair[way] for pair in pairs], volume, self.updates)
+            for source_index in range(2 if self.direction == "both" else 1):
+                if source_index == 1:
+                    volume.reverse(pairs)
+                flows = self.network.compute_flow(
+                    [pair[source_index] for pair in pairs], volume, self.iterations
+                )
                 arrays = flows.permute(0, 2, 3, 1).cpu().numpy()
-                flows_by_way.append([cropped(flow, self.window) for flow in arrays])
+                flows_by_direction.append([cropped(flow, self.window) for flow in arrays])
         if self.direction == "both":
-            return list(zip(*flows_by_way, strict=True))
-        return flows_by_way[0]
+            return list(zip(*flows_by_direction, strict=True))
+        return flows_by_direction[0]
 
 
-def together(
-    work: Work,
-    pictures: Iterator[Image],
+def process_in_batches(
+    processor: PairProcessor,
+    images: Iterator[Image],
     gap: int,
     batch: int,
-    before: Sequence[Encoded] = (),
-    room: Correlation | None = None,
+    previous: Sequence[EncodedFrame] = (),
+    volume: CorrelationVolume | None = None,
 ) -> Generator[Any, None, None]:
-    """Yield the flows of the pairs of `pictures`, `batch` pairs at once.
+    """Yield the flows of the pairs of `images`, `batch` pairs at once.
 
-    To continue a clip, pass its last frames (at most `gap`) as `before` and its volume as `room`.
+    To continue a clip, pass its last frames (at most `gap`) as `previous`, and its `volume`.
     """
-    encoded = deque(before, gap)
+    encoded = deque(previous, gap)
     pairs: list[Pair] = []
 
-    def flows() -> list[Any]:
-        nonlocal room
-        room = room or work.volume(len(pairs), pairs[0][0])
-        return work.flows(pairs, room)
+    def compute_batch() -> list[Any]:
+        nonlocal volume
+        volume = volume or processor.allocate_volume(len(pairs), pairs[0][0])
+        return processor.compute_flows(pairs, volume)
 
-    for picture in pictures:
-        after = work.encode(picture)
+    for image in images:
+        target = processor.encode(image)
         if len(encoded) == gap:
-            pairs.append((encoded[0], after))
-        encoded.append(after)
+            pairs.append((encoded[0], target))
+        encoded.append(target)
         if len(pairs) == batch:
-            yield from flows()
+            yield from compute_batch()
             pairs.clear()
     if pairs:
-        yield from flows()
+        yield from compute_batch()
 
 
-def apart(
-    work: Work, pictures: Iterator[Image], gap: int, threads: int
+def process_per_thread(
+    processor: PairProcessor, images: Iterator[Image], gap: int, threads: int
 ) -> Generator[Any, None, None]:
-    """Yield the flows of the pairs of `pictures`, with one pair per thread.
+    """Yield the flows of the pairs of `images`, with one pair per thread.
 
     Up to three pairs per thread are queued, of which one has its volume in memory. If the last
     pairs would keep less than half of the threads busy, all threads work on each of them.
     """
-    pending: deque[Future[Encoded]] = deque(maxlen=gap)
-    running: deque[Future[Any]] = deque()
-    rooms: list[Correlation] = []
+    last_frames: deque[Future[EncodedFrame]] = deque(maxlen=gap)
+    queued_flows: deque[Future[Any]] = deque()
+    free_volumes: list[CorrelationVolume] = []
 
-    def flow(before: Future[Encoded], after: Future[Encoded]) -> Any:
+    def compute_pair(source: Future[EncodedFrame], target: Future[EncodedFrame]) -> Any:
         # no deadlock: the pool starts the frames of a pair before the pair
-        pair = before.result(), after.result()
+        pair = source.result(), target.result()
         try:
-            room = rooms.pop()
+            volume = free_volumes.pop()
         except IndexError:
-            room = work.volume(1, pair[0])
-        flows = work.flows([pair], room)
-        rooms.append(room)
+            volume = processor.allocate_volume(1, pair[0])
+        flows = processor.compute_flows([pair], volume)
+        free_volumes.append(volume)
         return flows[0]
 
     with torch_thread_pool(threads, "raft") as pool:
-        pending.extend(pool.submit(work.encode, picture) for picture in islice(pictures, gap))
-        while 2 * len(group := list(islice(pictures, threads))) > threads:
-            for picture in group:
-                after = pool.submit(work.encode, picture)
-                running.append(pool.submit(flow, pending[0], after))
-                pending.append(after)
-            while len(running) > 2 * threads:
-                yield running.popleft().result()
-        while running:
-            yield running.popleft().result()
-        encoded = [frame.result() for frame in pending]
-    room = rooms.pop() if rooms else None
-    rooms.clear()
-    yield from together(work, iter(group), gap, 1, encoded, room)
+        last_frames.extend(pool.submit(processor.encode, image) for image in islice(images, gap))
+        group = list(islice(images, threads))
+        while 2 * len(group) > threads:
+            for image in group:
+                target = pool.submit(processor.encode, image)
+                queued_flows.append(pool.submit(compute_pair, last_frames[0], target))
+                last_frames.append(target)
+            while len(queued_flows) > 2 * threads:
+                yield queued_flows.popleft().result()
+            group = list(islice(images, threads))
+        while queued_flows:
+            yield queued_flows.popleft().result()
+        encoded = [frame.result() for frame in last_frames]
+    volume = free_volumes.pop() if free_volumes else None
+    free_volumes.clear()
+    yield from process_in_batches(processor, iter(group), gap, 1, encoded, volume)

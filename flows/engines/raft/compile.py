@@ -9,28 +9,28 @@ from torch._inductor.exc import CppCompileError, InvalidCxxCompiler
 
 from vsodpipe.errors import VsodpipeError
 
-# Compiled frame sizes per process; torch's default of 8 is too low for a data set.
-_SIZES = 256
+_MAX_COMPILED_SIZES = 256
+"""Frame sizes that a process may compile; torch's default of 8 is too low for a dataset."""
 
 
-def compiled(function: Callable[..., tuple[torch.Tensor, ...]]) -> Callable[..., Any]:
+def compile_strictly(function: Callable[..., tuple[torch.Tensor, ...]]) -> Callable[..., Any]:
     """Return `function` compiled for each input size, with CUDA graphs on a GPU.
 
     A call raises VsodpipeError if the compilation fails.
     """
     # without fullgraph, torch silently falls back to uncompiled code
-    fast = torch.compile(function, fullgraph=True, dynamic=False)
-    graphs = torch.compile(function, fullgraph=True, dynamic=False, mode="reduce-overhead")
+    for_cpu = torch.compile(function, fullgraph=True, dynamic=False)
+    for_cuda = torch.compile(function, fullgraph=True, dynamic=False, mode="reduce-overhead")
 
-    def call(first: torch.Tensor, *rest: Any) -> tuple[torch.Tensor, ...]:
+    def call_compiled(first: torch.Tensor, *rest: Any) -> tuple[torch.Tensor, ...]:
         try:
             # the older name of recompile_limit, for torch 2.6
-            with torch._dynamo.config.patch(cache_size_limit=_SIZES):
+            with torch._dynamo.config.patch(cache_size_limit=_MAX_COMPILED_SIZES):
                 if not first.is_cuda:
-                    return tuple(fast(first, *rest))
+                    return tuple(for_cpu(first, *rest))
                 # the next run of a CUDA graph overwrites these outputs
                 torch.compiler.cudagraph_mark_step_begin()
-                return tuple(result.clone() for result in graphs(first, *rest))
+                return tuple(result.clone() for result in for_cuda(first, *rest))
         except (TorchDynamoException, CppCompileError, InvalidCxxCompiler) as error:
             reason = next((line for line in str(error).splitlines() if line.strip()), "")
             raise VsodpipeError(
@@ -38,4 +38,4 @@ def compiled(function: Callable[..., tuple[torch.Tensor, ...]]) -> Callable[...,
                 f"{reason} Install a C++ compiler, such as g++, or remove --compile."
             ) from error
 
-    return call
+    return call_compiled

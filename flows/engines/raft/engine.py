@@ -1,4 +1,4 @@
-"""RAFT (Teed & Deng, ECCV 2020): with the weights of torchvision or the published ones.
+"""RAFT (Teed & Deng, ECCV 2020) with the pretrained weights of torchvision or of its authors.
 
     engine = vsodpipe.flows.create("raft_large", device="cuda", updates=20)
 
@@ -18,18 +18,18 @@ import torch
 
 from vsodpipe.errors import UsageError, check_whole, unknown
 from vsodpipe.flows import Image, MemoryPlan, check_clip, checked, padded
-from vsodpipe.flows.engines.raft.clip import Work, apart, together
-from vsodpipe.flows.engines.raft.memory import Exhausted
-from vsodpipe.flows.engines.raft.plan import Plans
+from vsodpipe.flows.engines.raft.clip import PairProcessor, process_in_batches, process_per_thread
+from vsodpipe.flows.engines.raft.memory import OutOfMemoryError
+from vsodpipe.flows.engines.raft.plan import MemoryPlanner
 from vsodpipe.flows.engines.raft.stream import SCALE, StreamingRaft
-from vsodpipe.flows.engines.raft.weights import Weights, find, network_of
+from vsodpipe.flows.engines.raft.weights import Weights, build_network, find
 from vsodpipe.runtime.devices import convolution_precision, free_cache
 
 ENGINES = ("raft_large", "raft_small")
 
-# With fewer than 16 feature pixels per side, the last pyramid level would be a single pixel and
-# give NaN.
-LEAST_SIDE = 128
+MIN_SIDE = 128
+"""Frames are padded to this side in pixels. With fewer than 16 feature pixels per side, the last
+level of the correlation pyramid would be a single pixel and give NaN."""
 
 PRECISIONS = {
     "fp32": torch.float32,
@@ -42,11 +42,18 @@ PRECISIONS = {
 class Raft:
     """raft_large or raft_small for whole clips.
 
-    `updates` is the number of refinement iterations. `batch` is the number of pairs processed at
-    once; the default is 4 on a GPU, and on a CPU one per thread, or 1 if memory is short.
-    `precision` is that of the convolutions: `fp32`, `tf32` (NVIDIA since Ampere), `bf16`, `fp16`.
-    `memory` limits the working memory in GiB; the default is a share of the free memory. `compile`
-    compiles the updates for each frame size, which takes tens of seconds: for many frames.
+    Args:
+        name: `raft_large` or `raft_small`.
+        weights: The name of torchvision weights, a state dict, or its file.
+        device: A torch device.
+        updates: Number of refinement iterations.
+        batch: Batch size in frame pairs. The default is 4 on a GPU; on a CPU it is one pair per
+            thread, or 1 if memory is short.
+        precision: That of the convolutions: `fp32`, `tf32` (NVIDIA since Ampere), `bf16`, `fp16`.
+        memory: Limit of the working memory in GiB; by default a share of the free memory.
+        compile: Use torch.compile for the iterations. It takes tens of seconds per frame size, so
+            it only pays for many frames.
+        untrained: Use random weights instead of downloading any, for estimates of time and memory.
     """
 
     def __init__(
@@ -68,13 +75,15 @@ class Raft:
         state, source, identity, digest = find(name, weights, untrained)
         dtype = PRECISIONS[precision]
         # torch.compile cannot trace Winograd's convolutions
-        winograd = torch.device(device).type == "cpu" and dtype == torch.float32 and not compile
-        self._network = StreamingRaft(network_of(name, state, source).to(device), dtype, winograd)
+        use_winograd = torch.device(device).type == "cpu" and dtype == torch.float32 and not compile
+        self._network = StreamingRaft(
+            build_network(name, state, source).to(device), dtype, use_winograd
+        )
         if compile:
             self._network.compile()
-        self._plans = Plans(name, device, batch, memory, dtype.itemsize, winograd)
+        self._planner = MemoryPlanner(name, device, batch, memory, dtype.itemsize, use_winograd)
         self._device = device
-        self._updates = updates
+        self._iterations = updates
         self._precision = precision
         # Device, torch version and memory plan are left out: they only change rounding. (A float16
         # volume changes the flow by thousandths of a pixel, see `volume`.)
@@ -89,74 +98,84 @@ class Raft:
     def plan(self, height: int, width: int, direction: str = "forward", gap: int = 1) -> MemoryPlan:
         """See `vsodpipe.flows.Engine.plan`. Depends on the free memory."""
         check_clip(direction, gap)
-        sides = [max(LEAST_SIDE, side + -side % SCALE) for side in (height, width)]
-        return self._plans.of((sides[0], sides[1]), gap)
+        height, width = (max(MIN_SIDE, side + -side % SCALE) for side in (height, width))
+        return self._planner.choose_plan((height, width), gap)
 
     @property
     def say(self) -> Callable[[str], None]:
         """See `vsodpipe.flows.Engine.say`."""
-        return self._plans.say
+        return self._planner.say
 
     @say.setter
     def say(self, say: Callable[[str], None]) -> None:
-        self._plans.say = say
+        self._planner.say = say
 
     def clip(
         self, frames: Iterable[Image], direction: str = "forward", gap: int = 1
     ) -> Iterator[Any]:
         """See `vsodpipe.flows.Engine.clip`. Reads some frames in advance."""
         check_clip(direction, gap)
-        return self._clip(frames, direction, gap)
+        return self._compute_flows(frames, direction, gap)
 
-    def _clip(self, frames: Iterable[Image], direction: str, gap: int) -> Iterator[Any]:
-        source = (padded(frame, LEAST_SIDE, SCALE) for frame in checked(frames))
+    def _compute_flows(self, frames: Iterable[Image], direction: str, gap: int) -> Iterator[Any]:
+        """Yield the flows of a clip. When memory runs out, continue with a smaller plan."""
+        source = (padded(frame, MIN_SIDE, SCALE) for frame in checked(frames))
         head = next(source, None)
         if head is None:
             return
         first, window = head
         size = (first.shape[0], first.shape[1])
-        pictures = chain([first], (picture for picture, _ in source))
-        plan = self._plans.announced(size, gap)
+        images = chain([first], (image for image, _ in source))
+        plan = self._planner.start_plan(size, gap)
         while True:
             unfinished: deque[Image] = deque()  # frames of pairs without flow so far
-            noted = _noted(pictures, unfinished)
+            tracked = _track_frames(images, unfinished)
             try:
-                with closing(self._planned(plan, noted, direction, gap, window)) as flows:
+                with closing(self._run_plan(plan, tracked, direction, gap, window)) as flows:
                     for flow in flows:
                         unfinished.popleft()
                         yield flow
                 return
-            except Exhausted as error:
+            except OutOfMemoryError as error:
                 failure = error.with_traceback(None)  # the traceback would keep tensors alive
-            pictures = chain(unfinished, pictures)
+            images = chain(unfinished, images)
             gc.collect()
             free_cache(self._device)
-            plan = self._plans.smaller(size, gap, plan, failure)
+            plan = self._planner.reduce_plan(size, gap, plan, failure)
 
-    def _planned(
+    def _run_plan(
         self,
         plan: MemoryPlan,
-        pictures: Iterator[Image],
+        images: Iterator[Image],
         direction: str,
         gap: int,
         window: tuple[slice, slice],
     ) -> Generator[Any, None, None]:
-        settings = self._network, self._device, self._updates, plan.volume
-        work = Work(*settings, direction, window, self._convolutions)
-        threads = self._plans.threads(plan.batch)
+        """Yield the flows of padded frames, computed as `plan` says."""
+        processor = PairProcessor(
+            self._network,
+            self._device,
+            self._iterations,
+            plan.volume,
+            direction,
+            window,
+            self._set_precision,
+        )
+        threads = self._planner.count_threads(plan.batch)
         if threads == 1:
-            return together(work, pictures, gap, plan.batch)
-        return apart(work, pictures, gap, threads)
+            return process_in_batches(processor, images, gap, plan.batch)
+        return process_per_thread(processor, images, gap, threads)
 
-    def _convolutions(self) -> AbstractContextManager[None]:
+    def _set_precision(self) -> AbstractContextManager[None]:
         """Return a context that sets the precision of convolutions."""
         return convolution_precision(self._device, tf32=self._precision == "tf32")
 
 
-def _noted(pictures: Iterator[Image], seen: deque[Image]) -> Iterator[Image]:
-    for picture in pictures:
-        seen.append(picture)
-        yield picture
+def _track_frames(images: Iterator[Image], seen: deque[Image]) -> Iterator[Image]:
+    """Yield `images`, and append each to `seen`."""
+    for image in images:
+        seen.append(image)
+        yield image
 
 
 create = Raft

@@ -10,20 +10,28 @@ import torch
 
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.flows import MemoryPlan, silent
-from vsodpipe.flows.engines.raft.memory import GIB, budget, check_memory, needed, steps
+from vsodpipe.flows.engines.raft.memory import (
+    GIB,
+    budget,
+    check_memory,
+    estimate_peak_bytes,
+    list_fallbacks,
+)
 
-# Share of the usable memory that a CPU may take by default for one pair per thread.
-_UNASKED = 0.25
+_GPU_BATCH_SIZE = 4
+"""Default number of pairs that a GPU processes at once."""
+_DEFAULT_CPU_SHARE = 0.25
+"""Share of the usable memory that a CPU may take by default for one pair per thread."""
 
 Size = tuple[int, int]
 """Height and width of the padded frames."""
 
 
-class Plans:
+class MemoryPlanner:
     """Memory plans of network `name` on `device` by frame size, which shrink when memory runs out.
 
-    `batch` is the requested number of pairs, `memory` the limit in GiB, `item` the bytes per number
-    in convolutions; `alone` says that one pair per thread is faster.
+    `batch` is the requested batch size, `memory` the limit in GiB, and `item_bytes` the size of a
+    number in convolutions. `prefers_threads` says that one pair per thread is faster.
     """
 
     def __init__(
@@ -32,52 +40,58 @@ class Plans:
         device: str,
         batch: int | None,
         memory: float | None,
-        item: int,
-        alone: bool,
+        item_bytes: int,
+        prefers_threads: bool,
     ) -> None:
         check_memory(memory)
-        self._name, self._device, self._item = name, device, item
-        self._batch = 4 if batch is None and torch.device(device).type != "cpu" else batch
+        self._name = name
+        self._device = device
+        self._item_bytes = item_bytes
+        is_gpu = torch.device(device).type != "cpu"
+        self._batch = _GPU_BATCH_SIZE if batch is None and is_gpu else batch
         self._memory = memory
-        self._alone = alone
+        self._prefers_threads = prefers_threads
         self._said: set[tuple[Size, str]] = set()
         # the steps left after others ran out of memory
         self._remaining: dict[Size, list[tuple[int, str]]] = {}
         self.say: Callable[[str], None] = silent
 
-    def of(self, size: Size, gap: int) -> MemoryPlan:
+    def choose_plan(self, size: Size, gap: int) -> MemoryPlan:
         """Return the fastest plan for frames of `size` that fits into the memory that is free now.
 
         Raises VsodpipeError if none does.
         """
         limit = budget(self._device, self._memory)
-        for batch, volume in self._remaining.get(size, steps(self._wish(size, gap))):
-            least = self._cost(size, gap, batch, volume)
-            if least <= limit:
-                return MemoryPlan(batch, volume, least)
+        for batch, volume in self._remaining.get(
+            size, list_fallbacks(self._choose_batch_size(size, gap))
+        ):
+            peak_bytes = self._estimate_bytes(size, gap, batch, volume)
+            if peak_bytes <= limit:
+                return MemoryPlan(batch, volume, peak_bytes)
         raise VsodpipeError(
-            f"optical flow of {size[1]}x{size[0]} frames: needs at least {least / GIB:.2g} GiB of "
-            f"memory, got {limit / GIB:.2g}. Use smaller frames (--max-side N), free some memory, "
-            "or use --engine dis."
+            f"optical flow of {size[1]}x{size[0]} frames: needs at least "
+            f"{peak_bytes / GIB:.2g} GiB of memory, got {limit / GIB:.2g}. Use smaller frames "
+            "(--max-side N), free some memory, or use --engine dis."
         )
 
-    def threads(self, batch: int) -> int:
+    def count_threads(self, batch: int) -> int:
         """Return how many pairs run in separate threads; 1 if all threads share the batch."""
         threads = torch.get_num_threads()
-        return threads if self._alone and batch >= threads else 1
+        return threads if self._prefers_threads and batch >= threads else 1
 
-    def announced(self, size: Size, gap: int) -> MemoryPlan:
+    def start_plan(self, size: Size, gap: int) -> MemoryPlan:
         """Return the plan for a clip; print a message if it is smaller than requested."""
-        plan, wish = self.of(size, gap), self._wish(size, gap)
-        if (plan.batch, plan.volume) != (wish, "full"):
-            needs = self._cost(size, gap, wish, "full") / GIB
-            because = f"because {wish} with a full volume would take {needs:.1f} GiB"
-            self._tell(size, f"{_words(plan)}, {because}")
+        plan = self.choose_plan(size, gap)
+        preferred = self._choose_batch_size(size, gap)
+        if (plan.batch, plan.volume) != (preferred, "full"):
+            preferred_gib = self._estimate_bytes(size, gap, preferred, "full") / GIB
+            because = f"because {preferred} with a full volume would take {preferred_gib:.1f} GiB"
+            self._say_once(size, f"{_describe_plan(plan)}, {because}")
         return plan
 
-    def smaller(self, size: Size, gap: int, plan: MemoryPlan, error: Exception) -> MemoryPlan:
+    def reduce_plan(self, size: Size, gap: int, plan: MemoryPlan, error: Exception) -> MemoryPlan:
         """Return the next smaller plan after `error`, and print a message."""
-        options = self._remaining.get(size, steps(self._wish(size, gap)))
+        options = self._remaining.get(size, list_fallbacks(self._choose_batch_size(size, gap)))
         smaller_plans = options[options.index((plan.batch, plan.volume)) + 1 :]
         if not smaller_plans:
             raise VsodpipeError(
@@ -86,38 +100,42 @@ class Plans:
                 "(--max-side N), free some memory, or use --engine dis."
             ) from error
         self._remaining[size] = smaller_plans
-        after = self.of(size, gap)
-        self._tell(size, f"out of memory with {_words(plan)}; continuing with {_words(after)}")
-        return after
+        new_plan = self.choose_plan(size, gap)
+        self._say_once(
+            size,
+            f"out of memory with {_describe_plan(plan)}; "
+            f"continuing with {_describe_plan(new_plan)}",
+        )
+        return new_plan
 
-    def _wish(self, size: Size, gap: int) -> int:
+    def _choose_batch_size(self, size: Size, gap: int) -> int:
         """Return how many pairs to process at once if there is enough memory."""
         if self._batch is not None:
             return self._batch
-        threads = torch.get_num_threads() if self._alone else 1
-        modest = _UNASKED * budget(self._device, self._memory)
-        return threads if self._cost(size, gap, threads, "full") <= modest else 1
+        threads = torch.get_num_threads() if self._prefers_threads else 1
+        limit = _DEFAULT_CPU_SHARE * budget(self._device, self._memory)
+        return threads if self._estimate_bytes(size, gap, threads, "full") <= limit else 1
 
-    def _cost(self, size: Size, gap: int, batch: int, volume: str) -> int:
-        threads = self.threads(batch)
-        return needed(
+    def _estimate_bytes(self, size: Size, gap: int, batch: int, volume: str) -> int:
+        threads = self.count_threads(batch)
+        return estimate_peak_bytes(
             self._name,
             *size,
             batch if threads == 1 else threads,
             volume,
             gap=gap,
             device=self._device,
-            item=self._item,
+            item_bytes=self._item_bytes,
             threads=threads,
         )
 
-    def _tell(self, size: Size, message: str) -> None:
+    def _say_once(self, size: Size, message: str) -> None:
         """Print the `message` once per frame size."""
         if (size, message) not in self._said:
             self._said.add((size, message))
             self.say(f"{self._name}, {size[1]}x{size[0]}: {message}")
 
 
-def _words(plan: MemoryPlan) -> str:
+def _describe_plan(plan: MemoryPlan) -> str:
     pairs = f"{plan.batch} pair{'s' if plan.batch > 1 else ''} at once"
     return f"{pairs}, correlation {plan.volume}"

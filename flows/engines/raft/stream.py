@@ -1,18 +1,18 @@
 """RAFT over a clip: torchvision's network without redundant computation.
 
     network = StreamingRaft(torchvision_network, torch.float32)
-    before, after = network.encode(picture0), network.encode(picture1)  # once per frame
-    volume = network.volume(1, before)
+    before, after = network.encode(image0), network.encode(image1)  # once per frame
+    volume = network.allocate_volume(1, before)
     volume.fill([(before, after)])
-    flow = network.flow([before], volume, updates=20)
+    flow = network.compute_flow([before], volume, iterations=20)
 
 Differences to `torchvision.models.optical_flow.RAFT`, which only change rounding: the features of a
 frame are reused for all its pairs; levels 1 to 3 of the correlation pyramid are products with
 pooled features (pooling is linear) instead of a pooled volume; the contribution of the context to
 the recurrent block is computed once; only the last flow is upsampled.
 
-Letters in shapes: B pairs, C channels, h w rows and columns of the features (an eighth of the
-picture's), n = h * w, k a window's 2 * radius + 1. Coordinates and flow are (x, y) in pixels of
+Notation of shapes: B pairs, C channels, h w rows and columns of the features (an eighth of the
+image's), n = h * w, k a window's 2 * radius + 1. Coordinates and flow are (x, y) in pixels of
 the features, up to the last step.
 """
 
@@ -27,15 +27,15 @@ from torch.nn.utils.fusion import fuse_conv_bn_eval
 from torchvision.models.optical_flow import RAFT
 from torchvision.models.optical_flow.raft import ConvGRU, FeatureEncoder
 
-from vsodpipe.flows.engines.raft.compile import compiled
-from vsodpipe.flows.engines.raft.memory import give_back
-from vsodpipe.flows.engines.raft.volume import Correlation, made
-from vsodpipe.flows.engines.raft.winograd import Convolution, quicken
+from vsodpipe.flows.engines.raft.compile import compile_strictly
+from vsodpipe.flows.engines.raft.free_memory import release_freed_memory
+from vsodpipe.flows.engines.raft.volume import CorrelationVolume, create_volume
+from vsodpipe.flows.engines.raft.winograd import Convolution, replace_convolutions
 
 SCALE = 8
 """Image pixels per feature pixel."""
 
-_LARGE = 2**20
+_MIN_PIXELS_TO_RELEASE = 2**20
 """Frames with more pixels return freed memory to the system, which takes 0.04 s per pair."""
 
 
@@ -45,15 +45,15 @@ class Context:
 
     hidden: Tensor
     """Initial state of the recurrent block, (1, C, h, w)."""
-    shares: list[Tensor]
+    context_terms: list[Tensor]
     """The context's part of each recurrent unit's z, r and q before activation, (1, 3C, h, w)."""
 
 
 @dataclass
-class Encoded:
+class EncodedFrame:
     """An encoded frame, from `StreamingRaft.encode`."""
 
-    picture: Tensor | None
+    image: Tensor | None
     """(H, W, 3), uint8; kept until the context is computed."""
     size: tuple[int, int]
     """h and w."""
@@ -81,85 +81,101 @@ class StreamingRaft:
         self._hidden_size: int = block.hidden_state_size
         context_size = network.context_encoder.output_dim - self._hidden_size
         units = [unit for unit in block.recurrent_block.children() if isinstance(unit, ConvGRU)]
-        kind = Convolution if winograd else _direct
-        self._units = [_Unit(unit, self._hidden_size, context_size, kind) for unit in units]
+        make_convolution = Convolution if winograd else _make_direct_convolution
+        self._units = [
+            _SplitConvGRU(unit, self._hidden_size, context_size, make_convolution) for unit in units
+        ]
         del block.recurrent_block
         if winograd:
-            quicken(network)
+            replace_convolutions(network)
 
-    def encode(self, picture: Tensor) -> Encoded:
-        """Return the features of a `picture`, (H, W, 3), uint8, RGB; H and W are multiples of 8."""
-        features = _features(self._network.feature_encoder, self._scaled(picture)).float()
+    def encode(self, image: Tensor) -> EncodedFrame:
+        """Return the features of an `image`, (H, W, 3), uint8, RGB; H and W are multiples of 8."""
+        features = _run_encoder(self._network.feature_encoder, self._normalise_image(image)).float()
         # the factor 1 / sqrt(C) of the product, split between both sides
         features *= features.shape[1] ** -0.25
         size = (features.shape[2], features.shape[3])
         levels = [features]
         for _ in range(self._network.corr_block.num_levels - 1):
             levels.append(F.avg_pool2d(levels[-1], 2))
-        return Encoded(picture, size, [level[0].flatten(1).t() for level in levels])
+        return EncodedFrame(image, size, [level[0].flatten(1).t() for level in levels])
 
-    def volume(self, pairs: int, like: Encoded, kind: str = "full") -> Correlation:
+    def allocate_volume(
+        self, pairs: int, like: EncodedFrame, kind: str = "full"
+    ) -> CorrelationVolume:
         """Allocate the correlation volume for that many pairs of frames of one size.
 
         `kind` is one of `volume.KINDS`.
         """
         corr_block = self._network.corr_block
-        levels, radius = corr_block.num_levels, corr_block.radius
-        return made(kind, pairs, like.size, levels, radius, like.levels[0])
+        levels = corr_block.num_levels
+        radius = corr_block.radius
+        return create_volume(kind, pairs, like.size, levels, radius, like.levels[0])
 
-    def flow(self, sources: Sequence[Encoded], volume: Correlation, updates: int) -> Tensor:
+    def compute_flow(
+        self, sources: Sequence[EncodedFrame], volume: CorrelationVolume, iterations: int
+    ) -> Tensor:
         """Return the flow that starts from `sources`, (B, 2, H, W) in pixels, float32.
 
         `volume` must be filled with their pairs.
         """
-        contexts = [self._context(source) for source in sources]
-        # the memory layout that updates return, so that each size is compiled only once
-        hidden = self._laid(_cat([context.hidden for context in contexts]))
-        shares = [_cat(list(unit)) for unit in zip(*(c.shares for c in contexts), strict=True)]
-        start = _grid(sources[0].size, hidden.device).expand(len(sources), -1, -1, -1)
-        flow = self._laid(torch.zeros_like(start))
-        for _ in range(updates):
+        contexts = [self._encode_context(source) for source in sources]
+        # the memory layout that an iteration returns, so that each size is compiled only once
+        hidden = self._to_channels_last(_concatenate([context.hidden for context in contexts]))
+        context_terms = [
+            _concatenate(list(unit))
+            for unit in zip(*(c.context_terms for c in contexts), strict=True)
+        ]
+        start = _make_coordinate_grid(sources[0].size, hidden.device).expand(
+            len(sources), -1, -1, -1
+        )
+        flow = self._to_channels_last(torch.zeros_like(start))
+        for _ in range(iterations):
             # not stored in a variable, which would keep it in memory during the upsampling
-            flow, hidden = self._update(
-                flow, hidden, volume.lookup(start + flow).to(self._dtype), shares
+            flow, hidden = self._run_iteration(
+                flow, hidden, volume.lookup(start + flow).to(self._dtype), context_terms
             )
-        return self._upsampled(flow, hidden)
+        return self._upsample_flow(flow, hidden)
 
     def compile(self) -> None:
-        """Compile the update at its first call for each frame size."""
-        self._update = compiled(self._update)  # type: ignore[method-assign]
+        """Compile the update block at its first call for each frame size."""
+        self._run_iteration = compile_strictly(self._run_iteration)  # type: ignore[method-assign]
 
-    def _update(
-        self, flow: Tensor, hidden: Tensor, correlation: Tensor, shares: list[Tensor]
+    def _run_iteration(
+        self, flow: Tensor, hidden: Tensor, correlation: Tensor, context_terms: list[Tensor]
     ) -> tuple[Tensor, Tensor]:
-        """Return flow and hidden state after one update."""
+        """Return flow and hidden state after one iteration of the update block."""
         block = self._network.update_block
-        motion = block.motion_encoder(self._laid(flow.to(self._dtype)), correlation)
-        for unit, share in zip(self._units, shares, strict=True):
-            hidden = unit(hidden, motion, share)
+        motion = block.motion_encoder(self._to_channels_last(flow.to(self._dtype)), correlation)
+        for unit, context_term in zip(self._units, context_terms, strict=True):
+            hidden = unit(hidden, motion, context_term)
         return flow + block.flow_head(hidden).float(), hidden
 
-    def _laid(self, tensor: Tensor) -> Tensor:
+    def _to_channels_last(self, tensor: Tensor) -> Tensor:
         return tensor.contiguous(memory_format=torch.channels_last)
 
-    def _scaled(self, picture: Tensor) -> Tensor:
-        """Return the `picture` in -1..1, as the network expects."""
-        _tidied(picture.shape[0] * picture.shape[1], picture.device)
-        scaled = picture.permute(2, 0, 1)[None].float().div_(255).mul_(2).sub_(1)
-        return self._laid(scaled.to(self._dtype))
+    def _normalise_image(self, image: Tensor) -> Tensor:
+        """Return the `image` in -1..1, as the network expects."""
+        _release_memory_if_large(image.shape[0] * image.shape[1], image.device)
+        scaled = image.permute(2, 0, 1)[None].float().div_(255).mul_(2).sub_(1)
+        return self._to_channels_last(scaled.to(self._dtype))
 
-    def _context(self, frame: Encoded) -> Context:
+    def _encode_context(self, frame: EncodedFrame) -> Context:
         with frame.lock:
             if frame.context is None:
-                assert frame.picture is not None
-                out = _features(self._network.context_encoder, self._scaled(frame.picture))
+                assert frame.image is not None
+                out = _run_encoder(
+                    self._network.context_encoder, self._normalise_image(frame.image)
+                )
                 hidden = torch.tanh(out[:, : self._hidden_size])
                 context = F.relu(out[:, self._hidden_size :])
-                frame.context = Context(hidden, [unit.share(context) for unit in self._units])
-                frame.picture = None
+                frame.context = Context(
+                    hidden, [unit.convolve_context(context) for unit in self._units]
+                )
+                frame.image = None
             return frame.context
 
-    def _upsampled(self, flow: Tensor, hidden: Tensor) -> Tensor:
+    def _upsample_flow(self, flow: Tensor, hidden: Tensor) -> Tensor:
         """Upsample `flow` to frame pixels, with the learned mask (large) or bilinearly."""
         flow = flow * SCALE
         batch, _, h, w = flow.shape
@@ -167,7 +183,7 @@ class StreamingRaft:
         if predictor is None:
             size = (h * SCALE, w * SCALE)
             return F.interpolate(flow, size=size, mode="bilinear", align_corners=True)
-        _tidied(h * w * SCALE * SCALE, flow.device)
+        _release_memory_if_large(h * w * SCALE * SCALE, flow.device)
         mask = predictor.conv(predictor.convrelu(hidden)).float()
         # like torchvision's upsample_flow, with (9, 8, 8) weights per pixel, but one channel at a
         # time, since memory peaks here
@@ -179,7 +195,7 @@ class StreamingRaft:
         return fine.permute(0, 1, 4, 2, 5, 3).reshape(batch, 2, h * SCALE, w * SCALE)
 
 
-class _Unit:
+class _SplitConvGRU:
     """A ConvGRU with separate convolutions for the context, which are computed once."""
 
     def __init__(
@@ -187,56 +203,58 @@ class _Unit:
         unit: ConvGRU,
         hidden_size: int,
         context_size: int,
-        kind: Callable[[Tensor, Tensor | None], Callable[..., Tensor]],
+        make_convolution: Callable[[Tensor, Tensor | None], Callable[..., Tensor]],
     ) -> None:
         gates = (unit.convz, unit.convr, unit.convq)
         # input channels: state, context, motion
         context = slice(hidden_size, hidden_size + context_size)
-        moving = [
+        recurrent_weights = [
             torch.cat([gate.weight[:, : context.start], gate.weight[:, context.stop :]], 1)
             for gate in gates
         ]
         bias = torch.cat([gate.bias for gate in gates])
-        self._share = kind(torch.cat([gate.weight[:, context] for gate in gates]), bias)
-        self._zr = kind(torch.cat(moving[:2]), None)
-        self._q = kind(moving[2], None)
+        self._context_convolution = make_convolution(
+            torch.cat([gate.weight[:, context] for gate in gates]), bias
+        )
+        self._zr = make_convolution(torch.cat(recurrent_weights[:2]), None)
+        self._q = make_convolution(recurrent_weights[2], None)
         self._hidden_size = hidden_size
 
-    def share(self, context: Tensor) -> Tensor:
+    def convolve_context(self, context: Tensor) -> Tensor:
         """Return the contribution of `context` to z, r and q, (1, 3C, h, w)."""
-        return self._share(context)
+        return self._context_convolution(context)
 
-    def __call__(self, hidden: Tensor, motion: Tensor, share: Tensor) -> Tensor:
-        both = 2 * self._hidden_size
+    def __call__(self, hidden: Tensor, motion: Tensor, context_term: Tensor) -> Tensor:
+        gate_channels = 2 * self._hidden_size
         zr = self._zr(hidden, motion)
-        z, r = zr.add_(share[:, :both]).sigmoid_().chunk(2, 1)
+        z, r = zr.add_(context_term[:, :gate_channels]).sigmoid_().chunk(2, 1)
         q = self._q(r * hidden, motion)
         # tanh(q) = 2 sigmoid(2 q) - 1, which takes a CPU half the time
-        q = q.add_(share[:, both:]).mul_(2).sigmoid_().mul_(2).sub_(1)
+        q = q.add_(context_term[:, gate_channels:]).mul_(2).sigmoid_().mul_(2).sub_(1)
         return torch.lerp(hidden, q, z)
 
 
-def _tidied(pixels: int, device: torch.device) -> None:
+def _release_memory_if_large(pixels: int, device: torch.device) -> None:
     """Return freed memory to the system before large steps, if frames have many `pixels`."""
-    if pixels >= _LARGE and device.type == "cpu":
-        give_back()
+    if pixels >= _MIN_PIXELS_TO_RELEASE and device.type == "cpu":
+        release_freed_memory()
 
 
-def _features(encoder: FeatureEncoder, x: Tensor) -> Tensor:
+def _run_encoder(encoder: FeatureEncoder, x: Tensor) -> Tensor:
     """Return `encoder(x)` with less memory: at most three of the largest tensors exist at once."""
     x = encoder.convnormrelu(x)
     for block in (*encoder.layer1, *encoder.layer2, *encoder.layer3):
         y = x
-        for name, steps in block.named_children():
+        for name, layers in block.named_children():
             if name.startswith("convnormrelu"):
-                for step in steps:
-                    y = step(y)
+                for layer in layers:
+                    y = layer(y)
         x = block.relu(y.add_(block.downsample(x)))
     return encoder.conv(x)
 
 
 def _replace_norms(encoder: FeatureEncoder) -> None:
-    """Replace instance norm by batch norm, which is equal for one picture, and faster."""
+    """Replace instance norm by batch norm, which is equal for one image, and faster."""
     for module in list(encoder.modules()):
         for name, child in module.named_children():
             if isinstance(child, nn.InstanceNorm2d):
@@ -251,23 +269,25 @@ def _fold_norms(encoder: FeatureEncoder) -> None:
     for module in list(encoder.modules()):
         if isinstance(module, nn.Sequential):
             for first in range(len(module) - 1):
-                convolution, norm = module[first], module[first + 1]
+                convolution = module[first]
+                norm = module[first + 1]
                 if isinstance(convolution, nn.Conv2d) and isinstance(norm, nn.BatchNorm2d):
                     module[first] = fuse_conv_bn_eval(convolution, norm)
                     module[first + 1] = nn.Identity()
 
 
-def _grid(size: tuple[int, int], device: torch.device) -> Tensor:
+def _make_coordinate_grid(size: tuple[int, int], device: torch.device) -> Tensor:
     """Return each pixel's (x, y), (1, 2, h, w)."""
     rows, columns = (torch.arange(side, dtype=torch.float32, device=device) for side in size)
     return torch.stack(torch.meshgrid(columns, rows, indexing="xy"))[None]
 
 
-def _cat(tensors: list[Tensor]) -> Tensor:
+def _concatenate(tensors: list[Tensor]) -> Tensor:
     return tensors[0] if len(tensors) == 1 else torch.cat(tensors)
 
 
-def _direct(weight: Tensor, bias: Tensor | None) -> Callable[..., Tensor]:
+def _make_direct_convolution(weight: Tensor, bias: Tensor | None) -> Callable[..., Tensor]:
+    """Return a standard convolution that concatenates its inputs and keeps their size."""
     weight = weight.contiguous(memory_format=torch.channels_last)
     padding = [side // 2 for side in weight.shape[2:]]
     return lambda *parts: F.conv2d(torch.cat(parts, 1), weight, bias, padding=padding)

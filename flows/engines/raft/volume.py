@@ -1,6 +1,6 @@
-"""Correlation of every pixel of one frame with every pixel of another, stored in three ways.
+"""RAFT's all-pairs correlation volume, stored in one of three ways.
 
-    volume = made("full", pairs=2, size=(60, 107), levels=4, radius=4, like=features)
+    volume = create_volume("full", pairs=2, size=(60, 107), levels=4, radius=4, like=features)
     volume.fill([(source, target), ...])
     windows = volume.lookup(centres)
 
@@ -10,7 +10,7 @@
 `on demand`: nothing is stored; each lookup computes the products it needs. Equal to `full` up to
 rounding (1e-5 px on the same clips).
 
-See `stream` for the letters in shapes.
+See `stream` for the notation of shapes.
 """
 
 from collections.abc import Sequence
@@ -22,10 +22,10 @@ from torch import Tensor
 
 KINDS = ("full", "half", "on demand")
 
-_PLANES = 2**16 - 1
+_MAX_GRID_SAMPLE_BATCH = 2**16 - 1
 """Batch limit of cuDNN's grid_sample (pytorch issue 88380): two pairs at 1080p."""
 
-_LARGEST = torch.finfo(torch.float16).max
+_FLOAT16_MAX = torch.finfo(torch.float16).max
 
 
 class Features(Protocol):
@@ -35,14 +35,14 @@ class Features(Protocol):
     """(n, C), then pooled by 2, 4 and 8: (n / 4, C), ..."""
 
 
-class Correlation(Protocol):
-    """Interface of all kinds."""
+class CorrelationVolume(Protocol):
+    """Interface of all kinds of correlation volume."""
 
     def fill(self, pairs: Sequence[tuple[Features, Features]]) -> None:
         """Correlate each pair's (source, target)."""
         ...
 
-    def turn(self, pairs: Sequence[tuple[Features, Features]]) -> None:
+    def reverse(self, pairs: Sequence[tuple[Features, Features]]) -> None:
         """Turn the volume of `pairs` into that of the reverse direction."""
         ...
 
@@ -51,42 +51,42 @@ class Correlation(Protocol):
         ...
 
 
-def made(
+def create_volume(
     kind: str, pairs: int, size: tuple[int, int], levels: int, radius: int, like: Tensor
-) -> Correlation:
+) -> CorrelationVolume:
     """Allocate a volume of one of `KINDS` for `pairs` pairs with features of `size` (h, w)."""
     if kind == "on demand":
-        return OnDemand(size, levels, radius)
+        return OnDemandVolume(size, levels, radius)
     if kind == "half":
         return HalfVolume(pairs, size, levels, radius, like)
-    return Volume(pairs, size, levels, radius, like)
+    return FullVolume(pairs, size, levels, radius, like)
 
 
-class _Stored:
+class _StoredVolume:
     """A volume in memory: one buffer for a whole clip."""
 
     def __init__(
         self, pairs: int, size: tuple[int, int], levels: int, like: Tensor, dtype: torch.dtype
     ) -> None:
-        self._sizes = _pyramid(size, levels)
+        self._sizes = _list_pyramid_sizes(size, levels)
         n = size[0] * size[1]
         self._levels = [like.new_empty(pairs, n, h * w, dtype=dtype) for h, w in self._sizes]
 
     def fill(self, pairs: Sequence[tuple[Features, Features]]) -> None:
-        """See `Correlation`."""
+        """See `CorrelationVolume`."""
         for number, (source, target) in enumerate(pairs):
             for level, features in zip(self._levels, target.levels, strict=True):
-                _multiply(source.levels[0], features, level[number])
+                _correlate(source.levels[0], features, level[number])
 
-    def turn(self, pairs: Sequence[tuple[Features, Features]]) -> None:
-        """See `Correlation`."""
+    def reverse(self, pairs: Sequence[tuple[Features, Features]]) -> None:
+        """See `CorrelationVolume`."""
         for number, (source, target) in enumerate(pairs):
-            _transpose(self._levels[0][number])
+            _transpose_in_place(self._levels[0][number])
             for level, features in zip(self._levels[1:], source.levels[1:], strict=True):
-                _multiply(target.levels[0], features, level[number])
+                _correlate(target.levels[0], features, level[number])
 
 
-class Volume(_Stored):
+class FullVolume(_StoredVolume):
     """The `full` kind."""
 
     def __init__(
@@ -105,25 +105,29 @@ class Volume(_Stored):
         self._grid = like.new_empty(pairs * size[0] * size[1], 2, self._window**2)
 
     def lookup(self, centres: Tensor) -> Tensor:
-        """See `Correlation`."""
+        """See `CorrelationVolume`."""
         batch, _, h, w = centres.shape
         centres = centres.permute(0, 2, 3, 1).reshape(-1, 2, 1)
         levels = []
         for number, level in enumerate(self._levels):
             # centres and offsets are normalised separately, as all windows share the offsets
-            moved = centres * (self._pixels[number] / 2**number) - 1
-            grid = torch.add(moved, self._offsets[number], out=self._grid[: len(moved)])
+            normalised = centres * (self._pixels[number] / 2**number) - 1
+            grid = torch.add(normalised, self._offsets[number], out=self._grid[: len(normalised)])
             # a view of (B * n, 2, k * k) as (B * n, k, k, 2), without copying
             grid = grid.unflatten(2, (self._window, self._window)).permute(0, 2, 3, 1)
             planes = level[:batch].view(-1, 1, *self._sizes[number])
-            parts = zip(planes.split(_PLANES), grid.split(_PLANES), strict=True)
+            parts = zip(
+                planes.split(_MAX_GRID_SAMPLE_BATCH),
+                grid.split(_MAX_GRID_SAMPLE_BATCH),
+                strict=True,
+            )
             windows = [F.grid_sample(*part, align_corners=True) for part in parts]
-            whole = windows[0] if len(windows) == 1 else torch.cat(windows)
-            levels.append(whole.view(batch, h, w, -1))
+            joined = windows[0] if len(windows) == 1 else torch.cat(windows)
+            levels.append(joined.view(batch, h, w, -1))
         return torch.cat(levels, -1).permute(0, 3, 1, 2)
 
 
-class HalfVolume(_Stored):
+class HalfVolume(_StoredVolume):
     """The `half` kind: stored in float16, computed block by block in float32."""
 
     def __init__(
@@ -133,63 +137,66 @@ class HalfVolume(_Stored):
         self._radius = radius
 
     def lookup(self, centres: Tensor) -> Tensor:
-        """See `Correlation`."""
+        """See `CorrelationVolume`."""
         batch, _, h, w = centres.shape
         points = centres.permute(0, 2, 3, 1).reshape(-1, 2)
         correlations = points.new_empty(len(points), len(self._levels), (2 * self._radius + 1) ** 2)
-        rows = block_rows(centres.device, 12 * (2 * self._radius + 2) ** 2)
+        rows = count_block_rows(centres.device, 12 * (2 * self._radius + 2) ** 2)
         for number, level in enumerate(self._levels):
             planes = level[:batch].flatten(0, 1)
             for first in range(0, len(points), rows):
                 part = slice(first, first + rows)
-                window = _Windows(points[part] / 2**number, self._sizes[number], self._radius)
+                window = _LookupWindows(points[part] / 2**number, self._sizes[number], self._radius)
                 values = planes[part].gather(1, window.index).float()
-                correlations[part, number] = window.blend(values)
+                correlations[part, number] = window.interpolate(values)
         return correlations.view(batch, h, w, -1).permute(0, 3, 1, 2)
 
 
-class OnDemand:
+class OnDemandVolume:
     """The `on demand` kind: computes the products of each lookup, block by block."""
 
     def __init__(self, size: tuple[int, int], levels: int, radius: int) -> None:
-        self._sizes = _pyramid(size, levels)
+        self._sizes = _list_pyramid_sizes(size, levels)
         self._radius = radius
         self._pairs: list[tuple[Features, Features]] = []
 
     def fill(self, pairs: Sequence[tuple[Features, Features]]) -> None:
-        """See `Correlation`."""
+        """See `CorrelationVolume`."""
         self._pairs = list(pairs)
 
-    def turn(self, pairs: Sequence[tuple[Features, Features]]) -> None:
-        """See `Correlation`."""
+    def reverse(self, pairs: Sequence[tuple[Features, Features]]) -> None:
+        """See `CorrelationVolume`."""
         self._pairs = [(target, source) for source, target in pairs]
 
     def lookup(self, centres: Tensor) -> Tensor:
-        """See `Correlation`."""
+        """See `CorrelationVolume`."""
         batch, _, h, w = centres.shape
         points = centres.permute(0, 2, 3, 1).reshape(batch, h * w, 2)
         window_size = (2 * self._radius + 1) ** 2
         correlations = points.new_empty(batch, h * w, len(self._sizes), window_size)
         for number, (source, target) in enumerate(self._pairs):
             for level, features in enumerate(target.levels):
-                self._level(points[number], source.levels[0], features, level, correlations[number])
+                self._correlate_level(
+                    points[number], source.levels[0], features, level, correlations[number]
+                )
         return correlations.view(batch, h, w, -1).permute(0, 3, 1, 2)
 
-    def _level(
-        self, points: Tensor, source: Tensor, target: Tensor, level: int, found: Tensor
+    def _correlate_level(
+        self, points: Tensor, source: Tensor, target: Tensor, level: int, out: Tensor
     ) -> None:
+        """Write the correlation windows of one pyramid `level` around `points` to `out`."""
         corners = (2 * self._radius + 2) ** 2
         channels = source.shape[1]
-        rows = block_rows(source.device, 4 * corners * channels)
+        rows = count_block_rows(source.device, 4 * corners * channels)
         for first in range(0, len(points), rows):
             part = slice(first, first + rows)
-            window = _Windows(points[part] / 2**level, self._sizes[level], self._radius)
-            met = target.index_select(0, window.index.flatten()).view(-1, corners, channels)
+            window = _LookupWindows(points[part] / 2**level, self._sizes[level], self._radius)
+            neighbours = target.index_select(0, window.index.flatten()).view(-1, corners, channels)
             # bmm would be five times as slow on a CPU
-            found[part, level] = window.blend(met.mul_(source[part, None]).sum(-1))
+            out[part, level] = window.interpolate(neighbours.mul_(source[part, None]).sum(-1))
 
 
-class _Windows:
+class _LookupWindows:
     """The 2r+2 by 2r+2 pixels around `points`, (m, 2), of a level of `size`, as indices."""
 
     def __init__(self, points: Tensor, size: tuple[int, int], radius: int) -> None:
@@ -201,51 +208,52 @@ class _Windows:
         )
         points = torch.stack((x, y), 1)
         low = points.floor()
-        self._share = points - low
+        self._fraction = points - low
         steps = torch.arange(-radius, radius + 2, device=points.device)
         x, y = (low.long()[:, :, None] + steps).unbind(1)
         self._inside = ((x >= 0) & (x < w))[:, :, None] & ((y >= 0) & (y < h))[:, None]
-        x, y = x.clamp_(0, w - 1), y.clamp_(0, h - 1)
+        x = x.clamp_(0, w - 1)
+        y = y.clamp_(0, h - 1)
         self.index = (x[:, :, None] + y[:, None] * w).flatten(1)
         """(m, (2r+2) ** 2); x varies along the first axis, as in torchvision's index_pyramid."""
 
-    def blend(self, values: Tensor) -> Tensor:
+    def interpolate(self, values: Tensor) -> Tensor:
         """Interpolate the windows, (m, k * k), from the `values` at `index`; 0 outside."""
         values = values.view_as(self._inside).masked_fill(~self._inside, 0)
-        x, y = self._share[:, :, None, None].unbind(1)
+        x, y = self._fraction[:, :, None, None].unbind(1)
         values = torch.lerp(values[:, :-1], values[:, 1:], x)
         return torch.lerp(values[:, :, :-1], values[:, :, 1:], y).flatten(1)
 
 
-def block_rows(device: torch.device, row_bytes: int) -> int:
+def count_block_rows(device: torch.device, row_bytes: int) -> int:
     """Return how many rows of `row_bytes` to process at once; on a CPU they fit into the cache."""
-    return max(1, block_bytes(device) // row_bytes)
+    return max(1, get_block_bytes(device) // row_bytes)
 
 
-def block_bytes(device: torch.device) -> int:
+def get_block_bytes(device: torch.device) -> int:
     """Return the size of a block of working memory on `device`."""
     return 2**23 if device.type == "cpu" else 2**28
 
 
-def _multiply(source: Tensor, target: Tensor, out: Tensor) -> None:
+def _correlate(source: Tensor, target: Tensor, out: Tensor) -> None:
     """Write source @ target.T into `out`; if that is float16, without a full float32 copy."""
     if out.dtype == torch.float32:
         torch.mm(source, target.t(), out=out)
         return
     # larger blocks than for lookups: products with few rows are slow
-    rows = 8 * block_rows(source.device, 4 * len(target))
+    rows = 8 * count_block_rows(source.device, 4 * len(target))
     for first in range(0, len(source), rows):
         part = slice(first, first + rows)
         product = torch.mm(source[part], target.t())
         # infinity would become NaN in a lookup
-        out[part] = product.clamp_(-_LARGEST, _LARGEST)
+        out[part] = product.clamp_(-_FLOAT16_MAX, _FLOAT16_MAX)
 
 
-def _pyramid(size: tuple[int, int], levels: int) -> list[tuple[int, int]]:
+def _list_pyramid_sizes(size: tuple[int, int], levels: int) -> list[tuple[int, int]]:
     return [(size[0] >> level, size[1] >> level) for level in range(levels)]
 
 
-def _transpose(square: Tensor, block: int = 256) -> None:
+def _transpose_in_place(square: Tensor, block: int = 256) -> None:
     """Transpose a (n, n) matrix in place, block by block, to save memory."""
     n = len(square)
     for top in range(0, n, block):

@@ -21,7 +21,7 @@ import torch
 from torchvision.models import optical_flow
 
 from vsodpipe.errors import WeightsError
-from vsodpipe.flows.engines.raft.princeton import translated
+from vsodpipe.flows.engines.raft.princeton import convert_keys
 from vsodpipe.io import torch_file
 from vsodpipe.io.torch_file import Comparison, plain_state
 from vsodpipe.runtime import downloads
@@ -34,14 +34,14 @@ RECORDS = {
     "raft_small": optical_flow.Raft_Small_Weights.C_T_V2,
 }
 
-PATIENCE = 10.0
+CONNECT_TIMEOUT = 10.0
 """Seconds to wait for a download to start."""
 
 Weights = str | Path | Mapping[str, torch.Tensor]
 
 
 @dataclass(frozen=True, kw_only=True)
-class Report(Comparison):
+class WeightsReport(Comparison):
     """How well a state dict fits the most similar RAFT network."""
 
     engine: str
@@ -52,20 +52,21 @@ class Report(Comparison):
     """Matching tensors."""
 
 
-def examine(state: Mapping[str, torch.Tensor]) -> Report | None:
+def examine(state: Mapping[str, torch.Tensor]) -> WeightsReport | None:
     """Return how well `state` fits RAFT, with torchvision's or Princeton's keys.
 
     `state` is from `plain_state`. Returns None if less than half of the tensors fit.
     """
-    renamed = translated(state)
+    renamed = convert_keys(state)
     tensors = state if renamed is None else renamed
-    engine = max(NETWORKS, key=lambda name: len(_fitting(name, tensors)))
-    expected, fitting = _shapes(engine), _fitting(engine, tensors)
+    engine = max(NETWORKS, key=lambda name: len(_find_matching_keys(name, tensors)))
+    expected = _list_shapes(engine)
+    fitting = _find_matching_keys(engine, tensors)
     if 2 * len(fitting) < len(expected):
         return None
     keys = "torchvision" if renamed is None else "princeton"
     differences = vars(torch_file.compare(expected, tensors))
-    return Report(engine=engine, keys=keys, tensors=len(fitting), **differences)
+    return WeightsReport(engine=engine, keys=keys, tensors=len(fitting), **differences)
 
 
 def engine_of(file: Path) -> str | None:
@@ -81,16 +82,16 @@ def engine_of(file: Path) -> str | None:
 def record_of(engine: str, sha256: str) -> str | None:
     """Return the name of the torchvision weights with this hash; None if unknown."""
     records = type(RECORDS[engine])
-    return next((r.name for r in records if sha256.startswith(_hash(r))), None)
+    return next((r.name for r in records if sha256.startswith(_get_hash_prefix(r))), None)
 
 
-def _fitting(name: str, state: Mapping[str, torch.Tensor]) -> set[str]:
-    expected = _shapes(name)
+def _find_matching_keys(name: str, state: Mapping[str, torch.Tensor]) -> set[str]:
+    expected = _list_shapes(name)
     return {key for key in expected.keys() & state.keys() if state[key].shape == expected[key]}
 
 
 @cache
-def _shapes(name: str) -> dict[str, tuple[int, ...]]:
+def _list_shapes(name: str) -> dict[str, tuple[int, ...]]:
     with torch.device("meta"):
         return {key: tuple(t.shape) for key, t in NETWORKS[name]().state_dict().items()}
 
@@ -100,20 +101,25 @@ def find(
 ) -> tuple[dict[str, torch.Tensor], str, str, str]:
     """Return the state dict of `weights`, its source, its id and its SHA-256.
 
-    If `untrained`, weights that would be downloaded are random numbers, and only the start of their
+    If `untrained`, weights that would be downloaded are random, and only the start of their
     SHA-256 is known.
     """
     if isinstance(weights, Mapping):
-        state = _state(name, weights, "a state dict")
-        return state, "a state dict", "state dict", _digest(state)
-    record = _record(name, weights)
-    if untrained and record is not None and not _local(record).exists():
-        return NETWORKS[name]().state_dict(), "random numbers", record.name, _hash(record)
-    file, identity, digest = _file(name, weights)
-    return _read(name, file), str(file), identity, digest
+        state = _extract_state_dict(name, weights, "a state dict")
+        return state, "a state dict", "state dict", _hash_state_dict(state)
+    record = _find_pretrained(name, weights)
+    if untrained and record is not None and not _get_cache_path(record).exists():
+        return (
+            NETWORKS[name]().state_dict(),
+            "random numbers",
+            record.name,
+            _get_hash_prefix(record),
+        )
+    file, identity, digest = _locate_file(name, weights)
+    return _read_state_dict(name, file), str(file), identity, digest
 
 
-def _digest(state: dict[str, torch.Tensor]) -> str:
+def _hash_state_dict(state: dict[str, torch.Tensor]) -> str:
     digest = hashlib.sha256()
     for key, tensor in sorted(state.items()):
         array = tensor.detach().cpu().float().contiguous().numpy()
@@ -121,9 +127,10 @@ def _digest(state: dict[str, torch.Tensor]) -> str:
     return digest.hexdigest()
 
 
-def _file(name: str, weights: str | Path | None) -> tuple[Path, str, str]:
+def _locate_file(name: str, weights: str | Path | None) -> tuple[Path, str, str]:
     """Return the file of the `weights`, their id and their SHA-256."""
-    records, record = type(RECORDS[name]), _record(name, weights)
+    records = type(RECORDS[name])
+    record = _find_pretrained(name, weights)
     weights = str(weights)
     file = Path(weights).expanduser() if record is None else _fetched(name, record)
     try:
@@ -137,51 +144,51 @@ def _file(name: str, weights: str | Path | None) -> tuple[Path, str, str]:
     return file, record_of(name, digest) or file.name, digest
 
 
-def _record(name: str, weights: str | Path | None) -> Any:
+def _find_pretrained(name: str, weights: str | Path | None) -> Any:
     """Return the torchvision weights with this name, None for a file."""
     return RECORDS[name] if weights is None else type(RECORDS[name]).__members__.get(str(weights))
 
 
-def _local(record: Any) -> Path:
-    """Return the file of a torchvision record, which torchvision itself uses too."""
+def _get_cache_path(record: Any) -> Path:
+    """Return the path of torchvision weights in torch's cache, which torchvision uses too."""
     return Path(torch.hub.get_dir()) / "checkpoints" / Path(record.url).name
 
 
-def _hash(record: Any) -> str:
+def _get_hash_prefix(record: Any) -> str:
     """Return the start of the SHA-256, which is part of torchvision's file name."""
     return Path(record.url).stem.rpartition("-")[2]
 
 
 def _fetched(name: str, record: Any) -> Path:
-    """Return the file of a torchvision `record`. Raises WeightsError with alternatives."""
+    """Return the file of torchvision weights. Raises WeightsError with alternatives."""
     try:
         return download(record)
     except DownloadError as error:
         raise WeightsError(
             f"{name} weights {record.name}: {error}. {error.remedy} Or download {record.url} to "
-            f"{_local(record)} yourself, use your own file with --weights FILE, or use --engine "
-            "dis, which needs no weights."
+            f"{_get_cache_path(record)} yourself, use your own file with --weights FILE, or use "
+            "--engine dis, which needs no weights."
         ) from error
 
 
 def download(record: Any) -> Path:
-    """Return the file of a torchvision `record`; downloads it if it is missing or corrupt.
+    """Return the file of the torchvision weights `record`, after a download if missing or corrupt.
 
     Raises DownloadError.
     """
-    file = _local(record)  # not by torchvision's loader, which would print to stdout
+    file = _get_cache_path(record)  # not by torchvision's loader, which would print to stdout
     cached_sha256 = downloads.sha256(file) if file.is_file() else ""
-    if cached_sha256.startswith(_hash(record)):
+    if cached_sha256.startswith(_get_hash_prefix(record)):
         return file
     address = urlsplit(record.url)
     endpoint = f"{address.scheme}://{address.netloc}"
 
-    def attempt(_: int) -> None:
+    def try_download(_: int) -> None:
         file.parent.mkdir(parents=True, exist_ok=True)
         _wait_for_answer(record.url)
         try:
             torch.hub.download_url_to_file(
-                record.url, str(file), _hash(record), progress=sys.stderr.isatty()
+                record.url, str(file), _get_hash_prefix(record), progress=sys.stderr.isatty()
             )
         except RuntimeError as error:  # also for a file that ends early
             if "invalid hash" not in str(error):
@@ -190,50 +197,52 @@ def download(record: Any) -> Path:
             raise DownloadError(cause, "Check your proxy.", attempts=2, pause=0.0) from error
 
     try:
-        downloads.retry(attempt, endpoint, file.parent, "TORCH_HOME")
+        downloads.retry(try_download, endpoint, file.parent, "TORCH_HOME")
     except DownloadError as error:
         if not cached_sha256:
             raise
-        fault = f"expected SHA-256 {_hash(record)}..., got {cached_sha256[:16]}... ({file})"
+        fault = (
+            f"expected SHA-256 {_get_hash_prefix(record)}..., got {cached_sha256[:16]}... ({file})"
+        )
         raise DownloadError(f"{fault}, and {error}", error.remedy) from error
     return file
 
 
 def _wait_for_answer(url: str) -> None:
-    """Raise an error if `url` does not answer within `PATIENCE` seconds.
+    """Raise an error if `url` does not answer within `CONNECT_TIMEOUT` seconds.
 
     Runs in a thread, because the timeout of urlopen applies to each address separately.
     """
-    failure: list[Exception] = [TimeoutError(f"no answer within {PATIENCE:g} seconds")]
+    failure: list[Exception] = [TimeoutError(f"no answer within {CONNECT_TIMEOUT:g} seconds")]
 
-    def ask() -> None:
+    def connect() -> None:
         try:
-            urlopen(url, timeout=PATIENCE).close()
+            urlopen(url, timeout=CONNECT_TIMEOUT).close()
             failure.clear()
         except Exception as error:
             if isinstance(error, HTTPError):  # it holds the connection
                 error.close()
             failure[0] = error
 
-    thread = threading.Thread(target=ask, daemon=True)
+    thread = threading.Thread(target=connect, daemon=True)
     thread.start()
-    thread.join(PATIENCE)
+    thread.join(CONNECT_TIMEOUT)
     if failure:
         raise failure[0]
 
 
-def network_of(name: str, state: dict[str, torch.Tensor], source: str) -> optical_flow.RAFT:
-    """Return the network `name` with the `state` dict from `source`, ready to infer."""
+def build_network(name: str, state: dict[str, torch.Tensor], source: str) -> optical_flow.RAFT:
+    """Return the network `name` with the `state` dict from `source`, in evaluation mode."""
     network = NETWORKS[name]()
     (sibling,) = NETWORKS.keys() - {name}
     remedy = f"Expected the keys of torchvision or Princeton's RAFT ({source})."
-    if _shapes(sibling).keys() == state.keys():
+    if _list_shapes(sibling).keys() == state.keys():
         remedy = f"These are weights of {sibling}: use --engine {sibling} ({source})."
     torch_file.fill(network, state, f"{name} weights", remedy)
     return network.eval()
 
 
-def _read(name: str, file: Path) -> dict[str, torch.Tensor]:
+def _read_state_dict(name: str, file: Path) -> dict[str, torch.Tensor]:
     try:
         saved = torch_file.load(file)
     except Exception as error:  # torch.load raises anything for a bad file
@@ -241,10 +250,10 @@ def _read(name: str, file: Path) -> dict[str, torch.Tensor]:
             f"{name} weights: {file} cannot be read: expected a state dict saved by torch.save "
             f"({type(error).__name__}). Download the file again."
         ) from error
-    return _state(name, saved, str(file))
+    return _extract_state_dict(name, saved, str(file))
 
 
-def _state(name: str, saved: object, source: str) -> dict[str, torch.Tensor]:
+def _extract_state_dict(name: str, saved: object, source: str) -> dict[str, torch.Tensor]:
     """Return the state dict in `saved`, with torchvision's keys."""
     state = plain_state(saved)
     if state is None:
@@ -252,4 +261,4 @@ def _state(name: str, saved: object, source: str) -> dict[str, torch.Tensor]:
             f"{name} weights: expected a state dict of tensors only, got {type(saved).__name__} "
             f"({source}). Save network.state_dict() alone."
         )
-    return translated(state) or state
+    return convert_keys(state) or state

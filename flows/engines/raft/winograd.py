@@ -15,51 +15,52 @@ _POINTS = (0.0, 1.0, -1.0, 2.0, -2.0, 0.5, -0.5)
 _WINDOW = len(_POINTS) + 1
 """Inputs that are transformed together."""
 
-_BLOCK = 2**20
+_BLOCK_VALUES = 2**20
 """Input values per block, so that a block stays in the cache."""
 
+_MIN_CHANNELS = 64
+"""Convolutions with fewer output channels gain nothing."""
 
-def quicken(module: nn.Module) -> None:
-    """Replace the 3x3 convolutions of stride 1 in `module`.
 
-    Those with few outputs are left as they are, since they gain nothing.
-    """
+def replace_convolutions(module: nn.Module) -> None:
+    """Replace the 3x3 convolutions of stride 1 in `module` that have enough output channels."""
     for parent in list(module.modules()):
         for name, child in parent.named_children():
-            if isinstance(child, nn.Conv2d) and child.out_channels >= 64:
+            if isinstance(child, nn.Conv2d) and child.out_channels >= _MIN_CHANNELS:
                 shape = (child.kernel_size, child.stride, child.padding, child.dilation)
                 if (*shape, child.groups) == ((3, 3), (1, 1), (1, 1), (1, 1), 1):
                     setattr(parent, name, Convolution(child.weight, child.bias))
 
 
 class Convolution(nn.Module):
-    """Convolution with a 3x3, 1x5 or 5x1 kernel, (O, C, h, w), that keeps the picture's size."""
+    """Convolution with a 3x3, 1x5 or 5x1 kernel, (O, C, h, w), that keeps the image's size."""
 
     def __init__(self, weight: Tensor, bias: Tensor | None) -> None:
         super().__init__()
         self._bias = bias
         self._is_square = weight.shape[2] == weight.shape[3]
-        self._is_turned = weight.shape[2] == 1
+        self._is_horizontal = weight.shape[2] == 1
         self._border = max(weight.shape[2:]) // 2
-        self._columns = _Columns(weight if self._is_square else weight.flatten(2))
+        self._columns = _ColumnConvolution(weight if self._is_square else weight.flatten(2))
 
     def forward(self, *parts: Tensor) -> Tensor:
-        """Return the convolution of `parts`, whose channels follow each other."""
-        pictures = [self._convolved(pictures) for pictures in zip(*parts, strict=True)]
-        out = pictures[0][None] if len(pictures) == 1 else torch.stack(pictures)
+        """Return the convolution of `parts`, concatenated along their channels."""
+        results = [self._convolve_sample(sample) for sample in zip(*parts, strict=True)]
+        out = results[0][None] if len(results) == 1 else torch.stack(results)
         return out.permute(0, 3, 1, 2)
 
-    def _convolved(self, parts: tuple[Tensor, ...]) -> Tensor:
-        """Return the convolution of a picture, (H, W, O), from its `parts`, (C, H, W)."""
+    def _convolve_sample(self, parts: tuple[Tensor, ...]) -> Tensor:
+        """Return the convolution of an image, (H, W, O), from its `parts`, (C, H, W)."""
         # rows first, unless the kernel is horizontal
-        order, back = ((2, 1, 0), (1, 0, 2)) if self._is_turned else ((1, 2, 0), (0, 1, 2))
+        order, back = ((2, 1, 0), (1, 0, 2)) if self._is_horizontal else ((1, 2, 0), (0, 1, 2))
         parts = tuple(part.permute(order) for part in parts)
         height, width, _ = parts[0].shape
-        top, step = self._border, self._columns.outputs
-        left, last = (top, -width % step + top) if self._is_square else (0, 0)
+        top = self._border
+        step = self._columns.outputs
+        left, right = (top, -width % step + top) if self._is_square else (0, 0)
         padded = parts[0].new_zeros(
             height + -height % step + 2 * top,
-            left + width + last,
+            left + width + right,
             sum(part.shape[2] for part in parts),
         )
         torch.cat(parts, 2, out=padded[top : top + height, left : left + width])
@@ -69,8 +70,8 @@ class Convolution(nn.Module):
         return out.permute(back)
 
 
-class _Columns:
-    """Convolution of the columns of a picture, (H, W, C), with a kernel (O, C, k).
+class _ColumnConvolution:
+    """Convolution of the columns of an image, (H, W, C), with a kernel (O, C, k).
 
     With a kernel (O, C, k, k), the rows are convolved as well.
     """
@@ -79,42 +80,45 @@ class _Columns:
         taps = weight.shape[2]
         self.outputs = _WINDOW + 1 - taps
         """Outputs of a window."""
-        into = _vandermonde(_WINDOW).inverse().T
+        input_transform = _make_vandermonde(_WINDOW).inverse().T
         # balances the two factors of each point, for better rounding
-        scale = into.abs().sum(1, keepdim=True)
-        self._into = (into / scale).float()
-        self._out = _vandermonde(self.outputs).T.float().contiguous()
-        factors = _vandermonde(taps) * scale
+        scale = input_transform.abs().sum(1, keepdim=True)
+        self._input_transform = (input_transform / scale).float()
+        self._output_transform = _make_vandermonde(self.outputs).T.float().contiguous()
+        factors = _make_vandermonde(taps) * scale
         weights = torch.einsum("pk,ock...->poc...", factors, weight.double())
-        self._size = len(weight)
-        self._rows = [_Columns(part) for part in weights] if weight.dim() == 4 else []
+        self._out_channels = len(weight)
+        self._rows = [_ColumnConvolution(part) for part in weights] if weight.dim() == 4 else []
         self._weights = None if self._rows else weights.transpose(1, 2).float().contiguous()
 
     def __call__(self, x: Tensor, width: int) -> Tensor:
         """Return the first `width` columns of the convolution of `x`, which has whole windows."""
         height, columns, channels = x.shape
-        step, row = self.outputs, columns * channels
+        step = self.outputs
+        row = columns * channels
         count = (height - _WINDOW) // step + 1
         windows = x.as_strided((count, _WINDOW, row), (step * row, row, 1))
-        out = x.new_empty(count, step, width * self._size)
-        blocks = min(count, 1 + x.numel() // _BLOCK)
-        for some, target in zip(*(t.tensor_split(blocks) for t in (windows, out)), strict=True):
-            number = len(some)
+        out = x.new_empty(count, step, width * self._out_channels)
+        blocks = min(count, 1 + x.numel() // _BLOCK_VALUES)
+        for block, target in zip(*(t.tensor_split(blocks) for t in (windows, out)), strict=True):
+            number = len(block)
             values = x.new_empty(_WINDOW, number, row)  # by point, as the weights
-            torch.bmm(self._into.expand(number, -1, -1), some, out=values.transpose(0, 1))
+            torch.bmm(
+                self._input_transform.expand(number, -1, -1), block, out=values.transpose(0, 1)
+            )
             if self._weights is None:
-                products = x.new_empty(_WINDOW, number, width, self._size)
+                products = x.new_empty(_WINDOW, number, width, self._out_channels)
                 for rows, value, product in zip(self._rows, values, products, strict=True):
-                    turned = value.view(number, columns, channels).transpose(0, 1).contiguous()
-                    product.copy_(rows(turned, number)[:width].transpose(0, 1))
+                    transposed = value.view(number, columns, channels).transpose(0, 1).contiguous()
+                    product.copy_(rows(transposed, number)[:width].transpose(0, 1))
             else:
                 products = torch.bmm(values.view(_WINDOW, -1, channels), self._weights)
             products = products.view(_WINDOW, number, -1).transpose(0, 1)
-            torch.bmm(self._out.expand(number, -1, -1), products, out=target)
-        return out.view(-1, width, self._size)
+            torch.bmm(self._output_transform.expand(number, -1, -1), products, out=target)
+        return out.view(-1, width, self._out_channels)
 
 
-def _vandermonde(count: int) -> Tensor:
+def _make_vandermonde(count: int) -> Tensor:
     """Return the powers 0 to `count` - 1 of every point; at infinity only the highest."""
     points = torch.tensor(_POINTS, dtype=torch.float64)
     infinity = torch.zeros(1, count, dtype=torch.float64)

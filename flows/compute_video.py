@@ -1,0 +1,270 @@
+"""Compute the flow of one video and write it to its output folders.
+
+Folders appear only when complete. An interrupted run resumes at the last checkpoint in their
+journals.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass
+from functools import partial
+from itertools import groupby
+from pathlib import Path
+
+from vsodpipe.datasets import flow_hints, folders
+from vsodpipe.datasets.catalogue import VideoFiles
+from vsodpipe.errors import DataError, VsodpipeError
+from vsodpipe.flows import Engine
+from vsodpipe.flows import pairs as flow_pairs
+from vsodpipe.flows import record as flow_record
+from vsodpipe.flows.colour import longest_motion
+from vsodpipe.flows.flow_options import FlowOptions
+from vsodpipe.flows.formats import OCCLUSION, Entry, FlowWriter
+from vsodpipe.flows.journal import Checkpoint, Journal
+from vsodpipe.flows.video import (
+    FlowTask,
+    Output,
+    check_length,
+    count_entries,
+    has_all_entries,
+    source,
+)
+from vsodpipe.flows.writers import create_writer
+from vsodpipe.io import derived
+from vsodpipe.io.files import remove
+from vsodpipe.runtime.background import read_ahead, run_behind
+
+WRITER_THREADS = 2
+"""Threads for colouring, encoding and writing."""
+MAX_QUEUED_FLOWS = 8
+"""Flow fields that may wait for these threads."""
+PREFETCHED_FRAMES = 4
+"""Frames decoded in advance."""
+CHECKPOINT_PAIRS = 24
+"""Frame pairs between checkpoints. Usual batch sizes divide it, so that an engine that starts at a
+checkpoint forms the same batches, and rounds alike."""
+MIN_MOTION = 1.0
+"""A frame whose largest motion is below this (px) counts as still."""
+
+
+@dataclass(frozen=True)
+class WrittenFlow:
+    """Result of `compute_video_flow`."""
+
+    entries: int
+    """Entries per folder."""
+    largest: float
+    """The largest motion of any frame, in pixels."""
+    still: int
+    """Frames with less than 1 px of motion, which colour rule `frame` turns into noise."""
+    damage: str = ""
+    """Description of corrupt parts of the video file."""
+    kept: bool = False
+    """Whether another process had already written them."""
+    resumed: int = 0
+    """Entries that an interrupted run had computed."""
+
+
+@dataclass(frozen=True)
+class _OpenOutput:
+    """An output folder that this process writes."""
+
+    output: Output
+    record: derived.Record
+    journal: Journal
+    writer: FlowWriter
+    start: Checkpoint
+    """What the folder had from an interrupted run."""
+
+    def needs(self, result: flow_pairs.FrameFlow) -> bool:
+        """Return whether `result` has to be written to this folder."""
+        is_new = result.pair is None or result.pair >= self.start.pairs
+        return is_new and result.way == self.output.way
+
+
+def compute_video_flow(
+    engine: Engine,
+    options: FlowOptions,
+    say: Callable[[str], None],
+    task: FlowTask,
+    advance: Callable[[], None],
+) -> WrittenFlow:
+    """Compute the flow of a video once and write it to all unfinished folders, with metadata.
+
+    The folders appear when all are complete; those that another process is writing are awaited and
+    kept. `advance` is called per entry of the first direction. Decoding, colouring and writing run
+    in separate threads. Under colour rule `video`, the flow waits in a temporary file (8 bytes per
+    pixel) until the largest motion is known. Raises DataError for corrupt frames, videos too short
+    for the tail rule and motion outside the range of a format; VsodpipeError if some are missing.
+    A DataError deletes the unfinished folders; after others, the next call continues.
+    """
+    with ExitStack() as stack:
+        opened = _open_outputs(task.video, options, task.todo, stack, say)
+        if not opened:
+            return WrittenFlow(task.entries, 0.0, 0, kept=True)
+        if unfinished := [folder for folder in opened if folder.start.entries is None]:
+            written = _fill_outputs(engine, options, task.video, unfinished, say, advance)
+        else:
+            count = opened[0].start.entries or 0
+            written = WrittenFlow(count, 0.0, 0, opened[0].start.damage, resumed=count)
+            for _ in range(count):
+                advance()
+        for folder in opened:
+            if written.entries:
+                folder.record.made["entries"] = written.entries
+    return written
+
+
+def _fill_outputs(
+    engine: Engine,
+    options: FlowOptions,
+    video: VideoFiles,
+    opened: Sequence[_OpenOutput],
+    say: Callable[[str], None],
+    advance: Callable[[], None],
+) -> WrittenFlow:
+    """Compute and write what the `opened` folders lack, with regular checkpoints."""
+    ways = tuple(way for way in options.ways if any(way == o.output.way for o in opened))
+    has_checkpoints = not _is_stateful(engine)
+    first_pair = min(folder.start.pairs for folder in opened)
+    motions: dict[int, float] = {}
+    damage: list[str] = []
+    length = 0
+
+    def check_frame_count(frames: int) -> None:
+        nonlocal length
+        length = frames
+        check_length(video, frames, options)
+
+    def write_entry(result: flow_pairs.FrameFlow) -> None:
+        frame = result.frame
+        name = video.frames[frame].name if video.frames else f"{frame:05d}"
+        motion = longest_motion(result.flow)
+        if result.way == ways[0]:
+            motions[frame] = motion
+        number = frame - (options.gap if result.way == "backward" and options.tail == "none" else 0)
+        where = f"video {video.name}, frame {name}"
+        entry = Entry(number, name, result.flow, motion, where, result.reverse)
+        for folder in opened:
+            if folder.needs(result):
+                folder.writer.put(entry)
+
+    if first_pair:
+        say(f"video {video.name}: continuing after {first_pair} frames of an interrupted run")
+        for _ in range(first_pair):
+            advance()
+    with read_ahead(video.images(damage.append), PREFETCHED_FRAMES) as images:
+        results = flow_pairs.compute_frame_flows(
+            engine,
+            images,
+            ways,
+            options.gap,
+            options.tail,
+            check_frame_count,
+            with_reverse=any(folder.output.form == OCCLUSION for folder in opened),
+            first_pair=first_pair,
+        )
+        for pairs_done, section in groupby(results, _find_last_checkpoint):
+            # before a further pair only, as tail `repeat` needs the flow of the last one
+            if has_checkpoints and pairs_done is not None:
+                _save_checkpoints(opened, pairs_done)
+            with run_behind(WRITER_THREADS, MAX_QUEUED_FLOWS) as run:
+                for result in section:
+                    run(partial(write_entry, result))
+                    if result.way == ways[0]:
+                        advance()
+    expected = count_entries(length, options)
+    _finish_outputs(opened, expected, "".join(damage))
+    resumed = expected - len(motions)
+    if options.tail == "zero":  # not a measured motion
+        first, last = flow_pairs.window(length, ways[0], options.gap, "none")
+        motions = {frame: motion for frame, motion in motions.items() if first <= frame < last}
+    still = sum(motion < MIN_MOTION for motion in motions.values())
+    largest = max(motions.values(), default=0.0)
+    return WrittenFlow(expected, largest, still, "".join(damage), resumed=resumed)
+
+
+def _is_stateful(engine: Engine) -> bool:
+    """Return whether the flow of a pair depends on earlier pairs, so that a run cannot resume."""
+    inner = getattr(engine, "engine", None)  # of `Resized`
+    return any(getattr(candidate, "stateful", False) for candidate in (engine, inner))
+
+
+def _find_last_checkpoint(result: flow_pairs.FrameFlow) -> int | None:
+    """Return the number of pairs at the checkpoint before `result`; None for the tail."""
+    return None if result.pair is None else result.pair - result.pair % CHECKPOINT_PAIRS
+
+
+def _save_checkpoints(opened: Sequence[_OpenOutput], pairs: int) -> None:
+    for folder in opened:
+        if pairs > folder.start.pairs:
+            folder.journal.commit(Checkpoint(pairs, folder.writer.save_state()))
+
+
+def _finish_outputs(opened: Sequence[_OpenOutput], expected: int, damage: str) -> None:
+    """Write the rest and mark the folders complete. Raises VsodpipeError for missing entries."""
+    with run_behind(WRITER_THREADS, MAX_QUEUED_FLOWS) as run:
+        for folder in opened:
+            folder.writer.finish(run)
+    for folder in opened:
+        if (count := folder.writer.count()) != expected:
+            raise VsodpipeError(
+                f"{folder.output.folder}: expected {expected} entries of flow, got {count}. "
+                "Run vsodpipe flow again."
+            )
+    for folder in opened:
+        folder.journal.commit(Checkpoint(entries=expected, damage=damage))
+
+
+def _open_outputs(
+    video: VideoFiles,
+    options: FlowOptions,
+    todo: Sequence[Output],
+    stack: ExitStack,
+    say: Callable[[str], None],
+) -> list[_OpenOutput]:
+    """Open the folders that are still to be written; `stack` closes and seals them."""
+    made_from = source(video)
+    opened = []
+    # in the same order in all processes, or they could deadlock
+    for output in sorted(todo, key=lambda output: output.folder):
+        record = flow_record.note({**output.record, "source": made_from})
+        if options.engine_files:
+            record.made[flow_hints.FILES] = options.engine_files
+        draft = derived.draft(
+            output.folder / folders.FLOW_RECORD,
+            record,
+            partial(source, video),
+            force=True,  # `plan_tasks` has checked the existing flow
+            resume=True,
+            is_whole=partial(has_all_entries, video, output),
+            say=say,
+        )
+        if (folder := stack.enter_context(draft)) is None:
+            continue
+        stack.enter_context(_remove_unless_resumable(folder))
+        journal = Journal(folder)
+        if damaged := journal.restore():
+            say(f"{output.folder}: starting again, as {damaged} of the interrupted run is damaged.")
+        relation = f"t -> t{'+' if output.way == 'forward' else '-'}{options.gap}"
+        writer = create_writer(
+            output.form, folder, options.colour, options.radius(), relation, options.tail, journal
+        )
+        if journal.last.pairs:
+            writer.load_state(journal.last.state)
+        opened.append(_OpenOutput(output, record, journal, writer, journal.last))
+    return opened
+
+
+@contextmanager
+def _remove_unless_resumable(folder: Path) -> Iterator[None]:
+    """Delete an unfinished folder after an error before its first checkpoint."""
+    try:
+        yield
+    except DataError:  # `derived.draft` deletes it
+        raise
+    except BaseException:
+        with suppress(OSError):  # after two Ctrl-C, threads may still write
+            if not (folder / derived.JOURNAL).exists():
+                remove(folder)
+        raise

@@ -1,0 +1,82 @@
+"""The options that decide which flow is computed and how it is stored."""
+
+from dataclasses import dataclass
+from typing import get_args
+
+from vsodpipe.errors import UsageError, unknown
+from vsodpipe.flows import DIRECTIONS
+from vsodpipe.flows import pairs as flow_pairs
+from vsodpipe.flows.formats import FORMS, OCCLUSION
+
+
+@dataclass(frozen=True)
+class FlowOptions:
+    """What to compute and how to write it. Raises UsageError for invalid values."""
+
+    tail: flow_pairs.Tail = "backward"
+    """Flow of frames that have no target frame: `backward` (to the previous frame), `repeat`
+    (the nearest flow), `zero` or `none`."""
+    colour: str = "frame"
+    """Where colours saturate: at the largest motion of the `frame` or `video`, or `radius:N` px."""
+    formats: tuple[str, ...] = ("jpg",)
+    """File formats: `jpg` or `png` (the flow image), `flo`, `kitti`, `raw`."""
+    direction: str = "forward"
+    """`forward` (t to t+gap), `backward` (t to t-gap) or `both`."""
+    gap: int = 1
+    """Distance between the two frames of a pair."""
+    occlusion: bool = False
+    """Whether to write occlusion masks, too."""
+
+    def __post_init__(self) -> None:
+        for kind, name, known in (
+            ("tail rule", self.tail, get_args(flow_pairs.Tail)),
+            ("flow direction", self.direction, DIRECTIONS),
+            *(("flow format", form, FORMS) for form in self.formats),
+        ):
+            if name not in known:
+                raise unknown(kind, name, known)
+        self.radius()
+        if not self.formats or len(set(self.formats)) < len(self.formats):
+            formats = ", ".join(self.formats)
+            raise UsageError(f"expected one or more flow formats, none twice, got {formats!r}.")
+        if sum(FORMS[form].is_picture for form in self.formats) > 1:
+            raise UsageError("flow images are either jpg or png. Choose one.")
+        if self.gap < 1:
+            raise UsageError(f"expected a gap of 1 frame or more, got {self.gap}.")
+
+    def radius(self) -> float | None:
+        """Return N of `radius:N`; None for the other rules."""
+        if self.colour in ("frame", "video"):
+            return None
+        rule, _, number = self.colour.partition(":")
+        try:
+            radius = float(number)
+        except ValueError:
+            radius = 0.0
+        if rule != "radius" or not 0 < radius < float("inf"):
+            raise UsageError(
+                f"unknown colour rule {self.colour!r}. Known: frame, video, radius:N (px)."
+            )
+        return radius
+
+    @property
+    def engine_files(self) -> dict[str, str]:
+        """The options that name a file, such as `weights`; flow.json keeps them for hints."""
+        return {}
+
+    @property
+    def is_picture(self) -> bool:
+        """Whether the first format is a flow image, not vectors."""
+        return FORMS[self.formats[0]].is_picture
+
+    @property
+    def output_forms(self) -> tuple[str, ...]:
+        """What is written per direction: flow images, vectors, occlusion masks."""
+        forms = sorted(self.formats, key=lambda form: not FORMS[form].is_picture)
+        return (*forms, OCCLUSION) if self.occlusion else tuple(forms)
+
+    @property
+    def ways(self) -> tuple[flow_pairs.Way, ...]:
+        """The directions to compute."""
+        ways: tuple[flow_pairs.Way, ...] = get_args(flow_pairs.Way)
+        return tuple(way for way in ways if self.direction in (way, "both"))

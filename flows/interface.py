@@ -1,0 +1,159 @@
+"""The interface of flow engines, and helpers to implement it. `vsodpipe.flows` exports them."""
+
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from typing import Any, Protocol, runtime_checkable
+
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe.errors import DataError, VsodpipeError, check_whole, unknown
+from vsodpipe.io.memory import Image as Image
+
+Frame = Image
+"""An older name of `Image`."""
+Flow = NDArray[np.float32]
+"""float32 (H, W, 2): (u, v) in pixels of the source frame, x to the right, y down."""
+DIRECTIONS = ("forward", "backward", "both")
+
+
+@dataclass(frozen=True)
+class MemoryPlan:
+    """Batch size and memory use of an engine for one frame size."""
+
+    batch: int
+    """Pairs computed at once."""
+    volume: str
+    """How the correlation volume is stored: `full`, `half`, `on demand`, or `none` without one."""
+    bytes: int
+    """Approximate peak working memory, without the network's weights."""
+
+
+def silent(message: str) -> None:
+    """The default of `Engine.say`: print nothing."""
+
+
+@runtime_checkable
+class Engine(Protocol):
+    """Interface of all flow engines.
+
+    An engine whose flow of a pair depends on earlier pairs, as with a warm start, also sets
+    `stateful = True`. An interrupted video then starts again instead of continuing.
+    """
+
+    fingerprint: dict[str, object]
+    """Everything that affects the result, as plain JSON."""
+
+    say: Callable[[str], None]
+    """Called with messages about memory, once per frame size."""
+
+    def plan(self, height: int, width: int, direction: str = "forward", gap: int = 1) -> MemoryPlan:
+        """Return how `clip` would process frames of `height` x `width` pixels.
+
+        `direction` and `gap` are those of `clip`. Raises VsodpipeError if the frames do not fit
+        into memory.
+        """
+        ...
+
+    def clip(
+        self, frames: Iterable[Image], direction: str = "forward", gap: int = 1
+    ) -> Iterator[Any]:
+        """Yield one flow per pair of frames t and t+gap, at the frames' own size, in order of t.
+
+        N frames give max(0, N - gap) flows. `frames` are read as needed. `forward`
+        is the flow t -> t+gap of each pair, `backward` its flow t+gap -> t, `both` a tuple.
+        """
+        ...
+
+
+def check_clip(direction: str, gap: int) -> None:
+    """Raise UsageError for an unknown `direction` or a `gap` that is not a positive integer."""
+    if not isinstance(direction, str) or direction not in DIRECTIONS:
+        raise unknown("flow direction", direction, DIRECTIONS)
+    check_whole("flow gap", gap, 1)
+
+
+def pairwise(
+    flow: Callable[[Image, Image], Flow],
+    frames: Iterable[Image],
+    direction: str,
+    gap: int,
+    *,
+    least: int,
+    multiple: int = 1,
+) -> Iterator[Any]:
+    """Implement `Engine.clip` with a function of two frames.
+
+    Args:
+        flow: Returns the flow from its first frame to its second, float32 (H, W, 2).
+        frames: The frames of the clip, uint8 RGB (H, W, 3).
+        direction: `forward`, `backward` or `both`.
+        gap: Distance between the two frames of a pair.
+        least: Minimum side in pixels. Smaller frames are padded by border replication, and their
+            flow is cropped back.
+        multiple: Frames are also padded until each side is divisible by this.
+    """
+    # not a generator, so that wrong arguments fail at the call
+    check_clip(direction, gap)
+
+    def compute_pairs() -> Iterator[Any]:
+        earlier: deque[Image] = deque(maxlen=gap)
+        for frame in checked(frames):
+            current, window = padded(frame, least, multiple)
+            if len(earlier) == gap:
+                forward = (earlier[0], current)
+                backward = (current, earlier[0])
+                if direction == "both":
+                    yield cropped(flow(*forward), window), cropped(flow(*backward), window)
+                else:
+                    yield cropped(flow(*(forward if direction == "forward" else backward)), window)
+            earlier.append(current)
+
+    return compute_pairs()
+
+
+def checked(frames: Iterable[Image]) -> Iterator[Image]:
+    """Yield `frames`. Raises DataError unless they are uint8 RGB and all of one size."""
+    first_shape: tuple[int, ...] | None = None
+    for number, frame in enumerate(frames):
+        frame = np.asarray(frame)
+        if frame.dtype != np.uint8 or frame.ndim != 3 or frame.shape[2] != 3 or not frame.size:
+            raise DataError(
+                "optical flow: expected uint8 RGB frames (H, W, 3), got "
+                f"{frame.dtype} {frame.shape} (frame {number} of the clip)."
+            )
+        first_shape = first_shape or frame.shape
+        if frame.shape != first_shape:
+            raise DataError(
+                "optical flow: expected frames of one size, "
+                f"{first_shape[1]}x{first_shape[0]} as the first, "
+                f"got {frame.shape[1]}x{frame.shape[0]} (frame {number} of the clip)."
+            )
+        yield frame
+
+
+def padded(frame: Image, least: int, multiple: int) -> tuple[Image, tuple[slice, slice]]:
+    """Return a centred, padded copy of `frame`, and the window of the frame in it.
+
+    Borders are replicated until each side has `least` pixels and divides by `multiple`.
+    """
+    borders = []
+    window = []
+    for side in frame.shape[:2]:
+        extra = max(least, side + -side % multiple) - side
+        borders.append((extra // 2, extra - extra // 2))
+        window.append(slice(extra // 2, extra // 2 + side))
+    # always a copy: the caller may reuse the buffer of a frame
+    return np.pad(frame, (*borders, (0, 0)), mode="edge"), (window[0], window[1])
+
+
+def cropped(flow: Flow, window: tuple[slice, slice]) -> Flow:
+    """Crop `flow` to the `window` from `padded`. Raises VsodpipeError for NaN or infinity."""
+    flow = np.ascontiguousarray(flow[window])
+    if not np.isfinite(flow).all():
+        raise VsodpipeError(
+            "optical flow: expected finite numbers, got NaN or infinity "
+            f"(frames of {flow.shape[1]}x{flow.shape[0]}). Check the engine's weights."
+        )
+    return flow

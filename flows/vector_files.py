@@ -1,0 +1,79 @@
+"""Read flow vectors that other programs wrote: `.flo`, KITTI PNG, `.npy`, `.npz` and `.pfm`."""
+
+import zipfile
+from pathlib import Path
+from typing import Any
+
+import cv2
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe.errors import DataError
+from vsodpipe.flows import Flow
+from vsodpipe.flows.files import read_flo, read_kitti
+from vsodpipe.io.files import one_line
+
+VECTOR_FORMATS = {".flo": "Middlebury flo", ".npy": "npy", ".npz": "npz", ".pfm": "pfm"}
+"""Extensions of vector files and their names in flow.json; KITTI uses PNG."""
+KITTI = "KITTI png"
+_MAX_NPZ_BYTES = 2**31
+"""Maximum size of an unpacked npz file."""
+_UNKNOWN_FLOW = 1e9
+"""Middlebury marks unknown flow with larger values."""
+
+
+def detect_format(file: Path) -> str:
+    """Return the format name of a vector file; empty for other files."""
+    if file.suffix.lower() != ".png":
+        return VECTOR_FORMATS.get(file.suffix.lower(), "")
+    with open(file, "rb") as opened:
+        header = opened.read(26)
+    return KITTI if header[24:] == b"\x10\x02" else ""  # 16 bits, RGB
+
+
+def read_vectors(file: Path) -> Flow:
+    """Return the flow in a file of vectors as float32 (H, W, 2), (u, v) in pixels, 0 where unknown.
+
+    `.npy` and `.npz` hold (H, W, 2) or (2, H, W), `.pfm` u and v as its first two channels. Raises
+    DataError for a file that does not hold flow.
+    """
+    return read_with_validity(file)[0]
+
+
+def read_with_validity(file: Path) -> tuple[Flow, NDArray[np.bool_]]:
+    """Return the flow as `read_vectors` does, and where it is known, bool (H, W)."""
+    kind = file.suffix.lower()
+    if kind == ".png":
+        return read_kitti(file)
+    if kind == ".flo":
+        flow = read_flo(file)
+    else:
+        values = _load_array(file)
+        if values.ndim == 3 and values.shape[0] == 2 != values.shape[2]:
+            values = values.transpose(1, 2, 0)
+        if values.ndim != 3 or values.shape[2] != 2 or values.dtype.kind not in "fi":
+            raise DataError(f"{file}: expected flow (H, W, 2), got {values.dtype} {values.shape}.")
+        flow = np.ascontiguousarray(values, np.float32)
+    unknown = ~(np.abs(flow) < _UNKNOWN_FLOW)  # NaN too
+    valid = ~(unknown[..., 0] | unknown[..., 1])
+    return (flow if valid.all() else np.where(unknown, np.float32(0), flow)), valid
+
+
+def _load_array(file: Path) -> NDArray[Any]:
+    try:
+        if file.suffix.lower() == ".pfm":
+            values = cv2.imread(str(file), cv2.IMREAD_UNCHANGED)
+            if values is None or values.ndim != 3:
+                raise ValueError("expected a PFM image with three channels")
+            return values[..., :0:-1]  # OpenCV's order is B, G, R
+        if file.suffix.lower() == ".npy":
+            return np.load(file, mmap_mode="r", allow_pickle=False)
+        with zipfile.ZipFile(file) as packed:
+            names = packed.namelist()
+            size = sum(info.file_size for info in packed.infolist())
+        if len(names) != 1 or size > _MAX_NPZ_BYTES:
+            raise ValueError(f"expected one array, got {', '.join(names[:5])}")
+        with np.load(file, allow_pickle=False) as arrays:
+            return arrays[arrays.files[0]]
+    except (OSError, ValueError, EOFError, zipfile.BadZipFile, cv2.error) as error:
+        raise DataError(f"{file}: not an array of flow ({one_line(error)}).") from error
