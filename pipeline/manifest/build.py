@@ -30,27 +30,27 @@ from vsodpipe.runtime import locks
 from vsodpipe.runtime.progress import Reporter
 
 SPLITS = ("train", "val", "test")
-"""Name endings that group data sets without a card, in manifest order."""
+"""Name endings that group datasets without a card, in manifest order."""
 Files = dict[str, dict[str, str]]
 """Kind, such as img and gt -> frame -> path relative to the root; `img` has all frames in order."""
 
 
 @dataclass(frozen=True)
 class DatasetFiles:
-    """A data set as its files, wherever they lie."""
+    """The files of a dataset, in any layout."""
 
     name: str
     videos: dict[str, Files] = field(default_factory=dict)
     stills: bool = False
-    """Whether these are still pictures, each a video of its own."""
+    """Whether these are still images, each a video of its own."""
     split: str | None = None
     """train or test, if known from elsewhere than its name."""
     flow: dict[str, Any] | None = None
-    """The record of its flow; None if it has none."""
+    """The metadata of its flow; None if it has none."""
     imported: bool = False
     """Whether its masks are known to be white on black."""
     listed: bool = False
-    """Whether it comes from a list, of which some frames may lack flow and few files are opened."""
+    """Whether it comes from a txt list. Then frames may lack flow, and few files are opened."""
 
     def paths(self, kind: str) -> list[str]:
         """Return the paths of all files of a kind, such as img."""
@@ -66,15 +66,21 @@ def build_manifests(
     name: str | None = None,
     masks_as: str | None = None,
 ) -> dict[str, schema.Manifest]:
-    """Return one manifest per group of data sets (DAVIS_train and DAVIS_test are `davis`).
+    """Return one manifest per group of datasets (DAVIS_train and DAVIS_test are `davis`).
 
-    `names` are data sets or groups of the data root; the default is all. Every image header is
-    read: frame, mask and flow must have the same size, and flow must be complete and uniform, or
-    absent. Warns if a manifest in `out` would lose data sets. With `name`, all data sets go into
-    one manifest of that name. `masks_as` decides how ambiguous masks are read.
+    Every image header is read: frame, mask and flow must have the same size, and flow must be
+    complete and uniform, or absent.
+
+    Args:
+        names: Datasets or groups of the data root; empty for all.
+        root: The data root.
+        out: The folder that the manifests are for. Warns if one in it would lose datasets.
+        reporter: Receives progress, notes and warnings.
+        name: Put all datasets into one manifest of this name.
+        masks_as: How to read ambiguous masks, a value of `--masks-as`.
     """
     manifests = {}
-    chosen = _chosen(names, root, reporter)
+    chosen = _select_datasets(names, root, reporter)
     if name is not None:
         chosen = {name: [dataset for datasets in chosen.values() for dataset in datasets]}
     for group, datasets in chosen.items():
@@ -89,8 +95,8 @@ def build_manifests(
     return manifests
 
 
-def _chosen(names: list[str], root: Path, reporter: Reporter) -> dict[str, list[str]]:
-    """Return the requested data sets by group, in order and without duplicates."""
+def _select_datasets(names: list[str], root: Path, reporter: Reporter) -> dict[str, list[str]]:
+    """Return the requested datasets by group, in order and without duplicates."""
     cards = catalogue.cards(root)
     downloads = {card.name.lower(): card for card in cards.values()}
     present = {dataset: group_in(cards, dataset) for dataset in catalogue.present(root)}
@@ -106,38 +112,48 @@ def _chosen(names: list[str], root: Path, reporter: Reporter) -> dict[str, list[
             )
     chosen: dict[str, set[str]] = {} if names else groups
     for name in (name.rstrip("/") for name in names):
-        if (group := name_key(name)) in groups:
+        group = name_key(name)
+        if group in groups:
             chosen.setdefault(group, set()).update(groups[group])
-        elif (dataset := catalogue.in_root(name, root).name) in present and catalogue.is_bare(name):
-            chosen.setdefault(name_key(present[dataset][0]), set()).add(dataset)
-        else:
-            catalogue.find(name, root)
-            raise _outside(name, root)
+            continue
+        dataset = catalogue.in_root(name, root).name
+        if dataset not in present or not catalogue.is_bare(name):
+            catalogue.find(name, root)  # raises a more specific error for an unknown name
+            raise _outside_root_error(name, root)
+        chosen.setdefault(name_key(present[dataset][0]), set()).add(dataset)
     if not chosen:
-        raise UsageError(f"no data set in {root}. Add one with: vsodpipe import davis FOLDER.")
+        raise UsageError(f"no dataset in {root}. Add one with: vsodpipe import davis FOLDER.")
     # train, val, test, then others
-    place = {name: ([*SPLITS, split].index(split), name) for name, (_, split) in present.items()}
-    return {group: sorted(datasets, key=place.__getitem__) for group, datasets in chosen.items()}
+    sort_keys = {
+        name: ([*SPLITS, split].index(split), name) for name, (_, split) in present.items()
+    }
+    return {
+        group: sorted(datasets, key=sort_keys.__getitem__) for group, datasets in chosen.items()
+    }
 
 
 def warn_of_lost(manifest: schema.Manifest, out: Path, reporter: Reporter) -> None:
-    """Warn if `manifest` replaces one in `out` with more data sets."""
+    """Warn if `manifest` replaces one in `out` with more datasets."""
     file = out / f"{manifest.name}.json"
     names = {split.dataset for split in manifest.datasets}
     with suppress(DataError):  # no readable manifest yet
-        if lost := [name for name in schema.read_manifest(file).names() if name not in names]:
+        lost = [name for name in schema.read_manifest(file).names() if name not in names]
+        if lost:
             reporter.warn(f"{file} no longer contains {', '.join(lost)}")
 
 
-def _outside(name: str | Path, root: Path) -> UsageError:
+def _outside_root_error(name: str | Path, root: Path) -> UsageError:
     return UsageError(
-        f"{name}: not a data set in the data root {root}. "
+        f"{name}: not a dataset in the data root {root}. "
         f"Import it with: {shell('vsodpipe', 'import', '--own', 'NAME', name)}"
     )
 
 
 def write_manifest(manifest: schema.Manifest, out: Path, root: Path | str) -> list[Path]:
-    """Write a txt per split and `NAME.json` to folder `out`; return the paths, JSON first."""
+    """Write a txt per split and `NAME.json` to folder `out`; return the paths, JSON first.
+
+    The paths in the txt files start with `root`, the folder or URL of the files of `manifest`.
+    """
     try:
         out.mkdir(parents=True, exist_ok=True)
     except OSError as error:
@@ -151,30 +167,32 @@ def write_files(manifest: schema.Manifest, out: Path, root: Path | str) -> list[
     files = row_files(manifest, out)
     for split in manifest.datasets:
         with replacing(files[split.dataset]) as partial, open(partial, "wb") as opened:
-            opened.writelines(row.encode(errors="surrogateescape") for row in _rows(split, root))
+            opened.writelines(
+                row.encode(errors="surrogateescape") for row in _format_rows(split, root)
+            )
     write_bytes(out / f"{manifest.name}.json", schema.dump(manifest))
     return [out / f"{manifest.name}.json", *files.values()]
 
 
 def row_files(manifest: schema.Manifest, out: Path) -> dict[str, Path]:
-    """Return the txt file in `out` of each data set.
+    """Return the txt file in `out` of each dataset.
 
     Those of selections and mixtures start with their name (`mix.davis_train.txt`). They are in
     lower case, unless names such as Toy_train and toy_train only differ in that.
     """
     names = [split.dataset for split in manifest.datasets]
-    often = Counter(map(str.lower, names))
-    start = f"{manifest.name}." if manifest.made_by else ""
-    stems = {name: name if often[name.lower()] > 1 else name.lower() for name in names}
-    return {name: out / f"{start}{stem}.txt" for name, stem in stems.items()}
+    name_counts = Counter(map(str.lower, names))
+    prefix = f"{manifest.name}." if manifest.made_by else ""
+    stems = {name: name if name_counts[name.lower()] > 1 else name.lower() for name in names}
+    return {name: out / f"{prefix}{stem}.txt" for name, stem in stems.items()}
 
 
-def _rows(split: schema.Split, root: Path | str) -> Iterator[str]:
-    start = os.path.join(root, "")
+def _format_rows(split: schema.Split, root: Path | str) -> Iterator[str]:
+    prefix = os.path.join(root, "")
     rows = [(f.img, f.gt, f.flow) for video in split.videos for f in video.frames]
-    has_blanks = " " in start or any(" " in path for row in rows for path in row if path)
+    has_blanks = " " in prefix or any(" " in path for row in rows for path in row if path)
     for row in rows:
-        paths = (start + path if path else "-" for path in row)
+        paths = (prefix + path if path else "-" for path in row)
         yield ("\t" if has_blanks else " ").join(paths) + "\n"
 
 
@@ -195,7 +213,7 @@ def relative_root(root: Path, out: Path) -> str:
 def split_of(
     dataset: catalogue.Dataset, root: Path, reporter: Reporter, masks_as: str | None = None
 ) -> schema.Split:
-    """Return the manifest entry of a data set in the data root; see `entry`.
+    """Return the manifest entry of a `dataset` in the data root `root`; see `entry`.
 
     Raises UsageError for video files and folders outside the data root, and DataError for files
     that do not match, such as flow of other frames.
@@ -203,12 +221,12 @@ def split_of(
     base = Path(os.path.abspath(root))
     for video in dataset.videos:
         if video.file or base not in Path(os.path.abspath(dataset.root)).parents:
-            raise _outside(video.file or dataset.root, root)
+            raise _outside_root_error(video.file or dataset.root, root)
     flow = flow_others.find(dataset, reporter)
     record = flow_record.common(dataset.name, flow.records, root)
     if record and flow.repeated:
         record = {**record, "tail": "repeat"}
-        _say_repeated(dataset.name, flow.repeated, reporter)
+        _report_repeated_flow(dataset.name, flow.repeated, reporter)
     imported = data_folder.is_imported(dataset.root)
     files = DatasetFiles(dataset.name, flow=record, imported=imported)
     for video in flow.dataset.videos:
@@ -222,24 +240,25 @@ def split_of(
         }
         # with --tail none the last frame has no flow
         end = -1 if record and record.get("tail") == "none" else None
-        if record and (lacking := [f.name for f in video.frames[:end] if f.flow is None]):
+        missing = [frame.name for frame in video.frames[:end] if frame.flow is None]
+        if record and missing:
             raise DataError(
-                f"{dataset.name}/{video.name}: frame {lacking[0]} has no flow. "
+                f"{dataset.name}/{video.name}: frame {missing[0]} has no flow. "
                 f"{flow_record.remedy(dataset.name, root)}"
             )
-    place = dataset.videos[0].frames[0].img.parent
-    if not files.paths("gt") and (unused := own_masks.beside(place)):
-        how = shell("vsodpipe", "import", "--own", "NAME", dataset.root)
-        reporter.warn(f"{dataset.name} has no masks; {unused[0]} is not used. To use it: {how}")
+    frame_folder = dataset.videos[0].frames[0].img.parent
+    if not files.paths("gt") and (unused := own_masks.beside(frame_folder)):
+        command = shell("vsodpipe", "import", "--own", "NAME", dataset.root)
+        reporter.warn(f"{dataset.name} has no masks; {unused[0]} is not used. To use it: {command}")
     with schema.valid(f"{dataset.root}", "Rename the files."):
         split = entry(files, base, catalogue.cards(root), reporter, masks_as)
-    split = split.model_copy(update={"files": current.listing(dataset)})
-    if wrong := current.flow_fault(split, root):
-        raise DataError(wrong)
+    split = split.model_copy(update={"files": current.hash_file_names(dataset)})
+    if fault := current.find_flow_fault(split, root):
+        raise DataError(fault)
     return split
 
 
-def _say_repeated(dataset: str, videos: int, reporter: Reporter) -> None:
+def _report_repeated_flow(dataset: str, videos: int, reporter: Reporter) -> None:
     reporter.say(
         f"note: {dataset}: {videos} videos have N - 1 flows for N frames; one frame reuses the "
         "nearest flow"
@@ -249,35 +268,38 @@ def _say_repeated(dataset: str, videos: int, reporter: Reporter) -> None:
 def with_published_flow(
     dataset: DatasetFiles, root: Path, unknown: Mapping[str, Any], reporter: Reporter
 ) -> DatasetFiles:
-    """Return a data set with the flow of every frame, and the record of its flow.
+    """Return `dataset` with the flow of every frame, and the metadata of that flow.
 
-    That is the flow.json beside it, also through links, else `unknown`. With N - 1 flows for N
-    frames, one frame reuses the nearest. Raises DataError if flow is missing, unless `listed`.
+    The metadata is the flow.json beside the files below `root`, also through links, or else
+    `unknown`. With N - 1 flows for N frames, one frame reuses the nearest. Raises DataError if flow
+    is missing, unless the dataset is `listed`.
     """
     folders = {posixpath.dirname(path): path for path in dataset.paths("flow")}
     if not folders:
         return dataset
     # in a list, the user has paired flow and frames
     aligned = {} if dataset.listed else _align_foreign_flow(dataset, root, reporter)
-    videos, repeated = {}, 0
+    videos = {}
+    repeated = 0
     for video, files in dataset.videos.items():
         flow = aligned.get(video, files.get("flow", {}))
-        filled = flow_others.nearest([*files["img"]], flow)
-        lacking = [path for frame, path in files["img"].items() if frame not in filled]
-        if lacking and not dataset.listed:
+        filled = flow_others.fill_end_frame([*files["img"]], flow)
+        missing = [path for frame, path in files["img"].items() if frame not in filled]
+        if missing and not dataset.listed:
             raise DataError(
-                f"{root}: {dataset.name}/{video}: {len(lacking)} frames have no flow (first: "
-                f"{lacking[0]}). Add it, or remove all flow."
+                f"{root}: {dataset.name}/{video}: {len(missing)} frames have no flow (first: "
+                f"{missing[0]}). Add it, or remove all flow."
             )
         repeated += len(filled) > len(flow)
         videos[video] = {**files, "flow": filled}
     published = {**unknown, **({"tail": "repeat"} if repeated else {})}
     records = {
-        folder: flow_record.beside(root / path) or published for folder, path in folders.items()
+        folder: flow_record.read_beside(root / path) or published
+        for folder, path in folders.items()
     }
     record = flow_record.common(dataset.name, records, root)
     if repeated and record and record.get("tail") == "repeat":
-        _say_repeated(dataset.name, repeated, reporter)
+        _report_repeated_flow(dataset.name, repeated, reporter)
         dataset = replace(dataset, videos=videos)
     return replace(dataset, flow=record)
 
@@ -285,17 +307,16 @@ def with_published_flow(
 def _align_foreign_flow(
     dataset: DatasetFiles, root: Path, reporter: Reporter
 ) -> dict[str, dict[str, str]]:
-    """Return video -> frame -> flow image, for the videos whose flow has no record."""
+    """Return video -> frame -> flow image, for the videos whose flow has no flow.json."""
     videos = {}
     for name, files in dataset.videos.items():
-        frames, flows = (
-            {n: root / p for n, p in files.get(k, {}).items()} for k in ("img", "flow")
-        )
-        if flows and flow_record.beside(next(iter(flows.values()))) is None:
+        frames = {frame: root / path for frame, path in files.get("img", {}).items()}
+        flows = {frame: root / path for frame, path in files.get("flow", {}).items()}
+        if flows and flow_record.read_beside(next(iter(flows.values()))) is None:
             videos[name] = alignment.VideoFlow(frames, flows)
     return {
         name: {frame: file.relative_to(root).as_posix() for frame, file in flows.items()}
-        for name, flows in alignment.align(dataset.name, videos, reporter).items()
+        for name, flows in alignment.align_flow_files(dataset.name, videos, reporter).items()
     }
 
 
@@ -306,36 +327,34 @@ def entry(
     reporter: Reporter,
     masks_as: str | None,
 ) -> schema.Split:
-    """Return the manifest entry of a data set with files below `root`.
+    """Return the manifest entry of a dataset with files below `root`.
 
     The headers of all images are read, or only of the first one of each video if it is `listed`.
-    Raises DataError for a video with files of different sizes; such still pictures are left out.
+    Raises DataError for a video with files of different sizes; such still images are left out.
+    `cards` are the dataset cards by key, and `masks_as` says how to read ambiguous masks.
     """
-    videos, skipped = [], 0
+    videos = []
+    skipped = 0
     with reporter.task(f"check {dataset.name}", len(dataset.paths("img")), "frame") as counter:
         for name, files in dataset.videos.items():
             paths = [path for by_frame in files.values() for path in by_frame.values()]
             to_open = paths[:1] if dataset.listed else paths
             sizes = {path: images.image_size(root / path) for path in to_open}
             size = sizes[paths[0]]
-            others = [path for path in to_open if sizes[path] != size]
-            if others and not dataset.stills:
-                file, like = root / others[0], f"like the first frame of {name}"
-                images.check_size(file, sizes[others[0]], size, like, "Resize the file.")
-            if others:
+            mismatched = [path for path in to_open if sizes[path] != size]
+            if mismatched and not dataset.stills:
+                file = root / mismatched[0]
+                like = f"like the first frame of {name}"
+                images.check_size(file, sizes[mismatched[0]], size, like, "Resize the file.")
+            if mismatched:
                 skipped += 1
             else:
-                frames = (
-                    schema.Frame(
-                        name=n, **{kind: files[kind][n] for kind in files if n in files[kind]}
-                    )
-                    for n in files["img"]
-                )
-                videos.append(schema.Video(name=name, size=size, frames=tuple(frames)))
+                frames = tuple(_build_frame(frame, files) for frame in files["img"])
+                videos.append(schema.Video(name=name, size=size, frames=frames))
             counter.advance(len(files["img"]))
     if skipped:
         reporter.say(
-            f"note: {dataset.name}: {skipped} pictures are skipped: their masks have another size"
+            f"note: {dataset.name}: {skipped} images are skipped: their masks have another size"
         )
     owner = dataset_card.owner(dataset.name, cards)
     card = owner[0] if owner else None
@@ -343,6 +362,11 @@ def entry(
         dataset=dataset.name,
         split=group_in(cards, dataset.name)[1] or dataset.split,
         flow=dataset.flow,
-        masks=mask_reading.decide(videos, root, masks_as, card, imported=dataset.imported),
+        masks=mask_reading.choose_encoding(videos, root, masks_as, card, imported=dataset.imported),
         videos=tuple(videos),
     )
+
+
+def _build_frame(name: str, files: Files) -> schema.Frame:
+    paths = {kind: by_frame[name] for kind, by_frame in files.items() if name in by_frame}
+    return schema.Frame(name=name, **paths)

@@ -1,6 +1,6 @@
 """`vsodpipe manifest --check`: validate manifests and all their files.
 
-Every file is decoded (`quick`: only its header), frame numbers are compared, and no picture may
+Every file is decoded (`quick`: only its header), frame numbers are compared, and no image may
 be in both train and test, across all manifests checked together.
 """
 
@@ -17,16 +17,17 @@ from vsodpipe.datasets.mask_survey import UnclearMasksError
 from vsodpipe.datasets.masks import PLAIN
 from vsodpipe.errors import DataError
 from vsodpipe.manifest import current, mask_reading
-from vsodpipe.manifest.faults import PROBLEMS, DatasetCheck, Fault
+from vsodpipe.manifest.faults import NO_DIGEST, PROBLEMS, DatasetCheck, Fault
 from vsodpipe.manifest.schema import Frame, Source, Video
 from vsodpipe.runtime.background import map_ahead
 from vsodpipe.runtime.cores import core_count
 from vsodpipe.runtime.progress import Counter, Reporter
 
-SHOWN = 5
+MAX_LISTED_FAULTS = 5
 """Faults listed per kind; the others are only counted."""
-_UNIT = 16
+_FRAMES_PER_TASK = 16
 """Frames per thread task."""
+_OPPOSITE_ROLE = {"train": "test", "test": "train", "": ""}
 
 
 @dataclass
@@ -36,7 +37,7 @@ class Verdict:
     quick: bool
     manifests: list[str] = field(default_factory=list)
     frames: dict[str, int] = field(default_factory=dict)
-    """Frames of each data set."""
+    """Frames of each dataset."""
     problems: collections.Counter[str] = field(default_factory=collections.Counter)
     warnings: collections.Counter[str] = field(default_factory=collections.Counter)
     first: list[Fault] = field(default_factory=list)
@@ -49,7 +50,7 @@ class Verdict:
     def add(self, fault: Fault) -> None:
         """Add a fault."""
         counts = self.problems if fault.kind in PROBLEMS else self.warnings
-        if counts[fault.kind] < SHOWN:
+        if counts[fault.kind] < MAX_LISTED_FAULTS:
             self.first.append(fault)
         counts[fault.kind] += 1
 
@@ -58,14 +59,14 @@ class Verdict:
         first = [{**asdict(fault), "remedy": fault.remedy} for fault in self.first]
         return {"ok": self.ok, **vars(self), "first": first}
 
-    def lines(self) -> Iterator[str]:
+    def format_faults(self) -> Iterator[str]:
         """Yield the first faults of each kind as text, and the number of others."""
         for kind, count in [*self.problems.items(), *self.warnings.items()]:
-            yield from (fault.line() for fault in self.first if fault.kind == kind)
-            if count > SHOWN:
-                yield f"{kind}: {count - SHOWN} more"
+            yield from (fault.describe() for fault in self.first if fault.kind == kind)
+            if count > MAX_LISTED_FAULTS:
+                yield f"{kind}: {count - MAX_LISTED_FAULTS} more"
 
-    def summary(self) -> str:
+    def summarise(self) -> str:
         """Return a summary in one line."""
         checked = f"{sum(self.frames.values())} frames of {', '.join(self.frames)}"
         how = "headers only, duplicates found by path" if self.quick else "every file read"
@@ -95,20 +96,22 @@ def check(
         for split in source.manifest.datasets:
             verdict.frames[split.dataset] = verdict.frames.get(split.dataset, 0) + split.frames
             owner = card_of(split.dataset, root) or card_of(split.dataset, data)
-            one = DatasetCheck(source, split, owner[0] if owner else None, quick)
+            checker = DatasetCheck(source, split, owner[0] if owner else None, quick)
             kinds = set()
             with reporter.task(f"check {split.dataset}", split.frames, "frame") as counter:
-                for fault in chain(one.of_names(), _of_files(one, threads, seen, counter)):
+                for fault in chain(
+                    checker.check_names(), _check_files(checker, threads, seen, counter)
+                ):
                     verdict.add(fault)
                     kinds.add(fault.kind)
             # missing and corrupt files are already reported
             if not kinds & {"missing", "damaged", "size", "flow"}:
-                if words := current.outdated(source, [split.dataset]):
-                    verdict.add(Fault("outdated", split.dataset, words.removesuffix(".")))
+                if reason := current.outdated(source, [split.dataset]):
+                    verdict.add(Fault("outdated", split.dataset, reason.removesuffix(".")))
     return verdict
 
 
-class _Picture(NamedTuple):
+class _SeenImage(NamedTuple):
     """A frame that was checked."""
 
     dataset: DatasetCheck
@@ -124,13 +127,16 @@ class _Picture(NamedTuple):
         return self.dataset.place(self.video, self.frame)
 
 
-_Seen = dict[str, dict[str | int, _Picture]]
-"""train, test or neither -> hash (or path, if files are not read) -> the first such picture."""
+_Seen = dict[str, dict[str | int, _SeenImage]]
+"""train, test or neither -> hash (or path, if files are not read) -> the first such image."""
 
 
-def _of_files(dataset: DatasetCheck, threads: int, seen: _Seen, task: Counter) -> Iterator[Fault]:
-    """Yield the faults of the files of a data set, and pictures that were `seen` before."""
-    reading, split = PLAIN, dataset.split
+def _check_files(
+    dataset: DatasetCheck, threads: int, seen: _Seen, counter: Counter
+) -> Iterator[Fault]:
+    """Yield the faults of the files of a dataset, and images that were `seen` before."""
+    reading = PLAIN
+    split = dataset.split
     try:
         if not dataset.quick:
             reading = mask_reading.reading(split, dataset.source.root)
@@ -139,36 +145,47 @@ def _of_files(dataset: DatasetCheck, threads: int, seen: _Seen, task: Counter) -
     except DataError:  # missing or corrupt files are reported below
         pass
 
-    def run(unit: tuple[Video, Sequence[Frame]]) -> tuple[list[_Picture], list[Fault], list[int]]:
-        pictures = [_Picture(dataset, unit[0], frame) for frame in unit[1]]
-        return pictures, *dataset.of_files(*unit, reading)
+    def check_frames(
+        unit: tuple[Video, Sequence[Frame]],
+    ) -> tuple[list[_SeenImage], list[Fault], list[int]]:
+        video, frames = unit
+        images = [_SeenImage(dataset, video, frame) for frame in frames]
+        return images, *dataset.check_files(video, frames, reading)
 
     units = (
-        (video, video.frames[start : start + _UNIT])
+        (video, video.frames[start : start + _FRAMES_PER_TASK])
         for video in split.videos
-        for start in range(0, len(video.frames), _UNIT)
+        for start in range(0, len(video.frames), _FRAMES_PER_TASK)
     )
     with ThreadPoolExecutor(threads, "check") as pool:
-        for pictures, faults, digests in map_ahead(run, units, pool, 4 * threads):
+        for images, faults, digests in map_ahead(check_frames, units, pool, 4 * threads):
             yield from faults
-            yield from _repeats(pictures, digests or [p.file for p in pictures], seen)
-            task.advance(len(pictures))
+            yield from _find_repeats(images, digests or [p.file for p in images], seen)
+            counter.advance(len(images))
 
 
-def _repeats(
-    pictures: Sequence[_Picture], keys: Sequence[str | int], seen: _Seen
+def _find_repeats(
+    images: Sequence[_SeenImage], keys: Sequence[str | int], seen: _Seen
 ) -> Iterator[Fault]:
-    """Yield a fault for each picture that its video or, if one is for training, a test has too."""
-    name = pictures[0].dataset.split.split or ""
-    # splits such as `all` of MSRA-B may contain both
-    role = "train" if name.startswith("train") else "" if name in ("", "all") else "test"
-    own, opposite = seen[role], seen[{"train": "test", "test": "train", "": ""}[role]]
-    for picture, key in zip(pictures, keys, strict=True):
-        if key == -1:
+    """Yield a fault for each image that repeats in its video, or leaks between train and test."""
+    role = _classify_split(images[0].dataset.split.split or "")
+    own = seen[role]
+    opposite = seen[_OPPOSITE_ROLE[role]]
+    for image, key in zip(images, keys, strict=True):
+        if key == NO_DIGEST:
             continue
-        first, kind = own.setdefault(key, picture), "repeat"
+        first = own.setdefault(key, image)
+        kind = "repeat"
         if role and key in opposite:
-            first, kind = opposite[key], "leak"
-        elif first.video is not picture.video or first.file == picture.file:
+            first = opposite[key]
+            kind = "leak"
+        elif first.video is not image.video or first.file == image.file:
             continue  # the same path is reported as a duplicate
-        yield Fault(kind, picture.place, f"the same picture as {first.place}", picture.file)
+        yield Fault(kind, image.place, f"the same image as {first.place}", image.file)
+
+
+def _classify_split(name: str) -> str:
+    """Return `train` or `test`; empty for splits that may contain both, as `all` of MSRA-B."""
+    if name.startswith("train"):
+        return "train"
+    return "" if name in ("", "all") else "test"

@@ -1,7 +1,7 @@
 """Check whether a manifest still matches its files.
 
-Commands call `check` before using a manifest, and save `contents` with their results. Both look at
-the current files and read only those that have changed.
+Commands check a manifest before they use it, and save the fingerprints of its files with their
+results. Both steps read only the files that have changed.
 """
 
 import hashlib
@@ -17,6 +17,11 @@ from vsodpipe.io.fingerprints import digests, fingerprints
 from vsodpipe.io.text import name_key
 from vsodpipe.manifest import mask_reading
 from vsodpipe.manifest.schema import KINDS, Manifest, Source, Split, Video
+
+_COMPARED_MASKS = 4
+"""Changed masks that are read with both the recorded and the detected encoding."""
+_MAX_MASK_DIFFERENCE = 0.01
+"""Share of the foreground by which the two may differ before the encoding counts as changed."""
 
 
 def contents(
@@ -34,18 +39,20 @@ def contents(
         if any(getattr(frame, key) for frame in video.frames)
     ]
 
-    def files(video: Video, key: str, full: Callable[[str], str]) -> dict[str, str]:
+    def list_paths(video: Video, key: str, resolve: Callable[[str], str]) -> dict[str, str]:
         paths = enumerate(getattr(frame, key) for frame in video.frames)
-        return {str(number): full(path) for number, path in paths if path}
+        return {str(number): resolve(path) for number, path in paths if path}
 
     if "://" in source.root:
         hashes = [
             (video.contents or {}).get(key)
-            or _hash(f"{number} {path}" for number, path in files(video, key, str).items())
+            or _hash_rows(
+                f"{number} {path}" for number, path in list_paths(video, key, str).items()
+            )
             for video, key in pairs
         ]
     else:
-        hashes = fingerprints(files(video, key, source.path) for video, key in pairs)
+        hashes = fingerprints(list_paths(video, key, source.path) for video, key in pairs)
     result: dict[str, dict[str, str]] = {video.name: {} for video in split.videos}
     for (video, key), digest in zip(pairs, hashes, strict=True):
         result[video.name][key] = digest
@@ -58,7 +65,7 @@ def at_hand(source: Source, split: Split) -> bool:
 
 
 def frames(source: Source, split: Split) -> dict[str, dict[str, str]]:
-    """Return video -> frame -> digest of its picture (for files at a URL, their paths)."""
+    """Return video -> frame -> digest of its image (for files at a URL, their paths)."""
     if source.store is not None:  # whose paths change whenever a video is added
         images = contents(source, split, ("img",))
         return {
@@ -75,24 +82,24 @@ def frames(source: Source, split: Split) -> dict[str, dict[str, str]]:
     return frame_digests
 
 
-def with_contents(manifest: Manifest, root: Path | str) -> Manifest:
+def add_fingerprints(manifest: Manifest, root: Path | str) -> Manifest:
     """Return `manifest` with fingerprints of its files below `root`."""
     source = Source(manifest, root, str(root))
     if "://" in source.root:
         return manifest
 
-    def videos(split: Split) -> dict[str, tuple[Video, ...]]:
+    def update_videos(split: Split) -> dict[str, tuple[Video, ...]]:
         latest = contents(source, split)
         copies = (v.model_copy(update={"contents": latest[v.name]}) for v in split.videos)
         return {"videos": tuple(copies)}
 
-    return manifest.updated(videos)
+    return manifest.updated(update_videos)
 
 
 def check(source: Source, datasets: Sequence[str] | None = None) -> None:
     """Raise DataError if the manifest is outdated."""
-    if words := outdated(source, datasets):
-        raise DataError(words)
+    if reason := outdated(source, datasets):
+        raise DataError(reason)
 
 
 def outdated(source: Source, datasets: Sequence[str] | None = None) -> str | None:
@@ -106,16 +113,17 @@ def outdated(source: Source, datasets: Sequence[str] | None = None) -> str | Non
         return None
     for split in source.manifest.datasets:
         if datasets is None or split.dataset in datasets:
-            if changed := _changed(source, split):
-                return f"{source.file}: {changed} since it was written. {_remedy(source, split)}"
-            if encoding := _read_otherwise(source, split):
-                return f"{source.file}: {encoding}. {_remedy(source, split)}"
-            if wrong := flow_fault(split, source.root):
-                return wrong
+            if changed := _find_file_changes(source, split):
+                remedy = _format_remedy(source, split)
+                return f"{source.file}: {changed} since it was written. {remedy}"
+            if encoding := _find_encoding_change(source, split):
+                return f"{source.file}: {encoding}. {_format_remedy(source, split)}"
+            if fault := find_flow_fault(split, source.root):
+                return fault
     return None
 
 
-def _read_otherwise(source: Source, split: Split) -> str | None:
+def _find_encoding_change(source: Source, split: Split) -> str | None:
     """Describe a change of the mask encoding since the manifest was written; None if unchanged.
 
     Only masks that have changed are read.
@@ -125,69 +133,77 @@ def _read_otherwise(source: Source, split: Split) -> str | None:
     latest = contents(source, split, ("gt",))
     recorded = [video for video in split.videos if video.contents is not None]
     changed = [v for v in recorded if (v.contents or {}).get("gt") != latest[v.name].get("gt")]
-    if not (files := mask_reading.files(changed, source.root)):
+    files = mask_reading.list_masks(changed, source.root)
+    if not files:
         return None
     reading = masks.Reading.parse(split.masks)
     try:
         detected = mask_survey.survey(files).reading
     except mask_survey.UnclearMasksError:
         return None  # set by the user
-    for file in images.spaced(files, 4) if detected != reading else ():
-        old_mask, new_mask = masks.read(file, reading), masks.read(file, detected)
-        if (old_mask != new_mask).sum() > 0.01 * max(1, new_mask.sum()):
-            ways = mask_survey.described(detected), mask_survey.described(reading)
-            return f"the masks of {split.dataset} are {ways[0]} now, not {ways[1]} as it says"
+    if detected == reading:
+        return None
+    for file in images.spaced(files, _COMPARED_MASKS):
+        old_mask = masks.read(file, reading)
+        new_mask = masks.read(file, detected)
+        if (old_mask != new_mask).sum() > _MAX_MASK_DIFFERENCE * max(1, new_mask.sum()):
+            actual = mask_survey.described(detected)
+            expected = mask_survey.described(reading)
+            return f"the masks of {split.dataset} are {actual} now, not {expected} as it says"
     return None
 
 
-def listing(dataset: catalogue.Dataset) -> str:
-    """Return a hash of the file names of a data set: frames, masks, depth and thermal pictures."""
+def hash_file_names(dataset: catalogue.Dataset) -> str:
+    """Return a hash of the file names of a dataset: frames, masks, depth and thermal images."""
     rows = []
     for video in dataset.videos:
         for frame in video.frames:
             files = (frame.img, frame.gt, frame.depth, frame.thermal)
             names = " ".join(file.name if file else "-" for file in files)
             rows.append(f"{video.name}/{frame.name} {names}")
-    return _hash(rows)
+    return _hash_rows(rows)
 
 
-def flow_fault(split: Split, root: Path | str) -> str | None:
+def find_flow_fault(split: Split, root: Path | str) -> str | None:
     """Describe a fault of the flow of `split` below folder `root`; None if it is fine.
 
     Faults are flow with other settings than in the manifest, and flow of other frames.
     """
     if split.flow is None:
         return None
-    pictures = [f"{root}/{frame.img}" for video in split.videos for frame in video.frames]
-    digest_of = dict(zip(pictures, digests(pictures), strict=True))
+    frame_files = [f"{root}/{frame.img}" for video in split.videos for frame in video.frames]
+    digest_of = dict(zip(frame_files, digests(frame_files), strict=True))
     for video in split.videos:
         first = next((frame.flow for frame in video.frames if frame.flow), None)
-        record = flow_record.beside(Path(root, first)) if first else None
+        record = flow_record.read_beside(Path(root, first)) if first else None
         if record is None:
             continue  # unknown flow
         place = f"{split.dataset}/{video.name}"
         if record["fingerprint"] != split.flow["fingerprint"]:
-            actual, expected = flow_record.describe(record), flow_record.describe(split.flow)
+            actual = flow_record.describe(record)
+            expected = flow_record.describe(split.flow)
             return (
                 f"{place}: its flow is {actual}, the manifest says {expected}. "
                 "Run vsodpipe manifest."
             )
         made_from = {} if "made_from" in record else record["source"]
-        for frame in video.frames if made_from else ():
+        if not made_from:
+            continue
+        for frame in video.frames:
             file = f"{root}/{frame.flow or frame.img}"
             if os.path.islink(file) and frame.flow:  # an export may have renamed it
                 file = os.path.realpath(file)
             if made_from.get(Path(file).stem) != digest_of[f"{root}/{frame.img}"]:
-                how = flow_record.remedy(split.dataset, root)
-                return f"the flow of {place} was made from other frames. {how}"
+                remedy = flow_record.remedy(split.dataset, root)
+                return f"the flow of {place} was made from other frames. {remedy}"
     return None
 
 
-def _changed(source: Source, split: Split) -> str | None:
+def _find_file_changes(source: Source, split: Split) -> str | None:
     """Describe added, removed or resized files of `split`."""
-    folder = _folder(source, split)
+    folder = _locate_dataset(source, split)
     if split.files is not None and folder.is_dir():
-        if listing(catalogue.find(split.dataset, folder.parent)) != split.files:
+        if hash_file_names(catalogue.find(split.dataset, folder.parent)) != split.files:
             return f"frames or masks of {split.dataset} were added, removed or renamed"
     for video in split.videos:
         first = Path(source.path(video.frames[0].img))
@@ -196,20 +212,20 @@ def _changed(source: Source, split: Split) -> str | None:
     return None
 
 
-def _folder(source: Source, split: Split) -> Path:
-    """Return the folder of the data set, which can be below the root in a mixture."""
+def _locate_dataset(source: Source, split: Split) -> Path:
+    """Return the folder of the dataset, which can be below the root in a mixture."""
     parts = split.videos[0].frames[0].img.split("/")
     inner = next((i for i, part in enumerate(parts) if name_key(part) == split.dataset), None)
     return Path(source.root, *([split.dataset] if inner is None else parts[: inner + 1]))
 
 
-def _remedy(source: Source, split: Split) -> str:
+def _format_remedy(source: Source, split: Split) -> str:
     if source.manifest.made_by is not None:
         return f"Run: {source.manifest.made_by}"
-    folder = _folder(source, split).parent
+    folder = _locate_dataset(source, split).parent
     data = catalogue.data_option(folder)
     return f"Run: {shell('vsodpipe', 'manifest', source.manifest.name, *data)}"
 
 
-def _hash(rows: Iterable[str]) -> str:
+def _hash_rows(rows: Iterable[str]) -> str:
     return hashlib.sha256("\n".join(rows).encode(errors="surrogateescape")).hexdigest()[:16]

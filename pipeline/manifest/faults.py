@@ -1,4 +1,4 @@
-"""Find faults in the names and files of a data set."""
+"""Find faults in the names and files of a dataset."""
 
 import hashlib
 import os
@@ -26,14 +26,18 @@ from vsodpipe.io.files import read_bytes
 from vsodpipe.io.text import read_toml
 from vsodpipe.manifest.schema import KINDS, Frame, Source, Split, Video
 
-_KINDS = read_toml(Path(__file__).with_suffix(".toml"))
-PROBLEMS, WARNINGS = _KINDS["problems"], _KINDS["warnings"]
-"""Kinds of errors with their remedies, and kinds of warnings."""
+_FAULT_KINDS = read_toml(Path(__file__).with_suffix(".toml"))
+PROBLEMS = _FAULT_KINDS["problems"]
+"""Kinds of errors, with their remedies."""
+WARNINGS = _FAULT_KINDS["warnings"]
+"""Kinds of warnings, and when they are harmless."""
 
-NEAR = 16
+GREY_TOLERANCE = 16
 """Tolerance in grey levels around 0 and the maximum of a mask."""
-MAX_FILE = 2**28
+MAX_FILE_BYTES = 2**28
 """Maximum file size in bytes; larger files are not read."""
+NO_DIGEST = -1
+"""In place of the hash of an unreadable file, which must not look like a duplicate."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,10 +51,10 @@ class Fault:
 
     @property
     def remedy(self) -> str:
-        """The remedy."""
+        """What to do about it."""
         return {**PROBLEMS, **WARNINGS}[self.kind]
 
-    def line(self) -> str:
+    def describe(self) -> str:
         """Return a description in one line."""
         file = f"{self.file}: " if self.file else ""
         return f"{self.kind}: {self.place}: {file}{self.text}. {self.remedy}".rstrip()
@@ -58,7 +62,7 @@ class Fault:
 
 @dataclass(frozen=True)
 class DatasetCheck:
-    """Finds the faults of one data set of a manifest."""
+    """Finds the faults of one dataset of a manifest."""
 
     source: Source
     split: Split
@@ -71,10 +75,10 @@ class DatasetCheck:
         place = f"{self.split.dataset}/{video.name}"
         return f"{place}/{frame.name}" if frame else place
 
-    def of_names(self) -> Iterator[Fault]:
+    def check_names(self) -> Iterator[Fault]:
         """Yield faults in the manifest itself, and flow.json files that do not match it."""
         paths: set[str] = set()
-        first: dict[str, tuple[str, str]] = {}
+        first_flow_by_folder: dict[str, tuple[str, str]] = {}
         for video in self.split.videos:
             yield from self.of_video(video)
             for number, frame in enumerate(video.frames):
@@ -83,32 +87,36 @@ class DatasetCheck:
                 at_end = number in (1, len(video.frames) - 1)
                 shared = video.frames[number - 1].flow if at_end else None
                 for path in frame.files().values():
-                    plain = posixpath.normpath(path) if "./" in path or "//" in path else path
-                    if plain in paths and path != shared:
+                    normalised = posixpath.normpath(path) if "./" in path or "//" in path else path
+                    if normalised in paths and path != shared:
                         yield Fault("duplicate", place, f"{path} is listed twice")
-                    paths.add(plain)
+                    paths.add(normalised)
                 if frame.flow is not None:
-                    picture = self.source.path(frame.flow)
-                    first.setdefault(posixpath.dirname(picture), (place, picture))
-        for place, picture in first.values() if self.split.flow else ():
-            yield from _of_flow(place, picture, self.split.flow or {})
+                    flow_file = self.source.path(frame.flow)
+                    first_flow_by_folder.setdefault(
+                        posixpath.dirname(flow_file), (place, flow_file)
+                    )
+        if self.split.flow:
+            for place, flow_file in first_flow_by_folder.values():
+                yield from _check_flow_metadata(place, flow_file, self.split.flow)
 
     def of_video(self, video: Video) -> Iterator[Fault]:
         """Yield faults in the names of a video's files: mismatches, order, gaps, missing flow."""
-        still = self.card.kind == "image" if self.card else len(video.frames) == 1
-        yield from self._misaligned(video, still)
-        if not still:
-            yield from self._numbering(video)
+        is_still = self.card.kind == "image" if self.card else len(video.frames) == 1
+        yield from self._check_alignment(video, is_still)
+        if not is_still:
+            yield from self._check_numbering(video)
         record = self.split.flow
         end = -1 if record and record.get("tail") == "none" else None
-        words = "no flow, but others do" if record else "flow, but the manifest has no record"
+        text = "no flow, but others do" if record else "flow, but the manifest has no record"
         for frame in video.frames[:end]:
             if (frame.flow is None) != (record is None):
-                yield Fault("flow", self.place(video, frame), f"has {words}")
+                yield Fault("flow", self.place(video, frame), f"has {text}")
 
-    def _misaligned(self, video: Video, still: bool) -> Iterator[Fault]:
+    def _check_alignment(self, video: Video, is_still: bool) -> Iterator[Fault]:
         """Yield a fault for each file that belongs to another frame or video."""
-        names, folder = [frame.name for frame in video.frames], f"/{video.name}/"
+        names = [frame.name for frame in video.frames]
+        folder = f"/{video.name}/"
         for kind in KINDS:
             paths = {f.name: path for f in video.frames if (path := getattr(f, kind)) is not None}
             if kind == "flow" and len(names) > 1:  # with N - 1 flows, two frames share one
@@ -116,7 +124,7 @@ class DatasetCheck:
                     if paths.get(names[end]) == paths.get(names[neighbour]):
                         paths.pop(names[end], None)
             stems = {frame: PurePosixPath(path).stem for frame, path in paths.items()}
-            is_plain = still or all(frame == stem for frame, stem in stems.items())
+            is_plain = is_still or all(frame == stem for frame, stem in stems.items())
             owners = {} if is_plain else frame_names.match(names, stems.values()).frames
             for frame in video.frames:
                 path = paths.get(frame.name, "")
@@ -124,50 +132,52 @@ class DatasetCheck:
                 if owners.get(stem, stem) != frame.name:
                     yield Fault("alignment", self.place(video, frame), f"its {kind} is {path}")
                 elif path and folder in f"/{frame.img}" and folder not in f"/{path}":
-                    words = f"its {kind} belongs to another video: {path}"
-                    yield Fault("alignment", self.place(video, frame), words)
+                    text = f"its {kind} belongs to another video: {path}"
+                    yield Fault("alignment", self.place(video, frame), text)
 
-    def _numbering(self, video: Video) -> Iterator[Fault]:
+    def _check_numbering(self, video: Video) -> Iterator[Fault]:
+        """Yield a fault if the frame numbers are out of order, have gaps or an unusual step."""
         names = [frame.name for frame in video.frames]
         numbers = frame_names.numbers(names)
         if len(numbers) < len(names):
             return
-        if backward := [(a, b) for a, b in pairwise(names) if numbers[b] <= numbers[a]]:
-            words = f"frame {backward[0][1]} comes after {backward[0][0]}"
-            yield Fault("order", self.place(video), words)
-            return
+        for first, second in pairwise(names):
+            if numbers[second] <= numbers[first]:
+                yield Fault("order", self.place(video), f"frame {second} comes after {first}")
+                return
         step = self.card.step if self.card else 1
-        usual, holes = frame_names.steps(names, step)
-        if holes:
-            first, second = holes[0]
-            words = f"frame {second} comes after {first}, {len(holes)} gaps in all"
+        usual_step, gaps = frame_names.steps(names, step)
+        if gaps:
+            first, second = gaps[0]
+            text = f"frame {second} comes after {first}, {len(gaps)} gaps in all"
             is_part = self.source.manifest.made_by is not None
-            yield Fault("step" if is_part else "gap", self.place(video), words)
-        elif usual != step and not frame_names.are_times(names):
-            words = f"its frames are {usual} apart, expected {step}"
-            yield Fault("step", self.place(video), words)
+            yield Fault("step" if is_part else "gap", self.place(video), text)
+        elif usual_step != step and not frame_names.are_times(names):
+            text = f"its frames are {usual_step} apart, expected {step}"
+            yield Fault("step", self.place(video), text)
 
-    def of_files(
+    def check_files(
         self, video: Video, frames: Sequence[Frame], reading: Reading
     ) -> tuple[list[Fault], list[int]]:
         """Return the faults in the files of `frames`, and a hash of each img unless `quick`.
 
         Masks are read as `reading`.
         """
-        faults, digests = [], []
+        faults = []
+        digests = []
         for frame in frames:
             for kind, path in frame.files().items():
                 file = self.source.path(path)
-                data, fault = self._of_file(file, kind, video.size, reading)
+                data, fault = self._check_file(file, kind, video.size, reading)
                 if fault:
-                    faults.append(Fault(fault[0], self.place(video, frame), fault[1], file))
+                    fault_kind, text = fault
+                    faults.append(Fault(fault_kind, self.place(video, frame), text, file))
                 if kind == "img" and not self.quick:
-                    # unreadable files must not look like duplicates
                     digest = hashlib.blake2b(data, digest_size=8).digest()
-                    digests.append(int.from_bytes(digest, "big") if data else -1)
+                    digests.append(int.from_bytes(digest, "big") if data else NO_DIGEST)
         return faults, digests
 
-    def _of_file(
+    def _check_file(
         self, file: str, kind: str, size: tuple[int, int], reading: Reading
     ) -> tuple[bytes, tuple[str, str] | None]:
         """Return the bytes of a file (empty if `quick`), and the kind and text of its fault."""
@@ -179,12 +189,12 @@ class DatasetCheck:
             # reading a pipe or device would never end
             if not stat.S_ISREG(status.st_mode):
                 return b"", ("missing", "not a file")
-            if status.st_size > MAX_FILE:
-                return b"", ("damaged", f"{status.st_size} bytes, the limit is {MAX_FILE}")
+            if status.st_size > MAX_FILE_BYTES:
+                return b"", ("damaged", f"{status.st_size} bytes, the limit is {MAX_FILE_BYTES}")
         try:
-            data = b"" if self.quick else read_bytes(file, limit=MAX_FILE)
+            data = b"" if self.quick else read_bytes(file, limit=MAX_FILE_BYTES)
         except DataError as error:
-            return b"", ("missing", _reason(file, error))
+            return b"", ("missing", _extract_cause(file, error))
         levels: NDArray[np.uint8] | None = None
         try:
             if self.quick:
@@ -196,38 +206,46 @@ class DatasetCheck:
                 height, width, _ = images.decode_image(file, data, luma=True).shape
                 shape = height, width
         except DataError as error:
-            return data, ("damaged", _reason(file, error))
+            return data, ("damaged", _extract_cause(file, error))
         if shape != size:
             return data, ("size", f"expected {size[1]}x{size[0]}, got {shape[1]}x{shape[0]}")
-        return data, None if levels is None else self._not_binary(levels, reading)
+        return data, None if levels is None else self._check_binary_mask(levels, reading)
 
-    def _not_binary(self, values: NDArray[np.uint8], reading: Reading) -> tuple[str, str] | None:
+    def _check_binary_mask(
+        self, values: NDArray[np.uint8], reading: Reading
+    ) -> tuple[str, str] | None:
         """Return the fault of a mask that is not binary."""
         counts = cv2.calcHist([values], [0], None, [256], [0, 256]).reshape(-1)
-        top = int(np.flatnonzero(counts).max(initial=0))
-        if 0 < top <= masks.CUT:
-            way = mask_survey.described(reading)
-            return "mask", f"read as {way}, its maximum is {top} of 255, so all is background"
-        if between := int(counts[NEAR + 1 : max(0, top - NEAR)].sum()):
+        maximum = int(np.flatnonzero(counts).max(initial=0))
+        if 0 < maximum <= masks.CUT:
+            encoding = mask_survey.described(reading)
+            return (
+                "mask",
+                f"read as {encoding}, its maximum is {maximum} of 255, so all is background",
+            )
+        grey_pixels = int(counts[GREY_TOLERANCE + 1 : max(0, maximum - GREY_TOLERANCE)].sum())
+        if grey_pixels:
             soft = self.card is not None and any(raw.mask == "soft" for raw in self.card.layouts)
-            return "grey" if soft else "mask", f"{between} of {values.size} pixels are grey"
+            return "grey" if soft else "mask", f"{grey_pixels} of {values.size} pixels are grey"
         return None
 
 
-def _of_flow(place: str, picture: str, stated: dict[str, Any]) -> Iterator[Fault]:
-    """Yield a fault if the flow.json beside a `picture` differs from the `stated` record."""
-    folder, record = posixpath.dirname(picture), None
+def _check_flow_metadata(place: str, flow_file: str, stated: dict[str, Any]) -> Iterator[Fault]:
+    """Yield a fault if the flow.json beside `flow_file` differs from the `stated` metadata."""
+    folder = posixpath.dirname(flow_file)
+    record = None
     with suppress(DataError):
-        is_remote = "://" in picture
-        record = flow_record.read(folder) if is_remote else flow_record.beside(Path(picture))
+        is_remote = "://" in flow_file
+        record = flow_record.read(folder) if is_remote else flow_record.read_beside(Path(flow_file))
     file = f"{folder}/{FLOW_RECORD}"
     if record is None:
         yield Fault("record", place, "its flow has no flow.json", file)
     elif record["fingerprint"] != stated["fingerprint"]:
-        actual, expected = flow_record.describe(record), flow_record.describe(stated)
+        actual = flow_record.describe(record)
+        expected = flow_record.describe(stated)
         yield Fault("flow", place, f"the flow is {actual}, the manifest says {expected}", file)
 
 
-def _reason(file: str, error: DataError) -> str:
+def _extract_cause(file: str, error: DataError) -> str:
     """Return the message of an error without its file and remedy."""
     return str(error).removeprefix(f"{file}: ").partition(". ")[0].rstrip(".")

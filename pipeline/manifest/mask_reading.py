@@ -1,4 +1,4 @@
-"""Decide how the masks of a data set are read, and report it."""
+"""Decide how the masks of a dataset are read, and report it."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -13,7 +13,7 @@ from vsodpipe.manifest.schema import Source, Split, Video, full_path
 from vsodpipe.runtime.progress import Reporter
 
 
-def decide(
+def choose_encoding(
     videos: Sequence[Video],
     root: str | Path,
     choice: str | None,
@@ -23,14 +23,14 @@ def decide(
 ) -> str | None:
     """Return the value of `Split.masks` for `videos` below `root`; None without masks.
 
-    `choice` is a value of `--masks-as`, `card` that of the data set.
+    `choice` is a value of `--masks-as`, `card` that of the dataset.
     `imported` masks are white on black. Raises DataError if the masks are ambiguous.
     """
     masked = [frame for video in videos for frame in video.frames if frame.gt]
     if not masked:
         return None
     soft = card is not None and any(layout.mask == "soft" for layout in card.layouts)
-    masks = files(videos, str(root))
+    masks = list_masks(videos, str(root))
     frames = [full_path(str(root), frame.img) for frame in masked]
     survey = mask_survey.survey(
         masks,
@@ -50,14 +50,14 @@ def decide(
     return str(survey.reading)
 
 
-def decided(source: Source, choice: str | None) -> Source:
+def override_encoding(source: Source, choice: str | None) -> Source:
     """Return the manifest with masks read as `choice`; unchanged if that is None."""
     if choice is None:
         return source
     return replace(
         source,
         manifest=source.manifest.updated(
-            lambda split: {"masks": decide(split.videos, source.root, choice)}
+            lambda split: {"masks": choose_encoding(split.videos, source.root, choice)}
         ),
     )
 
@@ -66,20 +66,20 @@ def reading(split: Split, root: str) -> Reading:
     """Return how the masks of `split` are read: by its manifest, else by looking at the files."""
     if split.masks is not None:
         return Reading.parse(split.masks)
-    return _surveyed(tuple(files(split.videos, root)))
+    return _detect_encoding(tuple(list_masks(split.videos, root)))
 
 
 @lru_cache(maxsize=8)
-def _surveyed(paths: tuple[str, ...]) -> Reading:
+def _detect_encoding(paths: tuple[str, ...]) -> Reading:
     return mask_survey.survey(paths).reading
 
 
-def files(videos: Sequence[Video], root: str) -> list[str]:
+def list_masks(videos: Sequence[Video], root: str) -> list[str]:
     """Return the paths or URLs of all masks, in order."""
     return [full_path(root, frame.gt) for video in videos for frame in video.frames if frame.gt]
 
 
 def tell(split: Split, root: str, reporter: Reporter) -> None:
     """Report how the masks of `split` are read and their share of foreground."""
-    if masks := files(split.videos, root):
+    if masks := list_masks(split.videos, root):
         mask_survey.say(split.dataset, [mask_survey.measure(masks, reading(split, root))], reporter)

@@ -9,7 +9,7 @@ from vsodpipe.manifest.schema import Manifest, Split
 from vsodpipe.runtime import hints
 
 
-def propose(manifest: Manifest, base: Path | str, file: str) -> str:
+def propose_command(manifest: Manifest, base: Path | str, file: str) -> str:
     """Return the next command for the manifest in `file`, whose data is below `base`.
 
     That is flow where it is missing, training where there is ground truth for it, and else

@@ -13,10 +13,12 @@ from vsodpipe.manifest import mask_reading
 from vsodpipe.manifest.schema import Frame, Manifest, Split, full_path
 
 HEIGHT = 120
-"""Size of a picture on the sheet, in pixels."""
-LABEL = 24
+"""Height of an image on the sheet, in pixels."""
+MAX_LABEL_LENGTH = 24
 """Maximum length of a name on the sheet."""
 TINT = (255, 40, 40)
+"""Colour of the mask overlay, RGB."""
+TINT_OPACITY = 0.4
 TITLES = (
     "frame",
     "mask",
@@ -31,17 +33,19 @@ TITLES = (
 Row = tuple[str, list[contact_sheet.Cell]]
 
 
-def write(file: Path, manifest: Manifest, root: Path | str, count: int) -> None:
-    """Write a JPEG sheet with up to `count` frames of every data set, evenly spaced.
+def write_preview(file: Path, manifest: Manifest, root: Path | str, count: int) -> None:
+    """Write a JPEG sheet with up to `count` frames of every dataset, evenly spaced.
 
     `root` is the folder or URL that the paths are relative to. Frames with masks are preferred.
-    Raises DataError for unreadable pictures and masks of another size.
+    Raises DataError for unreadable images and masks of another size.
     """
     rows: list[Row] = []
     for split in manifest.datasets:
-        chosen = _chosen(split, count)
+        chosen = _select_frames(split, count)
         reading = mask_reading.reading(split, str(root))
-        rows += [_row(split.dataset, video, frame, str(root), reading) for video, frame in chosen]
+        rows += [
+            _read_row(split.dataset, video, frame, str(root), reading) for video, frame in chosen
+        ]
     save(file, rows)
 
 
@@ -51,10 +55,10 @@ def row(
     mask: NDArray[np.bool_] | None,
     others: Mapping[str, contact_sheet.Cell],
 ) -> Row:
-    """Return the row of a frame; `others` are more pictures, by their TITLES."""
-    outlined = None if mask is None else painted(image, mask)
-    cells = {"frame": image, "mask": mask, "mask on the frame": outlined, **others}
-    label = "\n".join(contact_sheet.shortened(name, LABEL) for name in names)
+    """Return the row of a frame; `others` are more images, by their TITLES."""
+    overlay = None if mask is None else overlay_mask(image, mask)
+    cells = {"frame": image, "mask": mask, "mask on the frame": overlay, **others}
+    label = "\n".join(contact_sheet.shortened(name, MAX_LABEL_LENGTH) for name in names)
     return label, [cells.get(title) for title in TITLES]
 
 
@@ -65,15 +69,16 @@ def save(file: Path, rows: Sequence[Row]) -> None:
     contact_sheet.contact_sheet(filled, [TITLES[i] for i in columns], file, height=HEIGHT)
 
 
-def _chosen(split: Split, count: int) -> list[tuple[str, Frame]]:
-    """Return evenly spaced pairs (video, frame) of the data set."""
+def _select_frames(split: Split, count: int) -> list[tuple[str, Frame]]:
+    """Return evenly spaced pairs (video, frame) of the dataset."""
     frames = [(video.name, frame) for video in split.videos for frame in video.frames]
     frames = [(video, frame) for video, frame in frames if frame.gt is not None] or frames
     return images.spaced(frames, count)
 
 
-def _row(dataset: str, video: str, frame: Frame, root: str, reading: masks.Reading) -> Row:
-    image, mask = images.read_image(full_path(root, frame.img)), None
+def _read_row(dataset: str, video: str, frame: Frame, root: str, reading: masks.Reading) -> Row:
+    image = images.read_image(full_path(root, frame.img))
+    mask = None
     if frame.gt:
         place = full_path(root, frame.gt)
         mask = masks.read(place, reading)
@@ -82,11 +87,13 @@ def _row(dataset: str, video: str, frame: Frame, root: str, reading: masks.Readi
     return row((dataset, video, frame.name), image, mask, {"flow": flow})
 
 
-def painted(image: NDArray[np.uint8], mask: NDArray[np.bool_]) -> NDArray[np.uint8]:
+def overlay_mask(image: NDArray[np.uint8], mask: NDArray[np.bool_]) -> NDArray[np.uint8]:
     """Return the frame with the mask tinted and outlined."""
     canvas = image.copy()
-    canvas[mask] = (0.6 * canvas[mask] + 0.4 * np.array(TINT)).astype(np.uint8)
-    outlines, _ = cv2.findContours(mask.astype(np.uint8), cv2.RETR_CCOMP, cv2.CHAIN_APPROX_NONE)
+    canvas[mask] = ((1 - TINT_OPACITY) * canvas[mask] + TINT_OPACITY * np.array(TINT)).astype(
+        np.uint8
+    )
+    contours, _ = cv2.findContours(mask.astype(np.uint8), cv2.RETR_CCOMP, cv2.CHAIN_APPROX_NONE)
     width = max(1, round(image.shape[0] / HEIGHT))
-    cv2.drawContours(canvas, outlines, -1, (255, 255, 255), width)
+    cv2.drawContours(canvas, contours, -1, (255, 255, 255), width)
     return canvas

@@ -38,23 +38,25 @@ KINDS = ("img", "gt", "flow", "depth", "thermal")
 MAX_BYTES = 2**29
 """Maximum size of a manifest in bytes, about 2.5 million rows."""
 MAX_KEYS = 1000
-"""Maximum keys per object; a flow record has about twenty."""
+"""Maximum keys per object; flow metadata has about twenty."""
 MAX_NAME = 255
-MAX_PATH = 4096
 """Maximum length of a name, as in file systems."""
+MAX_PATH = 4096
+"""Maximum length of a path or any other text."""
 
-# minimum characters per value: `[[],[],...` would take forty times its size in memory
-_SIGNS_PER_VALUE = 6
-_SMALL = 2**20
+_MIN_CHARS_PER_VALUE = 6
+"""Minimum characters per JSON value: `[[],[],...` would take forty times its size in memory."""
+_MAX_UNCHECKED_CHARS = 2**20
+"""Texts up to this length are exempt from that minimum."""
 
 
 def shown(text: str, most: int = 80) -> str:
-    """Return untrusted text quoted, escaped and shortened to `most` characters."""
+    """Return untrusted `text` quoted, escaped and shortened to `most` characters."""
     return repr(text if len(text) <= most else text[: most - 3] + "...")
 
 
 def parse(text: str) -> Any:
-    """Parse JSON.
+    """Parse the JSON in `text`.
 
     Raises ValueError (or RecursionError) for invalid JSON, duplicate keys, NaN and infinity, and
     input that would take too much memory.
@@ -62,12 +64,12 @@ def parse(text: str) -> Any:
     if not text or text.isspace():
         raise ValueError("it is empty")
     values = sum(text.count(mark) for mark in ",[{")
-    if len(text) > _SMALL and values * _SIGNS_PER_VALUE > len(text):
+    if len(text) > _MAX_UNCHECKED_CHARS and values * _MIN_CHARS_PER_VALUE > len(text):
         raise ValueError(f"{values} values in {len(text)} characters are not a list of files")
-    return json.loads(text, object_pairs_hook=_object, parse_constant=_no_number)
+    return json.loads(text, object_pairs_hook=_parse_object, parse_constant=_reject_constant)
 
 
-def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+def _parse_object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     if len(pairs) > MAX_KEYS:
         raise ValueError(f"an object of {len(pairs)} keys")
     values = dict(pairs)
@@ -77,7 +79,7 @@ def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     return values
 
 
-def _no_number(text: str) -> Any:
+def _reject_constant(text: str) -> Any:
     raise ValueError(f"{text} is not a valid number")
 
 
@@ -97,8 +99,8 @@ def plain(text: str) -> str:
 def inside(path: str) -> str:
     """Return `path` if it stays inside its root, else raise ValueError."""
     parts = path.split("/")
-    nowhere = not parts[0] or not path.strip("./")
-    if nowhere or ".." in parts or ":" in parts[0] or "\\" in path:
+    is_absolute_or_empty = not parts[0] or not path.strip("./")
+    if is_absolute_or_empty or ".." in parts or ":" in parts[0] or "\\" in path:
         raise ValueError(f"path {shown(path)} leaves the manifest's root")
     return path
 
@@ -112,7 +114,7 @@ def one_part(name: str) -> str:
     return name
 
 
-def _unique(key: str) -> AfterValidator:
+def _require_unique(key: str) -> AfterValidator:
     """Return a validator that refuses tuples with two items of the same `key`."""
 
     def check(items: tuple[Any, ...]) -> tuple[Any, ...]:
@@ -130,13 +132,13 @@ Name = Annotated[Text, AfterValidator(one_part), AfterValidator(name_key)]
 Pixels = Annotated[int, Field(gt=0, le=images.MAX_PIXELS)]
 FlowRecord = Annotated[
     dict[str, Any],
-    AfterValidator(flow_record.check),
+    AfterValidator(flow_record.validate_metadata),
     Field(json_schema_extra={"required": ["fingerprint"]}),
 ]
 MaskReading = Annotated[str, AfterValidator(lambda text: str(Reading.parse(text)))]
 
 
-class _Strict(BaseModel):
+class _StrictModel(BaseModel):
     model_config = ConfigDict(extra="forbid", frozen=True)
 
 
@@ -157,7 +159,7 @@ class Frame:
         return {kind: path for kind in KINDS if (path := getattr(self, kind)) is not None}
 
 
-class Video(_Strict):
+class Video(_StrictModel):
     """A video: native (height, width) in pixels and its frames in order."""
 
     name: Name
@@ -165,8 +167,8 @@ class Video(_Strict):
     contents: dict[str, Text] | None = None
     """Fingerprints of the files by kind (`img`, `gt`, `flow`), when the manifest was written."""
     cuts: tuple[Annotated[int, Field(gt=0)], ...] | None = None
-    """Positions of the frames that begin a new shot; absent if nobody looked for them."""
-    frames: Annotated[tuple[Frame, ...], FailFast(), Field(min_length=1), _unique("name")]
+    """Positions of the frames that begin a new shot; absent if they were not searched for."""
+    frames: Annotated[tuple[Frame, ...], FailFast(), Field(min_length=1), _require_unique("name")]
 
     @model_validator(mode="after")
     def _check_cuts(self) -> Self:
@@ -177,8 +179,8 @@ class Video(_Strict):
         return self
 
 
-class Split(_Strict):
-    """One data set of the manifest, such as DAVIS_train, with the record of its flow."""
+class Split(_StrictModel):
+    """One dataset of the manifest, such as DAVIS_train, with the metadata of its flow."""
 
     dataset: Name
     split: Text | None = None
@@ -189,7 +191,7 @@ class Split(_Strict):
     """Fingerprint of the names of all frames and masks."""
     weight: Annotated[float, Field(gt=0, allow_inf_nan=False)] | None = None
     """Sampling weight: average number of times a sample is used per epoch (default: 1)."""
-    videos: Annotated[tuple[Video, ...], FailFast(), Field(min_length=1), _unique("name")]
+    videos: Annotated[tuple[Video, ...], FailFast(), Field(min_length=1), _require_unique("name")]
 
     @property
     def frames(self) -> int:
@@ -198,12 +200,12 @@ class Split(_Strict):
 
     @property
     def is_still(self) -> bool:
-        """Whether it has still pictures: videos of one frame, without flow or with zero flow."""
-        moves = self.flow is not None and self.flow.get("tail") != "zero"
-        return not moves and all(len(video.frames) == 1 for video in self.videos)
+        """Whether it has still images: videos of one frame, without flow or with zero flow."""
+        has_motion = self.flow is not None and self.flow.get("tail") != "zero"
+        return not has_motion and all(len(video.frames) == 1 for video in self.videos)
 
 
-class Manifest(_Strict):
+class Manifest(_StrictModel):
     """The whole manifest; `root` is relative to the manifest's own file, or absolute, or a URL."""
 
     version: Literal[1] = 1
@@ -212,11 +214,13 @@ class Manifest(_Strict):
     store: Annotated[str, Field(pattern=r"^[0-9a-f]{16}$")] | None = None
     """If `root` is a store, its fingerprint. Paths then name its frames: VIDEO/KIND/FRAME.png."""
     made_by: Text | None = None
-    """The command that made a selection or mixture; absent for complete data sets."""
-    datasets: Annotated[tuple[Split, ...], FailFast(), Field(min_length=1), _unique("dataset")]
+    """The command that made a selection or mixture; absent for complete datasets."""
+    datasets: Annotated[
+        tuple[Split, ...], FailFast(), Field(min_length=1), _require_unique("dataset")
+    ]
 
     def updated(self, values: Callable[[Split], dict[str, Any]]) -> Self:
-        """Return the manifest with other `values` for the fields of each data set."""
+        """Return the manifest with other `values` for the fields of each dataset."""
         splits = (split.model_copy(update=values(split)) for split in self.datasets)
         return self.model_copy(update={"datasets": tuple(splits)})
 
@@ -239,7 +243,7 @@ class Source:
         return unquote(url), fingerprint
 
     def path(self, relative: str) -> str:
-        """Return the full path or URL of a file of the manifest."""
+        """Return the full path or URL of the file `relative` of the manifest."""
         return full_path(self.root, relative)
 
     def sha256(self) -> str:
@@ -248,19 +252,19 @@ class Source:
         return hashlib.sha256(data).hexdigest()
 
     def split(self, dataset: str) -> Split:
-        """Return the split of that name. Raises UsageError if there is none."""
+        """Return the split named `dataset`. Raises UsageError if there is none."""
         for split in self.manifest.datasets:
             if split.dataset == name_key(dataset):
                 return split
-        raise unknown(f"data set of {self.file}:", dataset, self.names())
+        raise unknown(f"dataset of {self.file}:", dataset, self.names())
 
     def names(self) -> list[str]:
-        """Return the names of the data sets in the manifest."""
+        """Return the names of the datasets in the manifest."""
         return [split.dataset for split in self.manifest.datasets]
 
 
 def full_path(root: str, relative: str) -> str:
-    """Return the path or URL of a file below `root`."""
+    """Return the path or URL of the file `relative` below `root`."""
     if root.startswith(("http://", "https://")):
         relative = quote(relative)  # `#` and `?` would end the path
     return f"{root}/{relative}"
@@ -269,19 +273,19 @@ def full_path(root: str, relative: str) -> str:
 def require_flow(split: Split, root: str | Path) -> None:
     """Raise DataError unless every frame of `split` below `root` has flow."""
     if split.flow is None:
-        how = flow_record.remedy(split.dataset, root)
-        raise DataError(f"{split.dataset} has no flow in its manifest. {how}")
-    lacking = next((f for v in split.videos for f in v.frames if f.flow is None), None)
-    if lacking is not None:
-        how = flow_record.remedy(split.dataset, root, " --tail backward --force")
+        command = flow_record.remedy(split.dataset, root)
+        raise DataError(f"{split.dataset} has no flow in its manifest. {command}")
+    missing = next((f for v in split.videos for f in v.frames if f.flow is None), None)
+    if missing is not None:
+        command = flow_record.remedy(split.dataset, root, " --tail backward --force")
         raise DataError(
-            f"{split.dataset}: frame {lacking.name} has no flow (tail {split.flow.get('tail')}). "
-            f"{how}"
+            f"{split.dataset}: frame {missing.name} has no flow (tail {split.flow.get('tail')}). "
+            f"{command}"
         )
 
 
 def read_manifest(file: Path | str) -> Source:
-    """Read a manifest from a JSON file or fsspec URL.
+    """Read the manifest in `file`, a JSON file or fsspec URL.
 
     Raises DataError with the first fault.
     """
@@ -304,7 +308,7 @@ def resolve_root(root: str, file: Path | str) -> str:
 
     Raises DataError if a manifest at a URL has a local root.
     """
-    scheme, remote, place = str(file).partition("://") if isinstance(file, str) else ("", "", "")
+    scheme, remote, place = file.partition("://") if isinstance(file, str) else ("", "", "")
     if "://" in root:
         if remote and root.startswith(("file:", "local:", STORE_SCHEME)):
             raise DataError(f"{file}: its root {shown(root)} is a local path. Use a relative root.")
@@ -319,22 +323,23 @@ def resolve_root(root: str, file: Path | str) -> str:
 
 @contextmanager
 def valid(place: str, remedy: str) -> Iterator[None]:
-    """Turn a pydantic error into a one-line DataError with the first fault."""
+    """Turn a pydantic error into a one-line DataError: `place`, the first fault, and `remedy`."""
     try:
         yield
     except ValidationError as error:
         first, *further = error.errors(include_url=False, include_input=False)
-        where = ".".join(map(_step, first["loc"])) or "the top"
+        where = ".".join(map(_format_location, first["loc"])) or "the top"
         rest = f" ({len(further)} more faults)" if further else ""
         raise DataError(f"{place}: at {where}: {first['msg']}{rest}. {remedy}") from error
 
 
-def _step(step: int | str) -> str:
+def _format_location(step: int | str) -> str:
     is_plain = isinstance(step, int) or re.fullmatch(r"\w{1,40}", step)
     return str(step) if is_plain else shown(str(step), 40)
 
 
 def dump(manifest: Manifest) -> bytes:
+    """Return `manifest` as the bytes of its JSON file."""
     return TypeAdapter(Manifest).dump_json(manifest, exclude_none=True, indent=1) + b"\n"
 
 

@@ -1,6 +1,6 @@
 """Select parts of manifests and combine several manifests.
 
-No picture is opened.
+No image is opened.
 """
 
 import hashlib
@@ -21,45 +21,49 @@ from vsodpipe.manifest.build import group_in, row_files
 from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video, read_manifest
 
 
-def of_split(manifest: Manifest, name: str) -> Manifest:
-    """Return the data sets of split `name` (train, val, test). Raises UsageError for none."""
+def select_split(manifest: Manifest, name: str) -> Manifest:
+    """Return the datasets of split `name` (train, val, test). Raises UsageError for none."""
     splits = [split for split in manifest.datasets if split.split == name]
     if not splits:
         raise unknown("split", name, {split.split for split in manifest.datasets if split.split})
-    return _with(manifest, splits)
+    return _replace_splits(manifest, splits)
 
 
-def of_videos(manifest: Manifest, patterns: Sequence[str]) -> Manifest:
-    """Return the videos that match any of the `patterns`; drops data sets without a match.
+def select_videos(manifest: Manifest, patterns: Sequence[str]) -> Manifest:
+    """Return the videos that match any of the `patterns`; drops datasets without a match.
 
-    A pattern is a name or glob for videos (`bear`, `car-*`), or for data set and video
+    A pattern is a name or glob for videos (`bear`, `car-*`), or for dataset and video
     (`DAVIS_train/*`). Raises UsageError for a pattern without a match.
     """
     patterns = [name_key(pattern) for pattern in patterns]
-    hit: set[str] = set()
+    used_patterns: set[str] = set()
 
-    def kept(split: Split, video: Video) -> bool:
+    def is_selected(split: Split, video: Video) -> bool:
         names = (video.name, f"{split.dataset}/{video.name}")
-        fits = [p for p in patterns if any(n == p or fnmatchcase(n, p) for n in names)]
-        hit.update(fits)
-        return bool(fits)
+        matches = [p for p in patterns if any(n == p or fnmatchcase(n, p) for n in names)]
+        used_patterns.update(matches)
+        return bool(matches)
 
-    chosen = [(split, [v for v in split.videos if kept(split, v)]) for split in manifest.datasets]
+    chosen = [
+        (split, [v for v in split.videos if is_selected(split, v)]) for split in manifest.datasets
+    ]
     for pattern in patterns:
-        if pattern not in hit:
+        if pattern not in used_patterns:
             names = {video.name for split in manifest.datasets for video in split.videos}
             raise unknown("video", pattern, names)
-    return _with(manifest, [_holding(split, videos) for split, videos in chosen if videos])
+    return _replace_splits(
+        manifest, [_replace_videos(split, videos) for split, videos in chosen if videos]
+    )
 
 
-def sample(manifest: Manifest, count: int, seed: int) -> Manifest:
-    """Return a random sample of `count` videos per data set, in manifest order.
+def sample_videos(manifest: Manifest, count: int, seed: int) -> Manifest:
+    """Return a random sample of `count` videos per dataset, in manifest order.
 
     Selection depends only on the seed and the names of the videos, and a larger sample with the
-    same seed includes the smaller one. Raises UsageError if a data set has fewer videos.
+    same seed includes the smaller one. Raises UsageError if a dataset has fewer videos.
     """
 
-    def chosen(split: Split) -> dict[str, tuple[Video, ...]]:
+    def sample_split(split: Split) -> dict[str, tuple[Video, ...]]:
         if not 1 <= count <= len(split.videos):
             raise UsageError(
                 f"--sample {count}: expected 1 to {len(split.videos)}, the number of videos of "
@@ -72,18 +76,18 @@ def sample(manifest: Manifest, count: int, seed: int) -> Manifest:
         names = {digests[digest] for digest in sorted(digests)[:count]}
         return {"videos": tuple(video for video in split.videos if video.name in names)}
 
-    return manifest.updated(chosen)
+    return manifest.updated(sample_split)
 
 
-def weighted(manifest: Manifest, weights: Mapping[str, float]) -> Manifest:
-    """Return the manifest with sampling `weights` for its data sets.
+def apply_weights(manifest: Manifest, weights: Mapping[str, float]) -> Manifest:
+    """Return the manifest with sampling `weights` for its datasets.
 
-    Raises UsageError for an unknown data set.
+    Raises UsageError for an unknown dataset.
     """
     names = [split.dataset for split in manifest.datasets]
     for name in weights:
         if name not in names:
-            raise unknown("data set in --weight", name, names)
+            raise unknown("dataset in --weight", name, names)
     return manifest.updated(lambda split: {"weight": weights.get(split.dataset, split.weight)})
 
 
@@ -99,15 +103,15 @@ def parse_weights(texts: Sequence[str]) -> dict[str, float]:
         if not name or not weight > 0 or math.isinf(weight):
             raise UsageError(f"--weight {text}: expected DATASET=NUMBER above 0: DAVIS_train=2.")
         if name in weights:
-            raise UsageError(f"--weight {text}: {name} already has a weight.")
+            raise UsageError(f"--weight {text}: {name} already has a weight. Give it only one.")
         weights[name] = weight
     return weights
 
 
-def join(parts: Sequence[Source], name: str) -> tuple[Manifest, str]:
-    """Combine the data sets of all `parts` into one manifest; return it and its absolute root.
+def merge_manifests(parts: Sequence[Source], name: str) -> tuple[Manifest, str]:
+    """Combine the datasets of all `parts` into one manifest; return it and its absolute root.
 
-    The root is the common parent folder or URL. Raises UsageError for a data set in two parts, and
+    The root is the common parent folder or URL. Raises UsageError for a dataset in two parts, and
     for roots without a common parent.
     """
     files: dict[str, object] = {}
@@ -125,46 +129,48 @@ def join(parts: Sequence[Source], name: str) -> tuple[Manifest, str]:
     with suppress(ValueError):  # different drives, or relative and absolute paths
         common = posixpath.commonpath([path for _, _, path in places])
     if not common or len({scheme for scheme, _, _ in places}) > 1:
-        raise UsageError(f"the roots of the manifests have no common parent: {few(roots)}.")
+        raise UsageError(
+            f"the roots of the manifests have no common parent: {few(roots)}. "
+            "Move the data below one folder or URL."
+        )
     root = "".join(places[0][:2]) + common
     splits = [
-        _below(split, part.root[len(root) :].strip("/"))
+        _prefix_split(split, part.root[len(root) :].strip("/"))
         for part in parts
         for split in part.manifest.datasets
     ]
     return Manifest(name=name, root=root, datasets=tuple(splits)), root
 
 
-def _below(split: Split, prefix: str) -> Split:
+def _prefix_split(split: Split, prefix: str) -> Split:
     """Return `split` with `prefix` in front of every path."""
     if not prefix:
         return split
 
-    def moved(frame: Frame) -> Frame:
+    def prefix_paths(frame: Frame) -> Frame:
         paths = {kind: f"{prefix}/{path}" for kind, path in frame.files().items()}
         return Frame(name=frame.name, **paths)
 
     videos = [
-        video.model_copy(update={"frames": tuple(moved(frame) for frame in video.frames)})
+        video.model_copy(update={"frames": tuple(prefix_paths(frame) for frame in video.frames)})
         for video in split.videos
     ]
-    return _holding(split, videos)
+    return _replace_videos(split, videos)
 
 
-def kinds_of_flow(manifest: Manifest) -> str | None:
-    """Return a warning if the data sets have flow with different settings, else None."""
+def describe_mixed_flow(manifest: Manifest) -> str | None:
+    """Return a warning if the datasets have flow with different settings, else None."""
     kinds: dict[str, list[str]] = {}
     for split in manifest.datasets:
         if split.flow is not None:
             kinds.setdefault(flow_record.describe(split.flow), []).append(split.dataset)
     if len(kinds) < 2:
         return None
-    return f"{manifest.name} mixes flow with {len(kinds)} different settings: " + "; ".join(
-        f"{kind} in {few(names)}" for kind, names in kinds.items()
-    )
+    details = "; ".join(f"{kind} in {few(names)}" for kind, names in kinds.items())
+    return f"{manifest.name} mixes flow with {len(kinds)} different settings: {details}"
 
 
-def check_free(name: str, out: Path) -> None:
+def check_name_is_free(name: str, out: Path) -> None:
     """Raise UsageError if a selection or mixture `name` would replace a complete manifest.
 
     Also raised for an invalid name.
@@ -174,12 +180,12 @@ def check_free(name: str, out: Path) -> None:
     file = out / f"{name}.json"
     if file.exists() and read_manifest(file).manifest.made_by is None:
         raise UsageError(
-            f"--name {name}: {file} has complete data sets and would be overwritten. "
+            f"--name {name}: {file} has complete datasets and would be overwritten. "
             "Choose another name."
         )
 
 
-def remove_lost(manifest: Manifest, out: Path) -> None:
+def remove_stale_lists(manifest: Manifest, out: Path) -> None:
     """Remove txt files of an earlier selection or mixture that are no longer needed."""
     with suppress(DataError):  # no readable manifest yet
         old = read_manifest(out / f"{manifest.name}.json").manifest
@@ -187,8 +193,8 @@ def remove_lost(manifest: Manifest, out: Path) -> None:
             remove(file)
 
 
-def check_name(manifest: Manifest, root: Path) -> None:
-    """Raise UsageError if the manifest has the name of a group of data sets."""
+def check_name_is_not_reserved(manifest: Manifest, root: Path) -> None:
+    """Raise UsageError if the manifest has the name of a group of datasets."""
     cards = catalogue.cards(root)
     for split in manifest.datasets:
         if group_in(cards, split.dataset)[0] == manifest.name:
@@ -198,9 +204,9 @@ def check_name(manifest: Manifest, root: Path) -> None:
             )
 
 
-def _holding(split: Split, videos: Sequence[Video]) -> Split:
+def _replace_videos(split: Split, videos: Sequence[Video]) -> Split:
     return split.model_copy(update={"videos": tuple(videos)})
 
 
-def _with(manifest: Manifest, splits: Sequence[Split]) -> Manifest:
+def _replace_splits(manifest: Manifest, splits: Sequence[Split]) -> Manifest:
     return manifest.model_copy(update={"datasets": tuple(splits)})

@@ -1,4 +1,4 @@
-"""A data set in memory, for tests that need no files."""
+"""A dataset in memory, for tests that need no files."""
 
 from dataclasses import dataclass
 
@@ -39,7 +39,7 @@ class Made:
     def read(self, video: int, frame: int, key: str) -> NDArray[np.uint8]:
         rng = np.random.default_rng([video, frame, len(key)])
         channels = () if key == "gt" else (3,)
-        picture = rng.integers(0, 2 if key == "gt" else 256, (*self.shape, *channels), np.uint8)
+        image = rng.integers(0, 2 if key == "gt" else 256, (*self.shape, *channels), np.uint8)
         if key == "img":
-            picture[..., 0], picture[..., 1] = video, frame
-        return picture
+            image[..., 0], image[..., 1] = video, frame
+        return image

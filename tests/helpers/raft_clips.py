@@ -29,10 +29,10 @@ def made_clip(seed: int, count: int, height: int, width: int) -> Clip:
 def network(name: str) -> optical_flow.RAFT:
     """Return torchvision's untrained network, the same in every run; its flow is a few pixels."""
     torch.manual_seed(0)
-    made = getattr(optical_flow, name)(weights=None).eval()
+    model = getattr(optical_flow, name)(weights=None).eval()
     with torch.no_grad():
-        made.update_block.flow_head.conv2.weight *= 0.1
-    return made
+        model.update_block.flow_head.conv2.weight *= 0.1
+    return model
 
 
 def assert_same_flow(found: Any, expected: Any) -> None:

@@ -1,4 +1,4 @@
-"""Miniature downloads in their original layouts, after the documentation of the data sets."""
+"""Miniature downloads in their original layouts, after the documentation of the datasets."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ FRAME = images.encode_jpeg(np.zeros((*SIZE, 3), np.uint8))
 
 @dataclass(frozen=True)
 class Raw:
-    """One video or a few still pictures of a download; `{}` in a path is the frame name."""
+    """One video or a few still images of a download; `{}` in a path is the frame name."""
 
     card: str
     dataset: str

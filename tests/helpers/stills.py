@@ -1,4 +1,4 @@
-"""Frames of videos as still pictures, as in DUTS."""
+"""Frames of videos as still images, as in DUTS."""
 
 from dataclasses import replace
 

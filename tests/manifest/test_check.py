@@ -42,7 +42,7 @@ def the_one(verdict: Verdict, kind: str, count: int = 1) -> str:
     """Return the texts of the faults, which must all be of one kind."""
     assert {**verdict.problems, **verdict.warnings} == {kind: count}
     assert verdict.ok == (kind in WARNINGS)
-    line = next(verdict.lines())
+    line = next(verdict.format_faults())
     assert line.startswith(f"{kind}: ") and line.endswith({**PROBLEMS, **WARNINGS}[kind])
     return line
 
@@ -58,7 +58,7 @@ def replace_frame(file: Path, by: Path) -> None:
 @pytest.mark.parametrize("quick", [False, True])
 def test_a_valid_manifest_has_no_fault(source: Source, quick: bool) -> None:
     verdict = checked(source, quick=quick)
-    assert verdict.ok and not verdict.first and not list(verdict.lines())
+    assert verdict.ok and not verdict.first and not list(verdict.format_faults())
     assert verdict.frames == {"TINY_train": 9, "TINY_test": 5}
     assert verdict.as_dict()["ok"] is True
 
@@ -81,7 +81,7 @@ def test_pipes_and_circular_links_are_not_files(source: Source) -> None:
         make(file)
     verdict = checked(source)
     assert "not a file" in the_one(verdict, "missing", 2)
-    assert "Too many levels of symbolic links" in list(verdict.lines())[1]
+    assert "Too many levels of symbolic links" in list(verdict.format_faults())[1]
 
 
 @pytest.mark.parametrize("key", ["img", "gt", "flow"])
@@ -188,7 +188,7 @@ def test_the_same_path_twice(source: Source) -> None:
     assert checked(same).problems["duplicate"] == 1
 
 
-def test_the_same_picture_twice_in_a_video_is_a_warning(source: Source) -> None:
+def test_the_same_image_twice_in_a_video_is_a_warning(source: Source) -> None:
     frames = source.manifest.datasets[0].videos[0].frames
     replace_frame(Path(source.path(frames[3].img)), Path(source.path(frames[0].img)))
     assert "TINY_train/ball/00000" in the_one(checked(source), "repeat")
@@ -214,7 +214,7 @@ def test_flow_on_some_frames(source: Source) -> None:
     assert "has no flow, but others do" in the_one(checked(wrong), "flow")
 
 
-def test_a_picture_of_train_in_test(source: Source) -> None:
+def test_an_image_of_train_in_test(source: Source) -> None:
     train, test = source.manifest.datasets
     copied = Path(source.path(test.videos[0].frames[4].img))
     replace_frame(copied, Path(source.path(train.videos[0].frames[0].img)))
@@ -246,9 +246,9 @@ def test_the_record_of_flow_behind_links(source: Source, tmp_path: Path) -> None
         link = tmp_path / "export/FLOW" / Path(path).name
         link.parent.mkdir(parents=True, exist_ok=True)
         link.symlink_to(source.path(path))
-    assert flow_record.beside(tmp_path / "export/FLOW" / Path(flows[0]).name) == flow_record.read(
-        Path(source.path(flows[0])).parent
-    )
+    assert flow_record.read_beside(
+        tmp_path / "export/FLOW" / Path(flows[0]).name
+    ) == flow_record.read(Path(source.path(flows[0])).parent)
     folder = Path(source.path(flows[0])).parent
     moved = folder.rename(tmp_path / "elsewhere")
     folder.mkdir()
@@ -273,9 +273,9 @@ def test_the_first_faults_are_described_and_the_rest_counted(source: Source) -> 
         for frame in video.frames:
             Path(source.path(str(frame.gt))).unlink()
     verdict = checked(source)
-    lines = list(verdict.lines())
+    lines = list(verdict.format_faults())
     assert len(lines) == 6 and lines[-1] == "missing: 4 more"
-    assert "9 missing" in verdict.summary()
+    assert "9 missing" in verdict.summarise()
 
 
 def test_the_command(source: Source, vsodpipe: Callable[..., tuple[int, str, str]]) -> None:

@@ -25,7 +25,7 @@ from vsodpipe.runtime.progress import Reporter
 
 SAMPLE = DAVIS.parent / "davsod_layout_sample"
 Rows = dict[str, dict[tuple[str, str], tuple[int, ...]]]
-"""Data set -> (video, frame) -> the grey level of img, share of foreground of gt, level of flow"""
+"""Dataset -> (video, frame) -> the grey level of img, share of foreground of gt, level of flow"""
 
 
 def picture(file: Path, level: int, size: tuple[int, int] = (16, 16)) -> None:
@@ -102,7 +102,7 @@ def renamed(rows: Rows, sets: dict[str, str], **videos: str) -> Rows:
 
 
 def masked(rows: Rows, *names: str) -> Rows:
-    """Return the rows with a mask of the data sets in `names`."""
+    """Return the rows with a mask of the datasets in `names`."""
     return {
         name: {key: row for key, row in held.items() if name not in names or row[1] >= 0}
         for name, held in rows.items()
@@ -131,7 +131,7 @@ def test_export_and_read_back(layout: str, awkward: Path, tmp_path: Path, quiet:
     assert sum(map(len, before.values())) >= 9
     out = tmp_path / layout
     done = layouts_export.run(names, layout, out, awkward, quiet)
-    made = layouts_read.manifest_of(out, None, quiet)
+    made = layouts_read.read_layout(out, None, quiet)
     assert read_back(made) == expected(layout, before)
     ours = {s.dataset: s.flow["fingerprint"] for s in made.datasets if s.flow}
     assert all(not value.startswith("published") for value in ours.values())
@@ -172,7 +172,7 @@ def test_files_that_the_loaders_look_for(awkward: Path, tmp_path: Path, quiet: R
     assert [Path(f).stem for f in flat] == [Path(f).stem for f in flows]
     assert [Path(f).stem for f in flat] == [Path(f).stem for f in gts]
     first = sum(f.startswith("TrainSet_RGB/Imgs") for f in files["smcf"])
-    assert first == 5 + 2, "stage 1 needs frames and still pictures"
+    assert first == 5 + 2, "stage 1 needs frames and still images"
     # text order is the order of the frames: 8, 9, 10 are padded
     test = sorted(f for f in files["smcf"] if f.startswith("TestSet/ODD_test/red_fox/Frame"))
     assert [number_of(Path(f).stem) for f in test] == [8, 9, 10, 11]
@@ -219,7 +219,7 @@ def test_dpa_by_hand(tmp_path: Path, quiet: Reporter) -> None:
         "YTobj_test/bird_1_2/RGB/bird_1_2_00010.jpg YTobj_test/bird_1_2/GT/bird_1_2_00010.png "
         "YTobj_test/bird_1_2/FLOW/bird_1_2_00010.png",
     )
-    made = layouts_read.manifest_of(folder, None, quiet)
+    made = layouts_read.read_layout(folder, None, quiet)
     assert places(made) == {
         "DAVIS_train": {
             "bear": ["DAVIS_train/RGB/bear_00000.jpg", "DAVIS_train/RGB/bear_00001.jpg"]
@@ -246,10 +246,10 @@ def test_dpa_names_that_its_own_loader_cuts(tmp_path: Path, quiet: Reporter) -> 
                 published(folder, f"DAVSOD_train/{kind}/{video}_{n:05d}.png")
     published(folder, "MINE/RGB/a_cat_1.jpg MINE/RGB/a_cat_2.jpg MINE/GT/a_cat_1.png")
     published(folder, "PICS/RGB/a_1.jpg PICS/RGB/house.jpg PICS/GT/a_1.png PICS/GT/house.png")
-    made = places(layouts_read.manifest_of(folder, "dpa", quiet))
+    made = places(layouts_read.read_layout(folder, "dpa", quiet))
     assert set(made["DAVSOD_train"]) == {"select_0043", "select_0056"}, "not the names on the card"
     assert set(made["MINE"]) == {"a_cat"}
-    assert set(made["PICS"]) == {"a_1", "house"}, "names without a number are still pictures"
+    assert set(made["PICS"]) == {"a_1", "house"}, "names without a number are still images"
 
 
 def test_tmo_by_hand(tmp_path: Path, quiet: Reporter, capsys: pytest.CaptureFixture[str]) -> None:
@@ -267,7 +267,7 @@ def test_tmo_by_hand(tmp_path: Path, quiet: Reporter, capsys: pytest.CaptureFixt
         folder / "DAVIS/ImageSets/2016/val.txt",
         b"/JPEGImages/480p/dog/00000.jpg /Annotations/480p/dog/00000.png\n",
     )
-    made = layouts_read.manifest_of(folder, None, Reporter())
+    made = layouts_read.read_layout(folder, None, Reporter())
     assert {name: sorted(videos) for name, videos in places(made).items()} == {
         "DAVIS_train": ["bear"],
         "DAVIS_test": ["dog"],
@@ -295,7 +295,7 @@ def test_ianet_by_hand(tmp_path: Path, quiet: Reporter) -> None:
     )
     write_bytes(folder / "dataset/test/TOY/test.txt", rows[0].encode())
     write_bytes(folder / "dataset/train/TOY/train.txt", rows[1].encode())
-    made = layouts_read.manifest_of(folder, None, quiet)
+    made = layouts_read.read_layout(folder, None, quiet)
     assert places(made) == {
         "DAVIS_train": {"bear": ["d/DAVIS/bear/Imgs/00000.png", "d/DAVIS/bear/Imgs/00001.png"]},
         "DUTS_train": {"x_1": ["dataset/train/DUTS-TR/I/x_1.jpg"]},
@@ -306,7 +306,7 @@ def test_ianet_by_hand(tmp_path: Path, quiet: Reporter) -> None:
     with pytest.raises(
         DataError, match=r"test\.txt: row 1: .*Separate paths that contain spaces with tabs"
     ):
-        layouts_read.manifest_of(folder, "ianet", quiet)
+        layouts_read.read_layout(folder, "ianet", quiet)
 
 
 def test_a2s_by_hand(tmp_path: Path, quiet: Reporter) -> None:
@@ -319,7 +319,7 @@ def test_a2s_by_hand(tmp_path: Path, quiet: Reporter) -> None:
         "vsod/VSOD-TR/Annotations/bear/00000.png vsod/VSOD-TR/Annotations/select_0043/0001.png "
         "vsod/VSOD-TR/optical/bear/00000.jpg vsod/VSOD-TR/optical/select_0043/0001.jpg",
     )
-    made = layouts_read.manifest_of(folder, None, quiet)
+    made = layouts_read.read_layout(folder, None, quiet)
     assert {name: sorted(videos) for name, videos in places(made).items()} == {
         "DAVIS_train": ["bear"],
         "DAVSOD_train": ["select_0043"],
@@ -345,7 +345,7 @@ def test_smcf_by_hand_with_one_flow_fewer(tmp_path: Path, quiet: Reporter) -> No
     for kind, end in (("Frame", "jpg"), ("GT", "png"), ("OF_FlowNet2", "jpg")):
         published(folder, f"TestSet/SegTrack-V2/worm/{kind}/worm_00001.{end}")
         published(folder, f"TestSet/DAVSOD-Normal-25/select_0700/{kind}/0001.{end}")
-    made = layouts_read.manifest_of(folder, None, quiet)
+    made = layouts_read.read_layout(folder, None, quiet)
     assert {name: sorted(videos) for name, videos in places(made).items()} == {
         "DAVIS_train": ["bear", "boat"],
         "DUTS_train": ["sun_a"],
@@ -359,7 +359,7 @@ def test_smcf_by_hand_with_one_flow_fewer(tmp_path: Path, quiet: Reporter) -> No
     ] * 2
     (folder / "TrainSet_Video/Flow/bear_00000.jpg").unlink()
     with pytest.raises(DataError, match="DAVIS_train/bear: 2 frames have no flow"):
-        layouts_read.manifest_of(folder, "smcf", quiet)
+        layouts_read.read_layout(folder, "smcf", quiet)
 
 
 def test_smcf_reports_what_it_leaves_out(
@@ -368,33 +368,33 @@ def test_smcf_reports_what_it_leaves_out(
     folder = tmp_path / "data"
     for stem in ("bear_00000", "bear_00001", "frame", "bear-7"):
         published(folder, f"TrainSet_Flow/Imgs/{stem}.jpg TrainSet_Flow/ground-truth/{stem}.png")
-    made = layouts_read.manifest_of(folder, "smcf", Reporter())
+    made = layouts_read.read_layout(folder, "smcf", Reporter())
     assert places(made) == {
         "DAVIS_train": {
             "bear": [f"TrainSet_Flow/Imgs/bear_0000{n}.jpg" for n in (0, 1)],
         }
     }
-    said = "2 pictures are skipped: their names do not end in _NUMBER"
+    said = "2 images are skipped: their names do not end in _NUMBER"
     assert said in (err := capsys.readouterr().err) and "Imgs/bear-7.jpg" in err
     published(folder, "TrainSet_Video/Imgs/x.jpg TrainSet_Video/ground-truth/x.png")
-    layouts_read.manifest_of(folder, "smcf", Reporter())
-    assert "1 pictures are skipped: their names" in capsys.readouterr().err, (
-        "wrong number of skipped pictures"
+    layouts_read.read_layout(folder, "smcf", Reporter())
+    assert "1 images are skipped: their names" in capsys.readouterr().err, (
+        "wrong number of skipped images"
     )
     # stage 1 alone: DUTS and frames in one folder
     for stem in ("bear_00000", "pond_00001", "sun_a", "ILSVRC2012_test_00000004"):
         published(tmp_path / "one", f"TrainSet_RGB/Imgs/{stem}.jpg TrainSet_RGB/GTs/{stem}.png")
-    made = layouts_read.manifest_of(tmp_path / "one", "smcf", Reporter())
+    made = layouts_read.read_layout(tmp_path / "one", "smcf", Reporter())
     assert list(places(made)) == ["DUTS_train"]
     assert set(places(made)["DUTS_train"]) == {
         *("pond_00001", "sun_a", "ILSVRC2012_test_00000004")
-    }, "wrong names of still pictures"
+    }, "wrong names of still images"
     err = capsys.readouterr().err
-    assert "1 pictures are skipped: by their names they are video frames" in err
+    assert "1 images are skipped: by their names they are video frames" in err
     assert "bear_00000 of DAVIS_train" in err and "_NUMBER" not in err
     bare = published(tmp_path / "bare", "TrainSet_RGB/Imgs/bear_1.jpg TrainSet_RGB/GTs/bear_1.png")
     with pytest.raises(DataError, match="TrainSet_RGB only has video frames"):
-        layouts_read.manifest_of(bare, "smcf", quiet)
+        layouts_read.read_layout(bare, "smcf", quiet)
 
 
 def test_flow_of_two_folders_is_of_two_kinds(tmp_path: Path, quiet: Reporter) -> None:
@@ -403,7 +403,7 @@ def test_flow_of_two_folders_is_of_two_kinds(tmp_path: Path, quiet: Reporter) ->
         files = f"DAVIS_train/RGB/{name}_0.jpg DAVIS_train/GT/{name}_0.png "
         flow = f"DAVIS_train/FLOW/{name}_0.jpg "
         test = "S_test/v/RGB/v_1.jpg S_test/v/GT/v_1.png S_test/v/FLOW/v_1.jpg"
-        made = layouts_read.manifest_of(
+        made = layouts_read.read_layout(
             published(tmp_path / folder, files + flow + test), "dpa", quiet
         )
         first, second = (split.flow for split in made.datasets)
@@ -412,7 +412,7 @@ def test_flow_of_two_folders_is_of_two_kinds(tmp_path: Path, quiet: Reporter) ->
     assert kinds[0] == kinds[1] != kinds[2]
 
 
-def test_private_cards_name_data_sets(tmp_path: Path, quiet: Reporter) -> None:
+def test_private_cards_name_datasets(tmp_path: Path, quiet: Reporter) -> None:
     text = (
         'name = "Lab"\ntitle = "t"\nhome = "h"\nkind = "image"\n[[layouts]]\n'
         'img = "i/{frame}.*"\n[splits.easy]\n'
@@ -421,8 +421,8 @@ def test_private_cards_name_data_sets(tmp_path: Path, quiet: Reporter) -> None:
     write_bytes(root / "cards/lab.toml", text.encode())
     files = "Lab/images/x_1.png Lab/segmentations/x_1.png Lab/images/x_2.png"
     folder = published(tmp_path / "a2s", f"{files} Lab/segmentations/x_2.png")
-    assert list(places(layouts_read.manifest_of(folder, "a2s", quiet))) == ["Lab"]
-    made = layouts_read.manifest_of(folder, "a2s", quiet, root)
+    assert list(places(layouts_read.read_layout(folder, "a2s", quiet))) == ["Lab"]
+    made = layouts_read.read_layout(folder, "a2s", quiet, root)
     assert list(places(made)) == ["Lab_easy"] and made.datasets[0].split == "easy"
     for n, kind in enumerate(("RGB", "GT")):
         for stem in ("x_1", "x_2"):
@@ -434,7 +434,7 @@ def test_private_cards_name_data_sets(tmp_path: Path, quiet: Reporter) -> None:
 def test_the_real_sample_of_the_davsod_layout(quiet: Reporter) -> None:
     if not SAMPLE.is_dir():
         pytest.skip(f"no sample in {SAMPLE}")
-    made = layouts_read.manifest_of(SAMPLE, None, quiet)
+    made = layouts_read.read_layout(SAMPLE, None, quiet)
     (split,) = made.datasets
     assert (split.dataset, split.split, split.frames, split.flow) == (
         "DAVIS_test",
@@ -444,23 +444,23 @@ def test_the_real_sample_of_the_davsod_layout(quiet: Reporter) -> None:
     )
     assert [video.name for video in split.videos] == ["blackswan", "bmx-trees"]
     assert split.videos[0].size == (480, 854)
-    inside = layouts_read.manifest_of(SAMPLE / "DAVIS", "davsod", quiet)
+    inside = layouts_read.read_layout(SAMPLE / "DAVIS", "davsod", quiet)
     assert inside.datasets[0].videos[0].frames[4].img == "blackswan/Imgs/blackswan_00004.jpg"
     assert inside.datasets[0].dataset == "DAVIS_test"
 
 
-def test_pictures_of_other_sizes(
+def test_images_of_other_sizes(
     tmp_path: Path, quiet: Reporter, capsys: pytest.CaptureFixture[str]
 ) -> None:
     folder = published(tmp_path / "A2S", "E/images/a.jpg E/images/b.jpg E/segmentations/a.png")
     mask(folder / "E/segmentations/b.png", 1, (8, 16))
-    made = layouts_read.manifest_of(folder, "a2s", Reporter())
+    made = layouts_read.read_layout(folder, "a2s", Reporter())
     assert places(made) == {"E": {"a": ["E/images/a.jpg"]}}
-    assert "E: 1 pictures are skipped: their masks have another size" in capsys.readouterr().err
+    assert "E: 1 images are skipped: their masks have another size" in capsys.readouterr().err
     published(folder, "vsod/V/JPEGImages/v/1.jpg")
     mask(folder / "vsod/V/Annotations/v/1.png", 1, (8, 16))
     with pytest.raises(DataError, match="expected 16x16 like the first frame of v, got 16x8"):
-        layouts_read.manifest_of(folder, "a2s", quiet)
+        layouts_read.read_layout(folder, "a2s", quiet)
 
 
 # masks, folders, words
@@ -534,7 +534,7 @@ def test_file_systems_without_links(
 
 def test_data_that_no_layout_can_hold(awkward: Path, tmp_path: Path, quiet: Reporter) -> None:
     out = tmp_path / "out"
-    with pytest.raises(UsageError, match="does not support this training set of still pictures"):
+    with pytest.raises(UsageError, match="does not support this training set of still images"):
         layouts_export.run(["DUTS_train"], "davsod", out, awkward, quiet)
     shutil.rmtree(awkward / "ODD_train" / "a.b_2" / "GT")
     shutil.rmtree(awkward / "ODD_train" / "bird_of_paradise" / "GT")
@@ -555,18 +555,18 @@ def test_folders_without_a_layout_or_with_two(tmp_path: Path, quiet: Reporter) -
     with pytest.raises(
         DataError, match="matches none of the layouts dpa, .* vsodpipe import --own NAME"
     ):
-        layouts_read.manifest_of(tmp_path / "empty", None, quiet)
+        layouts_read.read_layout(tmp_path / "empty", None, quiet)
     with pytest.raises(DataError, match="not in the layout tmo"):
-        layouts_read.manifest_of(tmp_path / "empty", "tmo", quiet)
+        layouts_read.read_layout(tmp_path / "empty", "tmo", quiet)
     both = published(
         tmp_path / "both",
         "TrainSet_Video/Imgs/v_00001.jpg TrainSet_Video/ground-truth/v_00001.png",
     )
     with pytest.raises(DataError, match="smcf or davsod. Choose with --layout"):
-        layouts_read.manifest_of(both, None, quiet)
+        layouts_read.read_layout(both, None, quiet)
     stray = published(tmp_path / "stray", "S/v/Imgs/1.jpg S/v/ground-truth/2.png")
-    with pytest.raises(DataError, match="1 gt pictures of v match no frame by number"):
-        layouts_read.manifest_of(stray, None, quiet)
+    with pytest.raises(DataError, match="1 gt images of v match no frame by number"):
+        layouts_read.read_layout(stray, None, quiet)
     inside = tmp_path / "data" / "dpa"
     with pytest.raises(UsageError, match="is inside the data root"):
         layouts_export.run(["X"], "dpa", inside, tmp_path / "data", quiet)

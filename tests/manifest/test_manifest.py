@@ -26,7 +26,7 @@ from vsodpipe.manifest.schema import Source, read_manifest, schema
 from vsodpipe.runtime.progress import Reporter
 
 
-def test_splits_of_a_data_set_share_a_manifest(source: Source, with_flow: Path) -> None:
+def test_splits_of_a_dataset_share_a_manifest(source: Source, with_flow: Path) -> None:
     assert source.manifest.name == "tiny"
     assert [(s.dataset, s.split, s.frames) for s in source.manifest.datasets] == [
         ("TINY_train", "train", 9),
@@ -90,27 +90,27 @@ def test_txt_with_blanks_and_gaps(data_root: Path, tmp_path: Path, quiet: Report
     assert rows[0].split("\t")[1].endswith("two dice/GT/00000.png")
 
 
-def test_chosen_data_sets_only(with_flow: Path, tmp_path: Path, quiet: Reporter) -> None:
+def test_chosen_datasets_only(with_flow: Path, tmp_path: Path, quiet: Reporter) -> None:
     made = build_manifests(["TINY_test"], with_flow, tmp_path, quiet)
     assert [s.dataset for s in made["tiny"].datasets] == ["TINY_test"]
     assert len(build_manifests(["tiny"], with_flow, tmp_path, quiet)["tiny"].datasets) == 2
     with pytest.raises(UsageError, match="Did you mean TINY_test"):
         build_manifests(["TINY_tst"], with_flow, tmp_path, quiet)
-    with pytest.raises(UsageError, match="no data set in"):
+    with pytest.raises(UsageError, match="no dataset in"):
         build_manifests([], tmp_path / "nowhere", tmp_path, quiet)
 
 
 @pytest.mark.parametrize(
     "names", [["tiny", "TINY_train"], ["TINY_train", "tiny"], ["TINY_test", "tiny", "TINY_test/"]]
 )
-def test_a_data_set_is_listed_once(
+def test_a_dataset_is_listed_once(
     with_flow: Path, tmp_path: Path, quiet: Reporter, names: list[str]
 ) -> None:
     (made,) = build_manifests(names, with_flow, tmp_path, quiet).values()
     assert [s.dataset for s in made.datasets] == ["TINY_train", "TINY_test"]
 
 
-def test_data_sets_dropped_from_a_manifest_are_reported(
+def test_datasets_dropped_from_a_manifest_are_reported(
     source: Source, with_flow: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     out = source.file.parent
@@ -148,14 +148,14 @@ def test_without_flow_of_the_last_frame(data_root: Path, tmp_path: Path, quiet: 
         build_manifests(["TINY_train"], data_root, tmp_path, quiet)
 
 
-def test_data_sets_outside_the_root_have_no_manifest(
+def test_datasets_outside_the_root_have_no_manifest(
     data_root: Path, tmp_path: Path, quiet: Reporter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "clip.mp4").write_bytes(b"x")
     shutil.copytree(data_root / "TINY_test", tmp_path / "elsewhere")
     for place in ("clip.mp4", "elsewhere"):
         dataset = catalogue.find(str(tmp_path / place), data_root)
-        with pytest.raises(UsageError, match=f"{place}: not a data set in the data root"):
+        with pytest.raises(UsageError, match=f"{place}: not a dataset in the data root"):
             split_of(dataset, data_root, quiet)
     monkeypatch.chdir(tmp_path)
     inside = catalogue.find(str(data_root / "TINY_test"), Path("datasets"))
@@ -327,7 +327,7 @@ def test_masks_in_an_unusual_folder_are_reported(
     assert f"cam has no masks; {tmp_path / 'cam/masks'} is not used." in said
 
 
-def test_masks_and_depth_of_still_pictures(tmp_path: Path, quiet: Reporter) -> None:
+def test_masks_and_depth_of_still_images(tmp_path: Path, quiet: Reporter) -> None:
     root = tmp_path / "datasets"
     for place in ("RGB/{}", "GT/{}_mask", "DEPTH/{}", "THERMAL/{}"):
         for name in ("a", "b"):
@@ -350,7 +350,7 @@ def test_weights_are_positive_numbers(source: Source, weight: object) -> None:
         read_manifest(source.file)
 
 
-def test_still_pictures_need_no_flow(
+def test_still_images_need_no_flow(
     vsodpipe: Callable[..., tuple[int, str, str]], tmp_path: Path, data_root: Path
 ) -> None:
     for folder in ("RGB", "GT"):

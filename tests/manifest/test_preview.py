@@ -1,4 +1,4 @@
-"""`vsodpipe manifest --preview`: a sheet with the masks of every data set."""
+"""`vsodpipe manifest --preview`: a sheet with the masks of every dataset."""
 
 import json
 from collections.abc import Callable
@@ -18,7 +18,7 @@ def test_sheet_beside_the_manifest(vsodpipe: Run, with_flow: Path, tmp_path: Pat
     code, out, _ = vsodpipe("manifest", "tiny", "--preview", 2, "--json", "-q")
     assert code == 0 and json.loads(out)["tiny"][-1] == "manifests/tiny.jpg"
     sheet = images.read_image(tmp_path / "manifests" / "tiny.jpg")
-    rows = 2 + 2  # of either data set
+    rows = 2 + 2  # of either dataset
     assert rows * 120 < sheet.shape[0] < rows * 120 + 150
     assert 4 * 160 < sheet.shape[1] < 4 * 160 + 300, "expected four columns of 4:3"
     code, _, err = vsodpipe("manifest", "--check", "--preview", 2)
@@ -27,20 +27,20 @@ def test_sheet_beside_the_manifest(vsodpipe: Run, with_flow: Path, tmp_path: Pat
 
 def test_frames_are_evenly_spaced(source: Source) -> None:
     split = source.split("TINY_train")  # videos of 5 and 4 frames
-    chosen = manifest_preview._chosen(split, 3)
+    chosen = manifest_preview._select_frames(split, 3)
     assert [(video, frame.name) for video, frame in chosen] == [
         ("ball", "00001"),
         ("ball", "00004"),
         ("cube", "00002"),
     ]
-    assert len(manifest_preview._chosen(split, 50)) == 9
+    assert len(manifest_preview._select_frames(split, 50)) == 9
 
 
 def test_masks_are_tinted() -> None:
     image = np.full((30, 30, 3), 100, np.uint8)
     mask = np.zeros((30, 30), bool)
     mask[10:20, 10:20] = True
-    painted = manifest_preview.painted(image, mask)
+    painted = manifest_preview.overlay_mask(image, mask)
     assert (painted[0, 0] == 100).all() and (painted[10, 10] == 255).all(), "no outline"
     assert painted[15, 15, 0] > 150 > painted[15, 15, 1], "no tint"
 

@@ -31,7 +31,7 @@ def video(dataset: str, name: str, frames: int, **more: str) -> Video:
 
 @st.composite
 def manifests(draw: st.DrawFn, prefix: str = "D") -> Manifest:
-    """A manifest with one to three data sets of one to six videos."""
+    """A manifest with one to three datasets of one to six videos."""
     splits = []
     for k in range(draw(st.integers(1, 3))):
         dataset = f"{prefix}{k}_{('train', 'val', 'test')[k]}"
@@ -48,7 +48,7 @@ def names(of: Manifest) -> dict[str, list[str]]:
 
 
 def files(of: Manifest, root: str) -> list[tuple[str, str, str, str]]:
-    """Every (data set, video, kind, full path)."""
+    """Every (dataset, video, kind, full path)."""
     return [
         (split.dataset, v.name, kind, str(Path(root) / path))
         for split in of.datasets
@@ -64,10 +64,10 @@ def test_a_sample_depends_on_seed_and_names_only(whole, count, seed, random) -> 
     most = min(len(split.videos) for split in whole.datasets)
     if count > most:
         with pytest.raises(UsageError, match=f"--sample {count}: expected 1 to "):
-            manifest_subset.sample(whole, count, seed)
+            manifest_subset.sample_videos(whole, count, seed)
         count = most
-    part = manifest_subset.sample(whole, count, seed)
-    assert part == manifest_subset.sample(whole, count, seed)
+    part = manifest_subset.sample_videos(whole, count, seed)
+    assert part == manifest_subset.sample_videos(whole, count, seed)
     for dataset, chosen in names(part).items():
         own = names(whole)[dataset]
         assert len(chosen) == count and [n for n in own if n in chosen] == chosen, (
@@ -76,11 +76,13 @@ def test_a_sample_depends_on_seed_and_names_only(whole, count, seed, random) -> 
     splits = [s.model_copy(update={"videos": tuple(reversed(s.videos))}) for s in whole.datasets]
     random.shuffle(splits)
     turned = names(
-        manifest_subset.sample(whole.model_copy(update={"datasets": tuple(splits)}), count, seed)
+        manifest_subset.sample_videos(
+            whole.model_copy(update={"datasets": tuple(splits)}), count, seed
+        )
     )
     assert {d: set(v) for d, v in turned.items()} == {d: set(v) for d, v in names(part).items()}
     if count > 1:
-        smaller = names(manifest_subset.sample(whole, count - 1, seed))
+        smaller = names(manifest_subset.sample_videos(whole, count - 1, seed))
         assert all(set(smaller[d]) < set(names(part)[d]) for d in smaller)
 
 
@@ -88,7 +90,8 @@ def test_another_seed_gives_another_sample() -> None:
     videos = tuple(video("D_train", f"v{k}", 1) for k in range(20))
     whole = Manifest(name="m", root="/", datasets=(Split(dataset="D_train", videos=videos),))
     drawn = [
-        frozenset(names(manifest_subset.sample(whole, 5, seed))["D_train"]) for seed in range(40)
+        frozenset(names(manifest_subset.sample_videos(whole, 5, seed))["D_train"])
+        for seed in range(40)
     ]
     assert len(set(drawn)) > 35
     often = [sum(f"v{k}" in one for one in drawn) for k in range(20)]
@@ -97,19 +100,23 @@ def test_another_seed_gives_another_sample() -> None:
 
 @given(manifests("A"), manifests("B"), st.sampled_from(["/data", "/data/x", "/work/y z"]))
 def test_a_join_has_the_rows_of_both(one: Manifest, two: Manifest, root: str) -> None:
-    joined, base = manifest_subset.join([Source(one, "a", "/data"), Source(two, "b", root)], "mix")
+    joined, base = manifest_subset.merge_manifests(
+        [Source(one, "a", "/data"), Source(two, "b", root)], "mix"
+    )
     assert files(joined, base) == files(one, "/data") + files(two, root)
     assert joined.name == "mix" and joined.root == base
     weights = [split.weight for split in (*one.datasets, *two.datasets)]
     assert [split.weight for split in joined.datasets] == weights
     with pytest.raises(UsageError, match="A0_train is in a and in c"):
-        manifest_subset.join([Source(one, "a", "/data"), Source(one, "c", root)], "mix")
+        manifest_subset.merge_manifests([Source(one, "a", "/data"), Source(one, "c", root)], "mix")
 
 
 @given(manifests())
 def test_split_then_join_gives_the_whole(whole: Manifest) -> None:
-    parts = [manifest_subset.of_split(whole, split.split or "") for split in whole.datasets]
-    joined, _ = manifest_subset.join([Source(part, part.name, "/data") for part in parts], "m")
+    parts = [manifest_subset.select_split(whole, split.split or "") for split in whole.datasets]
+    joined, _ = manifest_subset.merge_manifests(
+        [Source(part, part.name, "/data") for part in parts], "m"
+    )
     assert joined == whole
 
 
@@ -129,7 +136,7 @@ def test_the_root_is_the_common_parent(roots: tuple[str, str], common: str) -> N
         for d in ("A", "B")
     ]
     parts = [Source(m, m.name, root) for m, root in zip(made, roots, strict=True)]
-    joined, base = manifest_subset.join(parts, "mix")
+    joined, base = manifest_subset.merge_manifests(parts, "mix")
     assert base == common
     for split, root in zip(joined.datasets, roots, strict=True):
         path = f"{base.rstrip('/')}/{split.videos[0].frames[0].img}"
@@ -143,28 +150,30 @@ def test_roots_without_a_common_parent(other: str) -> None:
         for d in ("A", "B")
     )
     with pytest.raises(UsageError, match="no common parent"):
-        manifest_subset.join([Source(one, "a", "https://host/a"), Source(two, "b", other)], "mix")
+        manifest_subset.merge_manifests(
+            [Source(one, "a", "https://host/a"), Source(two, "b", other)], "mix"
+        )
 
 
 def test_videos_by_name_and_glob(source: Source) -> None:
     whole = source.manifest
-    assert names(manifest_subset.of_videos(whole, ["b*"])) == {"TINY_train": ["ball"]}
-    assert names(manifest_subset.of_videos(whole, ["TINY_test/*", "cube"])) == {
+    assert names(manifest_subset.select_videos(whole, ["b*"])) == {"TINY_train": ["ball"]}
+    assert names(manifest_subset.select_videos(whole, ["TINY_test/*", "cube"])) == {
         "TINY_train": ["cube"],
         "TINY_test": ["dice"],
     }
     with pytest.raises(UsageError, match=r"'dcie'.* Did you mean dice\?"):
-        manifest_subset.of_videos(whole, ["cube", "dcie"])
+        manifest_subset.select_videos(whole, ["cube", "dcie"])
     with pytest.raises(UsageError, match=r"unknown split 'tain'\. Did you mean train\?"):
-        manifest_subset.of_split(whole, "tain")
+        manifest_subset.select_split(whole, "tain")
 
 
 def test_weights(source: Source) -> None:
     weights = manifest_subset.parse_weights(["TINY_train=2", "TINY_test=.5"])
-    made = manifest_subset.weighted(source.manifest, weights)
+    made = manifest_subset.apply_weights(source.manifest, weights)
     assert [split.weight for split in made.datasets] == [2.0, 0.5]
     with pytest.raises(UsageError, match="Did you mean TINY_train"):
-        manifest_subset.weighted(source.manifest, {"TINY_trian": 2.0})
+        manifest_subset.apply_weights(source.manifest, {"TINY_trian": 2.0})
     for text in ("TINY_train", "TINY_train=0", "=1", "a=-1", "a=nan", "a=inf", "a=b"):
         with pytest.raises(UsageError, match="expected DATASET=NUMBER above 0"):
             manifest_subset.parse_weights([text])
@@ -211,7 +220,7 @@ def test_the_command(vsodpipe: Run, source: Source, tmp_path: Path) -> None:
     code, _, err = vsodpipe("manifest", "--name", "part", "--split", "test")
     assert code == 0 and "part.json no longer contains TINY_train" in err
     left = {f.name for f in (tmp_path / "manifests").glob("part*")}
-    assert left == {"part.json", "part.tiny_test.txt"}, "txt files of dropped data sets are left"
+    assert left == {"part.json", "part.tiny_test.txt"}, "txt files of dropped datasets are left"
 
 
 def test_a_txt_and_a_published_folder_are_joined(
@@ -242,11 +251,11 @@ def test_invalid_options_of_the_command(vsodpipe: Run, source: Source, tmp_path:
     refused(vsodpipe(*tiny, "--name", "x", "--seed", "1"), "--seed needs --sample")
     refused(vsodpipe(*tiny, "--name", "../x"), "expected letters")
     refused(vsodpipe(*tiny, *tiny[1:], "--name", "x"), "TINY_train is in manifests/tiny.json and")
-    refused(vsodpipe(*tiny, "--name", "tiny", "--sample", "1"), "has complete data sets")
+    refused(vsodpipe(*tiny, "--name", "tiny", "--sample", "1"), "has complete datasets")
     (tmp_path / "manifests/tiny.json").rename(tmp_path / "manifests/all.json")
     call = ("manifest", "manifests/all.json", "--sample", "1", "--name")
     refused(vsodpipe(*call, "tiny"), "reserved for the complete manifest of TINY_train")
-    refused(vsodpipe(*call, "all"), "has complete data sets")
+    refused(vsodpipe(*call, "all"), "has complete datasets")
 
 
 def test_two_kinds_of_flow_are_reported(vsodpipe: Run, source: Source, tmp_path: Path) -> None:

@@ -130,7 +130,7 @@ def test_names_of_videos(source: Source, tmp_path: Path, place: str, video: str)
     assert split.split == "test" and split.videos[0].frames[0].gt is None
 
 
-def test_still_pictures_of_a_card_are_videos_of_their_own(source: Source, tmp_path: Path) -> None:
+def test_still_images_of_a_card_are_videos_of_their_own(source: Source, tmp_path: Path) -> None:
     rows = rows_of(source, "TINY_test")
     (tmp_path / "duts_train.txt").write_text("".join(f"{r[0]} {r[1]}\n" for r in rows))
     (split,) = open_manifest(tmp_path / "duts_train.txt").manifest.datasets
@@ -143,7 +143,7 @@ def test_flow_of_unknown_origin(source: Source, tmp_path: Path) -> None:
     rows[-1][2] = "-"
     (tmp_path / "a.txt").write_text("".join(" ".join(row) + "\n" for row in rows))
     (split,) = open_manifest(tmp_path / "a.txt").manifest.datasets
-    assert split.flow == {**manifest_txt.UNKNOWN, "tail": "repeat"}
+    assert split.flow == {**manifest_txt.UNKNOWN_METADATA, "tail": "repeat"}
     flows = [frame.flow for frame in split.videos[0].frames]
     assert len(set(flows)) == 4 and flows[-1] == flows[-2], (
         "the last frame does not use the nearest flow"
@@ -173,7 +173,7 @@ def test_invalid_rows(tmp_path: Path, text: bytes, words: str) -> None:
     assert len(str(error.value)) < 1000
 
 
-def test_joined_lists_of_two_data_sets(source: Source, tmp_path: Path) -> None:
+def test_joined_lists_of_two_datasets(source: Source, tmp_path: Path) -> None:
     rows = rows_of(source, "TINY_test")
     shutil.copytree(source.root, tmp_path / "other")
     more = [[path.replace(source.root, str(tmp_path / "other")) for path in row] for row in rows]

@@ -1,4 +1,4 @@
-"""Export data sets as links in the layout of published code.
+"""Export datasets as links in the layout of published code.
 
 Names and files that a loader could not read are changed, with a note that says why.
 """
@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import NamedTuple
 
 import numpy as np
 
@@ -27,7 +28,7 @@ from vsodpipe.runtime.progress import Reporter
 
 @dataclass(frozen=True, slots=True)
 class ExportedFiles:
-    """Number of exported files of one data set."""
+    """Number of exported files of one dataset."""
 
     folder: str
     videos: int
@@ -35,7 +36,7 @@ class ExportedFiles:
 
 
 @dataclass(frozen=True)
-class Exported:
+class ExportSummary:
     """Result of an export."""
 
     sets: dict[str, ExportedFiles]
@@ -48,64 +49,109 @@ class Exported:
     notes: tuple[str, ...]
 
 
+class _PlannedFile(NamedTuple):
+    """The origin of one exported file."""
+
+    source: Path | str
+    """The file to link, or the text of a list."""
+    reading: masks.Reading | None = None
+    """How a mask is read, as it may need converting."""
+
+
 @dataclass
 class ExportPlan:
     """Files to write, by path relative to the output folder."""
 
-    files: dict[str, tuple[Path | str, masks.Reading | None]] = field(default_factory=dict)
-    """The file to link, or a text; for a mask also how it is read, as it may be converted."""
+    files: dict[str, _PlannedFile] = field(default_factory=dict)
     texts: dict[str, list[str]] = field(default_factory=dict)
     """Lists, row by row."""
     notes: list[str] = field(default_factory=list)
-    """Differences from the data sets."""
+    """Differences from the datasets."""
     sets: dict[str, ExportedFiles] = field(default_factory=dict)
-    """By data set."""
+    """By dataset."""
 
 
-def run(names: Sequence[str], layout: str, out: Path, root: Path, reporter: Reporter) -> Exported:
-    """Link data sets into folder `out` in a published layout.
+def run(
+    names: Sequence[str], layout: str, out: Path, root: Path, reporter: Reporter
+) -> ExportSummary:
+    """Link datasets into folder `out` in a published layout.
 
-    `names` are manifests, or data sets or groups of the data root `root`. Masks that the published
+    `names` are manifests, or datasets or groups of the data root `root`. Masks that the published
     loaders would misread (palette, 0 and 1, not PNG) are converted to 0/255 PNG. Existing files are
-    kept. Raises UsageError for unknown names and unsupported data sets, and DataError for missing
+    kept. Raises UsageError for unknown names and unsupported datasets, and DataError for missing
     files, conflicting names and if `out` has other files, before anything is written.
     """
     real = Path(os.path.realpath(out))
     if Path(os.path.realpath(root)) in (real, *real.parents):
         raise UsageError(f"{out} is inside the data root. Choose another folder.")
-    plan, cards = ExportPlan(), catalogue.cards(root)
+    plan = _plan_export(names, layout, root, reporter)
+    existing = _check_existing(out, plan)
+    counts = _write_files(out, plan, existing, reporter)
+    if counts["converted"]:
+        plan.notes.append(f"{counts['converted']} masks are converted to 0/255 PNG")
+    return ExportSummary(
+        sets=plan.sets,
+        linked=counts["linked"],
+        converted=counts["converted"],
+        lists=counts["lists"],
+        kept=len(existing),
+        notes=tuple(plan.notes),
+    )
+
+
+def _plan_export(names: Sequence[str], layout: str, root: Path, reporter: Reporter) -> ExportPlan:
+    """Return all files of an export, without writing any."""
+    plan = ExportPlan()
+    cards = catalogue.cards(root)
     for name in names:
-        manifest = open_manifest(name, reporter, data=root)
-        if "://" in manifest.root:
+        source = open_manifest(name, reporter, data=root)
+        if "://" in source.root:
             raise UsageError(
-                f"{name}: its files are at {manifest.root}; only local files can be linked"
+                f"{name}: its files are at {source.root}; only local files can be linked. "
+                "Download them first."
             )
-        for split in manifest.manifest.datasets:
+        for split in source.manifest.datasets:
             if split.dataset not in plan.sets:
-                place = _place(layout, split, cards)
-                folder = _folder(place, split.dataset, LAYOUTS[layout], cards)
-                reading, base = mask_reading.reading(split, manifest.root), Path(manifest.root)
-                _DatasetPlan(LAYOUTS[layout], place, folder, split, base, reading, plan).add_all()
+                place = _choose_place(layout, split, cards)
+                folder = _name_folder(place, split.dataset, LAYOUTS[layout], cards)
+                reading = mask_reading.reading(split, source.root)
+                base = Path(source.root)
+                _DatasetPlanner(
+                    LAYOUTS[layout], place, folder, split, base, reading, plan
+                ).add_all()
     for path, rows in plan.texts.items():
-        plan.files[path] = "".join(f"{row}\n" for row in rows), None
+        plan.files[path] = _PlannedFile("".join(f"{row}\n" for row in rows))
+    return plan
+
+
+def _check_existing(out: Path, plan: ExportPlan) -> set[str]:
+    """Return the files in `out`. Raises DataError for one that `plan` would not write."""
     if out.exists() and not out.is_dir():
         raise DataError(f"{out}: is a file. Choose another folder with --out.")
     tree = file_tree.of_folder(out) if out.exists() else {}
-    standing = {folder + file for folder, files in tree.items() for file in files}
-    for path in sorted(standing):
+    existing = {folder + file for folder, files in tree.items() for file in files}
+    for path in sorted(existing):
         if path not in plan.files or not _is_same(out / path, *plan.files[path]):
             raise DataError(
                 f"{out} has other files: {path}. Choose a new folder with --out, and export "
-                "all its data sets in one command."
+                "all its datasets in one command."
             )
-    todo = [path for path in plan.files if path not in standing]
+    return existing
+
+
+def _write_files(
+    out: Path, plan: ExportPlan, existing: set[str], reporter: Reporter
+) -> Counter[str]:
+    """Write the files that do not exist yet; return how many are `linked`, `converted`, `lists`."""
+    todo = [path for path in plan.files if path not in existing]
     counts = Counter[str]()
     with reporter.task(f"export to {out}", len(todo), "file") as counter:
         for path in todo:
-            source, encoding = plan.files[path]
+            source, reading = plan.files[path]
             if isinstance(source, Path) and not source.is_file():
                 raise DataError(f"{source}: no such file. Rewrite the manifest: vsodpipe manifest")
-            if (data := _content(source, encoding)) is not None:
+            data = _render_content(source, reading)
+            if data is not None:
                 write_bytes(out / path, data)
                 counts["lists" if isinstance(source, str) else "converted"] += 1
             else:
@@ -113,13 +159,10 @@ def run(names: Sequence[str], layout: str, out: Path, root: Path, reporter: Repo
                     link(Path(source), partial)
                 counts["linked"] += 1
             counter.advance()
-    if counts["converted"]:
-        plan.notes.append(f"{counts['converted']} masks are converted to 0/255 PNG")
-    linked, converted, lists = (counts[kind] for kind in ("linked", "converted", "lists"))
-    return Exported(plan.sets, linked, converted, lists, len(standing), tuple(plan.notes))
+    return counts
 
 
-def lines(done: Exported, out: Path) -> Iterator[str]:
+def lines(done: ExportSummary, out: Path) -> Iterator[str]:
     """Yield the result as lines of text."""
     for dataset, files in done.sets.items():
         yield f"{dataset}: {files.videos} videos, {files.frames} frames in {out / files.folder}"
@@ -136,13 +179,13 @@ def _is_same(target: Path, source: Path | str, reading: masks.Reading | None) ->
     """Return whether a file of an earlier export is what this one would write."""
     if isinstance(source, Path) and not (target.exists() and source.exists()):
         return False
-    data = None if target.is_symlink() else _content(source, reading)
+    data = None if target.is_symlink() else _render_content(source, reading)
     if data is not None:
         return read_bytes(target) == data
     return os.path.samefile(target, source) or filecmp.cmp(target, source, shallow=False)
 
 
-def _content(source: Path | str, reading: masks.Reading | None) -> bytes | None:
+def _render_content(source: Path | str, reading: masks.Reading | None) -> bytes | None:
     """Return the content of a list, or a mask as 0/255 PNG; None for files to link."""
     if isinstance(source, str):
         return source.encode()
@@ -151,39 +194,43 @@ def _content(source: Path | str, reading: masks.Reading | None) -> bytes | None:
     return images.encode_png(masks.read(source, reading).astype(np.uint8) * 255)
 
 
-def _place(layout: str, split: Split, cards: Mapping[str, Card]) -> FilePlaces:
-    """Return the first matching place for a data set. Raises UsageError if there is none."""
-    described, train = owner(split.dataset, cards), (split.split or "").startswith("train")
-    stills = all(len(v.frames) == 1 and v.frames[0].name == v.name for v in split.videos)
-    stills = described[0].kind == "image" if described else stills
+def _choose_place(layout: str, split: Split, cards: Mapping[str, Card]) -> FilePlaces:
+    """Return the first matching place for a dataset. Raises UsageError if there is none."""
+    card_and_split = owner(split.dataset, cards)
+    is_train = (split.split or "").startswith("train")
+    are_stills = all(len(v.frames) == 1 and v.frames[0].name == v.name for v in split.videos)
+    are_stills = card_and_split[0].kind == "image" if card_and_split else are_stills
     frames = [frame for video in split.videos for frame in video.frames]
     for place in LAYOUTS[layout].places:
-        fits = place.stills == stills and place.train in (None, train)
+        fits = place.stills == are_stills and place.train in (None, is_train)
         is_listed = not place.only or split.dataset in place.folders
         kinds = [kind for kind in ("depth", "thermal") if getattr(place, kind)]
         if fits and is_listed and all(getattr(f, kind) for kind in kinds for f in frames):
             return place
-    kind = f"{'training' if train else 'test'} set of {'still pictures' if stills else 'videos'}"
+    content = "still images" if are_stills else "videos"
+    kind = f"{'training' if is_train else 'test'} set of {content}"
     raise UsageError(
         f"{split.dataset}: {LAYOUTS[layout].title} does not support this {kind} "
         f"({LAYOUTS[layout].looks}). Choose another layout."
     )
 
 
-def _folder(place: FilePlaces, dataset: str, layout: Layout, cards: Mapping[str, Card]) -> str:
+def _name_folder(place: FilePlaces, dataset: str, layout: Layout, cards: Mapping[str, Card]) -> str:
+    """Return the name of the folder of `dataset` in `layout`."""
     card_and_split = owner(dataset, cards)
     name = dataset if card_and_split is None or place.own_names else card_and_split[0].name
     blanks = "".join(mark for mark in layout.video_marks if mark.isspace())
-    return _without(place.folders.get(dataset, name), blanks)
+    return _replace_characters(place.folders.get(dataset, name), blanks)
 
 
-def _without(name: str, marks: str) -> str:
+def _replace_characters(name: str, marks: str) -> str:
+    """Return `name` with a hyphen in place of each of the characters `marks`."""
     return "".join("-" if mark in marks else mark for mark in name)
 
 
 @dataclass
-class _DatasetPlan:
-    """Adds one data set to a plan."""
+class _DatasetPlanner:
+    """Adds one dataset to a plan."""
 
     layout: Layout
     place: FilePlaces
@@ -193,11 +240,12 @@ class _DatasetPlan:
     reading: masks.Reading
     plan: ExportPlan
     changes: dict[str, list[str]] = field(default_factory=dict)
-    """What is changed or left out, and why -> the names."""
+    """The names that are changed or left out, by reason."""
 
     def add_all(self) -> None:
         """Add every video, and notes about changes."""
-        place, split = self.place, self.split
+        place = self.place
+        split = self.split
         if place.flow is not None:
             require_flow(split, self.root)
         written = {}
@@ -205,12 +253,18 @@ class _DatasetPlan:
             frames = [frame for frame in video.frames if frame.gt or not place.every_mask]
             if len(frames) < len(video.frames):
                 names = [f"{video.name}/{frame.name}" for frame in video.frames if not frame.gt]
-                self._note("frames without a mask are skipped; the loader needs masks", *names)
+                self._note_change(
+                    "frames without a mask are skipped; the loader needs masks", *names
+                )
             if frames:
-                name = video.name if place.stills else _without(video.name, self.layout.video_marks)
+                name = (
+                    video.name
+                    if place.stills
+                    else _replace_characters(video.name, self.layout.video_marks)
+                )
                 if name != video.name:
                     reason = f"videos are renamed, because {self.layout.why}"
-                    self._note(reason, f"{video.name} is {name}")
+                    self._note_change(reason, f"{video.name} is {name}")
                 written[name] = frames
                 self._add_video(name, frames)
         if not written:
@@ -229,59 +283,63 @@ class _DatasetPlan:
         for reason, names in self.changes.items():
             self.plan.notes.append(f"{split.dataset}: {len(names)} {reason} (first: {names[0]})")
 
-    def _note(self, reason: str, *names: str) -> None:
+    def _note_change(self, reason: str, *names: str) -> None:
         self.changes.setdefault(reason, []).extend(names)
 
-    def _stems(self, name: str, frames: Sequence[Frame]) -> list[str]:
+    def _name_frames(self, name: str, frames: Sequence[Frame]) -> list[str]:
         """Return file names for the frames of a video that sort correctly as text."""
-        stems = [_without(frame.name, self.layout.frame_marks) for frame in frames]
+        stems = [_replace_characters(frame.name, self.layout.frame_marks) for frame in frames]
         if self.place.stills:
             return stems
         numbers = frame_names.numbers(stems)
         if len(numbers) < len(stems):
-            raise DataError(f"{self.split.dataset}/{name}: a frame name has no number.")
+            raise DataError(
+                f"{self.split.dataset}/{name}: a frame name has no number. Number the frames."
+            )
         width = max(5, *(len(str(number)) for number in numbers.values()))
-        plain = [f"{numbers[stem]:0{width}d}" for stem in stems]
-        if self.place.flat or self.place.numbered:
-            return [f"{name}_{number}" for number in plain]
-        return stems if sorted(stems) == stems else plain
+        padded_numbers = [f"{numbers[stem]:0{width}d}" for stem in stems]
+        if self.place.is_flat or self.place.numbered:
+            return [f"{name}_{number}" for number in padded_numbers]
+        return stems if sorted(stems) == stems else padded_numbers
 
     def _add_video(self, name: str, frames: Sequence[Frame]) -> None:
-        place, values = self.place, {"set": self.folder, "video": name}
+        place = self.place
+        values = {"set": self.folder, "video": name}
         if "{class}" in place.img:
             values["class"], _, values["video"] = name.partition("_")
-        for frame, stem in zip(frames, self._stems(name, frames), strict=True):
+        for frame, stem in zip(frames, self._name_frames(name, frames), strict=True):
             if stem != frame.name:
                 reason = "frames are renamed, because the loader sorts and pairs them by name"
-                self._note(reason, f"{frame.name} is {stem}")
+                self._note_change(reason, f"{frame.name} is {stem}")
             values["frame"] = stem
             row = []
             for kind, relative in frame.files().items():
                 if pattern := getattr(place, kind):
-                    row.append(self._add(kind, pattern, values, relative))
+                    row.append(self._add_file(kind, pattern, values, relative))
                 else:
-                    self._note(f"{kind} pictures are skipped: the layout has none", frame.name)
+                    self._note_change(f"{kind} images are skipped: the layout has none", frame.name)
                 if place.again is not None and kind in ("img", "gt"):
-                    self._add(kind, place.again[kind == "gt"], values, relative)
+                    self._add_file(kind, place.again[kind == "gt"], values, relative)
             if place.rows is not None:
                 rows = self.plan.texts.setdefault(place.rows.format(set=self.folder), [])
                 rows.append(" ".join(row))
 
-    def _add(self, kind: str, pattern: str, values: Mapping[str, str], relative: str) -> str:
+    def _add_file(self, kind: str, pattern: str, values: Mapping[str, str], relative: str) -> str:
         """Add a file, and return its new path."""
         source = self.root / relative
-        ending = source.suffix.lower()
-        ending = ".jpg" if ending in images.JPEG_SUFFIXES else ending
+        suffix = source.suffix.lower()
+        suffix = ".jpg" if suffix in images.JPEG_SUFFIXES else suffix
         path = pattern.format_map(values)
         if path.endswith(".*"):
-            path = path[:-2] + ending
-        elif kind != "gt" and not path.endswith(ending):
-            reason = "pictures have another extension; loaders detect the actual format"
-            self._note(reason, f"{source.name} is {path.rpartition('/')[2]}")
-        entry = source, self.reading if kind == "gt" else None
-        if (first := self.plan.files.setdefault(path, entry)[0]) != source:
+            path = path[:-2] + suffix
+        elif kind != "gt" and not path.endswith(suffix):
+            reason = "images have another extension; loaders detect the actual format"
+            self._note_change(reason, f"{source.name} is {path.rpartition('/')[2]}")
+        planned = _PlannedFile(source, self.reading if kind == "gt" else None)
+        first = self.plan.files.setdefault(path, planned).source
+        if first != source:
             raise DataError(
                 f"{source} and {first} would both become {path}. Rename one of the "
-                "videos, or export the data sets to separate folders."
+                "videos, or export the datasets to separate folders."
             )
         return path

@@ -15,15 +15,17 @@ from vsodpipe.datasets.file_tree import Tree
 from vsodpipe.errors import DataError
 from vsodpipe.manifest.build import DatasetFiles, Files
 from vsodpipe.manifest.layouts.table import ALIASES, LAYOUTS, FilePlaces
-from vsodpipe.manifest.txt import Row, files_of, read_rows
+from vsodpipe.manifest.txt import Row, index_files, read_rows
 
 Cards = Mapping[str, Card]
-"""Data set cards by key."""
+"""Dataset cards by key."""
+_Videos = dict[str, Files]
+"""The files of a dataset by video."""
 
 
 @dataclass
 class LayoutReader:
-    """Finds the data sets in a folder with a published layout."""
+    """Finds the datasets in a folder with a published layout."""
 
     layout: str
     folder: Path
@@ -33,116 +35,150 @@ class LayoutReader:
     notes: list[str] = field(default_factory=list)
     """What was skipped."""
     used: set[str] = field(default_factory=set)
-    """Paths without extensions; the first place of the layout that matches a file has it."""
+    """Files that an earlier place of the layout has matched, without their extensions."""
 
     def find(self) -> list[DatasetFiles]:
-        """Return the data sets. Raises DataError for duplicate frames and invalid rows."""
+        """Return the datasets. Raises DataError for duplicate frames and invalid rows."""
         places = LAYOUTS[self.layout].places
         lists = {place.rows: place.train for place in places if place.rows}
-        datasets = [dataset for lst in lists.items() for dataset in self._by_rows(*lst)]
+        datasets: list[DatasetFiles] = []
+        for pattern, is_train in lists.items():
+            datasets += self._read_lists(pattern, is_train)
         for place in places:
             if not place.rows:
-                for dataset in self._by_patterns(place):
-                    datasets += self._listed(dataset, place)
+                for dataset in self._find_in_place(place):
+                    datasets += self._split_by_lists(dataset, place)
         return datasets
 
-    def _by_rows(self, pattern: str, train: bool | None) -> Iterator[DatasetFiles]:
-        """Yield a data set for each list `pattern`, whose rows name its files."""
+    def _read_lists(self, pattern: str, train: bool | None) -> Iterator[DatasetFiles]:
+        """Yield a dataset for each list `pattern`, whose rows name its files."""
         for values, path in file_tree.match(self.tree, pattern, {}):
-            file, videos = self.folder / path, dict[str, list[Row]]()
+            file = self.folder / path
+            videos: dict[str, list[Row]] = {}
             rows = read_rows(file, [self.folder], self.notes.append)
             for row in rows:
                 img = PurePosixPath(row[0])
                 if self.folder not in img.parents[2:]:
-                    raise DataError(f"{file}: expected `{self.folder}/.../VIDEO/FOLDER/FRAME`.")
+                    raise DataError(
+                        f"{file}: expected paths `{self.folder}/.../VIDEO/FOLDER/FRAME`, "
+                        f"got {img}. Correct its rows."
+                    )
                 videos.setdefault(img.parts[-3] if row[2] else img.stem, []).append(row)
             with_flow = sum(bool(row[2]) for row in rows)
             if with_flow not in (0, len(rows)):
                 raise DataError(f"{file}: some rows have no flow. Split it into two lists.")
             yield DatasetFiles(
                 values["set"],
-                {video: files_of(file, part, str(self.folder)) for video, part in videos.items()},
+                {
+                    video: index_files(file, part, str(self.folder))
+                    for video, part in videos.items()
+                },
                 stills=not with_flow,
                 split="train" if train else "test",
             )
 
-    def _by_patterns(self, place: FilePlaces) -> Iterator[DatasetFiles]:
-        """Yield the data sets in one place of the layout."""
-        first = place.img.split("/")[0]
-        alone = self.folder.resolve().name if "{" in first else first
-        sets: dict[str, dict[str, Files]] = {}
-        unread: dict[str, list[str]] = {}
+    def _match_files(self, place: FilePlaces) -> tuple[dict[str, _Videos], dict[str, list[str]]]:
+        """Return the files in one place of the layout by dataset, and frames that name no video."""
+        first_part = place.img.split("/")[0]
+        default_name = self.folder.resolve().name if "{" in first_part else first_part
+        sets: dict[str, _Videos] = {}
+        unnumbered: dict[str, list[str]] = {}
         for kind, pattern in place.patterns().items():
-            any_image = f"{_stem(pattern)}.*"
+            any_image = f"{_strip_suffix(pattern)}.*"
             for values, path in file_tree.match(self.tree, any_image, {}):
-                stem, name = values.pop("frame"), values.pop("set", alone)
-                video = stem if place.stills else "_".join(values.values())
-                if place.flat and not (video := _video_of(stem)):
-                    unread.setdefault(name, []).extend([path] if kind == "img" else [])
-                elif _stem(path) not in self.used and (kind == "img" or name in sets):
+                stem = values.pop("frame")
+                name = values.pop("set", default_name)
+                if place.is_flat:
+                    video = _parse_video_name(stem)
+                else:
+                    video = stem if place.stills else "_".join(values.values())
+                if place.is_flat and not video:
+                    unnumbered.setdefault(name, []).extend([path] if kind == "img" else [])
+                elif _strip_suffix(path) not in self.used and (kind == "img" or name in sets):
                     files = sets.setdefault(name, {}).setdefault(video, {}).setdefault(kind, {})
-                    if (earlier := files.setdefault(stem, path)) != path:
+                    earlier = files.setdefault(stem, path)
+                    if earlier != path:
                         raise DataError(
                             f"{self.folder / path}: {stem} appears twice (also "
                             f"{posixpath.basename(earlier)}). Remove one."
                         )
+        return sets, unnumbered
+
+    def _find_in_place(self, place: FilePlaces) -> Iterator[DatasetFiles]:
+        """Yield the datasets in one place of the layout."""
+        sets, unnumbered = self._match_files(place)
         places = LAYOUTS[self.layout].places
-        if place.flat and any(p.stills and p.img == place.img for p in places):
-            sets = {n: v for n, v in sets.items() if self._are_frames(n, v, unread.get(n))}
-            unread = {name: paths for name, paths in unread.items() if name in sets}
-        if skipped := [path for paths in unread.values() for path in paths]:
+        if place.is_flat and any(p.stills and p.img == place.img for p in places):
+            sets = {
+                n: v for n, v in sets.items() if self._has_video_frames(n, v, unnumbered.get(n))
+            }
+            unnumbered = {name: paths for name, paths in unnumbered.items() if name in sets}
+        if skipped := [path for paths in unnumbered.values() for path in paths]:
             self.notes.append(
-                f"{len(skipped)} pictures are skipped: their names do not end in _NUMBER "
+                f"{len(skipped)} images are skipped: their names do not end in _NUMBER "
                 f"(first: {skipped[0]})"
             )
         for name, videos in sets.items():
             for by_kind in videos.values():
-                self.used |= {_stem(path) for of in by_kind.values() for path in of.values()}
+                self.used |= {
+                    _strip_suffix(path) for paths in by_kind.values() for path in paths.values()
+                }
                 for copy in place.again or ():
-                    self.used |= {_stem(copy.format(frame=n)) for n in by_kind.get("img", ())}
+                    self.used |= {
+                        _strip_suffix(copy.format(frame=n)) for n in by_kind.get("img", ())
+                    }
             if place.frames_too:
-                videos = self._without_frames(name, videos)
+                videos = self._drop_video_frames(name, videos)
             if not place.stills:
-                videos = {video: _by_frame(files, self.folder) for video, files in videos.items()}
+                videos = {
+                    video: _index_by_frame(files, self.folder) for video, files in videos.items()
+                }
             split = {True: "train", False: "test", None: None}[place.train]
             yield DatasetFiles(name, videos, place.stills, split)
 
-    def _are_frames(self, name: str, videos: Mapping[str, Files], others: list[str] | None) -> bool:
+    def _has_video_frames(
+        self, name: str, videos: Mapping[str, Files], others: list[str] | None
+    ) -> bool:
         """Return whether a flat folder has video frames, by its card or its file names."""
-        if owners := _owners(name, self.cards):
-            return owners[0][0].kind == "video"
+        if owners := _find_cards(name, self.cards):
+            card, _ = owners[0]
+            return card.kind == "video"
         several = all(len(files["img"]) > 1 for files in videos.values())
         return not others and (several or any("flow" in files for files in videos.values()))
 
-    def _without_frames(self, name: str, pictures: dict[str, Files]) -> dict[str, Files]:
-        """Remove video frames from a folder of still pictures, and add a note.
+    def _drop_video_frames(self, name: str, stills: dict[str, Files]) -> dict[str, Files]:
+        """Remove video frames from a folder of still images, and add a note.
 
-        Raises DataError if no still pictures are left.
+        Raises DataError if no still images are left.
         """
         videos = {
-            plain(video): card.dataset(key)
+            sanitise_name(video): card.dataset(key)
             for card in self.cards.values()
             if card.kind == "video"
             for key, split in card.splits.items()
             for video in split.videos
         }
-        frames = {n: videos[video] for n in pictures if (video := plain(_video_of(n))) in videos}
+        frames = {
+            n: videos[video]
+            for n in stills
+            if (video := sanitise_name(_parse_video_name(n))) in videos
+        }
         if not frames:
-            return pictures
+            return stills
         first = " of ".join(next(iter(frames.items())))
-        if len(frames) == len(pictures):
+        if len(frames) == len(stills):
             raise DataError(
                 f"{self.folder}: {name} only has video frames (first: {first}). Choose a folder "
                 "that also has their flow."
             )
         self.notes.append(
-            f"{name}: {len(frames)} pictures are skipped: by their names they are video frames "
+            f"{name}: {len(frames)} images are skipped: by their names they are video frames "
             f"(first: {first})"
         )
-        return {stem: files for stem, files in pictures.items() if stem not in frames}
+        return {stem: files for stem, files in stills.items() if stem not in frames}
 
-    def _listed(self, dataset: DatasetFiles, place: FilePlaces) -> Iterator[DatasetFiles]:
-        """Yield a data set, or its splits if the layout has lists of videos."""
+    def _split_by_lists(self, dataset: DatasetFiles, place: FilePlaces) -> Iterator[DatasetFiles]:
+        """Yield a dataset, or its splits if the layout has lists of videos."""
         lists = {split: file.format(set=dataset.name) for split, file in place.lists.items()}
         lists = {split: file for split, file in lists.items() if (self.folder / file).is_file()}
         if not lists:
@@ -152,8 +188,10 @@ class LayoutReader:
         for split, file in lists.items():
             names = listed_videos(self.folder / file, dataset.videos)
             videos = {video: unlisted.pop(video) for video in list(unlisted) if video in names}
-            if lost := [name for name in names if name not in videos]:
-                self.notes.append(f"{file}: {len(lost)} videos are missing (first: {lost[0]})")
+            if missing := [name for name in names if name not in videos]:
+                self.notes.append(
+                    f"{file}: {len(missing)} videos are missing (first: {missing[0]})"
+                )
             if videos:
                 yield replace(dataset, split=split, videos=videos)
         if unlisted:
@@ -163,17 +201,17 @@ class LayoutReader:
             )
 
 
-def _stem(path: str) -> str:
+def _strip_suffix(path: str) -> str:
     return posixpath.splitext(path)[0]
 
 
-def _video_of(stem: str) -> str:
+def _parse_video_name(stem: str) -> str:
     """Return the video of a file in a flat folder; empty if none."""
     video, _, number = stem.rpartition("_")
     return video if number.isdecimal() else ""
 
 
-def _by_frame(files: Files, folder: Path) -> Files:
+def _index_by_frame(files: Files, folder: Path) -> Files:
     """Return the files of a video by frame instead of by file name.
 
     Raises DataError for two files of one frame, and for masks or flow with other numbers.
@@ -189,32 +227,30 @@ def _by_frame(files: Files, folder: Path) -> Files:
     return by_frame
 
 
-def data_sets(one: DatasetFiles, cards: Cards) -> list[DatasetFiles]:
-    """Split `one` into official data sets, with the official names of their videos.
+def split_into_official(found: DatasetFiles, cards: Cards) -> list[DatasetFiles]:
+    """Split `found` into official datasets, with the official names of their videos.
 
     They are recognised by the folder name and the videos on the cards; unknown data keeps its name.
     """
-    owners = _owners(one.name, cards)
-    if one.split is not None and (sure := [o for o in owners if o[1] == one.split]):
-        owners = sure
-    shared: dict[str, DatasetFiles] = {}
-    for video, files in one.videos.items():
-        named = [(o, name) for o in owners if (name := _official(*o, video)) is not None]
-        if len(owners) == 1 and not named:
-            named = [(owners[0], video)]
-        dataset, name = one.name, video
-        if len(named) == 1:
-            ((card, split), name) = named[0]
-            dataset = card.dataset(split)
-        shared_set = shared.setdefault(dataset, replace(one, name=dataset, videos={}))
-        if name in shared_set.videos:
-            raise DataError(f"{one.name}: two videos are named {name}. Rename one of them.")
-        shared_set.videos[name] = files
-    return list(shared.values())
+    owners = _find_cards(found.name, cards)
+    owners = [(card, split) for card, split in owners if split == found.split] or owners
+    by_name: dict[str, DatasetFiles] = {}
+    for video, files in found.videos.items():
+        named = []
+        for card, split in owners:
+            official_name = _find_official_name(card, split, video)
+            if official_name is not None or len(owners) == 1:
+                named.append((card.dataset(split), official_name or video))
+        dataset, name = named[0] if len(named) == 1 else (found.name, video)
+        target = by_name.setdefault(dataset, replace(found, name=dataset, videos={}))
+        if name in target.videos:
+            raise DataError(f"{found.name}: two videos are named {name}. Rename one of them.")
+        target.videos[name] = files
+    return list(by_name.values())
 
 
-def _owners(name: str, cards: Cards) -> list[tuple[Card, str]]:
-    """Return card and split of the data sets that a folder called `name` can contain."""
+def _find_cards(name: str, cards: Cards) -> list[tuple[Card, str]]:
+    """Return card and split of the datasets that a folder called `name` can contain."""
     named = [owner(dataset, cards) for dataset in ALIASES.get(name, [name])]
     return [pair for pair in named if pair is not None] or [
         (card, split)
@@ -224,16 +260,17 @@ def _owners(name: str, cards: Cards) -> list[tuple[Card, str]]:
     ]
 
 
-def _official(card: Card, split: str, video: str) -> str | None:
+def _find_official_name(card: Card, split: str, video: str) -> str | None:
     """Return the name of `video` on the card; None if it is not listed."""
     listed = card.splits[split].videos
-    if (name := card.official(video)) in listed:
+    name = card.official(video)
+    if name in listed:
         return name
-    # a writer of DPA's layout replaces underscores
-    like = [name for name in listed if plain(name) == plain(video)]
-    return like[0] if len(like) == 1 else None
+    # DPA's layout has no underscores in video names
+    similar = [name for name in listed if sanitise_name(name) == sanitise_name(video)]
+    return similar[0] if len(similar) == 1 else None
 
 
-def plain(name: str) -> str:
+def sanitise_name(name: str) -> str:
     """Return the name of a video without characters that some loaders cannot handle."""
     return "".join("-" if mark in "_. \t" else mark for mark in name)

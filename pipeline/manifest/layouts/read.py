@@ -1,6 +1,6 @@
 """Build a manifest for a folder in a published layout, without importing it.
 
-Published flow pictures come without settings, so their record says that they are unknown. A
+Published flow images come without settings, so their metadata says that they are unknown. A
 `flow.json` next to them is used if present, also through links.
 """
 
@@ -19,13 +19,13 @@ from vsodpipe.datasets.importing import locate
 from vsodpipe.errors import DataError, UsageError, shell
 from vsodpipe.io import images
 from vsodpipe.manifest.build import DatasetFiles, entry, group_in, split_of, with_published_flow
-from vsodpipe.manifest.layouts.match import Cards, LayoutReader, data_sets
+from vsodpipe.manifest.layouts.match import Cards, LayoutReader, split_into_official
 from vsodpipe.manifest.layouts.table import ALIASES, LAYOUTS
 from vsodpipe.manifest.schema import KINDS, Manifest, valid
 from vsodpipe.runtime.progress import Reporter
 
 
-def named(names: Sequence[str], root: Path, layout: str | None) -> Path | None:
+def find_layout_folder(names: Sequence[str], root: Path, layout: str | None) -> Path | None:
     """Return the folder to read in a published layout; None if `names` are in the data root.
 
     Raises UsageError if `layout` is given without exactly one folder.
@@ -34,15 +34,17 @@ def named(names: Sequence[str], root: Path, layout: str | None) -> Path | None:
         if len(names) != 1:
             raise UsageError(f"--layout {layout}: expected one folder, got {len(names)} names.")
         return Path(names[0])
-    if len(names) != 1 or not names[0] or not (folder := Path(names[0])).is_dir():
+    if len(names) != 1 or not names[0] or not Path(names[0]).is_dir():
         return None
-    present, cards = catalogue.present(root), catalogue.cards(root)
+    folder = Path(names[0])
+    present = catalogue.present(root)
+    cards = catalogue.cards(root)
     names_in_root = {*present, *(group_in(cards, name)[0] for name in present)}
     inside = root.resolve() in folder.resolve().parents
     return None if inside or names[0].rstrip("/") in names_in_root else folder
 
 
-def manifest_of(
+def read_layout(
     folder: Path,
     layout: str | None,
     reporter: Reporter,
@@ -51,22 +53,22 @@ def manifest_of(
 ) -> Manifest:
     """Return the manifest of a folder in a published layout; its root is absolute.
 
-    A folder that looks like a data set of the data root is read as such. Data sets are named by
+    A folder that looks like a dataset of the data root is read as such. Datasets are named by
     their cards, including those of the data root `data`. Without `layout`, the one that matches
-    most pictures is used. Every image header is read: frame, mask and flow must have the same size;
-    still pictures with a mismatch are skipped with a note. Raises DataError if no layout matches,
+    most images is used. Every image header is read: frame, mask and flow must have the same size;
+    still images with a mismatch are skipped with a note. Raises DataError if no layout matches,
     or several match equally well.
     """
     if not folder.is_dir():
         raise DataError(f"{folder}: no such folder.")
     root = Path(os.path.abspath(folder))
-    if layout is None and _is_data_set(root, data):
+    if layout is None and _is_single_dataset(root, data):
         split = split_of(catalogue.find(str(root), root.parent), root.parent, reporter)
         with valid(f"{folder}", "Rename the folder."):
             return Manifest(name=root.name, root=str(root.parent), datasets=(split,))
     cards = card.cards(data)
     if layout is None:
-        reader, datasets = _recognised(root, cards)
+        reader, datasets = _detect_layout(root, cards)
         layout = reader.layout
         reporter.say(f"{folder}: read in the layout of {LAYOUTS[layout].title} (--layout {layout})")
     else:
@@ -80,11 +82,11 @@ def manifest_of(
     published = {
         "engine": {"engine": "unknown"},
         "layout": layout,
-        "fingerprint": f"published-{layout}-{_digest(datasets, root)}",
+        "fingerprint": f"published-{layout}-{_hash_flow_files(datasets, root)}",
     }
     splits = []
-    official = [split for dataset in datasets for split in data_sets(dataset, cards)]
-    for dataset in _distinct(official, cards):
+    official = [split for dataset in datasets for split in split_into_official(dataset, cards)]
+    for dataset in _make_names_unique(official, cards):
         with valid(f"{root}: {dataset.name}", "Rename the files."):
             dataset = with_published_flow(dataset, root, published, reporter)
             splits.append(entry(dataset, root, cards, reporter, masks_as))
@@ -93,22 +95,22 @@ def manifest_of(
         return Manifest(name=name, root=root.as_posix(), datasets=tuple(splits))
 
 
-def _check_pairs(found: Sequence[DatasetFiles], folder: Path) -> None:
-    """Raise DataError for a mask, flow or other picture without a frame."""
-    for video, files in (pair for dataset in found for pair in dataset.videos.items()):
+def _check_pairs(datasets: Sequence[DatasetFiles], folder: Path) -> None:
+    """Raise DataError for a mask, flow or other image without a frame."""
+    for video, files in (pair for dataset in datasets for pair in dataset.videos.items()):
         for kind, paths in files.items():
             if extra := [key for key in paths if key not in files.get("img", {})]:
                 raise DataError(
-                    f"{folder / paths[extra[0]]}: {len(extra)} {kind} pictures of {video} match no "
+                    f"{folder / paths[extra[0]]}: {len(extra)} {kind} images of {video} match no "
                     "frame by number. Remove them, or add their frames."
                 )
 
 
-def _is_data_set(folder: Path, data: Path | None) -> bool:
-    """Return whether `folder` is a single data set of our layout, `VIDEO/RGB/*`.
+def _is_single_dataset(folder: Path, data: Path | None) -> bool:
+    """Return whether `folder` is a single dataset of our layout, `VIDEO/RGB/*`.
 
     DPA's layout looks similar: `DAVIS_train/RGB/VIDEO_00000.jpg`. There, folders are named like
-    data sets, have frames of several videos, or have pictures without numbers.
+    datasets, have frames of several videos, or have images without numbers.
     """
     if catalogue.is_of_pictures(folder, folder.name):
         return True
@@ -127,17 +129,17 @@ def _is_data_set(folder: Path, data: Path | None) -> bool:
     return len({re.sub(r"\d+$", "", stem) for stem in stems}) == 1
 
 
-def _digest(found: Sequence[DatasetFiles], root: Path) -> str:
-    """Return a hash of the names and sizes of all flow pictures, to tell published flow apart."""
+def _hash_flow_files(datasets: Sequence[DatasetFiles], root: Path) -> str:
+    """Return a hash of the names and sizes of all flow images, to tell published flow apart."""
     hashed = hashlib.sha256()
-    for path in sorted(path for dataset in found for path in dataset.paths("flow")):
+    for path in sorted(path for dataset in datasets for path in dataset.paths("flow")):
         with suppress(OSError):  # missing files are reported later
             hashed.update(f"{path} {os.stat(root / path).st_size}\n".encode(errors="replace"))
     return hashed.hexdigest()[:8]
 
 
-def _recognised(root: Path, cards: Cards) -> tuple[LayoutReader, list[DatasetFiles]]:
-    """Return the reader whose layout matches most files, and its data sets.
+def _detect_layout(root: Path, cards: Cards) -> tuple[LayoutReader, list[DatasetFiles]]:
+    """Return the reader whose layout matches most files, and its datasets.
 
     Raises DataError if no layout matches, or several match equally well.
     """
@@ -150,20 +152,20 @@ def _recognised(root: Path, cards: Cards) -> tuple[LayoutReader, list[DatasetFil
             readings[layout] = reader, reader.find()
         except DataError as error:  # another layout may match
             faults.append(error)
-    explained = {
+    matched_files = {
         layout: sum(len(dataset.paths(kind)) for dataset in datasets for kind in KINDS)
         for layout, (_, datasets) in readings.items()
     }
-    most = max(explained.values(), default=0)
-    best = [layout for layout, count in explained.items() if count == most]
+    most = max(matched_files.values(), default=0)
+    best = [layout for layout, count in matched_files.items() if count == most]
     if not most and faults:
         raise faults[0]
     if not most:
         fits = locate.fitting(tree, root.name, cards.values())
-        how = shell("vsodpipe", "import", *([fits[0]] if fits else ["--own", "NAME"]), root)
+        command = shell("vsodpipe", "import", *([fits[0]] if fits else ["--own", "NAME"]), root)
         raise DataError(
             f"{root}: matches none of the layouts {', '.join(LAYOUTS)} (docs/layouts.md). Name "
-            f"the parent folder of the data sets, or import it: {how}"
+            f"the parent folder of the datasets, or import it: {command}"
         )
     if len(best) > 1:
         raise DataError(
@@ -172,16 +174,17 @@ def _recognised(root: Path, cards: Cards) -> tuple[LayoutReader, list[DatasetFil
     return readings[best[0]]
 
 
-def _distinct(found: Sequence[DatasetFiles], cards: Cards) -> list[DatasetFiles]:
-    """Return data sets with unique names, and their videos in order.
+def _make_names_unique(datasets: Sequence[DatasetFiles], cards: Cards) -> list[DatasetFiles]:
+    """Return datasets with unique names, and their videos in order.
 
     TOY in train and test become TOY_train and TOY_test.
     """
-    often = Counter(dataset.name for dataset in found)
+    name_counts = Counter(dataset.name for dataset in datasets)
     by_name: dict[str, DatasetFiles] = {}
-    for dataset in found:
-        name, videos = dataset.name, dataset.videos
-        if often[name] > 1 and dataset.split and not card.owner(name, cards):
+    for dataset in datasets:
+        name = dataset.name
+        videos = dataset.videos
+        if name_counts[name] > 1 and dataset.split and not card.owner(name, cards):
             name = f"{name}_{dataset.split}"
         if name in by_name:
             raise DataError(

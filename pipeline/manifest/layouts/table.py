@@ -1,6 +1,6 @@
 """The folder layouts of published code in `layouts.toml`, used for reading and writing.
 
-Patterns are those of `file_tree.match`: `{set}` is the folder of a data set (the read folder itself
+Patterns are those of `file_tree.match`: `{set}` is the folder of a dataset (the read folder itself
 where a pattern has none), `{video}` and `{class}` are the video's name, `{frame}` is a file's stem.
 """
 
@@ -17,7 +17,7 @@ from vsodpipe.manifest.schema import KINDS
 @with_config(ConfigDict(extra="forbid"))
 @dataclass(frozen=True, slots=True)
 class FilePlaces:
-    """File locations and requirements for one kind of data set in a layout."""
+    """File locations and requirements for one kind of dataset in a layout."""
 
     img: str
     gt: str
@@ -25,32 +25,32 @@ class FilePlaces:
     depth: str | None = None
     thermal: str | None = None
     stills: bool = False
-    """Still pictures. Without `{video}` in `img`, videos share one folder, as VIDEO_NUMBER."""
+    """Still images. Without `{video}` in `img`, videos share one folder, as VIDEO_NUMBER."""
     train: bool | None = None
     """True: only training sets; False: only others; None: all."""
     folders: Mapping[str, str] = field(default_factory=dict)
-    """Data set -> `{set}`, if not its own name or that of its card."""
+    """Dataset -> `{set}`, if not its own name or that of its card."""
     own_names: bool = False
     """`{set}` is the full name (DAVIS_train), not that of the card (DAVIS)."""
     only: bool = False
-    """Only for data sets in `folders`."""
+    """Only for datasets in `folders`."""
     numbered: bool = False
     """Files are named VIDEO_NUMBER even in a folder per video."""
     every_mask: bool = True
     """The loader needs a mask for every frame."""
     rows: str | None = None
-    """A file with rows `img gt flow` that defines the data set."""
+    """A file with rows `img gt flow` that defines the dataset."""
     lists: Mapping[str, str] = field(default_factory=dict)
     """Split -> file with its list of videos."""
     again: tuple[str, str] | None = None
-    """Second copy of img and gt, among the still pictures."""
+    """Second copy of img and gt, among the still images."""
     frames_too: bool = False
-    """The folder mixes still pictures and video frames."""
+    """The folder mixes still images and video frames."""
     note: str | None = None
     """Note shown after an export."""
 
     @property
-    def flat(self) -> bool:
+    def is_flat(self) -> bool:
         """Whether all videos share one folder."""
         return not self.stills and "{video}" not in self.img
 
@@ -62,7 +62,7 @@ class FilePlaces:
 @with_config(ConfigDict(extra="forbid"))
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """The layout of one code base; data sets are written to the first matching place."""
+    """The layout of one code base; datasets are written to the first matching place."""
 
     title: str
     looks: str
@@ -79,4 +79,4 @@ class Layout:
 _TABLE = read_toml(Path(__file__).with_name("layouts.toml"))
 LAYOUTS = TypeAdapter(dict[str, Layout]).validate_python(_TABLE["layouts"])
 ALIASES: dict[str, list[str]] = _TABLE["aliases"]
-"""Published folder -> its data sets; their videos are told apart by the cards."""
+"""Published folder -> its datasets; their videos are told apart by the cards."""

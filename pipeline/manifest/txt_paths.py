@@ -1,0 +1,111 @@
+"""Find the files of a txt list on this disk, even if it was written on another computer."""
+
+import os
+import re
+from collections import Counter
+from collections.abc import Callable, Sequence
+from functools import cache, lru_cache
+from pathlib import Path
+
+from vsodpipe.errors import DataError, shell
+from vsodpipe.io import text
+from vsodpipe.manifest.schema import shown
+
+_NON_UTF8 = re.compile("[\ud800-\udfff]")
+"""Bytes of a name that is not UTF-8."""
+_MIN_MATCHING_PARTS = 3
+"""Parts of a path from another computer that must exist here: VIDEO/FOLDER/FRAME."""
+
+
+class PathResolver:
+    """Maps the paths of a list to files on this disk.
+
+    The frame of the first row decides which prefix is removed from all paths, and which root they
+    start from.
+    """
+
+    def __init__(
+        self, file: Path, first: str, roots: Sequence[Path], say: Callable[[str], None]
+    ) -> None:
+        self.file = file
+        self.say: Callable[[str], None] | None = say
+        self.list_names = lru_cache(maxsize=64)(_list_names)
+        self.resolve_folder = cache(self._resolve_folder)
+        for spelling in dict.fromkeys((first, _localise_path(first))):
+            # try the whole path first, then ever shorter endings of it
+            parts = spelling.lstrip("/").split("/")
+            tails = [
+                "/".join(parts[i:]) for i in range(max(1, len(parts) - _MIN_MATCHING_PARTS + 1))
+            ]
+            for tail in dict.fromkeys((spelling, *tails)):
+                for root in map(os.path.abspath, roots):
+                    if os.path.isfile(self.find_spelling(os.path.join(root, tail)) or ""):
+                        self.root = root
+                        self.is_local = spelling == first
+                        self.foreign_prefix = spelling.removesuffix(tail)
+                        return
+        raise _first_frame_error(file, first, roots)
+
+    def find(self, path: str, number: int) -> str:
+        """Return the absolute path of a file as this disk spells it; empty for no file."""
+        if not path:
+            return ""
+        local = path if self.is_local else _localise_path(path)
+        expected = os.path.normpath(
+            os.path.join(self.root, local.removeprefix(self.foreign_prefix))
+        )
+        spelling = self.find_spelling(expected)
+        if spelling is None:
+            if _NON_UTF8.search(path):
+                raise text.unreadable(self.file, number)
+            raise DataError(f"{self.file}: row {number}: {shown(path)} not found. Restore it.")
+        if self.say and (self.foreign_prefix or local != path or spelling != expected):
+            self.say(f"{self.file}: {shown(path)} is read as {spelling}, and others likewise")
+            self.say = None
+        return spelling
+
+    def find_spelling(self, path: str) -> str | None:
+        """Return the spelling of an absolute path on this disk, whatever its accents and case."""
+        parent, name = os.path.split(os.path.normpath(path))
+        folder = self.resolve_folder(parent)
+        names = self.list_names(folder) if folder else {}
+        entry = names.get(name) or names.get(text.name_key(name).casefold())
+        return os.path.join(folder or "", entry) if entry else None
+
+    def _resolve_folder(self, path: str) -> str | None:
+        return path if os.path.isdir(path) or path == "/" else self.find_spelling(path)
+
+
+def _list_names(folder: str) -> dict[str, str]:
+    """Return the entries of a folder by name, and by case-folded name where that is unique."""
+    try:
+        entries = os.listdir(folder)
+    except OSError:
+        return {}
+    keys = [text.name_key(name).casefold() for name in entries]
+    key_counts = Counter(keys)
+    by_key = {key: name for key, name in zip(keys, entries, strict=True) if key_counts[key] == 1}
+    return by_key | {name: name for name in entries}
+
+
+def _localise_path(path: str) -> str:
+    """Return a path with `~`, `$VAR`, backslashes or a drive letter as this computer writes it."""
+    path = os.path.expanduser(os.path.expandvars(path)).replace("\\", "/")
+    return re.sub(r"^[A-Za-z]:/*", "/", path)
+
+
+def _first_frame_error(file: Path, first: str, roots: Sequence[Path]) -> DataError:
+    if _NON_UTF8.search(first):
+        return text.unreadable(file, 1)
+    cause = ""
+    if variable := re.search(r"\$\w+|\$\{\w+\}|%\w+%", _localise_path(first)):
+        cause = f" {variable[0]} is not set here."
+    elif first.startswith("~"):
+        cause = f" ~ is the home folder {os.path.expanduser('~')}."
+    elif "\\" in first:
+        cause = " It is a path of Windows."
+    where = f"{roots[0]}, every folder above it and {roots[-1]}" if roots[1:] else roots[0]
+    return DataError(
+        f"{file}: first frame {shown(first)} not found (looked in {where}).{cause} Name the folder "
+        f"that the paths are relative to: {shell('vsodpipe', 'manifest', file, '--root', 'FOLDER')}"
+    )
