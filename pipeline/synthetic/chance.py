@@ -1,4 +1,4 @@
-"""Random sizes and speeds."""
+"""Distributions for sampling sizes and speeds."""
 
 import math
 
@@ -6,5 +6,5 @@ from numpy.random import Generator
 
 
 def log_uniform(rng: Generator, low: float, high: float) -> float:
-    """Return a number between `low` and `high` whose logarithm is uniform."""
+    """Sample a number between `low` and `high` whose logarithm is uniform."""
     return math.exp(rng.uniform(math.log(low), math.log(high)))

@@ -1,7 +1,7 @@
-"""Flat layers: a texture with an outline, and where it lies in each frame.
+"""Flat layers: a texture with an alpha mask, and its pose in each frame.
 
-`draw` brings them into the frames by their poses. The layers of training clips are drawn on a
-canvas, the frame with a margin around it. Points are (x, y) in pixels, x right, y down.
+`render_layer` warps a layer into the frames. The layers of training clips are defined on a canvas:
+the frame with a margin around it. Points are (x, y) in pixels, x to the right, y down.
 """
 
 import math
@@ -17,17 +17,26 @@ from numpy.typing import ArrayLike, NDArray
 from vsodpipe.synthetic import textures
 from vsodpipe.synthetic.chance import log_uniform
 
-HEIGHT, WIDTH = 256, 448
-"""Size of the frames of training clips."""
+HEIGHT = 256
+"""Height of the frames of training clips, in pixels."""
+WIDTH = 448
+"""Their width."""
 MARGIN = 96
-ROWS, COLUMNS = HEIGHT + 2 * MARGIN, WIDTH + 2 * MARGIN
-"""Size of the canvas."""
+"""Pixels of the canvas on each side of the frame."""
+ROWS = HEIGHT + 2 * MARGIN
+"""Height of the canvas."""
+COLUMNS = WIDTH + 2 * MARGIN
+"""Width of the canvas."""
 CENTRE = np.array([COLUMNS / 2, ROWS / 2])
 """The middle of the canvas."""
 TIMES = (-1, 0, 1)
-"""Their frames; the middle one has the mask."""
+"""Times of the frames of a training clip; the middle one has the mask."""
+_MIN_BLUR_LENGTH = 1.5
+"""Motion blur that is shorter than this (px) is skipped."""
+_MAX_BLUR_LENGTH = 25
+"""Longer motion blur (px) is cut to this length."""
 
-Picture = NDArray[np.uint8]
+Image = NDArray[np.uint8]
 """(H, W, 3) RGB."""
 Mask = NDArray[np.uint8]
 """(H, W) 0 to 255."""
@@ -37,150 +46,164 @@ Pose = NDArray[np.float64]
 
 @dataclass(eq=False)
 class Layer:
-    """A texture, and how much of it is seen where."""
+    """A texture with its opacity and its pose in each frame."""
 
-    texture: Picture
+    texture: Image
     alpha: Mask | None
-    """None: it covers everything."""
+    """Opacity; None if the layer fills the frame."""
     poses: Sequence[Pose]
     """One per frame."""
     mask: Mask | None = None
-    """What the layer hides of the layers behind it, in the mask of the object; None: nothing."""
+    """Where the layer occludes those behind it in the ground truth; None for nowhere."""
     is_object: bool = False
     """Whether `mask` belongs to the object."""
     alphas: Sequence[Mask] | None = None
-    """One `alpha` per frame, for what changes its shape."""
-    after: Callable[[list[Picture]], None] | None = None
-    """Changes the frames after this layer was drawn."""
-    is_endless: bool = False
+    """One `alpha` per frame, for layers that change their shape."""
+    postprocess: Callable[[list[Image]], None] | None = None
+    """Modifies the frames after this layer has been rendered."""
+    is_tiled: bool = False
     """Whether the texture repeats."""
 
 
-def translation(x: float, y: float) -> Pose:
-    """Return the transform that moves by (x, y)."""
+def make_translation(x: float, y: float) -> Pose:
+    """Return the transform that translates by (x, y)."""
     return np.array([[1, 0, x], [0, 1, y], [0, 0, 1.0]])
 
 
-def similarity(centre: ArrayLike, angle: float, scale: float, scale_y: float | None = None) -> Pose:
-    """Return the transform that scales, then turns by `angle` radians around `centre`."""
+def make_similarity(
+    centre: ArrayLike, angle: float, scale: float, scale_y: float | None = None
+) -> Pose:
+    """Return the transform that scales, then rotates by `angle` radians around `centre`."""
     x, y = np.asarray(centre, float)
-    cos, sin = math.cos(angle), math.sin(angle)
-    turn = np.array([[cos, -sin, 0], [sin, cos, 0], [0, 0, 1.0]])
+    cos = math.cos(angle)
+    sin = math.sin(angle)
+    rotation = np.array([[cos, -sin, 0], [sin, cos, 0], [0, 0, 1.0]])
     size = np.diag([scale, scale if scale_y is None else scale_y, 1.0])
-    return translation(x, y) @ turn @ size @ translation(-x, -y)
+    return make_translation(x, y) @ rotation @ size @ make_translation(-x, -y)
 
 
-def velocity(poses: Sequence[Pose], x: float, y: float) -> NDArray[np.float64]:
+def measure_velocity(poses: Sequence[Pose], x: float, y: float) -> NDArray[np.float64]:
     """Return how far a point of the canvas moves from the middle frame to the last one, (2,)."""
-    start, end = poses[1] @ [x, y, 1], poses[2] @ [x, y, 1]
-    way: NDArray[np.float64] = end[:2] / end[2] - start[:2] / start[2]
-    return way
+    start = poses[1] @ [x, y, 1]
+    end = poses[2] @ [x, y, 1]
+    motion: NDArray[np.float64] = end[:2] / end[2] - start[:2] / start[2]
+    return motion
 
 
-def empty() -> Mask:
+def make_empty_mask() -> Mask:
     """Return an empty mask of the size of the canvas."""
     return np.zeros((ROWS, COLUMNS), np.uint8)
 
 
-def fill(picture: NDArray[np.uint8], outline: ArrayLike, colour: ArrayLike = 255) -> None:
-    """Fill an outline with smooth edges."""
-    sixteenths = np.round(np.asarray(outline) * 16).astype(np.int32)
-    cv2.fillPoly(picture, [sixteenths], np.atleast_1d(colour).tolist(), cv2.LINE_AA, 4)
+def fill_polygon(image: NDArray[np.uint8], polygon: ArrayLike, colour: ArrayLike = 255) -> None:
+    """Fill the polygon `polygon` in `image`, with anti-aliasing."""
+    sixteenths = np.round(np.asarray(polygon) * 16).astype(np.int32)
+    cv2.fillPoly(image, [sixteenths], np.atleast_1d(colour).tolist(), cv2.LINE_AA, 4)
 
 
-def surface(
+def sample_surface(
     rng: Generator,
     bank: textures.Bank,
     contrast: float | None = None,
     *,
     texture: textures.Texture | None = None,
     scale: float | None = None,
-) -> Picture:
-    """Return a part of a texture that fills the canvas, with `contrast` times its own contrast."""
+) -> Image:
+    """Return a random crop of a texture at canvas size, its contrast multiplied by `contrast`."""
     if texture is None:
         texture = bank[rng.integers(len(bank))]
     if scale is None:
         scale = log_uniform(rng, 0.4, 1.0)
-    width, height = int(COLUMNS * scale), int(ROWS * scale)
+    width = int(COLUMNS * scale)
+    height = int(ROWS * scale)
     x = rng.integers(0, textures.WIDTH - width + 1)
     y = rng.integers(0, textures.HEIGHT - height + 1)
     mirror = rng.random()
     part = texture[y : y + height, x : x + width]
-    part = part[:, ::-1] if mirror < 0.33 else part[::-1] if mirror < 0.66 else part
+    if mirror < 0.33:
+        part = part[:, ::-1]
+    elif mirror < 0.66:
+        part = part[::-1]
     resized = cv2.resize(part, (COLUMNS, ROWS), interpolation=cv2.INTER_LINEAR)
-    picture = np.asarray(resized, np.uint8)
+    image = np.asarray(resized, np.uint8)
     if contrast is None:
-        return picture
-    mean = picture[::8, ::8].reshape(-1, 3).mean(0)
+        return image
+    mean = image[::8, ::8].reshape(-1, 3).mean(0)
     shifted = mean + rng.normal(0, 12, 3)
     levels = (np.arange(256)[:, None] - mean) * contrast + shifted
-    return np.asarray(cv2.LUT(picture, np.clip(levels, 0, 255).astype(np.uint8)[None]))
+    return np.asarray(cv2.LUT(image, np.clip(levels, 0, 255).astype(np.uint8)[None]))
 
 
-def motion_blur(picture: NDArray[np.uint8], way: NDArray[np.float64]) -> NDArray[np.uint8]:
-    """Return `picture` smeared along `way`, (2,) in pixels; itself for a way under 1.5 pixels."""
-    length = math.hypot(*way)
-    if length < 1.5:
-        return picture
-    length = min(length, 25)
+def apply_motion_blur(image: NDArray[np.uint8], motion: NDArray[np.float64]) -> NDArray[np.uint8]:
+    """Return `image` blurred along `motion`, (2,) in pixels; the same object for little motion."""
+    length = math.hypot(*motion)
+    if length < _MIN_BLUR_LENGTH:
+        return image
+    length = min(length, _MAX_BLUR_LENGTH)
     side = int(length) // 2 * 2 + 3
     middle = side // 2
-    angle = math.atan2(way[1], way[0])
-    x, y = length / 2 * math.cos(angle), length / 2 * math.sin(angle)
+    angle = math.atan2(motion[1], motion[0])
+    x = length / 2 * math.cos(angle)
+    y = length / 2 * math.sin(angle)
     ends = [(round((middle + s * x) * 16), round((middle + s * y) * 16)) for s in (1, -1)]
     kernel = np.zeros((side, side), np.float32)
     cv2.line(kernel, ends[0], ends[1], [1.0], 1, cv2.LINE_AA, 4)
     kernel = kernel / max(kernel.sum(), 1e-6)
-    return np.asarray(cv2.filter2D(picture, -1, kernel, borderType=cv2.BORDER_REFLECT))
+    return np.asarray(cv2.filter2D(image, -1, kernel, borderType=cv2.BORDER_REFLECT))
 
 
-def draw(
-    layer: Layer, frames: Sequence[Picture], seen: Sequence[NDArray[Any] | None], value: int
+def render_layer(
+    layer: Layer, frames: Sequence[Image], id_maps: Sequence[NDArray[Any] | None], value: int
 ) -> None:
-    """Draw a layer over the frames.
+    """Composite a layer over the frames.
 
-    `seen` has an array (H, W) for each frame that needs one; it gets `value` where the layer hides
-    those behind it.
+    `id_maps` has an array (H, W) for each frame that needs one; it gets `value` where the layer
+    occludes those behind it.
     """
     height, width = frames[0].shape[:2]
-    border = cv2.BORDER_WRAP if layer.is_endless else cv2.BORDER_REFLECT_101
+    border = cv2.BORDER_WRAP if layer.is_tiled else cv2.BORDER_REFLECT_101
     if layer.alpha is None:
         for frame, pose in zip(frames, layer.poses, strict=True):
-            frame[:] = _warped(layer.texture, pose, (width, height), border)
+            frame[:] = _warp(layer.texture, pose, (width, height), border)
         return
-    outside = cv2.BORDER_WRAP if layer.is_endless else cv2.BORDER_CONSTANT
+    outside = cv2.BORDER_WRAP if layer.is_tiled else cv2.BORDER_CONSTANT
     x, y, w, h = cv2.boundingRect(layer.alpha)
     if not w:
         return
     corners = np.array([[x, x + w, x + w, x], [y, y, y + h, y + h], [1.0] * 4])
     for t, (frame, pose) in enumerate(zip(frames, layer.poses, strict=True)):
         alpha = layer.alpha if layer.alphas is None else layer.alphas[t]
-        left, top, right, bottom = 0, 0, width, height
-        if not layer.is_endless:
-            left, top, right, bottom = _box(pose @ corners, width, height)
+        if layer.is_tiled:
+            left = top = 0
+            right = width
+            bottom = height
+        else:
+            left, top, right, bottom = _find_bounding_box(pose @ corners, width, height)
         if right <= left or bottom <= top:
             continue
         size = right - left, bottom - top
-        place = translation(-left, -top) @ pose
-        opacity = _warped(alpha, place, size, outside)
-        texture = _warped(layer.texture, place, size, border)
+        place = make_translation(-left, -top) @ pose
+        opacity = _warp(alpha, place, size, outside)
+        texture = _warp(layer.texture, place, size, border)
         under = frame[top:bottom, left:right]
-        share = opacity.astype(np.float32) * (1 / 255)
-        under[:] = cv2.blendLinear(texture, np.ascontiguousarray(under), share, 1 - share)
-        surfaces = seen[t]
-        if surfaces is not None and layer.mask is not None:
+        weight = opacity.astype(np.float32) * (1 / 255)
+        under[:] = cv2.blendLinear(texture, np.ascontiguousarray(under), weight, 1 - weight)
+        id_map = id_maps[t]
+        if id_map is not None and layer.mask is not None:
             is_same = layer.mask is layer.alpha
-            hidden = opacity if is_same else _warped(layer.mask, place, size, outside)
-            surfaces[top:bottom, left:right][hidden > 127] = value
+            hidden = opacity if is_same else _warp(layer.mask, place, size, outside)
+            id_map[top:bottom, left:right][hidden > 127] = value
 
 
-def _warped(picture: Picture, pose: Pose, size: tuple[int, int], border: int) -> Picture:
-    warped = cv2.warpPerspective(picture, pose, size, flags=cv2.INTER_LINEAR, borderMode=border)
+def _warp(image: Image, pose: Pose, size: tuple[int, int], border: int) -> Image:
+    warped = cv2.warpPerspective(image, pose, size, flags=cv2.INTER_LINEAR, borderMode=border)
     return np.asarray(warped)
 
 
-def _box(corners: NDArray[np.float64], width: int, height: int) -> tuple[int, int, int, int]:
-    """Return the part of the frame between corners (3, 4): left, top, right, bottom."""
+def _find_bounding_box(
+    corners: NDArray[np.float64], width: int, height: int
+) -> tuple[int, int, int, int]:
+    """Return the bounding box in the frame of `corners` (3, 4): left, top, right, bottom."""
     if (corners[2] < 0.05).any():  # one lies behind the camera
         return 0, 0, width, height
     points = corners[:2] / corners[2]

@@ -11,8 +11,9 @@ from vsodpipe.errors import UsageError
 from vsodpipe.score.metrics.flow_error import end_point_error
 from vsodpipe.score.metrics.frame import frame_scores
 from vsodpipe.synthetic import SCENES, MadeClip, make_clip
-from vsodpipe.synthetic.clips import build, render
+from vsodpipe.synthetic.clips import render_clip
 from vsodpipe.synthetic.layers import Layer
+from vsodpipe.synthetic.scenes import build_layers
 
 H, W, T = 120, 160, 12
 Y, X = np.mgrid[:H, :W].astype(np.float32)
@@ -25,7 +26,7 @@ def clip(request: pytest.FixtureRequest) -> MadeClip:
 
 def surfaces(scene: str) -> list[Layer]:
     """Return a scene of two frames without shadows and reflections, which change the colours."""
-    far, *nearer = build(5, 2, (H, W), scene)
+    far, *nearer = build_layers(5, 2, (H, W), scene)
     return [far, *(layer for layer in nearer if layer.mask is not None)]
 
 
@@ -50,7 +51,7 @@ def test_shapes_and_types(clip: MadeClip) -> None:
 @pytest.mark.parametrize("scene", SCENES)
 def test_flow_is_exact(scene: str) -> None:
     """Warping with it reproduces the other frame, and a shift by a fifth of a pixel is worse."""
-    clip = render(surfaces(scene), (H, W))
+    clip = render_clip(surfaces(scene), (H, W))
     for t, other in ((0, 1), (1, 0)):
         seen = seen_in_both(clip.flow[t], clip.flow[other])
         for region in (clip.gt[t], ~clip.gt[t]):
@@ -73,8 +74,8 @@ def test_masks_move_with_the_flow(clip: MadeClip) -> None:
 
 @pytest.mark.parametrize("scene", SCENES)
 def test_masks_cover_what_the_object_covers(scene: str) -> None:
-    full = render(surfaces(scene), (H, W))
-    empty = render([layer for layer in surfaces(scene) if not layer.is_object], (H, W))
+    full = render_clip(surfaces(scene), (H, W))
+    empty = render_clip([layer for layer in surfaces(scene) if not layer.is_object], (H, W))
     assert not empty.gt.any()
     changed = np.abs(full.img.astype(int) - empty.img).sum(axis=-1) > 40
     square = np.ones((5, 5), np.uint8)  # soft edges

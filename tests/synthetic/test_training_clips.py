@@ -40,7 +40,7 @@ def test_a_clip_can_be_drawn_again(textures: NDArray[np.uint8]) -> None:
     assert not np.array_equal(first[0], other[0])
 
 
-def test_an_object_of_a_photograph_moves() -> None:
+def test_an_object_of_a_still_image_moves() -> None:
     picture = np.full((200, 300, 3), (40, 120, 40), np.uint8)
     mask = np.zeros((200, 300), np.uint8)
     mask[50:150, 100:200] = 255
@@ -59,7 +59,7 @@ def test_an_object_of_a_photograph_moves() -> None:
     assert np.array_equal(moving_photo(3, 7, [still])[0], frames)
 
 
-def test_others_sway_slower_than_the_object() -> None:
+def test_distractors_sway_slower_than_the_object() -> None:
     mask = np.zeros((256, 448), np.uint8)
     mask[100:160, 200:260] = 255
     still = photo(np.full((256, 448, 3), 90, np.uint8), mask)
@@ -67,11 +67,11 @@ def test_others_sway_slower_than_the_object() -> None:
 
     def ways(seed, speed):
         rng = np.random.default_rng(seed)
-        camera = scenery.camera(rng, is_travelling=True)
+        camera = scenery.sample_camera(rng, is_travelling=True)
         scene = scenery.Scene(rng, np.zeros((1, *BANK[1:]), np.uint8), camera, 0, 10)
         scenery.add_far_plane(scene)
-        others = photographs._others(scene, still, [still], speed)
-        return [layers.velocity(layer.poses, *still.centre) for layer in others]
+        others = photographs._sample_distractors(scene, still, [still], speed)
+        return [layers.measure_velocity(layer.poses, *still.centre) for layer in others]
 
     pairs = [zip(ways(seed, 0), ways(seed, 8), strict=True) for seed in range(12)]
     sway = np.array([np.hypot(*(a - b)) for pair in pairs for a, b in pair])
@@ -85,10 +85,10 @@ def test_of_an_object_at_rest_a_part_swings() -> None:
     assert still is not None
     for seed in range(6):
         rng = np.random.default_rng(seed)
-        camera = scenery.camera(rng, is_travelling=True)
+        camera = scenery.sample_camera(rng, is_travelling=True)
         scene = scenery.Scene(rng, np.zeros((1, *BANK[1:]), np.uint8), camera, 0, 10)
         ground = camera.poses((0, 0, 1), 10)
-        rest, part, *_ = photographs._body(scene, still, np.zeros(2), [still], ground)
+        rest, part, *_ = photographs._sample_body(scene, still, np.zeros(2), [still], ground)
         assert np.array_equal(rest.poses, ground) and rest.is_object and part.is_object
         first, last = (
             np.linalg.inv(a) @ b for a, b in zip(ground[::2], part.poses[::2], strict=True)
