@@ -117,7 +117,7 @@ def test_a_killed_worker_is_replaced_and_nothing_is_lost_or_counted_twice(
 
 def test_another_engine_on_the_workers_is_noticed(root: Path, quiet: Reporter) -> None:
     engine = flows.create("dis", preset="fast")
-    work = flow_job.survey(catalogue.find("S", root), engine, FlowOptions(), force=False)[0]
+    work = flow_job.plan_tasks(catalogue.find("S", root), engine, FlowOptions(), force=False)[0]
     with pytest.raises(VsodpipeError, match="the engine of a worker is"):
         spec = EngineSpec("dis", {"preset": "medium"})
         flow_job._compute_on_worker(spec, engine.fingerprint, FlowOptions(), work, lambda: None)

@@ -63,7 +63,7 @@ def test_vectors_become_images(tmp_path: Path, name: str, count: int) -> None:
         FORMS[name](folder / name.format(t), motion(t))
     made = split_at(tmp_path)
     assert made.flow is not None and made.flow["engine"] == {"engine": "unknown"}
-    assert made.flow["made_from"] in (*others.VECTORS.values(), others.KITTI)
+    assert made.flow["made_from"] in (*vector_files.VECTOR_FORMATS.values(), vector_files.KITTI)
     assert made.flow.get("tail") == (None if count == 4 else "repeat")
     for t, frame in enumerate(made.videos[0].frames):
         assert frame.flow == f"S_train/v/FLOW_COLOUR/{min(t, count - 1):05d}.jpg"
