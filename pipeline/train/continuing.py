@@ -1,6 +1,5 @@
-"""Recognising the run that a command has started before, so that the same command continues it."""
+"""Recognise the run that a command has started before, so that the same command continues it."""
 
-import json
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -20,11 +19,13 @@ RUNS = Path("runs")
 
 def compare_recipes(saved: Sequence[recipe.Stage], asked: Sequence[recipe.Stage]) -> str | None:
     """Return how the stages of a command differ from those of a run; None if they do not."""
-    old_names, new_names = (", ".join(stage.name for stage in part) for part in (saved, asked))
+    old_names = ", ".join(stage.name for stage in saved)
+    new_names = ", ".join(stage.name for stage in asked)
     if old_names != new_names:
         return f"stages {old_names}, not {new_names}"
-    for stages in zip(saved, asked, strict=True):
-        old, new = (json.loads(json.dumps(recipe.to_dict(stage))) for stage in stages)
+    for old_stage, new_stage in zip(saved, asked, strict=True):
+        old = recipe.to_dict(old_stage)
+        new = recipe.to_dict(new_stage)
         if changed := derived.differences(old, new):
             return few([derived.change(key, old, new) for key in changed])
     return None

@@ -1,8 +1,8 @@
-"""Distributed training with torchrun, or in a single process.
+"""Multi-GPU training (DDP) with torchrun, or training in a single process.
 
     torchrun --nproc-per-node 2 -- $(which vsodpipe) train dbsnet --manifest manifests/davis.json
 
-Every process trains on its share of each batch; only the first one writes files.
+Every rank trains on its share of each batch; only rank 0 writes files.
 """
 
 import os
@@ -19,7 +19,7 @@ from vsodpipe.errors import UsageError
 
 @dataclass(frozen=True)
 class Distributed:
-    """Number of processes and the rank of this one; see `joined`."""
+    """The world size and the rank of this process; see `join_process_group`."""
 
     rank: int = 0
     world: int = 1
@@ -29,8 +29,8 @@ class Distributed:
         """Whether this process writes files."""
         return self.rank == 0
 
-    def mean(self, values: list[float]) -> list[float]:
-        """Return the means over all processes."""
+    def all_reduce_mean(self, values: list[float]) -> list[float]:
+        """Return the means over all ranks."""
         if self.world == 1:
             return values
         # on the CPU with gloo; nccl would block until the GPU is done
@@ -39,26 +39,27 @@ class Distributed:
         return [float(value) for value in (tensor / self.world).tolist()]
 
     def gather(self, value: Any) -> list[Any]:
-        """Return the values of all processes, in order."""
+        """Return the values of all ranks, in order."""
         if self.world == 1:
             return [value]
         values: list[Any] = [None] * self.world
         distributed.all_gather_object(values, value)
         return values
 
-    def shared(self, value: Any) -> Any:
-        """Return the value of the first process."""
+    def broadcast(self, value: Any) -> Any:
+        """Return the value of rank 0."""
         values = [value]
         if self.world > 1:
             distributed.broadcast_object_list(values)
         return values[0]
 
-    def wait(self) -> None:
+    def barrier(self) -> None:
+        """Wait until all ranks are here."""
         if self.world > 1:
             distributed.barrier()
 
 
-def place(device: str) -> str:
+def assign_device(device: str) -> str:
     """Return the device of this process: with torchrun, each has its own GPU."""
     if "WORLD_SIZE" not in os.environ or device == "cpu":
         return device
@@ -66,20 +67,27 @@ def place(device: str) -> str:
         raise UsageError(f"device {device}: torchrun only supports cuda and cpu.")
     if ":" in device:
         raise UsageError(f"device {device}: torchrun assigns the GPUs. Use --device cuda.")
-    number, count = int(os.environ["LOCAL_RANK"]), torch.cuda.device_count()
-    if number >= count:
-        raise UsageError(f"torchrun started more processes than there are GPUs ({count}).")
-    return f"cuda:{number}"
+    local_rank = int(os.environ["LOCAL_RANK"])
+    count = torch.cuda.device_count()
+    if local_rank >= count:
+        raise UsageError(
+            f"torchrun started more processes than there are GPUs ({count}). "
+            "Lower --nproc-per-node."
+        )
+    return f"cuda:{local_rank}"
 
 
-def lost(error: RuntimeError) -> bool:
-    """Return whether `error` means that another training process died."""
-    together = distributed.is_initialized() and distributed.get_world_size() > 1
-    return together and (isinstance(error, distributed.DistError) or "gloo" in str(error).lower())
+def is_rank_lost(error: BaseException) -> bool:
+    """Return whether `error` means that another rank died."""
+    if not isinstance(error, RuntimeError):
+        return False
+    if not distributed.is_initialized() or distributed.get_world_size() == 1:
+        return False
+    return isinstance(error, distributed.DistError) or "gloo" in str(error).lower()
 
 
 @contextmanager
-def joined(device: str) -> Iterator[Distributed]:
+def join_process_group(device: str) -> Iterator[Distributed]:
     """Connect the processes started by torchrun (nccl on GPUs, gloo on CPUs)."""
     if int(os.environ.get("WORLD_SIZE", "1")) == 1:
         yield Distributed()

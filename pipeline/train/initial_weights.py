@@ -1,11 +1,11 @@
-"""Initial weights of a stage: new ones, those of `--init`, or those of earlier stages.
+"""Initial weights of a stage: random ones, those of `--init`, or those of earlier stages.
 
 A stage's `transfer` names a function of the model's file,
 
     function(states, initial) -> state dict of the stage's network
 
 called with the state dicts of the stages in `init_from` (default: the previous stage) and that of
-its own network with new weights.
+its own network with random weights.
 """
 
 import inspect
@@ -21,12 +21,12 @@ from vsodpipe.models import checkpoint, frozen, recipe
 from vsodpipe.models.choose import name_cpu_stages
 from vsodpipe.train import run_folder
 
-State = Mapping[str, Tensor]
+StateDict = Mapping[str, Tensor]
 
-Transfer = Callable[[Sequence[State], State], State]
+Transfer = Callable[[Sequence[StateDict], StateDict], StateDict]
 
 
-def check(job: run_folder.Job) -> None:
+def check_transfers(job: run_folder.Job) -> None:
     """Raise UsageError if the weights cannot be passed on between stages.
 
     Also raised for label refinement of a network that trains without labels.
@@ -36,7 +36,7 @@ def check(job: run_folder.Job) -> None:
         if stage.relabel_from is not None and hasattr(models.load(job.model), "objective"):
             raise UsageError(f"recipe key relabel_from: {job.model} does not use labels.")
         if stage.transfer:
-            _transfer(job.model, stage)
+            _find_transfer(job.model, stage)
         elif number and not stage.from_scratch and built[number] != built[number - 1]:
             raise UsageError(
                 f"stage {stage.name} has another network than stage {job.stages[number - 1].name}, "
@@ -44,13 +44,14 @@ def check(job: run_folder.Job) -> None:
             )
 
 
-def begin(job: run_folder.Job, number: int, before: State | None) -> nn.Module:
+def begin(job: run_folder.Job, number: int, before: StateDict | None) -> nn.Module:
     """Return the initial network of stage `number`; `before` has the weights of the previous stage.
 
     Raises UsageError if required weights are missing, and WeightsError for those of another.
     """
-    stage, transfer = job.stages[number], job.stages[number].transfer
-    states: list[State] = []
+    stage = job.stages[number]
+    transfer = stage.transfer
+    states: list[StateDict] = []
     is_plain = False
     if stage.init_from and {item.name for item in job.stages[:number]}.issuperset(stage.init_from):
         files = [job.last.with_name(f"{name}.pt") for name in stage.init_from]
@@ -58,7 +59,7 @@ def begin(job: run_folder.Job, number: int, before: State | None) -> nn.Module:
     elif number == 0 and job.init:
         others = getattr(models.load(job.model), "TAKES", ())
         saved = [checkpoint.read(f, job.model, others) for f in run_folder.initial_files(job)]
-        _check_joined(stage, saved)
+        _check_init_stages(stage, saved)
         states = [item.state_dict for item in saved]
         is_plain = saved[0].is_plain
         if [(item.model, item.stage.name) for item in saved] == [(job.model, stage.name)]:
@@ -66,27 +67,28 @@ def begin(job: run_folder.Job, number: int, before: State | None) -> nn.Module:
     elif before is not None and not stage.from_scratch:
         states = [before]
     remedy = "Use the recipe they were trained with."
-    if not states and (file := checkpoint.locate_pretrained(stage)) is not None:
-        states = [checkpoint.read(file, job.model).state_dict]
+    pretrained = None if states else checkpoint.locate_pretrained(stage)
+    if pretrained is not None:
+        states = [checkpoint.read(pretrained, job.model).state_dict]
         remedy = "To train another network from random weights: --set from_scratch=true."
     if not states and not stage.from_scratch:
-        _check_start(job.model, stage)
-    network = _build(job.model, stage, initial=not states)
+        _check_may_start_untrained(job.model, stage)
+    network = _build_network(job.model, stage, initial=not states)
     if states:
         state = states[0]
         if is_plain:
             state = torch_file.align_keys(state, network)
             remedy = "Give the network their settings, as in --set network.width=16."
         if transfer:
-            state = _transfer(job.model, stage)(states, network.state_dict())
+            state = _find_transfer(job.model, stage)(states, network.state_dict())
         what = f"the weights for stage {stage.name} do not fit the network"
         torch_file.fill(network, state, what, remedy)
     return network
 
 
-def resumed(job: run_folder.Job, number: int, saved: checkpoint.Checkpoint) -> nn.Module:
+def restore_network(job: run_folder.Job, number: int, saved: checkpoint.Checkpoint) -> nn.Module:
     """Return the network of the unfinished stage `number` with the weights of `saved`."""
-    network = _build(job.model, job.stages[number], initial=False)
+    network = _build_network(job.model, job.stages[number], initial=False)
     checkpoint.load_into(network, saved)
     return network
 
@@ -101,7 +103,7 @@ def build_encoder(
     stages = job.stages
     first = max(n for n in range(number + 1) if n == 0 or stages[n].from_scratch)
     if any(stage.transfer for stage in stages[first + 1 : number + 1]):
-        encoder = frozen.require_encoder(_build(job.model, stages[number], initial=False))
+        encoder = frozen.require_encoder(_build_network(job.model, stages[number], initial=False))
         if not encoder.state_dict():  # its weights are no part of a checkpoint
             return encoder
         raise UsageError(
@@ -110,11 +112,11 @@ def build_encoder(
         )
     names = [stage.name for stage in stages[first : number + 1]]
     if saved is not None and saved.stage.name in names:
-        return frozen.require_encoder(resumed(job, number, saved))
+        return frozen.require_encoder(restore_network(job, number, saved))
     return frozen.require_encoder(begin(job, first, None))
 
 
-def _check_joined(stage: recipe.Stage, saved: Sequence[checkpoint.Checkpoint]) -> None:
+def _check_init_stages(stage: recipe.Stage, saved: Sequence[checkpoint.Checkpoint]) -> None:
     """Raise UsageError unless `saved` are of the stages in `init_from`, or of `stage` itself."""
     if not stage.init_from or (len(saved) == 1 and saved[0].stage.name == stage.name):
         return
@@ -129,7 +131,7 @@ def _check_joined(stage: recipe.Stage, saved: Sequence[checkpoint.Checkpoint]) -
             )
 
 
-def _build(model: str, stage: recipe.Stage, *, initial: bool) -> nn.Module:
+def _build_network(model: str, stage: recipe.Stage, *, initial: bool) -> nn.Module:
     options = stage.network
     if not initial:  # no backbone download if trained weights are loaded next
         options = recipe.without_backbone_weights(options)
@@ -144,8 +146,10 @@ def _build(model: str, stage: recipe.Stage, *, initial: bool) -> nn.Module:
     return network
 
 
-def _check_start(model: str, stage: recipe.Stage) -> None:
-    chain, cpu_chain = models.load(model).CHAIN, name_cpu_stages(model)
+def _check_may_start_untrained(model: str, stage: recipe.Stage) -> None:
+    """Raise UsageError if `stage` has no initial weights, but is meant to follow another."""
+    chain = models.load(model).CHAIN
+    cpu_chain = name_cpu_stages(model)
     if stage.name in cpu_chain[1:]:
         previous = cpu_chain[cpu_chain.index(stage.name) - 1]
         raise UsageError(
@@ -160,7 +164,8 @@ def _check_start(model: str, stage: recipe.Stage) -> None:
         )
 
 
-def _transfer(model: str, stage: recipe.Stage) -> Transfer:
+def _find_transfer(model: str, stage: recipe.Stage) -> Transfer:
+    """Return the function that the recipe key `transfer` names."""
     module = models.load(model)
     function = getattr(module, stage.transfer, None)
     if not inspect.isfunction(function):

@@ -10,12 +10,12 @@ from vsodpipe.models.recipe import Stage
 Sample = dict[str, Any]
 
 
-def of_step(stage: Stage, epoch: int, step: int) -> list[tuple[int, int]]:
+def choose_sizes(stage: Stage, epoch: int, step: int) -> list[tuple[int, int]]:
     """Return the sizes (H, W) of a step; each gets its own optimiser step."""
     sizes = [scaled(stage.data.size, scale) for scale in stage.scales]
     if stage.scale_rule == "each":
         return sizes
-    # a separate random stream from that of the samples, and the same on every process
+    # a separate random stream from that of the samples, and the same on every rank
     rng = np.random.default_rng([stage.seed, epoch, step, 2])
     return [sizes[int(rng.integers(len(sizes)))]]
 
@@ -28,15 +28,15 @@ def scaled(size: tuple[int, int], scale: float) -> tuple[int, int]:
     return height, width
 
 
-def resized(sample: Sample, size: tuple[int, int], stage: Stage) -> Sample:
-    """Return the batch with all pictures (..., C, H, W) resized to `size`."""
+def resize_batch(sample: Sample, size: tuple[int, int], stage: Stage) -> Sample:
+    """Return the batch with all images (..., C, H, W) resized to `size`."""
     mode = "bicubic" if stage.scale_filter == "bicubic" else "bilinear"
     is_aligned = stage.scale_filter == "aligned"
     changed = {}
     for key in {*stage.data.inputs, *stage.data.aux_inputs, "gt"} & sample.keys():
         shape = sample[key].shape
         if shape[-2:] != size:
-            pictures = sample[key].flatten(0, -4)
-            pictures = F.interpolate(pictures, size, mode=mode, align_corners=is_aligned)
-            changed[key] = pictures.view(*shape[:-2], *size)
+            images = sample[key].flatten(0, -4)
+            images = F.interpolate(images, size, mode=mode, align_corners=is_aligned)
+            changed[key] = images.view(*shape[:-2], *size)
     return {**sample, **changed}

@@ -32,15 +32,15 @@ def propose_test(model: str, stage: Stage, source: Source, run: Path) -> str:
         return shell(*test)
     data = catalogue.data_option(source.root)
     flow = shell("vsodpipe", "flow", *lacking, *data) + flow_record.options(records[0])
-    return f"{flow} && {_repeat_manifest(source)} && {shell(*test)}"
+    return f"{flow} && {_propose_manifest(source)} && {shell(*test)}"
 
 
-def _repeat_manifest(source: Source) -> str:
+def _propose_manifest(source: Source) -> str:
     """Return the command that writes a manifest again."""
     if source.manifest.made_by is not None:
         with suppress(ValueError):
             words = shlex.split(source.manifest.made_by)
-            if words[:2] == ["vsodpipe", "manifest"]:  # the file may be anybody's
+            if words[:2] == ["vsodpipe", "manifest"]:  # never propose another command from a file
                 return shell(*words)
     folder = near(Path(source.file).parent)
     out = () if folder == Path("manifests") else ("--out", folder)

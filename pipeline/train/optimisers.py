@@ -18,47 +18,48 @@ def make(network: nn.Module, options: Optim, *, scaled: bool = False) -> torch.o
     """
     names = [name for name, _ in network.named_parameters()]
     for module in options.groups:
-        if not any(_inside(name, module) for name in names):
-            tops = sorted({f"optim.groups.{name.partition('.')[0]}" for name in names})
-            raise unknown("recipe key", f"optim.groups.{module}", tops)
+        if not any(_is_inside(name, module) for name in names):
+            known_keys = sorted({f"optim.groups.{name.partition('.')[0]}" for name in names})
+            raise unknown("recipe key", f"optim.groups.{module}", known_keys)
+    # (learning rate factor, first epoch, weight decay) -> parameters
     groups: dict[tuple[float, int, float], list[nn.Parameter]] = {}
     for name, parameter in network.named_parameters():
-        group = group_of(name, options)
+        group = _find_group(name, options)
         parameter.requires_grad_(parameter.requires_grad and not group.frozen)
         if parameter.requires_grad:
             decay = options.weight_decay if group.weight_decay is None else group.weight_decay
             decay = decay if options.decay_all or parameter.ndim > 1 else 0.0
             groups.setdefault((group.lr, group.from_epoch, decay), []).append(parameter)
     if not groups:
-        raise UsageError("recipe key optim.groups: all parameters are frozen.")
-    described = [
+        raise UsageError("recipe key optim.groups: all parameters are frozen. Unfreeze a group.")
+    param_groups = [
         {"params": parameters, "factor": factor, "from_epoch": epoch, "weight_decay": decay}
         for (factor, epoch, decay), parameters in groups.items()
     ]
     if options.kind == "sgd":
         return torch.optim.SGD(
-            described, lr=options.lr, momentum=options.momentum, nesterov=options.nesterov
+            param_groups, lr=options.lr, momentum=options.momentum, nesterov=options.nesterov
         )
     kind = torch.optim.Adam if options.kind == "adam" else torch.optim.AdamW
-    # Fused, they skip an overflow on the GPU. Otherwise the host would have to wait and look. (Not
-    # SGD: fused, it uses uninitialised memory if the first step overflows.)
-    return kind(described, lr=options.lr, fused=scaled or None)
+    # A fused optimiser skips an overflowing step on the GPU, so the host need not wait to check.
+    # SGD is not fused: it would use uninitialised memory if the first step overflows.
+    return kind(param_groups, lr=options.lr, fused=scaled or None)
 
 
-def group_of(name: str, options: Optim) -> ParameterGroup:
+def _find_group(name: str, options: Optim) -> ParameterGroup:
     """Return the group of a parameter, from the innermost module that has one."""
-    holders = [module for module in options.groups if _inside(name, module)]
-    return options.groups[max(holders, key=len)] if holders else ParameterGroup()
+    modules = [module for module in options.groups if _is_inside(name, module)]
+    return options.groups[max(modules, key=len)] if modules else ParameterGroup()
 
 
-def _inside(name: str, module: str) -> bool:
+def _is_inside(name: str, module: str) -> bool:
     return name == module or name.startswith(f"{module}.")
 
 
-def set_rate(optimiser: torch.optim.Optimizer, rate: float, epoch: int) -> None:
+def set_learning_rate(optimiser: torch.optim.Optimizer, lr: float, epoch: int) -> None:
     """Set the learning rate of every group; 0 before its first epoch."""
     for group in optimiser.param_groups:
-        group["lr"] = rate * group["factor"] if epoch >= group["from_epoch"] else 0.0
+        group["lr"] = lr * group["factor"] if epoch >= group["from_epoch"] else 0.0
 
 
 def rate_of(options: Optim, step: int, total: int, epoch: int) -> float:
@@ -66,16 +67,16 @@ def rate_of(options: Optim, step: int, total: int, epoch: int) -> float:
 
     Cosine and poly start at `lr` and end at `min_lr`. As in A2S-v2, linear decreases at once.
     """
-    warm = min(1.0, (step + 1) / (options.warmup_steps + 1))
+    warmup = min(1.0, (step + 1) / (options.warmup_steps + 1))
     if options.schedule == "constant":
-        return warm * options.lr
+        return warmup * options.lr
     if options.schedule == "step":
-        falls = sum(epoch >= fall for fall in options.step_epochs)
-        return warm * options.lr * options.step_factor**falls
+        drops = sum(epoch >= drop for drop in options.step_epochs)
+        return warmup * options.lr * options.step_factor**drops
     share = step / max(1, total - 1)
     remaining = {
         "cosine": (1 + math.cos(math.pi * share)) / 2,
         "poly": (1 - share) ** options.power,
         "linear": 1 - (step + 1) / total,
     }[options.schedule]
-    return warm * (options.min_lr + (options.lr - options.min_lr) * remaining)
+    return warmup * (options.min_lr + (options.lr - options.min_lr) * remaining)

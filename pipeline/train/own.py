@@ -51,7 +51,7 @@ def fit(
         run: Output folder (default: runs/NAME-TIME).
         size: Training size of the frames, (height, width).
         epochs: Number of epochs.
-        batch_size: Frames or clips per step, over all processes.
+        batch_size: Frames or clips per step, over all ranks.
         lr: Initial learning rate of the cosine schedule.
         device: auto, cpu, cuda, cuda:1, xpu or mps.
         threads: Data loading threads.
@@ -60,18 +60,18 @@ def fit(
 
     Raises UsageError for an unsuitable network, and DataError for missing data.
     """
-    _check(source, loss, run, size, lr)
+    _check_arguments(source, loss, run, size, lr)
     check_whole("epochs", epochs, 1)
     check_whole("batch_size", batch_size, 1)
     check_whole("threads", threads, 0)
     settings = names_of("settings", settings, '["augment.flip=0.5"]')
-    name = _register(network, loss)
-    own = [f"data.size=[{size[0]}, {size[1]}]", f"optim.lr={float(lr)}"]
-    own += [f"epochs={epochs}", f"batch={batch_size}"]
+    name = _register_network(network, loss)
+    assignments = [f"data.size=[{size[0]}, {size[1]}]", f"optim.lr={float(lr)}"]
+    assignments += [f"epochs={epochs}", f"batch={batch_size}"]
     if is_store(source):
-        source, dataset = _beside(os.fspath(source))
-        own += [f"data.datasets={json.dumps([dataset])}", "data.source=store"]
-    stage = recipe.override(models.stages(name)["train"], [*own, *settings])
+        source, dataset = _locate_dataset(os.fspath(source))
+        assignments += [f"data.datasets={json.dumps([dataset])}", "data.source=store"]
+    stage = recipe.override(models.stages(name)["train"], [*assignments, *settings])
     options = job.TrainOptions(
         model=name,
         manifest=os.fspath(source),
@@ -89,7 +89,7 @@ def fit(
         raise KeyboardInterrupt from error
 
 
-def _check(source: Any, loss: Any, run: Any, size: Any, lr: float) -> None:
+def _check_arguments(source: Any, loss: Any, run: Any, size: Any, lr: float) -> None:
     """Raise UsageError for unsuitable arguments of `fit`."""
     if isinstance(source, (list, tuple)):
         raise UsageError(
@@ -107,7 +107,7 @@ def _check(source: Any, loss: Any, run: Any, size: Any, lr: float) -> None:
         raise UsageError(f"lr: expected a number above 0, got {lr!r}.")
 
 
-def _beside(store: str) -> tuple[str, str]:
+def _locate_dataset(store: str) -> tuple[str, str]:
     """Return the folder and the name of the data set beside a store, since training reads both."""
     dataset = Store(store).dataset
     folder = Path(os.path.abspath(store)).with_name(dataset)
@@ -119,7 +119,8 @@ def _beside(store: str) -> tuple[str, str]:
     return str(folder), dataset
 
 
-def _register(network: Any, loss: Callable[[Any, Tensor], Tensor] | None) -> str:
+def _register_network(network: Any, loss: Callable[[Any, Tensor], Tensor] | None) -> str:
+    """Register the class or file `network` with its `loss`; return its name."""
     if isinstance(network, nn.Module):
         kind = type(network).__name__
         raise UsageError(f"network: expected a class, got an instance. Pass {kind}, not {kind}().")

@@ -32,8 +32,8 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.pack.add_features import Compute
 from vsodpipe.store.reader import CACHE_BYTES, Store
 from vsodpipe.stream.loader import Clips
-from vsodpipe.train.data import StageData
 from vsodpipe.train.distributed import Distributed
+from vsodpipe.train.splits import StageData
 
 
 @dataclass(frozen=True, order=True)
@@ -58,7 +58,7 @@ class Job:
     init: tuple[Path, ...] = ()
     """Runs or checkpoints with the initial weights of the first stage."""
     ranks: Distributed = Distributed()
-    """The training processes."""
+    """The world size and the rank of this process."""
     logs: tuple[str, ...] = ()
     """Loggers besides `events.jsonl`."""
     strict_data: bool = False
@@ -78,31 +78,32 @@ class Job:
 
     @property
     def events(self) -> Path:
-        """The event log; only the first process keeps it."""
+        """The event log; only rank 0 writes it."""
         return self.run / "events.jsonl" if self.ranks.is_main else Path(os.devnull)
 
 
 def check_new(run: Path) -> None:
-    """Raise UsageError if the folder is in use.
+    """Raise UsageError if `run` exists and has contents.
 
     Leftovers of a run that was killed before it started are ignored.
     """
-    if run.exists() and (not run.is_dir() or _holds(run)):
-        again = f" Continue it with --resume {shell(run)}."
-        again = again if (run / "run.json").is_file() else ""
-        raise UsageError(f"{run}: already exists. Choose another folder with --run.{again}")
+    if run.exists() and (not run.is_dir() or _has_contents(run)):
+        remedy = "Choose another folder with --run."
+        if (run / "run.json").is_file():
+            remedy += f" Continue it with --resume {shell(run)}."
+        raise UsageError(f"{run}: already exists. {remedy}")
 
 
-_NEW_RUN = "For a new run, choose another folder with --run."
-_BEGINNING = ("checkpoints", "checkpoints/last.pt", "recipe.toml")
+_NEW_RUN_REMEDY = "For a new run, choose another folder with --run."
+_FIRST_FILES = ("checkpoints", "checkpoints/last.pt", "recipe.toml")
 """Files that `train` writes before run.json."""
 
 
-def _holds(run: Path) -> bool:
+def _has_contents(run: Path) -> bool:
     """Return whether a folder has more than leftovers of a killed run."""
     below = [path for path in run.rglob("*") if not is_leftover(path.name)]
     names = {path.relative_to(run).as_posix() for path in below}
-    return bool(names) and ("checkpoints" not in names or not names.issubset(_BEGINNING))
+    return bool(names) and ("checkpoints" not in names or not names.issubset(_FIRST_FILES))
 
 
 def initial_files(job: Job) -> list[Path]:
@@ -111,27 +112,28 @@ def initial_files(job: Job) -> list[Path]:
     A stage with `init_from` needs one for each, in that order, or a single one of the stage itself.
     Raises UsageError for any other number, and WeightsError for a missing file.
     """
-    joins = job.stages[0].init_from
+    init_stages = job.stages[0].init_from
     paths = job.init
     if len(paths) == 1 and paths[0].is_dir():
-        paths *= max(1, len(joins))
-    if len(paths) > 1 and len(paths) != len(joins):
-        needs = f"needs {', '.join(joins)}" if joins else "takes one"
+        paths *= max(1, len(init_stages))
+    if len(paths) > 1 and len(paths) != len(init_stages):
+        needs = f"needs {', '.join(init_stages)}" if init_stages else "takes one"
         raise UsageError(f"--init: got {len(paths)}, but stage {job.stages[0].name} {needs}.")
     if len(paths) == 1:
         return [checkpoint.locate(paths[0])]
-    named = zip(paths, joins, strict=True)
+    named = zip(paths, init_stages, strict=True)
     files = [p / "checkpoints" / f"{name}.pt" if p.is_dir() else p for p, name in named]
     return [checkpoint.locate(file) for file in files]
 
 
-def provenance(job: Job, feeds: Sequence[StageData], clips: Sequence[Clips]) -> dict[str, Any]:
-    """Return the origin of a result: manifest, flow, videos, initial weights.
+def provenance(job: Job, selections: Sequence[StageData], clips: Sequence[Clips]) -> dict[str, Any]:
+    """Return the provenance of a run: manifest, flow, videos, initial weights.
 
-    The zero flow of still pictures is left out.
+    The zero flow of still images is left out.
     """
-    names = dict.fromkeys(name for feed in feeds for name in feed.datasets)
-    flows = {name: s.flow for name in names if not (s := job.source.split(name)).is_still}
+    names = dict.fromkeys(name for data in selections for name in data.datasets)
+    splits = {name: job.source.split(name) for name in names}
+    flows = {name: split.flow for name, split in splits.items() if not split.is_still}
     init: Any = recipe.to_dict(job.stages[0].network).get("backbone_weights") or "random"
     trained_on = {}
     if job.init:
@@ -141,8 +143,8 @@ def provenance(job: Job, feeds: Sequence[StageData], clips: Sequence[Clips]) -> 
         trained_on[trained.BEFORE] = trained.before(paths)
     elif (file := checkpoint.locate_pretrained(job.stages[0])) is not None:
         init = {"pretrained": job.stages[0].pretrained, "sha256": sha256(file)}
-    for stage, feed in zip(job.stages, feeds, strict=True):
-        own_splits = [feed.training.split(name) for name in feed.datasets]
+    for stage, data in zip(job.stages, selections, strict=True):
+        own_splits = [data.training.split(name) for name in data.datasets]
         trained_on[stage.name] = {s.dataset: trained.videos(job.source, s) for s in own_splits}
     own = models.code(job.model)
     return {
@@ -153,8 +155,8 @@ def provenance(job: Job, feeds: Sequence[StageData], clips: Sequence[Clips]) -> 
         "flow_records": {name: record for name, record in flows.items() if record},
         "initial_weights": init,
         "trained_on": trained_on,
-        "frames_and_masks": _frames_and_masks(job.source, feeds),
-        "stores": _stores(clips),
+        "frames_and_masks": _hash_frames_and_masks(job.source, selections),
+        "stores": _describe_stores(clips),
         "stages_from_files": [
             stage.name
             for stage, part in zip(job.stages, clips, strict=True)
@@ -167,27 +169,31 @@ def provenance(job: Job, feeds: Sequence[StageData], clips: Sequence[Clips]) -> 
             if isinstance(reader, Store) and reader.features is not None
         },
         "recipe_also_names": {
-            s.name: list(f.lacking) for s, f in zip(job.stages, feeds, strict=True)
+            stage.name: list(data.lacking)
+            for stage, data in zip(job.stages, selections, strict=True)
         },
         "best_chosen_on": {
-            s.name: {split.dataset: [v.name for v in split.videos] for split in f.validation}
-            for s, f in zip(job.stages, feeds, strict=True)
+            stage.name: {
+                split.dataset: [video.name for video in split.videos] for split in data.validation
+            }
+            for stage, data in zip(job.stages, selections, strict=True)
         },
     }
 
 
-def _frames_and_masks(source: Source, feeds: Sequence[StageData]) -> dict[str, str]:
+def _hash_frames_and_masks(source: Source, selections: Sequence[StageData]) -> dict[str, str]:
     """Return data set -> hash of its frames and masks, for local files."""
     hashes = {}
-    for name in dict.fromkeys(name for feed in feeds for name in feed.datasets):
-        if current.at_hand(source, split := source.split(name)):
+    for name in dict.fromkeys(name for data in selections for name in data.datasets):
+        split = source.split(name)
+        if current.at_hand(source, split):
             contents = json.dumps(current.contents(source, split, ("img", "gt")), sort_keys=True)
             hashes[name] = hashlib.sha256(contents.encode()).hexdigest()[:16]
     return hashes
 
 
-def _stores(clips: Sequence[Clips]) -> dict[str, str]:
-    """Return data set -> size and loss of the pictures in the store that is trained on."""
+def _describe_stores(clips: Sequence[Clips]) -> dict[str, str]:
+    """Return data set -> image size and lossy compression, if any, of the store that is trained on."""
     packed = {}
     for store in (reader for stage_clips in clips for reader in stage_clips.readers):
         if isinstance(store, Store):
@@ -198,28 +204,30 @@ def _stores(clips: Sequence[Clips]) -> dict[str, str]:
     return packed
 
 
-def find_changed_data(job: Job, feeds: Sequence[StageData], origin: Mapping[str, Any]) -> list[str]:
+def find_changed_data(
+    job: Job, selections: Sequence[StageData], origin: Mapping[str, Any]
+) -> list[str]:
     """Return the datasets whose frames or masks have changed since the run started."""
     old = origin.get("frames_and_masks", {})
-    new = _frames_and_masks(job.source, feeds)
+    new = _hash_frames_and_masks(job.source, selections)
     return [name for name, digest in new.items() if old.get(name, digest) != digest]
 
 
 def check_unchanged(
-    job: Job, feeds: Sequence[StageData], clips: Sequence[Clips], origin: Mapping[str, Any]
+    job: Job, selections: Sequence[StageData], clips: Sequence[Clips], origin: Mapping[str, Any]
 ) -> None:
     """Raise DataError if frames, masks or stores have changed since the run started."""
-    if changed := find_changed_data(job, feeds, origin):
+    if changed := find_changed_data(job, selections, origin):
         raise DataError(
             f"{job.run}: frames or masks of {few(changed)} have changed since the run started. "
             f"Start a new run; to keep the weights, add --init {shell(job.run)}."
         )
-    stores = _stores(clips)
+    stores = _describe_stores(clips)
     old = origin.get("stores", stores)
     if repacked := derived.differences(old, stores):
-        told = few([derived.change(name, old, stores) for name in repacked])
+        changes = few([derived.change(name, old, stores) for name in repacked])
         raise DataError(
-            f"{job.run}: the stores were packed in another way when this run began: {told}. Pack "
+            f"{job.run}: the stores were packed in another way when this run began: {changes}. Pack "
             "them as before, or start a new run; "
             f"--init {shell(job.run)} takes over its weights."
         )
@@ -236,9 +244,9 @@ def check_recipe(job: Job, saved: checkpoint.Checkpoint, reporter: Reporter) -> 
     old = recipe.to_dict(saved.stage)
     new = next(recipe.to_dict(stage) for stage in job.stages if stage.name == saved.stage.name)
     if changed := derived.differences(old, new):
-        told = few([derived.change(key, old, new) for key in changed])
+        changes = few([derived.change(key, old, new) for key in changed])
         raise UsageError(
-            f"{job.run}: recipe.toml has changed since this run was trained: {told}. Restore it, "
+            f"{job.run}: recipe.toml has changed since this run was trained: {changes}. Restore it, "
             "or start a new run: "
             f"{shell('--recipe', job.run / 'recipe.toml', '--init', job.run)}"
         )
@@ -273,20 +281,23 @@ def resumed(run: Path, model: str, source: Source) -> tuple[recipe.Stage, ...]:
 
     Raises DataError if `run` is not a valid run folder, or has another model or manifest.
     """
-    note, file = run / "run.json", run / "recipe.toml"
+    note = run / "run.json"
+    file = run / "recipe.toml"
     if not note.is_file() or not file.is_file():
         raise DataError(f"{run} is not a run folder (no run.json). Start one with vsodpipe train.")
-    started, recipes = read_json(note), read_toml(file)
+    started = read_json(note)
+    recipes = read_toml(file)
     try:
-        trained_model, digest = started["model"], started["manifest_sha256"]
+        trained_model = started["model"]
+        digest = started["manifest_sha256"]
         chosen = [recipes[name] for name in started["stages"]]
     except (TypeError, KeyError) as error:
         raise DataError(f"{run}: run.json or recipe.toml is corrupt. Start a new run.") from error
     if trained_model != model:
-        raise DataError(f"{run} is a run of {trained_model}, not {model}. {_NEW_RUN}")
+        raise DataError(f"{run} is a run of {trained_model}, not {model}. {_NEW_RUN_REMEDY}")
     if digest != source.sha256():
         raise DataError(
-            f"{source.file} is not the manifest that {run} was started with. {_NEW_RUN}"
+            f"{source.file} is not the manifest that {run} was started with. {_NEW_RUN_REMEDY}"
         )
     return tuple(recipe.stage_from_dict(s, models.load(model).Options) for s in chosen)
 
@@ -301,8 +312,11 @@ def held(job: Job) -> Iterator[None]:
         yield
         return
     job.run.mkdir(parents=True, exist_ok=True)
-    remedy = "is training in it. Wait for it, or stop it."
-    with locks.exclusive_or(job.run, lambda holder: UsageError(f"{job.run}: {holder} {remedy}")):
+
+    def explain_busy(holder: object) -> UsageError:
+        return UsageError(f"{job.run}: {holder} is training in it. Wait for it, or stop it.")
+
+    with locks.exclusive_or(job.run, explain_busy):
         yield
 
 
@@ -331,4 +345,5 @@ def cut_events(run: Path, stages: list[str], position: Position) -> None:
 
 
 def sha256(file: Path) -> str:
+    """Return the SHA-256 of the contents of `file`."""
     return hashlib.sha256(file.read_bytes()).hexdigest()

@@ -1,4 +1,4 @@
-"""Training state: network, optimiser, gradient scaler, averaged weights."""
+"""Training state: network, optimiser, mixed precision, exponential moving average (EMA)."""
 
 from contextlib import AbstractContextManager, nullcontext
 from copy import deepcopy
@@ -14,44 +14,49 @@ from vsodpipe.models import frozen
 from vsodpipe.models.recipe import Stage
 from vsodpipe.train import optimisers
 from vsodpipe.train.distributed import Distributed
-from vsodpipe.train.relabel import Labels
+from vsodpipe.train.relabel import RefinedLabels
 
 
 @dataclass
 class TrainState:
-    """The training state of one stage, created by `start`."""
+    """The training state of one stage, from `create_state`."""
 
     network: nn.Module
     """The network being trained."""
     forward: nn.Module
-    """The same network, possibly compiled and wrapped for distributed training."""
+    """The same network, possibly compiled and wrapped in DDP."""
     optimiser: torch.optim.Optimizer
     scaler: torch.amp.GradScaler
     autocast: AbstractContextManager[Any]
     device: torch.device
     average: nn.Module | None
-    """The network with averaged weights, if the recipe uses them."""
+    """The network with the EMA of the weights, if the recipe uses one."""
     stage: Stage
-    labels: Labels | None = None
+    labels: RefinedLabels | None = None
     """Refined labels, if the recipe uses them."""
     best: float | None = None
-    """Best validation score so far."""
-    moves: int = 0
-    """Number of updates of the averaged weights."""
+    """Best validation metric so far."""
+    ema_updates: int = 0
+    """Number of updates of the EMA."""
     probabilities: bool = False
-    """Whether the user's own network returns these instead of logits."""
+    """Whether the user's own network returns probabilities instead of logits."""
     accumulate: int = 1
     """Micro-batches per step: those of the recipe, or more after running out of memory."""
-    steps_here: int = 0
-    """Steps of this stage that this process has made."""
+    steps_since_start: int = 0
+    """Steps of this stage since this process started or resumed it."""
 
     @property
-    def delivered(self) -> nn.Module:
-        """The network to validate and save: the averaged one if any."""
+    def eval_network(self) -> nn.Module:
+        """The network to validate and save: the EMA if there is one."""
         return self.network if self.average is None else self.average
 
-    def finish(self) -> None:
-        """Clip the gradients, update the weights and their average."""
+    @property
+    def is_mixed_precision(self) -> bool:
+        """Whether the network runs in bf16 or fp16."""
+        return not isinstance(self.autocast, nullcontext)
+
+    def optimizer_step(self) -> None:
+        """Clip the gradients, update the weights and their EMA."""
         optim = self.stage.optim
         self.scaler.unscale_(self.optimiser)
         if optim.clip_value:
@@ -61,34 +66,33 @@ class TrainState:
         self.scaler.step(self.optimiser)
         self.scaler.update()
         if self.average is not None:
-            self.moves += 1
+            self.ema_updates += 1
             if self.stage.ema_from_start:
-                _move(self.average, self.network, self.stage.ema, self.stage.ema)
+                _update_ema(self.average, self.network, self.stage.ema, self.stage.ema)
             else:  # forget the initial weights
-                decay = min(self.stage.ema, (1 + self.moves) / (10 + self.moves))
-                _move(self.average, self.network, decay, 0)
+                decay = min(self.stage.ema, (1 + self.ema_updates) / (10 + self.ema_updates))
+                _update_ema(self.average, self.network, decay, 0)
 
-    def alone(self, last: bool) -> AbstractContextManager[Any]:
-        """Return a context that synchronises gradients only for the `last` part of a batch."""
-        shared = self.forward
-        if last or not isinstance(shared, DistributedDataParallel):
+    def no_sync_unless_last(self, *, is_last: bool) -> AbstractContextManager[Any]:
+        """Return a context in which DDP synchronises gradients only for the last micro-batch."""
+        if is_last or not isinstance(self.forward, DistributedDataParallel):
             return nullcontext()
-        return shared.no_sync()
+        return self.forward.no_sync()
 
-    def state(self) -> dict[str, Any]:
-        """Return the state for a checkpoint, without the weights of `delivered`."""
+    def state_dict(self) -> dict[str, Any]:
+        """Return the state for a checkpoint, without the weights of `eval_network`."""
         return {
             "optimiser": self.optimiser.state_dict(),
             "scaler": self.scaler.state_dict(),
             "raw": None if self.average is None else self.network.state_dict(),
-            "labels": None if self.labels is None else self.labels.state(),
+            "labels": None if self.labels is None else self.labels.state_dict(),
             "best": self.best,
-            "moves": self.moves,
+            "moves": self.ema_updates,
             "accumulate": self.accumulate,
         }
 
-    def restore(self, state: dict[str, Any]) -> None:
-        """Load a `state`; the network already has the weights of `delivered`."""
+    def load_state_dict(self, state: dict[str, Any]) -> None:
+        """Load a `state_dict`; the network already has the weights of `eval_network`."""
         groups = [
             # decided by the device of this run
             {**saved, "fused": own.get("fused")}
@@ -99,28 +103,29 @@ class TrainState:
         self.optimiser.load_state_dict({**state["optimiser"], "param_groups": groups})
         if state["scaler"]:  # empty unless the run used fp16 so far
             self.scaler.load_state_dict(state["scaler"])
-        self.best, self.moves = state["best"], state["moves"]
+        self.best = state["best"]
+        self.ema_updates = state["moves"]
         self.accumulate = state.get("accumulate", self.accumulate)
         if state["raw"] is not None:
             self.network.load_state_dict(state["raw"])
         if self.labels is not None:
-            self.labels.restore(state["labels"])
+            self.labels.load_state_dict(state["labels"])
 
 
-def start(
+def create_state(
     network: nn.Module, stage: Stage, device: str, ranks: Distributed, *, compiled: bool = False
 ) -> TrainState:
     """Return the initial training state of a stage.
 
     Raises UsageError if the device does not support the precision or synchronised batch norm.
     """
-    where = torch.device(device)
-    autocast, scaler = _precision(stage, where)
+    target = torch.device(device)
+    autocast, scaler = _set_up_precision(stage, target)
     if stage.sync_bn and ranks.world > 1:
-        if where.type != "cuda":
+        if target.type != "cuda":
             raise UsageError("recipe key sync_bn: needs CUDA. Use --set sync_bn=false.")
         network = nn.SyncBatchNorm.convert_sync_batchnorm(network)
-    network.to(where).train()
+    network.to(target).train()
     frozen.freeze_encoder(network)
     optimiser = optimisers.make(network, stage.optim, scaled=scaler.is_enabled())
     average = deepcopy(network).eval().requires_grad_(False) if stage.ema else None
@@ -128,31 +133,42 @@ def start(
     if ranks.world > 1:
         forward = DistributedDataParallel(
             forward,
-            device_ids=[where] if where.type == "cuda" else None,
+            device_ids=[target] if target.type == "cuda" else None,
             find_unused_parameters=stage.find_unused_parameters,
         )
-    labels = None if stage.relabel_from is None else Labels(stage.relabel_from)
-    parts = (network, forward, optimiser, scaler, autocast, where, average, stage, labels)
-    return TrainState(*parts, accumulate=stage.accumulate)
+    labels = None if stage.relabel_from is None else RefinedLabels(stage.relabel_from)
+    return TrainState(
+        network=network,
+        forward=forward,
+        optimiser=optimiser,
+        scaler=scaler,
+        autocast=autocast,
+        device=target,
+        average=average,
+        stage=stage,
+        labels=labels,
+        accumulate=stage.accumulate,
+    )
 
 
 @torch.no_grad()
-def _move(average: nn.Module, network: nn.Module, decay: float, statistics: float) -> None:
-    """Update the averaged weights, and with a decay of their own, batch norm statistics."""
+def _update_ema(average: nn.Module, network: nn.Module, decay: float, buffer_decay: float) -> None:
+    """Move `average` towards `network`; batch norm statistics use `buffer_decay`."""
     trained = dict(network.named_parameters())
     for name, value in average.named_parameters():
         value.lerp_(trained[name].detach(), 1 - decay)
     measured = dict(network.named_buffers())
     for name, statistic in average.named_buffers():
         if statistic.is_floating_point():
-            statistic.lerp_(measured[name], 1 - statistics)
+            statistic.lerp_(measured[name], 1 - buffer_decay)
         else:
             statistic.copy_(measured[name])
 
 
-def _precision(
+def _set_up_precision(
     stage: Stage, device: torch.device
 ) -> tuple[AbstractContextManager[Any], torch.amp.GradScaler]:
+    """Return the autocast context and the gradient scaler for the recipe key `precision`."""
     kind = stage.precision
     if kind == "auto":
         kind = "fp32"

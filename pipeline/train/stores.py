@@ -1,9 +1,6 @@
 """Where a stage reads its data: image files, a store that fits, or one that is packed for it."""
 
-from __future__ import annotations
-
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from torch import nn
 
@@ -17,9 +14,7 @@ from vsodpipe.store.pack import job as pack_job
 from vsodpipe.store.pack.add_features import add_features
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.readers import Files, Reader
-
-if TYPE_CHECKING:  # which imports this module
-    from vsodpipe.train.run_folder import Job
+from vsodpipe.train.run_folder import Job
 
 
 def open_readers(
@@ -46,7 +41,7 @@ def open_readers(
     if stage.data.source == "store" or (source.store and stage.data.source == "auto"):
         required = [_require_store(job, stage, source, split) for split in splits]
         for store in required:
-            _warn_of_losses(store, stage, reporter)
+            _warn_of_lost_detail(store, stage, reporter)
         return [*required]
     is_local = "://" not in source.root  # looking for stores at a URL would cost requests
     may_use_stores = stage.data.source == "auto" and is_local and not avoid_stores
@@ -87,7 +82,7 @@ def _require_store(job: Job, stage: Stage, source: Source, split: Split) -> Stor
     return root or fit.choose(source, split, job.cache, job.cache_bytes)
 
 
-def _warn_of_losses(store: Store, stage: Stage, reporter: Reporter) -> None:
+def _warn_of_lost_detail(store: Store, stage: Stage, reporter: Reporter) -> None:
     """Warn if a store has less than the stage asks for: binary masks, or smaller frames."""
     height, width = stage.data.size
     if stage.data.labels and stage.data.masks == "soft":
@@ -105,16 +100,16 @@ def _warn_of_losses(store: Store, stage: Stage, reporter: Reporter) -> None:
 def _open_with_features(
     job: Job, stage: Stage, source: Source, split: Split, encoder: nn.Module, reporter: Reporter
 ) -> Store:
+    """Return the store of `split` with cached features; packs and computes what is missing."""
     # On a disk, the other ranks wait at locks, which unlike a barrier have no time limit.
     takes_turns = "://" in for_stage.locate_stores(source)
     if takes_turns and not job.ranks.is_main:
-        job.ranks.wait()
-    store = _find_store(job, stage, source, split) or _pack_store(
-        job, stage, source, split, reporter
-    )
+        job.ranks.barrier()
+    store = _find_store(job, stage, source, split)
+    store = store or _pack_store(job, stage, source, split, reporter)
     add_features(store, encoder, stage.data, job.compute, reporter)
     if takes_turns and job.ranks.is_main:
-        job.ranks.wait()
+        job.ranks.barrier()
     return store
 
 

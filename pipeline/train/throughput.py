@@ -1,4 +1,4 @@
-"""Measure samples per second, time spent waiting for data, and memory."""
+"""Measure throughput, the time spent waiting for data, and peak memory."""
 
 import statistics
 import sys
@@ -18,17 +18,19 @@ KEPT = 0.95
 FORECAST_STEPS = 6
 """Steps after which time and memory are forecast; the first one, which warms up, does not count."""
 FORECAST_SECONDS = 15.0
-"""Time after which slow steps are enough for that."""
+"""Slow steps are forecast earlier: as soon as they have taken this long."""
 
 
 class Throughput:
     """Measures the steps of one stage."""
 
     def __init__(self, batch: int, device: torch.device) -> None:
-        self._batch, self._device = batch, device
+        self._batch_size = batch
+        self._device = device
         self._began = time.monotonic()
         self._waited = 0.0
-        self._step_mean = self._wait_mean = 0.0
+        self._step_mean = 0.0
+        self._wait_mean = 0.0
         self._first_steps: list[float] | None = []
         """Seconds of each step so far; None after the forecast."""
 
@@ -48,7 +50,11 @@ class Throughput:
         decay = KEPT if self._step_mean else 0.0
         self._step_mean = decay * self._step_mean + (1 - decay) * took
         self._wait_mean = decay * self._wait_mean + (1 - decay) * self._waited
-        return {"seconds": took, "data_wait": self._waited, "memory_gb": self._memory()}
+        return {
+            "seconds": took,
+            "data_wait": self._waited,
+            "memory_gb": self._measure_peak_memory(),
+        }
 
     def forecast(self, steps: int, later_steps: int) -> str | None:
         """Return device, peak memory and the time of the remaining `steps`, once; else None.
@@ -62,8 +68,9 @@ class Throughput:
             return None
         self._first_steps = None
         step_seconds = statistics.median(seconds[1:] or seconds)
+        memory = self._measure_peak_memory()
         text = (
-            f"runs on {self._name_device()}, needs about {self._memory():.1f} GB of memory and "
+            f"runs on {self._name_device()}, needs about {memory:.1f} GB of memory and "
             f"{duration(step_seconds * steps)} for {counted(steps, 'more step')}"
         )
         if later_steps:
@@ -78,11 +85,13 @@ class Throughput:
         return str(self._device)
 
     def describe(self) -> str:
-        rate = self._batch / max(self._step_mean, 1e-9)
+        """Return throughput, share of waiting time and peak memory, for the progress bar."""
+        rate = self._batch_size / max(self._step_mean, 1e-9)
         share = self._wait_mean / max(self._step_mean, 1e-9)
-        return f"{rate:.3g} samples/s, {share:.0%} waiting for data, {self._memory():.1f} GB"
+        memory = self._measure_peak_memory()
+        return f"{rate:.3g} samples/s, {share:.0%} waiting for data, {memory:.1f} GB"
 
-    def _memory(self) -> float:
+    def _measure_peak_memory(self) -> float:
         """Return the peak memory in GB, of the GPU or this process."""
         if self._device.type in ("cuda", "xpu"):
             gpu = getattr(torch, self._device.type)

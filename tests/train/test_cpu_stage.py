@@ -11,6 +11,7 @@ import vsodpipe as vp
 from helpers import backbone
 from vsodpipe.models import checkpoint
 from vsodpipe.train import job as train_job
+from vsodpipe.train import one_network
 
 BEFORE = """
 import os, signal
@@ -93,7 +94,7 @@ def test_the_three_commands_survive_a_kill_and_lead_to_the_report(forks, data_ro
 )
 def test_only_the_plain_command_on_a_cpu_leaves_the_recipe(options, device, expected, quiet):
     chosen = train_job.TrainOptions(model="dbsnet", manifest="m.json", **options)
-    assert train_job._choose_stage_names(chosen, "dbsnet", device, quiet) == expected
+    assert one_network._choose_stage_names(chosen, "dbsnet", device, quiet) == expected
 
 
 def test_the_weights_are_small_and_never_saw_davis(monkeypatch):

@@ -27,7 +27,7 @@ from vsodpipe.train import data as train_data
 from vsodpipe.train import loop
 from vsodpipe.train import state as train_state
 from vsodpipe.train.distributed import Distributed
-from vsodpipe.train.relabel import Labels
+from vsodpipe.train.relabel import RefinedLabels
 from vsodpipe.train.run_folder import Job, Position
 from vsodpipe.train.state import TrainState
 
@@ -59,15 +59,15 @@ def test_a_step_has_one_device_and_no_waiting(name: str, monkeypatch: pytest.Mon
     stage = replace(stage, scales=stage.scales[:1])
     network = model.build(stage.network)
     monkeypatch.setattr(Tensor, "backward", lambda self: None)
-    monkeypatch.setattr(TrainState, "finish", lambda self: None)  # see below
+    monkeypatch.setattr(TrainState, "optimizer_step", lambda self: None)  # see below
     job = Job(name, None, (stage,), Path(), "cuda:0", 0)  # type: ignore[arg-type]
     with FakeTensorMode(), present():
         place(network)
-        state = train_state.start(network, stage, "cuda:0", Distributed())
+        state = train_state.create_state(network, stage, "cuda:0", Distributed())
         batch = host_batch(stage, model.SAMPLING)
         transforms._affine(stage.data.mean, stage.data.std, 1, GPU)  # copied once, then kept
         with watched():
-            loss = loop._step(job, state, batch, Position())
+            loss = loop.train_step(job, state, batch, Position())
         assert loss.device == GPU
 
 
@@ -82,13 +82,13 @@ def test_an_update_does_not_wait(kind: str, bf16: bool) -> None:
     waits = kind == "sgd" and not bf16
     with FakeTensorMode(), present(bf16):
         place(network)
-        state = train_state.start(network, stage, "cuda:0", Distributed())
+        state = train_state.create_state(network, stage, "cuda:0", Distributed())
         assert state.scaler.is_enabled() != bf16
         for parameter in network.parameters():
             parameter.grad = torch.empty_like(parameter)
         state.scaler.scale(torch.rand((), device=GPU))
         with watched(), pytest.raises(DataDependentOutputException) if waits else nullcontext():
-            state.finish()
+            state.optimizer_step()
 
 
 def own_loss(logits: Tensor, gt: Tensor) -> Tensor:
@@ -109,13 +109,13 @@ def test_the_loss_of_own_networks_does_not_wait(criterion: contract.Loss | None)
 
 
 def test_refined_labels_do_not_wait_within_a_step() -> None:
-    labels = Labels(0)
+    labels = RefinedLabels(0)
     sample = {"key": [("D", "v", "0")], "flipped": torch.tensor([True])}
-    labels.take(sample, torch.rand(1, 1, 4, 4))
-    labels.keep(Distributed())
+    labels.collect(sample, torch.rand(1, 1, 4, 4))
+    labels.commit(Distributed())
     with FakeTensorMode(allow_non_fake_inputs=True), watched():
-        there = labels.put({**sample, "gt": torch.rand(1, 1, 8, 8, device=GPU)})
-        labels.take(there, torch.rand(1, 1, 4, 4, device=GPU))
+        there = labels.apply({**sample, "gt": torch.rand(1, 1, 8, 8, device=GPU)})
+        labels.collect(there, torch.rand(1, 1, 4, 4, device=GPU))
     assert there["gt"].device == GPU
 
 

@@ -91,7 +91,7 @@ STOPS = [[signal.SIGINT], [signal.SIGTERM], *([n, n, signal.SIGTERM] for n in si
 @pytest.mark.parametrize("numbers", STOPS)
 def test_the_same_command_continues(train, monkeypatch, numbers):
     train("--run", "whole")
-    signal_once(monkeypatch, train_loop, "_step", *numbers)
+    signal_once(monkeypatch, train_loop, "train_step", *numbers)
     train("--run", "run", code=130)
     assert "continuing stage train at epoch 1, step 2" in train("--run", "run")
     assert_same_weights("run", "whole")
@@ -99,7 +99,7 @@ def test_the_same_command_continues(train, monkeypatch, numbers):
 
 
 def test_a_signal_during_validation_stops_at_once(train, monkeypatch):
-    signal_once(monkeypatch, validate, "scores", signal.SIGTERM)
+    signal_once(monkeypatch, validate, "compute_metrics", signal.SIGTERM)
     words = ("--run", "run", "--set", "validate.split=TINY_test")
     train(*words, code=130)
     assert "at epoch 2, step 1" in train(*words)
@@ -108,7 +108,7 @@ def test_a_signal_during_validation_stops_at_once(train, monkeypatch):
 def test_another_command_does_not_continue(train, monkeypatch):
     train("--run", "first")
     train("--run", "second", "--set", "seed=1")
-    signal_once(monkeypatch, train_loop, "_step", signal.SIGTERM)
+    signal_once(monkeypatch, train_loop, "train_step", signal.SIGTERM)
     train("--run", "run", "--init", "first", code=130)
     refusal = train("--run", "run", "--init", "first", "--set", "optim.lr=0.5", code=2)
     assert "lr 0.0001 instead of 0.5" in refusal and "--resume run" in refusal
@@ -119,7 +119,7 @@ def test_another_command_does_not_continue(train, monkeypatch):
 
 
 def test_an_interrupted_run_of_the_same_recipe_is_named(train, monkeypatch):
-    signal_once(monkeypatch, train_loop, "_step", signal.SIGINT)
+    signal_once(monkeypatch, train_loop, "train_step", signal.SIGINT)
     train(code=130)
     (run,) = Path("runs").iterdir()
     assert f"{run} is an interrupted run of the same recipe" in train()
@@ -136,7 +136,7 @@ def test_out_of_memory_equals_a_run_with_accumulate(train, monkeypatch, fails, f
     monkeypatch.setenv("FITS", str(fits))
     monkeypatch.setenv("FAILS", fails)
     assert "out of memory" not in train("--run", "asked", "--set", f"accumulate={accumulate}")
-    signal_once(monkeypatch, train_loop, "_step", signal.SIGTERM)
+    signal_once(monkeypatch, train_loop, "train_step", signal.SIGTERM)
     err = train("--run", "run", code=130)
     assert err.count("out of memory") == 1 and f"(accumulate={accumulate})" in err
     monkeypatch.delenv("FITS")
@@ -182,7 +182,7 @@ def test_what_never_fits_gets_a_remedy(train, monkeypatch):
     def fail(*arguments):
         raise torch.OutOfMemoryError("CUDA out of memory.")
 
-    monkeypatch.setattr(train_loop.TrainState, "finish", fail)
+    monkeypatch.setattr(train_loop.TrainState, "optimizer_step", fail)
     assert "out of memory on cpu. Free the device" in train("--run", "run", code=1)
 
 

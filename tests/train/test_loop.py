@@ -26,7 +26,7 @@ from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.recipe import Stage
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.train import data as train_data
-from vsodpipe.train import loggers, run_folder, validate
+from vsodpipe.train import loggers, micro_batches, run_folder, validate
 from vsodpipe.train import loop as train_loop
 from vsodpipe.train import state as train_state
 from vsodpipe.train.distributed import Distributed
@@ -84,7 +84,7 @@ def test_a_run_killed_at_any_step_continues_exactly(
     """Losses, weights, averages, optimiser and best score are equal, also with other workers."""
     monkeypatch.setattr(train_loop, "SAVE_SECONDS", 0.0)
     whole = train_loop.train(job(source, tmp_path / "whole", *EVERYTHING), QUIET)
-    real, real_scores = train_loop._step, validate.scores
+    real, real_scores = train_loop.train_step, validate.compute_metrics
     for kill in (0, 1, 3, 4):  # steps; the first validation is at step 4
         taken: list[int] = []
 
@@ -99,13 +99,13 @@ def test_a_run_killed_at_any_step_continues_exactly(
                 raise KeyboardInterrupt
             return real_scores(*given)
 
-        monkeypatch.setattr(train_loop, "_step", step)
-        monkeypatch.setattr(validate, "scores", scores)
+        monkeypatch.setattr(train_loop, "train_step", step)
+        monkeypatch.setattr(validate, "compute_metrics", scores)
         run = tmp_path / f"killed{kill}"
         with pytest.raises(KeyboardInterrupt):
             train_loop.train(job(source, run, *EVERYTHING), QUIET)
-        monkeypatch.setattr(train_loop, "_step", real)
-        monkeypatch.setattr(validate, "scores", real_scores)
+        monkeypatch.setattr(train_loop, "train_step", real)
+        monkeypatch.setattr(validate, "compute_metrics", real_scores)
         found = run_folder.resumed(run, "plainnet", source)
         again = replace(job(source, run), stages=found, workers=2 if kill == 1 else 0)
         last = train_loop.train(again, QUIET, resume=True)
@@ -122,7 +122,7 @@ def test_a_run_in_use_is_not_continued(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """If a scheduler starts a job twice, the second process changes nothing."""
-    run, real = tmp_path / "run", train_loop._step
+    run, real = tmp_path / "run", train_loop.train_step
     second = job(source, run)
     told = []
 
@@ -131,10 +131,10 @@ def test_a_run_in_use_is_not_continued(
         with pytest.raises(UsageError, match="run: process [0-9]+ is training in it"):
             train_loop.train(second, QUIET, resume=True)
         told.append((run / "checkpoints/last.pt").read_bytes() == before)
-        monkeypatch.setattr(train_loop, "_step", real)
+        monkeypatch.setattr(train_loop, "train_step", real)
         return real(*given)
 
-    monkeypatch.setattr(train_loop, "_step", step)
+    monkeypatch.setattr(train_loop, "train_step", step)
     train_loop.train(job(source, run), QUIET)
     assert told == [True] and len(losses(run)) == 4
     train_loop.train(second, QUIET, resume=True)  # finished, and free again
@@ -170,7 +170,7 @@ def test_accumulated_parts_equal_the_whole_batch(
     for key, value in weights(one).items():
         assert torch.allclose(value, weights(two)[key], atol=1e-5)
     batch = {"key": ["a", "b", "c"], "gt": torch.arange(3)}
-    found = train_data.parts(batch, 2)
+    found = micro_batches.split_batch(batch, 2)
     assert [(round(share, 3), part["key"]) for share, part in found] == [
         (0.667, ["a", "b"]),
         (0.333, ["c"]),
@@ -181,14 +181,14 @@ def test_a_run_delivers_the_averaged_weights(source: Source, tmp_path: Path, dev
     """Two steps with decay 2/11 and 3/12, which has not reached 1/2 yet."""
     plain = job(source, tmp_path / "a", "epochs=1", device=device)
     seen: list[dict[str, Tensor]] = []
-    real = train_loop._step
+    real = train_loop.train_step
 
     def step(job: Any, state: Any, *given: Any) -> float:
         seen.append({k: v.cpu().clone() for k, v in state.network.state_dict().items()})
         return real(job, state, *given)
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(train_loop, "_step", step)
+        patch.setattr(train_loop, "train_step", step)
         last = train_loop.train(plain, QUIET)
     averaged = train_loop.train(
         job(source, tmp_path / "b", "epochs=1", "ema=0.5", device=device), QUIET
@@ -205,7 +205,7 @@ def test_best_weights_by_the_recipes_rule(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, metric: str, device: str
 ) -> None:
     values = iter([0.3, 0.1, 0.5, 0.4])
-    monkeypatch.setattr(validate, "scores", lambda *_: {metric: next(values)})
+    monkeypatch.setattr(validate, "compute_metrics", lambda *_: {metric: next(values)})
     said: list[str] = []
     reporter = Reporter(quiet=True)
     reporter.say = said.append  # type: ignore[method-assign]
@@ -295,18 +295,18 @@ def test_a_resumed_chain_also_passes_weights_on(
     """Killed in the first step of the third stage, when last.pt is still from the second."""
     names = ("debug", "other", "wide")
     whole = train_loop.train(job(source, tmp_path / "whole", "epochs=1", names=names), QUIET)
-    real = train_loop._step
+    real = train_loop.train_step
 
     def step(job: Any, state: Any, *given: Any) -> float:
         if state.stage.name == "wide":
             raise KeyboardInterrupt
         return real(job, state, *given)
 
-    monkeypatch.setattr(train_loop, "_step", step)
+    monkeypatch.setattr(train_loop, "train_step", step)
     run = tmp_path / "run"
     with pytest.raises(KeyboardInterrupt):
         train_loop.train(job(source, run, "epochs=1", names=names), QUIET)
-    monkeypatch.setattr(train_loop, "_step", real)
+    monkeypatch.setattr(train_loop, "train_step", real)
     again = replace(job(source, run), stages=run_folder.resumed(run, "plainnet", source))
     assert equal(weights(train_loop.train(again, QUIET, resume=True)), weights(whole))
 
@@ -489,9 +489,9 @@ def test_logged_runs_and_pictures_have_names_that_the_services_accept(
     pictures = ["t/ball", "t/surf (1)", "t/surf [1]", "t/\u00e9t\u00e9", "t/ball"]
     for folder in ("a/first", "b/first", "b/first"):
         (tmp_path / folder).mkdir(parents=True, exist_ok=True)
-        with loggers.opened(["wandb", "mlflow"], tmp_path / folder, {}) as logs:
+        with loggers.open_loggers(["wandb", "mlflow"], tmp_path / folder, {}) as logs:
             for log, name in itertools.product(logs, pictures):
-                log.picture(0, name, np.zeros((4, 12, 3), np.uint8))
+                log.log_image(0, name, np.zeros((4, 12, 3), np.uint8))
     started = [named for name, (_, named) in calls if name == "wandb.init"]
     ids = [named["id"] for named in started]
     assert ids[0] != ids[1] == ids[2] and all(one.isalnum() for one in ids)
@@ -506,9 +506,9 @@ def test_tensorboard_reads_what_was_written(tmp_path: Path) -> None:
     pytest.importorskip("tensorboard")
     from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 
-    with loggers.opened(["tensorboard"], tmp_path, {}) as (log,):
-        log.numbers(3, {"loss": 0.5})
-        log.picture(3, "TINY_train/ball", np.zeros((4, 12, 3), np.uint8))
+    with loggers.open_loggers(["tensorboard"], tmp_path, {}) as (log,):
+        log.log_scalars(3, {"loss": 0.5})
+        log.log_image(3, "TINY_train/ball", np.zeros((4, 12, 3), np.uint8))
     found = EventAccumulator(str(tmp_path))
     found.Reload()
     assert [(event.step, event.value) for event in found.Scalars("loss")] == [(3, 0.5)]
@@ -523,15 +523,15 @@ def test_missing_loggers_are_named(source: Source, tmp_path: Path) -> None:
             train_loop.train(job(source, tmp_path / "r", logs=("wandb",)), QUIET)
     assert not (tmp_path / "r").exists()
     with pytest.raises(UsageError, match="Did you mean mlflow"):
-        loggers.check(["mlfow"])
+        loggers.check_installed(["mlfow"])
 
 
 def test_batch_norm_over_processes_needs_a_gpu() -> None:
     stage = chosen("sync_bn=true")[0]
     network = models.load("plainnet").build(stage.network)
     with pytest.raises(UsageError, match="sync_bn: needs CUDA"):
-        train_state.start(network, stage, "cpu", Distributed(0, 2))
-    assert train_state.start(network, stage, "cpu", Distributed()).network is network
+        train_state.create_state(network, stage, "cpu", Distributed(0, 2))
+    assert train_state.create_state(network, stage, "cpu", Distributed()).network is network
 
 
 def test_compilation_is_optional(

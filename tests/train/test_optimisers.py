@@ -74,13 +74,13 @@ def test_groups_by_the_innermost_module() -> None:
         (1.0, 0, 1e-3): 1,
         (1.0, 0, 0.0): 1,
     }
-    optimisers.set_rate(optimiser, 0.8, epoch=1)
+    optimisers.set_learning_rate(optimiser, 0.8, epoch=1)
     assert {g["factor"]: g["lr"] for g in optimiser.param_groups} == {
         0.5: 0.0,
         0.1: 0.8 * 0.1,
         1: 0.8,
     }
-    optimisers.set_rate(optimiser, 0.8, epoch=2)
+    optimisers.set_learning_rate(optimiser, 0.8, epoch=2)
     assert optimiser.param_groups[0]["lr"] == 0.4
     assert type(optimisers.make(network(), Optim(kind="adam"))) is torch.optim.Adam
     with pytest.raises(UsageError, match="Did you mean optim.groups.encoder"):
@@ -129,16 +129,16 @@ def test_a_run_goes_on_with_another_precision(begun: bool) -> None:
         torch.manual_seed(0)
         layer, saved = nn.Linear(4, 1), None
         for scaled in (begun, begun != moved):
-            state = train_state.start(layer, stage, "cpu", Distributed())
+            state = train_state.create_state(layer, stage, "cpu", Distributed())
             state.optimiser = optimisers.make(layer, stage.optim, scaled=scaled)
             state.scaler = torch.amp.GradScaler("cpu", 16.0, enabled=scaled)
             if saved is not None:
-                state.restore(saved)
+                state.load_state_dict(saved)
             for parameter in layer.parameters():
                 parameter.grad = torch.ones_like(parameter) * state.scaler.get_scale()
             state.scaler.scale(torch.zeros(()))
-            state.finish()
-            saved = state.state()
+            state.optimizer_step()
+            saved = state.state_dict()
         found[moved] = layer.weight.detach()
     assert torch.allclose(found[True], found[False], rtol=0, atol=1e-6)
 
@@ -149,25 +149,25 @@ STAGE = Stage(name="s", network=None, data=Data(datasets=("A",), size=(352, 352)
 def test_sizes_of_a_step() -> None:
     """SMCF takes one step for each of three sizes; DPA draws one of five sizes."""
     smcf = recipe.override(STAGE, ["scales=[0.75, 1.0, 1.25]"])
-    assert multiscale.of_step(smcf, 0, 0) == [(256, 256), (352, 352), (448, 448)]
+    assert multiscale.choose_sizes(smcf, 0, 0) == [(256, 256), (352, 352), (448, 448)]
     keys = ["data.size=[512, 512]", "scales=[0.75, 0.8125, 0.875, 0.9375, 1]", "scale_rule=draw"]
     dpa = recipe.override(STAGE, keys)
-    drawn = [multiscale.of_step(dpa, 0, step) for step in range(200)]
+    drawn = [multiscale.choose_sizes(dpa, 0, step) for step in range(200)]
     assert {size for (size,) in drawn} == {(s, s) for s in (384, 416, 448, 480, 512)}
-    assert drawn == [multiscale.of_step(dpa, 0, step) for step in range(200)]
-    assert drawn != [multiscale.of_step(dpa, 1, step) for step in range(200)]
-    assert multiscale.of_step(STAGE, 3, 4) == [(352, 352)]
+    assert drawn == [multiscale.choose_sizes(dpa, 0, step) for step in range(200)]
+    assert drawn != [multiscale.choose_sizes(dpa, 1, step) for step in range(200)]
+    assert multiscale.choose_sizes(STAGE, 3, 4) == [(352, 352)]
 
 
 def test_filters() -> None:
     ramp = torch.arange(5.0).expand(2, 3, 1, 4, 5)
     sample = {"img": ramp, "gt": ramp, "valid": torch.ones(2, 3), "key": ["a", "b"]}
     aligned = recipe.override(STAGE, ["scale_filter=aligned", 'data.inputs=["img"]'])
-    found = multiscale.resized(sample, (7, 9), aligned)
+    found = multiscale.resize_batch(sample, (7, 9), aligned)
     assert torch.allclose(found["img"][1, 2, 0, 3], torch.arange(9.0) / 2)
     assert found["gt"].shape == (2, 3, 1, 7, 9) and found["valid"] is sample["valid"]
     for kind in ("bilinear", "bicubic"):
-        other = multiscale.resized(
+        other = multiscale.resize_batch(
             sample, (4, 10), recipe.override(aligned, [f"scale_filter={kind}"])
         )
         expected = nn.functional.interpolate(ramp.flatten(0, 1), size=(4, 10), mode=kind)
@@ -201,25 +201,25 @@ def test_a_new_average_follows_quickly() -> None:
     layer = nn.Linear(4, 1)
     start = layer.weight.detach().clone()
     stage = Stage(name="s", network=None, data=Data(), ema=0.999)
-    state = train_state.start(layer, stage, "cpu", Distributed())
+    state = train_state.create_state(layer, stage, "cpu", Distributed())
     with torch.no_grad():
         layer.weight.add_(1)
     for _ in range(192):
-        state.finish()
-    moved = state.delivered.weight - start
+        state.optimizer_step()
+    moved = state.eval_network.weight - start
     assert float(moved.mean()) > 0.99
 
 
 def test_an_average_from_the_start_keeps_the_initial_weights() -> None:
     network = nn.Sequential(nn.Conv2d(1, 1, 1), nn.BatchNorm2d(1))
     stage = Stage(name="s", network=None, data=Data(), ema=0.75, ema_from_start=True)
-    state = train_state.start(network, stage, "cpu", Distributed())
-    before = {key: value.clone() for key, value in state.delivered.state_dict().items()}
+    state = train_state.create_state(network, stage, "cpu", Distributed())
+    before = {key: value.clone() for key, value in state.eval_network.state_dict().items()}
     with torch.no_grad():
         for value in network.state_dict().values():
             value.add_(4)
-    state.finish()
-    after = state.delivered.state_dict()
+    state.optimizer_step()
+    after = state.eval_network.state_dict()
     moved = {key: float((value - before[key]).float().mean()) for key, value in after.items()}
     assert moved.pop("1.num_batches_tracked") == 4, "a counter has no average"
     assert moved == pytest.approx(dict.fromkeys(moved, 1.0))

@@ -17,8 +17,9 @@ from vsodpipe.models.recipe import Augment
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.train import loop as train_loop
 from vsodpipe.train import run_folder
+from vsodpipe.train import step as step_module
 from vsodpipe.train.distributed import Distributed
-from vsodpipe.train.relabel import Labels
+from vsodpipe.train.relabel import RefinedLabels
 
 QUIET = Reporter(quiet=True)
 SMALL = ("data.datasets=['TINY_train']", "data.size=[32,32]", "batch=3", "steps_per_epoch=0")
@@ -33,63 +34,65 @@ def sample(flipped: bool, size: tuple[int, int] = (4, 4)) -> dict[str, Any]:
     return {"gt": gt, "key": [("D", "v", "0")], "flipped": torch.tensor([flipped])}
 
 
-def refined(labels: Labels, flipped: bool, size: tuple[int, int] = (4, 4)) -> list[list[int]]:
-    return labels.put(sample(flipped, size))["gt"][0, 0].int().tolist()
+def refined(
+    labels: RefinedLabels, flipped: bool, size: tuple[int, int] = (4, 4)
+) -> list[list[int]]:
+    return labels.apply(sample(flipped, size))["gt"][0, 0].int().tolist()
 
 
 def test_a_label_is_the_map_above_the_middle_of_its_levels() -> None:
     """Written as 0.6 p and stretched when read, as published; 0.36 is above (0.1 + 0.6) / 2."""
-    labels = Labels(0)
+    labels = RefinedLabels(0)
     before = sample(flipped=True)
-    assert labels.put(before)["gt"].all(), "expected the original label at the start"
-    labels.take(before, logits_of([[0.1, 0.34], [0.36, 0.6]]))
-    assert labels.put(before)["gt"].all(), "the label changed before the end of the step"
-    labels.keep(Distributed())
+    assert labels.apply(before)["gt"].all(), "expected the original label at the start"
+    labels.collect(before, logits_of([[0.1, 0.34], [0.36, 0.6]]))
+    assert labels.apply(before)["gt"].all(), "the label changed before the end of the step"
+    labels.commit(Distributed())
     # the sample was flipped, so its label is flipped back
     assert refined(labels, flipped=True, size=(2, 2)) == [[0, 0], [1, 1]]
-    labels.take(sample(flipped=True), logits_of([[0.1, 0.6], [0.1, 0.1]]))
-    labels.keep(Distributed())
+    labels.collect(sample(flipped=True), logits_of([[0.1, 0.6], [0.1, 0.1]]))
+    labels.commit(Distributed())
     assert refined(labels, flipped=True, size=(2, 2)) == [[0, 1], [0, 0]]
     assert refined(labels, flipped=False, size=(2, 2)) == [[1, 0], [0, 0]]
     # the output of midnet has half the size, so each pixel becomes four
     assert refined(labels, flipped=False) == [[1, 1, 0, 0], [1, 1, 0, 0], [0] * 4, [0] * 4]
     assert before["gt"].all(), "the batch was changed"
-    labels.take(sample(flipped=False), logits_of([[0.7, 0.7], [0.7, 0.7]]))
-    labels.keep(Distributed())
+    labels.collect(sample(flipped=False), logits_of([[0.7, 0.7], [0.7, 0.7]]))
+    labels.commit(Distributed())
     assert refined(labels, flipped=False) == [[0] * 4] * 4, (
         "a constant map must give an empty label"
     )
 
 
 def test_labels_as_state() -> None:
-    labels, again = Labels(1), Labels(1)
-    again.restore(labels.state())
+    labels, again = RefinedLabels(1), RefinedLabels(1)
+    again.load_state_dict(labels.state_dict())
     assert len(again) == 0
     for name, shape in (("a", (3, 5)), ("b", (2, 2))):  # of 15 and 4 bits
         seen = {"key": [("D", "v", name)], "flipped": [False]}
-        labels.take(seen, torch.randn(1, 1, *shape, generator=torch.manual_seed(0)))
-    labels.keep(Distributed())
-    again.restore(labels.state())
+        labels.collect(seen, torch.randn(1, 1, *shape, generator=torch.manual_seed(0)))
+    labels.commit(Distributed())
+    again.load_state_dict(labels.state_dict())
     assert len(again) == 2
     for name in ("a", "b"):
         asked = {**sample(False, (6, 10)), "key": [("D", "v", name)]}
-        assert torch.equal(labels.put(asked)["gt"], again.put(asked)["gt"])
-        assert 0 < labels.put(asked)["gt"].mean() < 1
+        assert torch.equal(labels.apply(asked)["gt"], again.apply(asked)["gt"])
+        assert 0 < labels.apply(asked)["gt"].mean() < 1
 
 
 def test_processes_share_their_labels(monkeypatch: pytest.MonkeyPatch) -> None:
     both = []
     for name in ("a", "b"):
-        labels = Labels(0)
-        labels.take({"key": [("D", "v", name)], "flipped": [False]}, torch.randn(1, 1, 3, 4))
-        labels.keep(Distributed())
+        labels = RefinedLabels(0)
+        labels.collect({"key": [("D", "v", name)], "flipped": [False]}, torch.randn(1, 1, 3, 4))
+        labels.commit(Distributed())
         both.append(labels)
-    notes = [dict(labels._known) for labels in both]
+    notes = [dict(labels._refined) for labels in both]
     monkeypatch.setattr(Distributed, "gather", lambda self, value: notes)
     for labels in both:
-        labels._known = {}
-        labels.keep(Distributed(world=2))
-    assert len(both[0]) == 2 and equal(both[0].state(), both[1].state())
+        labels._refined = {}
+        labels.commit(Distributed(world=2))
+    assert len(both[0]) == 2 and equal(both[0].state_dict(), both[1].state_dict())
 
 
 def job(source: Source, run: Path, *assignments: str) -> run_folder.Job:
@@ -111,21 +114,21 @@ def test_a_run_killed_among_refined_labels_continues_with_them(
     """Nine frames, three steps per epoch, three epochs; the third uses labels of the second."""
     monkeypatch.setattr(train_loop, "SAVE_SECONDS", 0.0)
     given = ("epochs=3", "relabel_from=1", "augment.flip=0.5")
-    real, seen = train_loop._loss, []
+    real, seen = step_module._compute_loss, []
 
     def noted(model: str, state: Any, batch: Any, epoch: int) -> Tensor:
         seen.append((epoch, len(state.labels), float(batch["gt"].sum())))
         return real(model, state, batch, epoch)
 
-    monkeypatch.setattr(train_loop, "_loss", noted)
+    monkeypatch.setattr(step_module, "_compute_loss", noted)
     whole = train_loop.train(job(source, tmp_path / "whole", *given), QUIET)
-    monkeypatch.setattr(train_loop, "_loss", real)
+    monkeypatch.setattr(step_module, "_compute_loss", real)
     assert [(epoch, known) for epoch, known, _ in seen] == [
         (0, 0), (0, 0), (0, 0), (1, 0), (1, 3), (1, 6), (2, 9), (2, 9), (2, 9),
     ]  # fmt: skip
     by_epoch = [sum(gt for e, _, gt in seen if e == epoch) for epoch in range(3)]
     assert by_epoch[0] == by_epoch[1] != by_epoch[2], "wrong number of foreground pixels"
-    step = train_loop._step
+    step = train_loop.train_step
     taken: list[int] = []
 
     def killed(*arguments: Any) -> float:
@@ -134,11 +137,11 @@ def test_a_run_killed_among_refined_labels_continues_with_them(
         taken.append(1)
         return step(*arguments)
 
-    monkeypatch.setattr(train_loop, "_step", killed)
+    monkeypatch.setattr(train_loop, "train_step", killed)
     begun = job(source, tmp_path / "killed", *given)
     with pytest.raises(KeyboardInterrupt):
         train_loop.train(begun, QUIET)
-    monkeypatch.setattr(train_loop, "_step", step)
+    monkeypatch.setattr(train_loop, "train_step", step)
     assert len(checkpoint.read(begun.last, "cornet").training["labels"]["names"]) == 3
     resumed = replace(begun, stages=run_folder.resumed(begun.run, "cornet", source), workers=1)
     last = train_loop.train(resumed, QUIET, resume=True)

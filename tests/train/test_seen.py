@@ -59,7 +59,7 @@ def test_held_out_videos_are_not_seen(source: Source, tmp_path: Path) -> None:
 def test_checkpoints_record_their_progress(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    real, taken = train_loop._step, []
+    real, taken = train_loop.train_step, []
 
     def killed(*arguments: object) -> float:
         taken.append(1)
@@ -67,14 +67,14 @@ def test_checkpoints_record_their_progress(
             raise KeyboardInterrupt
         return real(*arguments)  # type: ignore[arg-type]
 
-    monkeypatch.setattr(train_loop, "_step", killed)
+    monkeypatch.setattr(train_loop, "train_step", killed)
     run = tmp_path / "run"
     given = ("epochs=40", "steps_per_epoch=4", "validate.split=TINY_test", "validate.every=2")
     with pytest.raises(KeyboardInterrupt):
         train_loop.train(job(source, run, *given), QUIET)
     assert trained.unfinished(read(run)) == "epoch 2 of 40"
     assert trained.unfinished(read(run, "best")) == "epoch 2 of 40"
-    monkeypatch.setattr(train_loop, "_step", real)
+    monkeypatch.setattr(train_loop, "train_step", real)
     whole = tmp_path / "whole"
     chain = job(source, whole, "epochs=2", "steps_per_epoch=1", "validate.split=TINY_test")
     chain = replace(chain, stages=(chain.stages[0], replace(chain.stages[0], name="second")))

@@ -79,12 +79,12 @@ def test_a_run_killed_before_its_first_save_keeps_its_initial_weights(
     def killed(*_: object) -> float:
         raise KeyboardInterrupt
 
-    real = train_loop._step
-    monkeypatch.setattr(train_loop, "_step", killed)
+    real = train_loop.train_step
+    monkeypatch.setattr(train_loop, "train_step", killed)
     run = tmp_path / "run"
     with pytest.raises(KeyboardInterrupt):
         train_loop.train(replace(whole, run=run), quiet)
-    monkeypatch.setattr(train_loop, "_step", real)
+    monkeypatch.setattr(train_loop, "train_step", real)
     again = replace(job(source, run), stages=run_folder.resumed(run, NETWORK, source))
     first, *_, last = sorted((tmp_path / "datasets/TINY_train/ball/GT").iterdir())
     right = first.read_bytes()
@@ -111,7 +111,7 @@ def test_a_run_continues_with_the_recipe_and_the_store_that_it_began_with(
         raise KeyboardInterrupt
 
     with monkeypatch.context() as patched, pytest.raises(KeyboardInterrupt):
-        patched.setattr(train_loop, "_step", killed)
+        patched.setattr(train_loop, "train_step", killed)
         train_loop.train(begun, quiet)
     (stage,) = begun.stages
     faster = replace(begun, stages=(replace(stage, optim=replace(stage.optim, lr=0.5)),))
@@ -129,21 +129,21 @@ def test_a_signal_saves_and_stops_after_the_step(
 ) -> None:
     quiet = Reporter(quiet=True)
     train_loop.train(job(source, tmp_path / "whole"), quiet)
-    real = train_loop._step
+    real = train_loop.train_step
 
     def signalled(*arguments: object) -> float:
         loss = real(*arguments)  # type: ignore[arg-type]
         signal.raise_signal(signal.SIGTERM)
         return loss
 
-    monkeypatch.setattr(train_loop, "_step", signalled)
+    monkeypatch.setattr(train_loop, "train_step", signalled)
     before = signal.getsignal(signal.SIGTERM)
     run = tmp_path / "run"
     with pytest.raises(KeyboardInterrupt):
         train_loop.train(job(source, run), quiet)
     assert signal.getsignal(signal.SIGTERM) == before
     assert len(losses(run)) == 1
-    monkeypatch.setattr(train_loop, "_step", real)
+    monkeypatch.setattr(train_loop, "train_step", real)
     with open(run / "events.jsonl", "a") as events:
         events.write('{"stage": "debug", "epoch": 0, "step": 1, "loss": 9}\n{"stage": "deb')
     again = replace(job(source, run), stages=run_folder.resumed(run, NETWORK, source))
@@ -154,14 +154,14 @@ def test_a_signal_saves_and_stops_after_the_step(
 def test_a_signal_in_the_last_step_of_a_stage_keeps_its_checkpoint(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    real = train_loop._step
+    real = train_loop.train_step
 
     def signalled(*arguments: object) -> float:
         loss = real(*arguments)  # type: ignore[arg-type]
         signal.raise_signal(signal.SIGINT)
         return loss
 
-    monkeypatch.setattr(train_loop, "_step", signalled)
+    monkeypatch.setattr(train_loop, "train_step", signalled)
     run = tmp_path / "run"
     with pytest.raises(KeyboardInterrupt):
         train_loop.train(job(source, run, "steps_per_epoch=1"), Reporter(quiet=True))

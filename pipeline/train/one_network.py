@@ -1,0 +1,140 @@
+"""Train one network: turn the options into a `Job`, run it, and explain failures."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from vsodpipe import models
+from vsodpipe.errors import UsageError, VsodpipeError, shell
+from vsodpipe.manifest.open import open_manifest
+from vsodpipe.models import own_file
+from vsodpipe.models.choose import choose_stages, name_cpu_stages
+from vsodpipe.models.recipe import Stage
+from vsodpipe.runtime import cluster, devices
+from vsodpipe.runtime.cores import loader_threads
+from vsodpipe.runtime.outcome import Outcome
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store.pack.add_features import Compute
+from vsodpipe.train import continuing, distributed, loop, next_step, run_folder
+from vsodpipe.train.options import TrainOptions
+from vsodpipe.train.run_folder import Job
+
+
+def train_network(options: TrainOptions, reporter: Reporter) -> Outcome:
+    """Train the network `options.model`, or resume its run; the value has run folder and weights.
+
+    Raises Interrupted if the run can be resumed, and the errors of `loop.train`.
+    """
+    if options.task is not None:
+        raise UsageError("--task is only for a2s-v2. Use --stage for the tasks of a network.")
+    if options.resume and options.chooses:
+        raise UsageError("--resume uses the saved recipe. Remove the options that change it.")
+    cluster.check(options.cluster)
+    device = distributed.assign_device(devices.resolve(options.device))
+    with distributed.join_process_group(device) as ranks:
+        reporter = reporter if ranks.is_main else Reporter(quiet=True)
+        job, is_started = _prepare_job(options, device, ranks, reporter)
+        try:
+            weights = loop.train(job, reporter, resume=is_started)
+        except KeyboardInterrupt:
+            if not (job.run / "run.json").is_file():
+                raise
+            raise options.interrupted(job.run) from None
+        except (RuntimeError, MemoryError) as error:
+            if devices.is_out_of_memory(error):
+                raise _explain_out_of_memory(job) from error
+            if not distributed.is_rank_lost(error):
+                raise
+            remedy = options.explain_resuming(job.run)
+            raise VsodpipeError(f"another process died. {remedy}") from error
+    next_command = next_step.propose_test(options.model, job.stages[-1], job.source, job.run)
+    value = {"run": str(job.run), "weights": str(weights)}
+    return Outcome(value, (f"weights: {weights}",), next_command)
+
+
+def _explain_out_of_memory(job: Job) -> VsodpipeError:
+    """Return the error for a lack of memory that the training could not adapt to."""
+    remedy = "Free the device, or use one with more memory."
+    if job.ranks.world > 1:
+        keep = f" and --init {shell(job.run)}" if job.last.is_file() else ""
+        remedy = f"Start a new run with smaller micro-batches, such as --set accumulate=2{keep}."
+    elif job.last.is_file():
+        remedy += f" The run in {job.run} can be continued."
+    return VsodpipeError(f"out of memory on {job.device}. {remedy}")
+
+
+def _prepare_job(
+    options: TrainOptions, device: str, ranks: distributed.Distributed, reporter: Reporter
+) -> tuple[Job, bool]:
+    """Return the job, and whether its run was started before."""
+    name = own_file.find_one(options.model)
+    source = options.manifest
+    if isinstance(source, str):
+        source = open_manifest(source, reporter)
+    folder = options.folder(name)
+    is_started = bool(options.resume) or (folder / "run.json").is_file()
+    folder, is_started = ranks.broadcast((folder, is_started))
+    saved = run_folder.resumed(folder, name, source) if is_started else ()
+    stages = saved
+    if not options.resume:
+        names = _choose_stage_names(options, name, device, reporter, saved)
+        stages = options.recipe or choose_stages(
+            name, names, options.assignments, options.backbone_weights, options.file
+        )
+    job = Job(
+        name,
+        source,
+        stages,
+        run=folder,
+        device=device,
+        workers=loader_threads(device) if options.workers is None else options.workers,
+        init=tuple(options.init),
+        ranks=ranks,
+        logs=tuple(options.log),
+        strict_data=options.strict_data,
+        compiled=options.compiled,
+        # workers choose their own device for auto
+        compute=Compute(options.device if options.cluster else device, options.cluster),
+        cache=options.cache_dir,
+        cache_bytes=int(options.cache_size * 2**30),
+    )
+    if is_started and not options.resume:
+        _check_same_command(options, job, saved)
+        job = replace(job, stages=saved)
+    elif ranks.is_main and not (options.resume or options.run):
+        if (interrupted := continuing.find_interrupted(job)) is not None:
+            options.name_interrupted(interrupted, reporter)
+    return job, is_started
+
+
+def _check_same_command(options: TrainOptions, job: Job, saved: Sequence[Stage]) -> None:
+    """Raise UsageError unless the run in the folder was started with the same options."""
+    difference = continuing.compare_recipes(saved, job.stages)
+    difference = difference or continuing.compare_initial_weights(job, job.run)
+    if not difference:
+        return
+    remedy = "Choose another folder"
+    if not options.from_python:
+        remedy += f" with --run, or continue it as it was with --resume {shell(job.run)}"
+    raise UsageError(f"{job.run} has other settings ({difference}). {remedy}.")
+
+
+def _choose_stage_names(
+    options: TrainOptions, model: str, device: str, reporter: Reporter, saved: Sequence[Stage] = ()
+) -> Sequence[str]:
+    """Return the stages of `--stage`, or the model's CPU stages if no option changes the recipe.
+
+    A run with `saved` stages keeps its choice, also on another device.
+    """
+    names = name_cpu_stages(model)
+    if options.changes_recipe or not names:
+        return options.stage
+    if saved and tuple(stage.name for stage in saved) != names:
+        return options.stage
+    if device != "cpu":
+        return names if saved else options.stage
+    stages = [word for stage in models.load(model).CHAIN for word in ("--stage", stage)]
+    reporter.say(
+        f"No GPU in use, so {model} trains its stage {', '.join(names)}. The paper's recipe takes "
+        f"weeks on a CPU: {options.command('train', options.model, *stages)}"
+    )
+    return names

@@ -1,0 +1,105 @@
+"""The training and validation splits of a stage, and leakage between them."""
+
+from dataclasses import dataclass, replace
+
+import numpy as np
+
+from vsodpipe.errors import DataError
+from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.models import trained
+from vsodpipe.models.recipe import Stage
+
+
+@dataclass(frozen=True)
+class StageData:
+    """Training and validation data of a stage."""
+
+    datasets: tuple[str, ...]
+    """Data sets of the recipe that are in the manifest."""
+    lacking: tuple[str, ...]
+    """Data sets of the recipe that are missing in the manifest."""
+    source: Source
+    """The whole manifest."""
+    training: Source
+    """The manifest without held-out videos."""
+    validation: tuple[Split, ...]
+    """Validation data; empty if the manifest has none."""
+    left_out: tuple[str, ...] = ()
+    """Usable data sets of the manifest that are not in the recipe."""
+    held_out: frozenset[tuple[str, str]] = frozenset()
+    """(dataset, video) of the training videos that serve for validation."""
+
+
+def split_off_validation(
+    stage: Stage, source: Source, datasets: tuple[str, ...]
+) -> tuple[Source, tuple[Split, ...]]:
+    """Return the manifest to train on and the validation splits, as `validate.split` says.
+
+    For the value `train`, videos of `datasets` are held out.
+    """
+    choice = stage.validate.split
+    if choice == "none":
+        return source, ()
+    if choice == "val":
+        return source, tuple(split for split in source.manifest.datasets if split.split == "val")
+    if choice != "train":
+        return source, (source.split(choice),)
+    held_out = {name: _sample_held_out(source.split(name), stage) for name in datasets}
+    training = tuple(
+        _filter_videos(split, held_out.get(split.dataset, set()), keep=False)
+        for split in source.manifest.datasets
+    )
+    validation = tuple(
+        _filter_videos(source.split(name), videos, keep=True) for name, videos in held_out.items()
+    )
+    manifest = source.manifest.model_copy(update={"datasets": training})
+    return replace(source, manifest=manifest), validation
+
+
+def _sample_held_out(split: Split, stage: Stage) -> set[str]:
+    """Return the names of randomly held-out videos."""
+    names = sorted(video.name for video in split.videos)
+    if len(names) < 2:
+        raise DataError(
+            f"{split.dataset}: has only one video, so none can be held out for validation. "
+            "Use --set validate.split=none."
+        )
+    count = max(1, round(stage.validate.held_out * len(names)))
+    order = np.random.default_rng(stage.seed).permutation(len(names))
+    return {names[i] for i in order[: min(count, len(names) - 1)]}
+
+
+def _filter_videos(split: Split, names: set[str], *, keep: bool) -> Split:
+    """Return `split` with only the videos `names` if `keep`, else without them."""
+    videos = tuple(video for video in split.videos if (video.name in names) == keep)
+    return split.model_copy(update={"videos": videos})
+
+
+def describe_leakage(stage: Stage, data: StageData) -> str:
+    """Return a warning in brackets if the validation data is training or test data; else ""."""
+    faults = []
+    if overlap := _describe_overlap(data):
+        faults.append(f"{overlap} are also training data, so its scores mean little")
+    if stage.validate.split != "train" and any(split.split == "test" for split in data.validation):
+        faults.append("this is test data, so its test scores will be biased")
+    return f" ({'; '.join(faults)})" if faults else ""
+
+
+def _describe_overlap(data: StageData) -> str:
+    """Return how many validation videos and frames are also trained on; "" if none are."""
+    source = data.training
+    training = [source.split(name) for name in data.datasets]
+    fingerprints = {split.dataset: trained.videos(source, split) for split in training}
+    shared_videos = 0
+    shared_frames = 0
+    for split in data.validation:
+        copies = trained.common(fingerprints, source, split)
+        counts = trained.count_shared_frames(source, training, split)
+        shared_videos += len(copies)
+        shared_frames += sum(count for name, count in counts.items() if name not in copies)
+    videos = [video for split in data.validation for video in split.videos]
+    frames = sum(len(video.frames) for video in videos)
+    shared = [f"{shared_videos} of {len(videos)} videos"] if shared_videos else []
+    if shared_frames:
+        shared.append(f"{shared_frames} {'more' if shared_videos else f'of {frames}'} frames")
+    return " and ".join(shared)

@@ -1,0 +1,53 @@
+"""One stage within a run: its data, and where its steps lie among those of all stages."""
+
+from dataclasses import dataclass, replace
+from typing import Any
+
+from vsodpipe.models.recipe import Stage
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.stream.loader import Clips
+from vsodpipe.train.loggers import Logger
+from vsodpipe.train.run_folder import Job, Position
+from vsodpipe.train.splits import StageData
+
+
+@dataclass(frozen=True, kw_only=True)
+class StageRun:
+    """What stays the same while a stage trains; `TrainState` has what changes."""
+
+    job: Job
+    stage: Stage
+    data: StageData
+    clips: Clips
+    """The training samples of this rank."""
+    provenance: dict[str, Any]
+    """Saved in every checkpoint; see `run_folder`."""
+    reporter: Reporter
+    loggers: list[Logger]
+    """Shared by all stages; empty except on rank 0."""
+    earlier_steps: int
+    """Total steps of the earlier stages."""
+    later_steps: int
+    """Total steps of the later stages."""
+
+    def compute_global_step(self, epoch: int, step: int) -> int:
+        """Return the number of a step among those of all stages, for continuous curves."""
+        return self.earlier_steps + epoch * self.clips.steps() + step
+
+    def needs_validation(self, epoch: int) -> bool:
+        """Return whether to validate after `epoch`."""
+        done = epoch + 1
+        is_due = done % self.stage.validate.every == 0 or done == self.stage.epochs
+        return is_due and bool(self.data.validation)
+
+    def advance_step(self, position: Position) -> Position:
+        """Return the position after a step; an epoch ends only after its validation."""
+        if position.step + 1 < self.clips.steps() or self.needs_validation(position.epoch):
+            return replace(position, step=position.step + 1)
+        return self.advance_epoch(position)
+
+    def advance_epoch(self, position: Position) -> Position:
+        """Return the start of the next epoch, or of the next stage after the last epoch."""
+        if position.epoch + 1 < self.stage.epochs:
+            return Position(position.stage, position.epoch + 1)
+        return Position(position.stage + 1)
