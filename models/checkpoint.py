@@ -24,7 +24,7 @@ log = logging.getLogger(__name__)
 FORMAT = "vsodpipe-checkpoint"
 VERSION = 1
 SHIPPED = Path(models.networks.__path__[0])
-"""The folder of the weights that come with vsodpipe, named like their networks."""
+"""The folder of the pretrained weights that come with vsodpipe, named like their networks."""
 UNUSED = "unused."
 """Key prefix of unused tensors in published files."""
 
@@ -53,7 +53,11 @@ def save(
     training: dict[str, Any],
     provenance: dict[str, Any],
 ) -> None:
-    """Write a checkpoint by atomic rename."""
+    """Write the weights of `network` to `file`, by atomic rename.
+
+    `model` is the name of the network and `stage` its recipe. See `Checkpoint` for `training` and
+    `provenance`.
+    """
     content = {
         "format": FORMAT,
         "version": VERSION,
@@ -63,17 +67,17 @@ def save(
         "training": training,
         "provenance": {**provenance, "vsodpipe": __version__, "torch": str(torch.__version__)},
     }
-    _write(content, file)
+    _write_atomically(content, file)
 
 
 def end(file: Path) -> None:
-    """Mark the best checkpoint of a stage as finished."""
+    """Note in `file`, the best checkpoint of a stage, that the stage has finished."""
     content = load(file)
     content["training"]["progress"]["ended"] = True
-    _write(content, file)
+    _write_atomically(content, file)
 
 
-def _write(content: dict[str, Any], file: Path) -> None:
+def _write_atomically(content: dict[str, Any], file: Path) -> None:
     with replacing(file) as partial, open(partial, "wb") as opened:
         try:
             torch.save(content, opened)
@@ -89,9 +93,9 @@ def locate(path: Path) -> Path:
     For a run this is the best checkpoint of the last stage, or the latest if it has no validation.
     """
     if path.is_dir():
-        last, note = path / "checkpoints" / "last.pt", path / "run.json"
-        started = read_json(note) if note.is_file() else {}
-        stages = started.get("stages") if isinstance(started, dict) else None
+        last = path / "checkpoints" / "last.pt"
+        metadata = read_json(path / "run.json") if (path / "run.json").is_file() else {}
+        stages = metadata.get("stages") if isinstance(metadata, dict) else None
         if isinstance(stages, list) and stages:
             best = last.with_name(f"{Path(str(stages[-1])).name[:200]}-best.pt")
             if best.is_file():
@@ -108,7 +112,7 @@ def locate(path: Path) -> Path:
 
 
 def locate_pretrained(stage: recipe.Stage) -> Path | None:
-    """Return the file of a stage's `pretrained` weights, None if it starts without.
+    """Return the file of the `pretrained` weights of `stage`, None if it starts without.
 
     Raises UsageError if no such weights come with vsodpipe.
     """
@@ -121,7 +125,7 @@ def locate_pretrained(stage: recipe.Stage) -> Path | None:
 
 
 def load(file: Path) -> Any:
-    """Load a torch file with tensors and plain values only; no code is run.
+    """Load a torch `file` with tensors and plain values only; no code is run.
 
     Raises WeightsError for other contents and for compressed archives.
     """
@@ -144,27 +148,26 @@ def load(file: Path) -> Any:
 def read(path: Path, model: str | None, others: Sequence[str] = ()) -> Checkpoint:
     """Read the checkpoint of network `model` (or one of `others`) from a file or run folder.
 
-    Without `model`, any network is accepted.
-
-    Published weights, and a plain state dict of the user's own network, get the recipe of the last
-    stage. Only tensors and plain values are loaded.
-    Raises WeightsError for other files and other networks.
+    `path` is as for `locate`. Without `model`, any network is accepted. Published weights, and a
+    plain state dict of the user's own network, get the recipe of the last stage. Only tensors and
+    plain values are loaded. Raises WeightsError for other files and other networks.
     """
     file = locate(path)
     content = load(file)
-    own = isinstance(content, dict) and content.get("format") == FORMAT
-    trained = content.get("model") if own else None
+    is_native = isinstance(content, dict) and content.get("format") == FORMAT
+    trained = content.get("model") if is_native else None
     if isinstance(trained, str) and trained not in models.names():
         raise WeightsError(
             f"{file}: was trained with your own network {trained[:100]}. Add its file with "
-            f"--network, such as {shell('--network', _network_file(content))}"
+            f"--network, such as {shell('--network', _find_network_file(content))}"
         )
-    state = None if own else plain_state(content)
-    if state is not None and (plain := _read_plain(file, state, model, others)) is not None:
-        return plain
+    state = None if is_native else plain_state(content)
+    own = None if state is None else _read_own_state_dict(file, state, model, others)
+    if own is not None:
+        return own
     if model is None or others:
         report = examine_published(state) if state else None
-        owner = str(trained) if own else report.model if report else ""
+        owner = str(trained) if is_native else report.model if report else ""
         if model is None and owner not in models.names():
             raise WeightsError(
                 f"{file}: {what(content)}, expected a checkpoint of vsodpipe train or published "
@@ -172,16 +175,30 @@ def read(path: Path, model: str | None, others: Sequence[str] = ()) -> Checkpoin
                 f"{shell('vsodpipe', 'inspect', file)}"
             )
         model = owner if model is None or owner in others else model
+    if is_native:
+        return _parse_checkpoint(file, content, model)
+    stage = _get_default_stage(model)
+    if state is None or published_names(model) is None:
+        raise WeightsError(f"{file}: {what(content)}, expected a checkpoint of vsodpipe train.")
+    state, _ = _translate_keys(model, state, str(file))
+    return Checkpoint(file, model, stage, state, {}, {})
+
+
+def _get_default_stage(model: str) -> recipe.Stage:
+    """Return the recipe for weights that have none: the last stage, without backbone weights."""
+    stage = models.stages(model)[models.load(model).CHAIN[-1]]
+    return replace(stage, network=recipe.without_backbone_weights(stage.network))
+
+
+def _parse_checkpoint(file: Path, content: dict[str, Any], model: str) -> Checkpoint:
+    """Return the `content` that `save` wrote as a Checkpoint of `model`. Raises WeightsError."""
     module = models.load(model)
-    if not own:
-        if state is None or published_names(model) is None:
-            raise WeightsError(f"{file}: {what(content)}, expected a checkpoint of vsodpipe train.")
-        stage = models.stages(model)[module.CHAIN[-1]]
-        stage = replace(stage, network=recipe.without_backbone_weights(stage.network))
-        return Checkpoint(file, model, stage, _translated(model, state, str(file))[0], {}, {})
-    saved = content.get("version")
-    if not isinstance(saved, int) or saved != VERSION:
-        raise WeightsError(f"{file}: checkpoint version {saved} is not supported, only {VERSION}.")
+    version = content.get("version")
+    if not isinstance(version, int) or version != VERSION:
+        raise WeightsError(
+            f"{file}: checkpoint version {version} is not supported, only {VERSION}. Use the "
+            "version of vsodpipe that wrote it."
+        )
     saved = str(content.get("model"))
     if saved != model:
         raise WeightsError(
@@ -200,12 +217,13 @@ def read(path: Path, model: str | None, others: Sequence[str] = ()) -> Checkpoin
         ) from error
 
 
-def _read_plain(
+def _read_own_state_dict(
     file: Path, state: dict[str, torch.Tensor], model: str | None, others: Sequence[str]
 ) -> Checkpoint | None:
-    """Return a state dict as the checkpoint of one of the user's own networks, if it is meant so.
+    """Return a state dict as the checkpoint of one of the user's own networks; else None.
 
-    Of several networks, it is that which it fits. Raises WeightsError if that is not exactly one.
+    Among several networks, the one that it fits is chosen. Raises WeightsError unless exactly one
+    fits.
     """
     candidates = models.names() if model is None else (model, *others)
     names = [name for name in candidates if models.is_own(name) and published_names(name) is None]
@@ -213,7 +231,7 @@ def _read_plain(
         return None
     fitting = names
     if len(names) > 1 or model is None:
-        fitting = [name for name in names if _fits_plain(file, state, name)]
+        fitting = [name for name in names if _is_state_dict_of(file, state, name)]
     if not fitting and model is None and examine_published(state) is not None:
         return None
     if len(fitting) != 1 and len(names) > 1:
@@ -221,23 +239,21 @@ def _read_plain(
             f"{file}: is a plain state dict that fits {' and '.join(fitting) or 'none'} of the "
             f"networks {', '.join(names)}. Name the class, as in FILE.py:{(fitting or names)[-1]}."
         )
-    return _wrap_plain(file, state, (fitting or names)[0])
+    return _wrap_state_dict(file, state, (fitting or names)[0])
 
 
-def _wrap_plain(file: Path, state: dict[str, torch.Tensor], model: str) -> Checkpoint:
-    stage = models.stages(model)[models.load(model).CHAIN[-1]]
-    stage = replace(stage, network=recipe.without_backbone_weights(stage.network))
-    return Checkpoint(file, model, stage, state, {}, {}, is_plain=True)
+def _wrap_state_dict(file: Path, state: dict[str, torch.Tensor], model: str) -> Checkpoint:
+    return Checkpoint(file, model, _get_default_stage(model), state, {}, {}, is_plain=True)
 
 
-def _fits_plain(file: Path, state: dict[str, torch.Tensor], model: str) -> bool:
+def _is_state_dict_of(file: Path, state: dict[str, torch.Tensor], model: str) -> bool:
     with suppress(UsageError, WeightsError):  # a file also defines the parts of its network
-        build(_wrap_plain(file, state, model), say_defaults=False)
+        build(_wrap_state_dict(file, state, model), say_defaults=False)
         return True
     return False
 
 
-def _network_file(content: Mapping[str, Any]) -> str:
+def _find_network_file(content: Mapping[str, Any]) -> str:
     """Return the file name of a user's network from its checkpoint, for an error message."""
     try:
         return str(content["provenance"]["network"]["file"])[:1000]
@@ -250,10 +266,10 @@ def load_into(network: nn.Module, checkpoint: Checkpoint) -> None:
     state = checkpoint.state_dict
     if checkpoint.is_plain:
         state = torch_file.align_keys(state, network)
-    torch_file.fill(network, state, *_fitting(checkpoint))
+    torch_file.fill(network, state, *_describe_mismatch(checkpoint))
 
 
-def _fitting(checkpoint: Checkpoint) -> tuple[str, str]:
+def _describe_mismatch(checkpoint: Checkpoint) -> tuple[str, str]:
     """Return start and end of the error for weights that do not fit their recipe."""
     what = f"{checkpoint.file}: does not fit {checkpoint.model}"
     if checkpoint.is_plain:
@@ -271,7 +287,7 @@ def build(checkpoint: Checkpoint, *, say_defaults: bool = True) -> nn.Module:
     if not models.is_own(checkpoint.model):  # whose __init__ may need real tensors
         with torch.device("meta"):  # a corrupt recipe may describe a network of terabytes
             empty = make(checkpoint.stage.network)
-            torch_file.check(empty, checkpoint.state_dict, *_fitting(checkpoint))
+            torch_file.check(empty, checkpoint.state_dict, *_describe_mismatch(checkpoint))
     network = make(checkpoint.stage.network)
     load_into(network, checkpoint)
     if checkpoint.is_plain and say_defaults:
@@ -305,13 +321,15 @@ def load_published(
     is missing, unexpected or has another shape.
     """
     if isinstance(source, Mapping):
-        content, where = source, "state dict"
+        content = source
+        where = "state dict"
     else:
-        content, where = load(locate(Path(source))), str(source)
+        content = load(locate(Path(source)))
+        where = str(source)
     state = plain_state(content)
     if state is None:
         raise WeightsError(f"{where}: {what(content)}, expected published weights of {model}.")
-    translated, report = _translated(model, state, where, **options)
+    translated, report = _translate_keys(model, state, where, **options)
     with torch.device("meta"):  # skips the initialisation of weights
         network = models.create(model, **options)
     network.load_state_dict(translated, assign=True)
@@ -320,7 +338,7 @@ def load_published(
 
 
 def save_published(network: nn.Module, path: Path) -> None:
-    """Write the weights of `network` with the keys of the authors' file, by atomic rename.
+    """Write `network` to `path` with the weight keys of the authors' file, by atomic rename.
 
     Raises WeightsError if no weights of the network were published.
     """
@@ -334,7 +352,7 @@ def save_published(network: nn.Module, path: Path) -> None:
     published: dict[str, Any] = {keys[key]: tensor for key, tensor in state.items()}
     if (under := getattr(models.load(model), "PUBLISHED_UNDER", None)) is not None:
         published = {under: published}
-    _write(published, Path(path))
+    _write_atomically(published, Path(path))
 
 
 def examine_published(state: Mapping[str, torch.Tensor]) -> LoadReport | None:
@@ -343,7 +361,7 @@ def examine_published(state: Mapping[str, torch.Tensor]) -> LoadReport | None:
     Returns None if less than half of the tensors of every network are found.
     """
     names = [name for name in models.names() if published_names(name) is not None]
-    reports = [_fit(name, state) for name in names]
+    reports = [_compare_published(name, state) for name in names]
     # an image network can be part of a video network, so prefer the smaller one
     best = max(reports, key=lambda r: (r.tensors, len(r.misshapen), -len(r.missing)), default=None)
     if best is None or best.tensors + len(best.misshapen) <= len(best.missing):
@@ -355,7 +373,7 @@ def examine_published(state: Mapping[str, torch.Tensor]) -> LoadReport | None:
 def published_names(model: str, **options: Any) -> dict[str, tuple[str, tuple[int, ...]]] | None:
     """Map published keys (without `module.`) to our keys and shapes; None if not published.
 
-    `options` are those of the network.
+    `model` names the network, and `options` are those of its constructor.
     """
     if models.published_keys(model, ()) is None:
         return None
@@ -365,7 +383,7 @@ def published_names(model: str, **options: Any) -> dict[str, tuple[str, tuple[in
     return {bare(keys[key]): (key, tuple(tensor.shape)) for key, tensor in state.items()}
 
 
-def _fit(model: str, state: Mapping[str, torch.Tensor], **options: Any) -> LoadReport:
+def _compare_published(model: str, state: Mapping[str, torch.Tensor], **options: Any) -> LoadReport:
     expected = published_names(model, **options) or {}
     result = torch_file.compare({key: shape for key, (_, shape) in expected.items()}, state)
     tensors = len(expected.keys() & state.keys()) - len(result.misshapen)
@@ -374,14 +392,14 @@ def _fit(model: str, state: Mapping[str, torch.Tensor], **options: Any) -> LoadR
     return LoadReport(**{**vars(result), "missing": missing}, model=model, tensors=tensors)
 
 
-def _translated(
+def _translate_keys(
     model: str, state: Mapping[str, torch.Tensor], where: str, **options: Any
 ) -> tuple[dict[str, torch.Tensor], LoadReport]:
     """Return a copy of `state` with our keys. Raises WeightsError if it does not fit `model`."""
     expected = published_names(model, **options)
     if expected is None:
         raise WeightsError(f"{where}: no weights of {model} were published; expected a run.")
-    report = _fit(model, state, **options)
+    report = _compare_published(model, state, **options)
     if report.problems:
         nearest = examine_published(state)
         if nearest is not None and nearest.model != model:
@@ -401,7 +419,7 @@ def _translated(
 
 
 def what(content: object) -> str:
-    """Describe the contents of a file that is not a vsodpipe checkpoint."""
+    """Describe the `content` of a file that is not a vsodpipe checkpoint."""
     if isinstance(content, dict):
         tensors = [k for k, v in content.items() if isinstance(v, torch.Tensor)]
         if tensors:

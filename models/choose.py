@@ -21,21 +21,23 @@ def choose_stages(
 ) -> tuple[Stage, ...]:
     """Return the stages to run, with the changes of `--set`.
 
+    `names` are those of `--stage`, and `assignments` those of `--set`.
+
     The default is the model's `CHAIN`, or all stages of the recipe `file`. `backbone_weights`
-    applies to the first stage and to those that start from new weights. If only the number of
+    applies to the first stage and to those that start from random weights. If only the number of
     epochs changes, the steps of the learning rate schedule are scaled with it. Raises UsageError
-    for an unknown stage, key or part of the loss, and DataError for an invalid recipe file.
+    for an unknown stage, key or loss term, and DataError for an invalid recipe file.
     """
     available = models.stages(model)
     if file is not None:
-        available = _read(file, model, available)
+        available = _read_recipe_file(file, model, available)
     for name in names:
         if name not in available:
             raise unknown(f"stage of {file or model}", name, available)
     default = list(available) if file is not None else models.load(model).CHAIN
     keys = {text.partition("=")[0].strip() for text in assignments}
     stages = [
-        _in_time(available[name], recipe.override(available[name], assignments), keys)
+        _scale_step_epochs(available[name], recipe.override(available[name], assignments), keys)
         for name in names or default
     ]
     check_losses(model, stages)
@@ -54,26 +56,26 @@ def name_cpu_stages(model: str) -> tuple[str, ...]:
     return tuple(getattr(models.load(model), "CPU_CHAIN", ()))
 
 
-def _in_time(before: Stage, stage: Stage, keys: Container[str]) -> Stage:
+def _scale_step_epochs(before: Stage, stage: Stage, keys: Container[str]) -> Stage:
     """Return `stage` with its `step_epochs` scaled to the new epochs, unless `keys` has them."""
     if "optim.step_epochs" in keys or stage.epochs == before.epochs:
         return stage
-    falls = [fall * stage.epochs // before.epochs for fall in before.optim.step_epochs]
-    falls = [fall for fall in falls if fall]  # a drop at epoch 0 makes no sense
-    return replace(stage, optim=replace(stage.optim, step_epochs=tuple(falls)))
+    drops = [drop * stage.epochs // before.epochs for drop in before.optim.step_epochs]
+    drops = [drop for drop in drops if drop]  # a drop at epoch 0 makes no sense
+    return replace(stage, optim=replace(stage.optim, step_epochs=tuple(drops)))
 
 
 def check_losses(model: str, stages: Sequence[Stage]) -> None:
-    """Raise UsageError for loss weights of unknown parts of the loss."""
-    parts = models.load(model).LOSSES
-    for name in {name for stage in stages for name in stage.loss_weights} - set(parts):
-        raise unknown("recipe key", f"loss_weights.{name}", (f"loss_weights.{k}" for k in parts))
+    """Raise UsageError for loss weights of unknown loss terms."""
+    terms = models.load(model).LOSSES
+    for name in {name for stage in stages for name in stage.loss_weights} - set(terms):
+        raise unknown("recipe key", f"loss_weights.{name}", (f"loss_weights.{k}" for k in terms))
 
 
 def _check_datasets(stages: Sequence[Stage], known: Sequence[Stage]) -> None:
-    """Raise UsageError if a key names a data set that no stage of the model uses.
+    """Raise UsageError if a key names a dataset that no stage of the model uses.
 
-    Data sets of other stages are allowed, because `--set` applies to all stages.
+    Datasets of other stages are allowed, because `--set` applies to all stages.
     """
     if not all(stage.data.datasets for stage in stages):
         return  # trains on any data
@@ -86,7 +88,7 @@ def _check_datasets(stages: Sequence[Stage], known: Sequence[Stage]) -> None:
                 )
 
 
-def _read(file: Path, model: str, published: Mapping[str, Stage]) -> dict[str, Stage]:
+def _read_recipe_file(file: Path, model: str, published: Mapping[str, Stage]) -> dict[str, Stage]:
     """Return the stages of a TOML file with one table per stage.
 
     A table named like a stage of the model only has to list changes; others must be complete.
@@ -98,14 +100,18 @@ def _read(file: Path, model: str, published: Mapping[str, Stage]) -> dict[str, S
             f"Print one: {shell('vsodpipe', 'recipe', model)}"
         )
     try:
-        return {name: _stage(model, name, table, published) for name, table in tables.items()}
+        return {name: _parse_stage(model, name, table, published) for name, table in tables.items()}
     except UsageError as error:
         raise UsageError(f"{file}: {error}") from error
 
 
-def _stage(model: str, name: str, table: dict[str, Any], published: Mapping[str, Stage]) -> Stage:
+def _parse_stage(
+    model: str, name: str, table: dict[str, Any], published: Mapping[str, Stage]
+) -> Stage:
     values = {**table, "name": name}
     if name in published:
         stage = recipe.update(published[name], values)
-        return _in_time(published[name], stage, {f"optim.{key}" for key in table.get("optim", ())})
+        return _scale_step_epochs(
+            published[name], stage, {f"optim.{key}" for key in table.get("optim", ())}
+        )
     return recipe.stage_from_dict({"network": {}, **values}, models.load(model).Options)

@@ -36,9 +36,9 @@ from vsodpipe.models.recipe import Data, Stage
 if TYPE_CHECKING:
     from vsodpipe.models import Model, Sampling
 
-KEYS = ("img", "flow", "depth", "thermal")
+INPUT_KEYS = ("img", "flow", "depth", "thermal")
 """Possible inputs of a network."""
-PLAIN = (bool, int, float, str)
+RECIPE_TYPES = (bool, int, float, str)
 """Types supported in recipes."""
 
 Loss = Callable[[Any, Tensor], Tensor]
@@ -56,25 +56,28 @@ class ModuleModel:
     def __init__(
         self, network: type[nn.Module], criterion: Loss | None = None, file: str | None = None
     ) -> None:
-        self.network, self.criterion, self.__file__ = network, criterion, file
+        self.network = network
+        self.criterion = criterion
+        self.__file__ = file
 
     @cached_property
     def SAMPLING(self) -> Sampling:
-        return "frame" if self._clip is None else "clip"
+        return "frame" if self._frames_per_clip is None else "clip"
 
     @cached_property
     def Options(self) -> type[Any]:
-        return _options(self.network)
+        return _make_options_class(self.network)
 
     @cached_property
     def STAGES(self) -> tuple[Stage, ...]:
-        data = Data(inputs=_inputs(self.network), sample=self.SAMPLING, clip=self._clip or 1)  # type: ignore[arg-type]
+        inputs = _find_inputs(self.network)
+        data = Data(inputs=inputs, sample=self.SAMPLING, clip=self._frames_per_clip or 1)  # type: ignore[arg-type]
         if isinstance(getattr(self.network, "frozen_encoder", None), str):
             data = replace(data, features=True)
         return (Stage(name="train", network=self.Options(), data=data, epochs=10, batch=8),)
 
     @property
-    def _clip(self) -> int | None:
+    def _frames_per_clip(self) -> int | None:
         clip = getattr(self.network, "frames_per_clip", None)
         if clip is None or (isinstance(clip, int) and clip > 0):
             return clip
@@ -92,19 +95,22 @@ class ModuleModel:
 
         A `loss` function in the file gets the output of `forward`, resized to the masks: both are
         (N, 1, H, W). The default is binary cross-entropy, summed over all maps. `probabilities` in
-        the sample says that they hold these instead of logits.
+        the sample says that the maps hold probabilities instead of logits.
         """
         name = self.network.__name__
         if "gt" not in sample:
-            raise UsageError(f"recipe key data.labels: {name} needs masks. Remove the key.")
-        gt, valid = sample["gt"].flatten(0, -4), sample["valid"].flatten()
+            raise UsageError(
+                f"recipe key data.labels: {name} needs masks. Remove data.labels=false."
+            )
+        gt = sample["gt"].flatten(0, -4)
+        valid = sample["valid"].flatten()
         maps = {
             key: interpolate(outputs.as_maps(value, len(gt), key), gt.shape[-2:], mode="bilinear")
-            for key, value in outputs.heads(output).items()
+            for key, value in outputs.name_heads(output).items()
         }
         if self.criterion is None:
-            is_probable = bool(sample.get("probabilities"))
-            maps = {key: outputs.as_logits(value, is_probable) for key, value in maps.items()}
+            are_probabilities = bool(sample.get("probabilities"))
+            maps = {key: outputs.as_logits(value, are_probabilities) for key, value in maps.items()}
             return annotated_mean(bce, maps, {"gt": gt, "valid": valid}, dict.fromkeys(maps, 1.0))
         # select annotated frames, because the user's function may not support `valid`
         annotated = sample["annotated"] if "annotated" in sample else valid.nonzero()[:, 0]
@@ -128,14 +134,14 @@ class ModuleModel:
 def of_module(module: ModuleType) -> Model:
     """Return a network module with defaults filled in."""
     if not hasattr(module, "build"):
-        place = module.__name__.rpartition(".")[2]
-        networks = classes(module, place)
-        return of_class(networks[single(place, tuple(networks))], module)
+        source = module.__name__.rpartition(".")[2]
+        networks = find_networks(module, source)
+        return of_class(networks[require_single(source, tuple(networks))], module)
     for key in ("Options", "STAGES", "loss"):
         if not hasattr(module, key):
             raise UsageError(f"{module.__file__}: has build but no {key}. Add it, or remove build.")
-    whole = [stage.name for stage in module.STAGES if stage.name != "debug"]
-    defaults = {"SAMPLING": "frame", "LOSSES": ("saliency",), "CHAIN": tuple(whole) or ("debug",)}
+    chain = [stage.name for stage in module.STAGES if stage.name != "debug"]
+    defaults = {"SAMPLING": "frame", "LOSSES": ("saliency",), "CHAIN": tuple(chain) or ("debug",)}
     for key, value in defaults.items():
         if not hasattr(module, key):
             setattr(module, key, value)
@@ -156,12 +162,13 @@ def of_class(
     return cast("Model", ModuleModel(network, loss, getattr(module, "__file__", None)))
 
 
-def classes(
-    module: ModuleType, place: object, name: str | None = None
+def find_networks(
+    module: ModuleType, source: object, name: str | None = None
 ) -> dict[str, type[nn.Module]]:
     """Return the networks that a module defines, except names starting with `_`.
 
-    With `name`, return only that one, which the module may import. Raises UsageError without one.
+    With `name`, return only that one, which the module may import. `source` names the module in
+    messages. Raises UsageError if there is no network.
     """
     networks = {
         key: value
@@ -171,50 +178,54 @@ def classes(
     own = {k: v for k, v in networks.items() if v.__module__ == module.__name__ and k[0] != "_"}
     if name:
         if name not in networks:
-            raise unknown(f"network of {place}:", name, own)
+            raise unknown(f"network of {source}:", name, own)
         return {name: networks[name]}
     if not own:
         raise UsageError(
-            f"{place}: defines no network. Add a subclass of torch.nn.Module, or name an imported "
-            f"one: {place}:CLASS."
+            f"{source}: defines no network. Add a subclass of torch.nn.Module, or name an imported "
+            f"one: {source}:CLASS."
         )
     return own
 
 
-def single(place: object, names: Sequence[str]) -> str:
+def require_single(source: object, names: Sequence[str]) -> str:
     """Return the name of the only network. Raises UsageError if there are several."""
     if len(names) > 1:
         raise UsageError(
-            f"{place}: defines {', '.join(names)}. Choose one, such as "
-            f"{place}:{names[-1]}, or start the names of the others with _."
+            f"{source}: defines {', '.join(names)}. Choose one, such as "
+            f"{source}:{names[-1]}, or start the names of the others with _."
         )
     return names[0]
 
 
-def _inputs(network: type[nn.Module]) -> tuple[str, ...]:
+def _find_inputs(network: type[nn.Module]) -> tuple[str, ...]:
     """Return the sample keys that `forward` takes, in the order of its arguments."""
     own = list(inspect.signature(network.forward).parameters.values())[1:]
     named = [p for p in own if p.kind in (p.POSITIONAL_ONLY, p.POSITIONAL_OR_KEYWORD)]
     needed = [p.name for p in named if p.default is p.empty]
-    if len(needed) == 1 and needed[0] not in KEYS and not any(p.name in KEYS for p in named):
+    if (
+        len(needed) == 1
+        and needed[0] not in INPUT_KEYS
+        and not any(p.name in INPUT_KEYS for p in named)
+    ):
         return ("img",)
-    fed = tuple(p.name for p in named if p.name in KEYS)
+    inputs = tuple(p.name for p in named if p.name in INPUT_KEYS)
     for name in needed:
-        if name not in KEYS:
+        if name not in INPUT_KEYS:
             raise UsageError(
                 f"{network.__name__}.forward: unknown input {name!r}. Name the arguments after "
-                f"inputs: {', '.join(KEYS)}; give others a default."
+                f"inputs: {', '.join(INPUT_KEYS)}; give others a default."
             )
-    if not fed or tuple(p.name for p in named[: len(fed)]) != fed:
+    if not inputs or tuple(p.name for p in named[: len(inputs)]) != inputs:
         words = ", ".join(p.name for p in named) or "nothing"
         raise UsageError(
-            f"{network.__name__}.forward: takes {words}; expected {', '.join(KEYS)}, or some of "
-            "them, before other arguments."
+            f"{network.__name__}.forward: takes {words}; expected {', '.join(INPUT_KEYS)}, or "
+            "some of them, before other arguments."
         )
-    return fed
+    return inputs
 
 
-def _options(network: type[nn.Module]) -> type[Any]:
+def _make_options_class(network: type[nn.Module]) -> type[Any]:
     """Return the arguments of `__init__` as a frozen dataclass, for the recipe."""
     try:
         hints = typing.get_type_hints(network.__init__)
@@ -229,8 +240,8 @@ def _options(network: type[nn.Module]) -> type[Any]:
                 f"{network.__name__}.__init__: {argument.name} needs a default, such as "
                 f"{argument.name}=8. --set network.{argument.name}=16 changes it."
             )
-        if _is_plain(argument.default):
-            kind = _kind(hints.get(argument.name), argument.default)
+        if _is_recipe_value(argument.default):
+            kind = _infer_option_type(hints.get(argument.name), argument.default)
             default = argument.default
             if type(default) is list:
                 default = field(default_factory=partial(list, default))
@@ -240,20 +251,21 @@ def _options(network: type[nn.Module]) -> type[Any]:
     return options
 
 
-def _is_plain(value: object) -> bool:
+def _is_recipe_value(value: object) -> bool:
     if isinstance(value, list | tuple):
-        return all(map(_is_plain, value))
-    return value is None or type(value) in PLAIN
+        return all(map(_is_recipe_value, value))
+    return value is None or type(value) in RECIPE_TYPES
 
 
-def _kind(hint: Any, default: object) -> Any:
+def _infer_option_type(hint: Any, default: object) -> Any:
     """Return the type of an option: its annotation if supported, else that of the default."""
-    origin, inside = typing.get_origin(hint), typing.get_args(hint)
-    if hint in PLAIN or origin in (tuple, typing.Literal):
+    origin = typing.get_origin(hint)
+    inside = typing.get_args(hint)
+    if hint in RECIPE_TYPES or origin in (tuple, typing.Literal):
         return hint
     if origin in (typing.Union, UnionType) and len(inside) == 2 and type(None) in inside:
         (plain,) = (kind for kind in inside if kind is not type(None))
-        if plain in PLAIN:
+        if plain in RECIPE_TYPES:
             return plain | None
     if default is None or origin in (typing.Union, UnionType):
         return Any

@@ -53,7 +53,7 @@ def freeze_encoder(network: nn.Module) -> None:
 
 
 def describe_encoder(encoder: nn.Module) -> dict[str, Any]:
-    """Return what tells this encoder from others: its class, its weights, and its `provenance`."""
+    """Return what identifies `encoder`: its class, its weights, and its `provenance`."""
     state = {key: value.cpu() for key, value in encoder.state_dict().items()}
     weights = {"weights_sha256": weights_sha256(state)} if state else {}
     return {"encoder": type(encoder).__name__, **weights, **getattr(encoder, "provenance", {})}

@@ -13,7 +13,7 @@ from vsodpipe.models import checkpoint
 
 @dataclass(frozen=True)
 class WeightsReport:
-    """Result of `examine`."""
+    """What a weights file holds, and whether it loads."""
 
     file: Path
     sha256: str
@@ -38,7 +38,7 @@ class WeightsReport:
 
 
 def examine(path: Path) -> WeightsReport:
-    """Identify a weights file or run folder.
+    """Identify the weights at `path`, a file or a run folder.
 
     Only tensors and plain values are loaded, never code. Raises WeightsError for unreadable files
     and files without tensors.
@@ -48,10 +48,13 @@ def examine(path: Path) -> WeightsReport:
     with file.open("rb") as stream:
         sha256 = hashlib.file_digest(stream, "sha256").hexdigest()
     state = checkpoint.plain_state(content)
+    network: str | None
     problems: tuple[str, ...] = ()
     details: dict[str, Any] = {}
     if isinstance(content, Mapping) and content.get("format") == checkpoint.FORMAT:
-        kind, network, origin = "checkpoint", str(content.get("model")), "vsodpipe train"
+        kind = "checkpoint"
+        network = str(content.get("model"))
+        origin = "vsodpipe train"
         try:
             saved = checkpoint.read(file, network)
             origin = f"vsodpipe train, stage {saved.stage.name}"
@@ -65,14 +68,20 @@ def examine(path: Path) -> WeightsReport:
             "vsodpipe train."
         )
     elif (published := checkpoint.examine_published(state)) is not None:
-        kind, network, problems = "published", published.model, published.problems
+        kind = "published"
+        network = published.model
+        problems = published.problems
         origin = f"the published keys of {network}"
     elif (flow := weights.examine(state)) is not None:
-        kind, network, problems = "flow", flow.engine, flow.problems
+        kind = "flow"
+        network = flow.engine
+        problems = flow.problems
         record = weights.record_of(network, sha256)
         origin = f"torchvision's record {record}" if record else f"{flow.keys}'s keys"
     else:
-        kind, network, origin = "unknown", None, "unknown keys"
+        kind = "unknown"
+        network = None
+        origin = "unknown keys"
         problems = (f"no known network has tensors such as {', '.join(list(state)[:3])}",)
     parameters = sum(tensor.numel() for tensor in (state or {}).values())
     return WeightsReport(

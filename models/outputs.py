@@ -1,4 +1,4 @@
-"""Read what any network returns as the logits of saliency maps.
+"""Convert the output of any network to the logits of saliency maps.
 
 Published networks return one map or several, one channel or two classes, logits or probabilities.
 Legend: N frames, C channels, h w height and width.
@@ -15,32 +15,34 @@ from vsodpipe.errors import VsodpipeError
 
 Output = Tensor | Mapping[str, Any] | tuple[Any, ...] | list[Any]
 """The saliency map, or several maps."""
-SALIENCY = ("saliency", "out", "logits")
+SALIENCY_KEYS = ("saliency", "out", "logits")
 """Keys of the saliency map in dictionaries: those of vsodpipe, torchvision and Hugging Face."""
-ATTRIBUTE = "returns_probabilities"
-"""Attribute of a network's class with which its author decides."""
+PROBABILITIES_ATTRIBUTE = "returns_probabilities"
+"""Class attribute with which a network declares whether it returns probabilities."""
 
-_SQUASHING = ("Sigmoid", "Softmax", "Clamp", "Hardtanh")
+_SQUASHING_OPS = ("Sigmoid", "Softmax", "Clamp", "Hardtanh")
 """Operations whose result lies in a fixed range, by the names of their gradients in torch."""
-_MOVING = (
+_RESHAPING_OPS = (
     *("View", "Reshape", "Squeeze", "Permute", "Transpose", "Expand", "Alias", "Flip", "Clone"),
     *("Copy", "Slice", "Select", "Index", "Split", "Unbind", "Cat", "Stack", "Upsample"),
 )
 """Operations that only arrange, copy or resize maps."""
-_LEARNED = ("Convolution", "mm", "Mm", "Norm", "AccumulateGrad")
+_LEARNED_OPS = ("Convolution", "mm", "Mm", "Norm", "AccumulateGrad")
 """Layers with weights, and the weights and inputs themselves."""
 
-_told: WeakSet[type[nn.Module]] = WeakSet()
+_reported_classes: WeakSet[type[nn.Module]] = WeakSet()
 """Classes whose outputs were described."""
 
 
-def heads(output: Output) -> dict[str, Any]:
+def name_heads(output: Output) -> dict[str, Any]:
     """Return the maps in an output by name, the saliency map first.
 
     Raises VsodpipeError for a dictionary that does not tell which one it is.
     """
     if isinstance(output, Mapping):
-        names = [name for name in SALIENCY if name in output] or [*output][: len(output) == 1]
+        names = [name for name in SALIENCY_KEYS if name in output]
+        if not names and len(output) == 1:
+            names = list(output)
         if not names:
             raise VsodpipeError(
                 f"the network returned {', '.join(map(str, output)) or 'nothing'}. "
@@ -75,7 +77,7 @@ def as_logits(maps: Tensor, probabilities: bool) -> Tensor:
 
 def saliency(output: Output, frames: int, probabilities: bool = False) -> Tensor:
     """Return the logits (frames, 1, h, w) in the output of a network. Raises VsodpipeError."""
-    name, value = next(iter(heads(output).items()))
+    name, value = next(iter(name_heads(output).items()))
     return as_logits(as_maps(value, frames, name), probabilities)
 
 
@@ -87,72 +89,79 @@ def are_probabilities(
 ) -> bool:
     """Return whether a network, in its present mode, returns probabilities instead of logits.
 
-    `run` calls it with a batch. What was found out or assumed is said once for each class.
+    `run` calls it with `batch`. Findings and assumptions go to `say`, once for each class.
     """
     try:
         # records operations without keeping their tensors, as no gradient is computed
         forget = torch.autograd.graph.saved_tensors_hooks(lambda _: None, lambda _: torch.empty(0))
         with torch.inference_mode(False), torch.enable_grad(), forget:
-            maps = heads(run({key: _tracked(value) for key, value in batch.items()}))
+            maps = name_heads(run({key: _copy_with_grad(value) for key, value in batch.items()}))
     except RuntimeError:  # such as a network that computes with NumPy
         with torch.no_grad():
-            maps = heads(run(dict(batch)))
-    kind, (name, value) = type(network), next(iter(maps.items()))
+            maps = name_heads(run(dict(batch)))
+    name, value = next(iter(maps.items()))
     if not isinstance(value, Tensor) or value.ndim < 4:
         return False  # `as_maps` says what is wrong
     notes = []
-    if len(maps) > 1 and name != SALIENCY[0]:
+    if len(maps) > 1 and name != SALIENCY_KEYS[0]:
         notes.append(
             f"returns {len(maps)} maps, and {name} is read as the saliency map. If it is another "
             "one, return a dictionary with the key 'saliency'."
         )
     if value.shape[-3] == 2:
         notes.append("returns two channels, read as the classes background and object.")
-    decided = getattr(network, ATTRIBUTE, None)
-    probabilities = decided if isinstance(decided, bool) else _are_probabilities(value, network)
-    if probabilities and decided is None:
+    declared = getattr(network, PROBABILITIES_ATTRIBUTE, None)
+    probabilities = (
+        declared if isinstance(declared, bool) else _looks_like_probabilities(value, network)
+    )
+    if probabilities and declared is None:
         notes.append(
             "returns values in 0..1, read as probabilities. If they are logits, set "
-            f"{ATTRIBUTE} = False in the class."
+            f"{PROBABILITIES_ATTRIBUTE} = False in the class."
         )
-    for note in notes if kind not in _told else ():
-        say(f"{kind.__name__} {note}")
-    _told.add(kind)
+    kind = type(network)
+    if kind not in _reported_classes:
+        for note in notes:
+            say(f"{kind.__name__} {note}")
+        _reported_classes.add(kind)
     return probabilities
 
 
-def _are_probabilities(maps: Tensor, network: nn.Module) -> bool:
+def _looks_like_probabilities(maps: Tensor, network: nn.Module) -> bool:
     if not bool(((maps >= 0) & (maps <= 1)).all()):
         return False
-    is_squashed = _ends_squashed(maps)
+    is_squashed = _is_squashed(maps)
     # before the training, small logits can lie in 0..1 by chance
     return not network.training if is_squashed is None else is_squashed
 
 
-def _tracked(value: Any) -> Any:
+def _copy_with_grad(value: Any) -> Any:
     """Return a copy of a float tensor whose operations torch records, other values unchanged."""
     if not isinstance(value, Tensor) or not value.is_floating_point():
         return value
     return value.clone().requires_grad_().clone()  # a network may change its input in place
 
 
-def _ends_squashed(maps: Tensor) -> bool | None:
+def _is_squashed(maps: Tensor) -> bool | None:
     """Return whether maps come from a sigmoid or the like, rather than from a layer with weights.
 
     None if torch has not recorded it, or if more was computed in between.
     """
     if maps.grad_fn is None:
         return None
-    nodes, seen, is_direct, is_squashed = [maps.grad_fn], set(), True, True
+    nodes = [maps.grad_fn]  # walks the autograd graph backwards
+    seen = set()
+    is_direct = True
+    is_squashed = True
     while nodes:
         node = nodes.pop()
         name = node.name()
-        if node in seen or any(word in name for word in _SQUASHING):
+        if node in seen or any(word in name for word in _SQUASHING_OPS):
             continue
         seen.add(node)
-        if any(word in name for word in _LEARNED):
+        if any(word in name for word in _LEARNED_OPS):
             is_squashed = False
         else:
-            is_direct = is_direct and any(word in name for word in _MOVING)
+            is_direct = is_direct and any(word in name for word in _RESHAPING_OPS)
             nodes += [earlier for earlier, _ in node.next_functions if earlier is not None]
     return is_squashed if is_squashed or is_direct else None

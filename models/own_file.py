@@ -5,26 +5,27 @@ from vsodpipe.models import contract
 from vsodpipe.runtime import own_code
 
 
-def find(word: str) -> tuple[str, ...]:
-    """Register and return the networks of `word`: a name, FILE.py or FILE.py:CLASS.
+def find(spec: str) -> tuple[str, ...]:
+    """Register and return the networks of `spec`: a name, FILE.py or FILE.py:CLASS.
 
     Raises UsageError for an unknown name, and for a file that is missing, fails or has no network.
     """
-    if (own := own_code.parse(word)) is None:
-        models.load(word)
-        return (word,)
+    own = own_code.parse(spec)
+    if own is None:
+        models.load(spec)
+        return (spec,)
     file, name = own
     module = own_code.load(file)
     if hasattr(module, "build"):
         networks = {file.stem: contract.of_module(module)}
     else:
-        classes = contract.classes(module, file, name)
+        classes = contract.find_networks(module, file, name)
         networks = {title: contract.of_class(kind, module) for title, kind in classes.items()}
     for title, network in networks.items():
         models.register(title, network)
     return tuple(networks)
 
 
-def find_one(word: str) -> str:
-    """Like `find`, but for a single network. Raises UsageError if the file has several."""
-    return contract.single(word, find(word))
+def find_one(spec: str) -> str:
+    """Register and return the only network of `spec`. Raises UsageError if it has several."""
+    return contract.require_single(spec, find(spec))

@@ -20,21 +20,23 @@ from vsodpipe.models.recipe_toml import update as update
 
 
 def is_size(value: object) -> bool:
-    """Return whether a value is a valid (height, width) in pixels."""
+    """Return whether `value` is a valid (height, width) in pixels."""
     if not isinstance(value, Sequence) or len(value) != 2:
         return False
     return all(isinstance(number, Integral) and int(number) > 0 for number in value)
 
 
 def positive(owner: object, *names: str) -> None:
-    """Raise UsageError unless these attributes are above 0."""
-    for name, value in ((name, getattr(owner, name)) for name in names):
+    """Raise UsageError unless the attributes `names` of `owner` are above 0."""
+    for name in names:
+        value = getattr(owner, name)
         if not value > 0:
             raise UsageError(f"recipe key {name}: expected a number above 0, got {value!r}.")
 
 
-def _at_least_0(owner: object, *names: str) -> None:
-    for name, value in ((name, getattr(owner, name)) for name in names):
+def _check_not_negative(owner: object, *names: str) -> None:
+    for name in names:
+        value = getattr(owner, name)
         if value is not None and not value >= 0:
             raise UsageError(f"recipe key {name}: expected 0 or more, got {value!r}.")
 
@@ -44,58 +46,61 @@ class Data:
     """Training data and sample format."""
 
     datasets: tuple[str, ...] = ()
-    """Training sets, such as DAVIS_train; missing ones are skipped. Empty: all there are."""
+    """Training datasets, such as DAVIS_train; missing ones are skipped. Empty: the train splits of
+    the manifest."""
     inputs: tuple[str, ...] = ("img", "flow")
     """Inputs of the network, in the order of its arguments; keys can be repeated."""
     aux_inputs: tuple[str, ...] = ()
-    """Additional inputs of the loss (depth, flow, thermal); zeros for data sets without them."""
+    """Auxiliary inputs of the loss (depth, flow, thermal); zeros for datasets without them."""
     labels: bool = True
-    """Load ground truth; false for training without labels."""
+    """Load ground truth; false for unsupervised training."""
     masks: Literal["binary", "soft"] = "binary"
-    """binary: 0 or 1, nearest-neighbour resizing; soft: levels in 0..1, resized like pictures."""
+    """Ground truth. binary: 0 or 1, resized by nearest neighbour; soft: values in 0..1, resized
+    like images."""
     source: Literal["auto", "files", "store"] = "auto"
-    """Read image files, or stores of `vsodpipe pack`; auto: stores if they fit the stage."""
+    """Read image files, or stores of `vsodpipe pack`; auto: stores if they match the stage."""
     features: bool = False
-    """Compute the features of the network's frozen encoder once, and keep them in a store."""
+    """Feature caching: run the network's frozen encoder once, and keep its features in a store."""
     size: tuple[int, int] = (384, 384)
-    """Height and width of a sample in pixels."""
+    """Input resolution: height and width of a sample in pixels."""
     keep_shape: bool = False
-    """In prediction, keep the shape of the frames; `size` then only gives the number of pixels."""
+    """In inference, keep the aspect ratio; `size` then only gives the number of pixels."""
     resize: Literal["bilinear", "bicubic"] = "bilinear"
-    """Antialiased resizing of pictures: bilinear, or Pillow's bicubic before augmentation."""
+    """Antialiased interpolation of images: bilinear, or Pillow's bicubic before augmentation."""
     sample: Literal["clip", "frame", "group"] = "clip"
-    """clip: T frames around an anchor; frame: one frame, without the T axis; group: T neighbouring
-    frames, where each frame is used once per epoch."""
+    """Temporal sampling. clip: T frames around an anchor frame; frame: one frame, without the
+    T axis; group: T consecutive frames, where each frame is used once per epoch."""
     clip: int = 1
-    """Frames per sample (T)."""
+    """Clip length: frames per sample (T)."""
     references: int = 0
     """Number of reference frames of the same video, as ref_img and ref_flow."""
     flow: Literal["picture", "vectors"] = "picture"
-    """Flow as a colour picture, or as (u, v) in pixels, which needs a store."""
+    """picture: the flow image (colour wheel); vectors: (u, v) in pixels, which needs a store."""
     predict_frames: int = 0
-    """Frames predicted at once; 0: as in training."""
+    """Frames per forward pass in inference; 0: as in training."""
     frame_steps: dict[str, tuple[int, ...]] = field(default_factory=dict)
-    """Data set -> possible frame distances within a clip; one is drawn per clip (default: 1)."""
+    """Dataset -> temporal strides within a clip; one is sampled per clip (default: 1)."""
     anchor_stride: dict[str, int] = field(default_factory=dict)
-    """Data set -> distance between the anchors of clips (default: 1)."""
+    """Dataset -> stride between the anchor frames of clips (default: 1)."""
     balanced: dict[str, str] = field(default_factory=dict)
-    """Data set -> other data set: use at most as many samples per epoch as the other one has,
-    drawn again each epoch."""
+    """Dataset -> other dataset: use at most as many samples per epoch as the other one has,
+    resampled each epoch."""
     window: int | None = None
-    """Number of shards shuffled together; 0: all; none: all on disk, 8 for a remote store."""
+    """Shuffle window: the number of shards shuffled together; 0: all; none: all for a local store,
+    8 for a remote one."""
     repeat_after: int = 0
-    """Epochs after which the same batches come again (0: never)."""
+    """Epochs after which the same batches repeat (0: never)."""
     uint8: bool = False
-    """Load pictures as uint8 and convert them on the device. Automatic for training on a GPU,
+    """Load images as uint8 and convert them on the device. Automatic for training on a GPU,
     except with `without_flow` zero."""
     mean: tuple[float, float, float] = (0.0, 0.0, 0.0)
-    """Mean of RGB frames in 0..1, for normalisation."""
+    """Normalisation: mean per RGB channel, of values in 0..1 (ImageNet: 0.485, 0.456, 0.406)."""
     std: tuple[float, float, float] = (1.0, 1.0, 1.0)
-    """Standard deviation of RGB frames, for normalisation."""
+    """Normalisation: standard deviation per RGB channel (ImageNet: 0.229, 0.224, 0.225)."""
     normalise_flow: bool = False
-    """Normalise flow pictures like RGB frames; otherwise they stay in 0..1."""
+    """Normalise flow images like RGB frames; otherwise they stay in 0..1."""
     without_flow: Literal["refuse", "zero"] = "refuse"
-    """Flow of still pictures: refuse needs flow files; zero uses 0 after normalisation. Videos
+    """Flow of still images: refuse needs flow files; zero uses 0 after normalisation. Videos
     always need flow."""
 
     @property
@@ -105,7 +110,7 @@ class Data:
 
     def __post_init__(self) -> None:
         positive(self, "clip")
-        _at_least_0(self, "references", "predict_frames", "window", "repeat_after")
+        _check_not_negative(self, "references", "predict_frames", "window", "repeat_after")
         for key in self.aux_inputs:
             if key not in ("depth", "flow", "thermal") or key in self.inputs:
                 raise UsageError(
@@ -140,26 +145,26 @@ class Augment:
     """Data augmentation, applied in this order, with the same random values for a whole clip."""
 
     crop: int = 0
-    """Maximum pixels (of the original frame) cropped from each side."""
+    """Random crop: maximum pixels (of the original frame) removed from each side."""
     flip: float = 0.0
-    """Probability of a left-right flip."""
+    """Probability of a horizontal flip."""
     rotate: float = 0.0
-    """Maximum rotation in degrees."""
+    """Random rotation: maximum angle in degrees."""
     rotate_probability: float = 0.5
     """Probability of a rotation."""
     turn_flow: bool = False
-    """Adapt the colours of flow pictures to flips and rotations. Published recipes do not."""
+    """Adapt the colours of flow images to flips and rotations. Published recipes do not."""
     brightness: tuple[float, float] = (1.0, 1.0)
-    """Range of the brightness factor for RGB frames."""
+    """Colour jitter of RGB frames: range of the brightness factor."""
     contrast: tuple[float, float] = (1.0, 1.0)
-    """Range of the contrast factor."""
+    """Colour jitter: range of the contrast factor."""
     saturation: tuple[float, float] = (1.0, 1.0)
-    """Range of the saturation factor; 0 is grey."""
+    """Colour jitter: range of the saturation factor; 0 is grey."""
     sharpness: tuple[float, float] = (1.0, 1.0)
-    """Range of the sharpness factor; 0 is smoothed."""
+    """Range of the sharpness factor; 0 is blurred."""
 
     def __post_init__(self) -> None:
-        _at_least_0(self, "crop", "rotate")
+        _check_not_negative(self, "crop", "rotate")
         for name in ("flip", "rotate_probability"):
             if not 0 <= getattr(self, name) <= 1:
                 raise UsageError(f"recipe key {name}: expected a probability in 0..1.")
@@ -174,7 +179,7 @@ class ParameterGroup:
     """Optimiser settings for one module of the network."""
 
     lr: float = 1.0
-    """Learning rate factor."""
+    """Multiplier of the stage's learning rate."""
     weight_decay: float | None = None
     """Weight decay; none: that of the stage."""
     frozen: bool = False
@@ -183,7 +188,7 @@ class ParameterGroup:
     """Train only from this epoch on, counted from 0."""
 
     def __post_init__(self) -> None:
-        _at_least_0(self, "lr", "from_epoch", "weight_decay")
+        _check_not_negative(self, "lr", "from_epoch", "weight_decay")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -195,17 +200,18 @@ class Optim:
     lr: float = 1e-4
     """Initial learning rate."""
     schedule: Literal["cosine", "poly", "linear", "step", "constant"] = "cosine"
-    """cosine, poly and linear go from `lr` to `min_lr`; step drops at `step_epochs`; constant."""
+    """Learning rate schedule. cosine, poly and linear decay from `lr` to `min_lr`; step drops at
+    `step_epochs`; constant stays at `lr`."""
     min_lr: float = 1e-6
     """Final learning rate of cosine, poly and linear."""
     power: float = 0.9
-    """Exponent of poly."""
+    """Exponent of the polynomial decay (poly)."""
     step_epochs: tuple[int, ...] = ()
-    """Epochs at which schedule step drops, counted from 0."""
+    """Milestones of the schedule step: epochs at which the learning rate drops, counted from 0."""
     step_factor: float = 0.1
     """Learning rate factor of each drop."""
     warmup_steps: int = 0
-    """Steps of linear warm-up."""
+    """Steps of linear learning rate warm-up."""
     momentum: float = 0.9
     """Momentum of sgd."""
     nesterov: bool = False
@@ -213,17 +219,18 @@ class Optim:
     weight_decay: float = 1e-2
     """Weight decay."""
     decay_all: bool = False
-    """Apply weight decay to biases and norm weights too."""
+    """Apply weight decay to biases and normalisation layers too."""
     groups: dict[str, ParameterGroup] = field(default_factory=dict)
-    """Module of the network (rgb, flow.resnet) -> other settings; the longest match is used."""
+    """Parameter groups: module of the network (rgb, flow.resnet) -> its own settings; the longest
+    match is used."""
     clip_norm: float = 1.0
-    """Maximum gradient norm; 0: no clipping."""
+    """Gradient clipping: maximum norm; 0: off."""
     clip_value: float = 0.0
-    """Maximum absolute gradient value; 0: no clipping."""
+    """Gradient clipping: maximum absolute value; 0: off."""
 
     def __post_init__(self) -> None:
         positive(self, "lr", "power", "step_factor")
-        _at_least_0(
+        _check_not_negative(
             self, "min_lr", "weight_decay", "clip_norm", "clip_value", "momentum", "warmup_steps"
         )
         if any(epoch < 0 for epoch in self.step_epochs):
@@ -234,15 +241,15 @@ class Optim:
 
 @dataclass(frozen=True, kw_only=True)
 class Validate:
-    """How to choose the weights of `best.pt`. Use `vsodpipe eval` for final scores."""
+    """Validation, which selects the checkpoint `best.pt`. Use `vsodpipe eval` for final results."""
 
     split: str = "val"
-    """Validation data: val (the val splits of the manifest), the name of a data set, train
+    """Validation data: val (the val splits of the manifest), the name of a dataset, train
     (`held_out` training videos) or none."""
     held_out: float = 0.1
-    """Share of the training videos for split train, at least one per data set."""
+    """Fraction of the training videos held out for split train, at least one per dataset."""
     metric: Literal["j", "f_boundary", "s", "f_adaptive", "mae"] = "j"
-    """Metric to compare; higher is better, except for mae."""
+    """Metric that selects the best checkpoint; higher is better, except for mae."""
     every: int = 1
     """Validate every N epochs, and after the last one."""
 
@@ -254,7 +261,7 @@ class Validate:
 
 @dataclass(frozen=True, kw_only=True)
 class Maps:
-    """How `vsodpipe test` turns logits into maps."""
+    """Post-processing: how `vsodpipe test` turns logits into saliency maps."""
 
     twice: Literal["mean", "first"] = "mean"
     """For frames predicted twice, in the last group of a video: mean, or the first."""
@@ -284,62 +291,64 @@ class Stage:
     augment: Augment = Augment()
     """Data augmentation."""
     optim: Optim = Optim()
-    """Optimiser and learning rate."""
+    """Optimiser and learning rate schedule."""
     validate: Validate = Validate()
-    """How to choose the best weights."""
+    """Validation and selection of the best checkpoint."""
     maps: Maps = Maps()
-    """How the network is tested."""
+    """Post-processing in inference."""
     epochs: int = 1
     """Number of epochs."""
     batch: int = 1
-    """Batch size in samples (clips), over all processes."""
+    """Global batch size in samples (clips); in multi-GPU training (DDP), the ranks share it."""
     accumulate: int = 1
-    """Gradient accumulation: split a batch into this many parts, to save memory."""
+    """Gradient accumulation: split a batch into this many micro-batches, to save memory."""
     steps_per_epoch: int = 0
     """Maximum steps per epoch, with a random subset of the samples; 0: all."""
     scales: tuple[float, ...] = (1.0,)
-    """Multi-scale factors of `data.size`, rounded to multiples of 32."""
+    """Multi-scale training: factors of `data.size`, rounded to multiples of 32."""
     scale_rule: Literal["each", "draw"] = "each"
     """each: one step at every scale per batch; draw: one random scale per batch."""
     scale_filter: Literal["bilinear", "aligned", "bicubic"] = "bilinear"
-    """How batches are resized, without antialiasing; aligned: bilinear with aligned corners."""
+    """Interpolation in multi-scale training, without antialiasing; aligned: bilinear with aligned
+    corners."""
     relabel_from: int | None = None
-    """Replace labels by predictions from this epoch on, counted from 0 (none: off). Label files
-    stay unchanged."""
+    """Online label refinement: replace labels by predictions from this epoch on, counted from 0
+    (none: off). Label files stay unchanged."""
     loss_weights: dict[str, float] = field(default_factory=dict)
-    """Part of the loss -> factor, to change the defaults."""
+    """Loss term -> weight, to change the defaults."""
     precision: Literal["auto", "fp32", "bf16", "fp16"] = "auto"
-    """auto: mixed precision on CUDA (bf16, or fp16 without bf16 support), float32 on CPU."""
+    """Mixed precision (AMP): bf16, or fp16 with loss scaling; fp32: off. auto: bf16 on CUDA, fp16
+    on GPUs without bf16, and fp32 on other devices."""
     sync_bn: bool = False
-    """Synchronise batch norm between processes (CUDA)."""
+    """Synchronised batch norm across the ranks of multi-GPU training (DDP, CUDA only)."""
     find_unused_parameters: bool = False
-    """Find parameters without a gradient, for distributed training."""
+    """For multi-GPU training (DDP) of a network in which some parameters get no gradient."""
     ema: float = 0.0
-    """Decay of the exponential moving average of the weights; 0: none. Starts lower, as
+    """Decay of the exponential moving average (EMA) of the weights; 0: off. It warms up as
     (1 + n) / (10 + n) at step n."""
     ema_from_start: bool = False
-    """Do not start lower, so that the initial weights keep a share in the average."""
+    """No warm-up of the EMA decay, so that the initial weights keep a share in the average."""
     from_scratch: bool = False
-    """Start from new weights instead of those of the previous stage."""
+    """Start from random weights instead of those of the previous stage."""
     init_from: tuple[str, ...] = ()
     """Stages to take the initial weights from (default: the previous stage)."""
     transfer: str = ""
     """Function in the model's file that converts these weights; empty: none."""
     pretrained: str = ""
-    """Weights that come with vsodpipe, to start from without --init or a previous stage."""
+    """Pretrained weights that come with vsodpipe; used if there is no --init or previous stage."""
     seed: int = 0
     """Random seed."""
 
     def __post_init__(self) -> None:
         positive(self, "epochs", "batch", "accumulate")
-        _at_least_0(self, "steps_per_epoch", "seed", "relabel_from")
+        _check_not_negative(self, "steps_per_epoch", "seed", "relabel_from")
         if not self.scales or min(self.scales) <= 0:
             raise UsageError("recipe key scales: expected numbers above 0, such as [0.75, 1.0].")
         if not 0 <= self.ema < 1:
             raise UsageError(f"recipe key ema: expected a decay in 0..1, got {self.ema}.")
         if self.relabel_from is not None:
-            moved = self.augment.crop or self.augment.rotate
-            if not self.data.labels or self.data.clip != 1 or moved:
+            is_warped = self.augment.crop or self.augment.rotate
+            if not self.data.labels or self.data.clip != 1 or is_warped:
                 raise UsageError(
                     "recipe key relabel_from: needs labels, single frames (data.clip=1), and no "
                     "crop or rotation (augment.crop=0, augment.rotate=0)."
@@ -354,14 +363,14 @@ class Stage:
         if self.batch % self.accumulate:
             raise UsageError(
                 f"recipe key accumulate: cannot split {self.batch} samples into {self.accumulate} "
-                "equal parts."
+                "equal parts. Choose a divisor of the batch size."
             )
 
 
 def debug(stage: Stage, network: Any, optim: Optim, **data: Any) -> Stage:
     """Return a small version of `stage` for quick tests: 40 steps on DAVIS_train.
 
-    `data` changes keys of its `data`.
+    `network` and `optim` replace those of `stage`; `data` changes keys of its `data`.
     """
     small = {"datasets": ("DAVIS_train",), "size": (64, 96), **data}
     return replace(
@@ -377,13 +386,13 @@ def debug(stage: Stage, network: Any, optim: Optim, **data: Any) -> Stage:
 
 
 def without_backbone_weights(options: Any) -> Any:
-    """Return the options without backbone weights, for networks that get trained weights."""
+    """Return the network `options` without backbone weights, as a checkpoint is loaded next."""
     has_weights = any(option.name == "backbone_weights" for option in fields(options))
     return replace(options, backbone_weights=None) if has_weights else options
 
 
 def stage_from_dict(values: Mapping[str, Any], options: type) -> Stage:
-    """Build a Stage from the output of `to_dict`; its `network` is the dataclass `options`."""
+    """Build a Stage from `values` as of `to_dict`; its `network` is the dataclass `options`."""
     network: Any = from_dict(options, values["network"], "network.")
     return from_dict(Stage, {**values, "network": network})
 
@@ -391,7 +400,8 @@ def stage_from_dict(values: Mapping[str, Any], options: type) -> Stage:
 def read_stages(module: str, options: type) -> tuple[Stage, ...]:
     """Return the recipes of a network, from the TOML file beside its `module`, one table each.
 
-    Keys without a value have their defaults; with `like`, those of that earlier stage.
+    `module` is its `__file__`, and `options` the dataclass of its constructor options. Missing keys
+    have their defaults; with `like`, the values of that earlier stage.
     """
     stages: dict[str, Stage] = {}
     for name, table in read_toml(Path(module).with_suffix(".toml")).items():
@@ -403,7 +413,7 @@ def read_stages(module: str, options: type) -> tuple[Stage, ...]:
 
 
 def read_rules(module: str) -> tuple[tuple[str, str], ...]:
-    """Return the rules that turn the keys of a network into the published ones, in their order."""
+    """Return the rules, in order, that turn the weight keys of `module` into the published ones."""
     file = Path(module)
     rules = read_toml(file.with_name("published.toml"))[file.stem]["rules"]
     return tuple((pattern, replacement) for pattern, replacement in rules)

@@ -26,7 +26,10 @@ def to_dict(recipe: Any) -> dict[str, Any]:
 
 
 def from_dict(kind: type[R], values: Mapping[str, Any], where: str = "") -> R:
-    """Build dataclass `kind` from what `to_dict` wrote. Raises UsageError for wrong values."""
+    """Build dataclass `kind` from `values` as of `to_dict`. Raises UsageError for wrong ones.
+
+    `where` is the prefix of the keys in error messages, such as `network.`.
+    """
     hints = typing.get_type_hints(kind)
     kinds = {f.name: hints[f.name] for f in fields(kind)}  # type: ignore[arg-type]
     for key in values:
@@ -36,7 +39,7 @@ def from_dict(kind: type[R], values: Mapping[str, Any], where: str = "") -> R:
         required = field.default is MISSING and field.default_factory is MISSING
         if required and field.name not in values:
             raise UsageError(f"recipe key {where}{field.name} is missing.")
-    return kind(**{k: _convert(kinds[k], v, where + k) for k, v in values.items()})
+    return kind(**{k: _convert_value(kinds[k], v, where + k) for k, v in values.items()})
 
 
 def update(recipe: R, values: Mapping[str, Any], where: str = "") -> R:
@@ -59,7 +62,9 @@ def override(recipe: R, assignments: Iterable[str]) -> R:
         if not sep:
             raise UsageError(f"--set {text!r}: expected key=value, for example optim.lr=1e-4.")
         key = key.strip()
-        recipe = update(recipe, _change(recipe, key.split("."), _parse(raw.strip()), key))
+        recipe = update(
+            recipe, _nest_change(recipe, key.split("."), _parse_value(raw.strip()), key)
+        )
     return recipe
 
 
@@ -68,28 +73,29 @@ def to_toml(recipe: Any, *, explain: bool = False) -> str:
 
     `recipe` is a dataclass or a dictionary of them. `explain` adds a comment above each key.
     """
-    return "\n".join(_toml_lines(recipe, "", explain)).strip() + "\n"
+    return "\n".join(_format_table(recipe, "", explain)).strip() + "\n"
 
 
-def _toml_lines(table: Any, prefix: str, explain: bool) -> list[str]:
-    notes = field_notes(type(table)) if explain and is_dataclass(table) else {}
+def _format_table(table: Any, prefix: str, explain: bool) -> list[str]:
+    notes = read_field_docs(type(table)) if explain and is_dataclass(table) else {}
     if is_dataclass(table):
         table = {field.name: getattr(table, field.name) for field in fields(table)}
-    lines, groups = [], []
+    lines = []
+    groups = []
     for key, value in table.items():
         note = [f"# {notes[key]}"] if key in notes else []
         if is_dataclass(value) or isinstance(value, dict):
-            name = f"{prefix}{_toml_key(key)}"
-            groups += ["", *note, f"[{name}]", *_toml_lines(value, f"{name}.", explain)]
+            name = f"{prefix}{_format_key(key)}"
+            groups += ["", *note, f"[{name}]", *_format_table(value, f"{name}.", explain)]
         else:
-            lines += [*note, f"{_toml_key(key)} = {_toml_value(value)}"]
+            lines += [*note, f"{_format_key(key)} = {_format_value(value)}"]
     return lines + groups
 
 
-def field_notes(kind: type) -> dict[str, str]:
+def read_field_docs(kind: type) -> dict[str, str]:
     """Return the docstrings of the fields of a dataclass."""
     parent = kind.__mro__[1]
-    notes = {} if parent is object else field_notes(parent)
+    notes = {} if parent is object else read_field_docs(parent)
     try:
         body = ast.parse(inspect.getsource(kind)).body[0]
     except OSError:  # generated from the arguments of a class
@@ -103,30 +109,30 @@ def field_notes(kind: type) -> dict[str, str]:
     return notes
 
 
-def _toml_key(key: str) -> str:
-    return key if re.fullmatch("[A-Za-z0-9_-]+", key) else _toml_value(key)
+def _format_key(key: str) -> str:
+    return key if re.fullmatch("[A-Za-z0-9_-]+", key) else _format_value(key)
 
 
-def _toml_value(value: Any) -> str:
+def _format_value(value: Any) -> str:
     if value is None:
-        return '"none"'  # TOML has no null; _convert reads it back
+        return '"none"'  # TOML has no null; _convert_value reads it back
     if isinstance(value, bool):
         return str(value).lower()
     if isinstance(value, str):
         return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
     if isinstance(value, list | tuple):
-        return "[" + ", ".join(_toml_value(v) for v in value) + "]"
+        return "[" + ", ".join(_format_value(v) for v in value) + "]"
     return repr(value)
 
 
-def _parse(raw: str) -> Any:
+def _parse_value(raw: str) -> Any:
     try:
         return tomllib.loads(f"x = {raw}")["x"]
     except (ValueError, RecursionError):
         return raw  # a string without quotes
 
 
-def _change(recipe: Any, path: list[str], value: Any, key: str) -> dict[str, Any]:
+def _nest_change(recipe: Any, path: list[str], value: Any, key: str) -> dict[str, Any]:
     """Return the change of one key in the form that `update` takes."""
     head, *rest = path
     current: Any = getattr(recipe, head, None)
@@ -134,7 +140,7 @@ def _change(recipe: Any, path: list[str], value: Any, key: str) -> dict[str, Any
         if not rest:
             inner = (f"{key}.{f.name}" for f in fields(current))
             raise UsageError(f"recipe key {key} is a group. Its keys: {', '.join(inner)}.")
-        return {head: _change(current, rest, value, key)}
+        return {head: _nest_change(current, rest, value, key)}
     if rest and not isinstance(current, dict):
         known = (f.name for f in fields(recipe))
         raise unknown("recipe key", key, (key.removesuffix(".".join(path)) + n for n in known))
@@ -143,14 +149,19 @@ def _change(recipe: Any, path: list[str], value: Any, key: str) -> dict[str, Any
         *names, last = rest  # module names have dots
         if names and is_dataclass(kind):
             old = current.get(".".join(names)) or typing.cast(type, kind)()
-            rest, value = names, update(old, {last: value}, key.removesuffix(last))
+            value = update(old, {last: value}, key.removesuffix(last))
+            rest = names
         value = {**current, ".".join(rest): value}
     return {head: value}
 
 
-def _convert(kind: Any, value: Any, key: str) -> Any:
-    """Convert `value` to `kind`; integers are valid floats, lists valid tuples. Or UsageError."""
-    origin, args = typing.get_origin(kind), typing.get_args(kind)
+def _convert_value(kind: Any, value: Any, key: str) -> Any:
+    """Convert `value` to `kind`; integers are valid floats, and lists valid tuples.
+
+    Raises UsageError, which names the recipe `key`.
+    """
+    origin = typing.get_origin(kind)
+    args = typing.get_args(kind)
     if kind is Any:
         return value
     if is_dataclass(kind) and isinstance(value, Mapping):
@@ -164,13 +175,13 @@ def _convert(kind: Any, value: Any, key: str) -> Any:
     if origin is types.UnionType and type(None) in args and value in (None, "none"):
         return None
     if origin is types.UnionType:
-        return _convert(next(a for a in args if a is not type(None)), value, key)
+        return _convert_value(next(a for a in args if a is not type(None)), value, key)
     if origin is tuple and isinstance(value, list | tuple):
         kinds = [args[0]] * len(value) if args[-1] is Ellipsis else list(args)
         if len(kinds) == len(value):
-            return tuple(_convert(k, v, key) for k, v in zip(kinds, value, strict=True))
+            return tuple(_convert_value(k, v, key) for k, v in zip(kinds, value, strict=True))
     if origin is dict and isinstance(value, Mapping):
-        return {str(k): _convert(args[1], v, f"{key}.{k}") for k, v in value.items()}
+        return {str(k): _convert_value(args[1], v, f"{key}.{k}") for k, v in value.items()}
     if kind is float and isinstance(value, int) and not isinstance(value, bool):
         return float(value)
     if kind is bool or not isinstance(value, bool):  # True is an int in Python

@@ -2,9 +2,9 @@
 
 `vsodpipe train` saves both in every checkpoint as plain values:
 
-    provenance["trained_on"]   stage -> data set -> video -> fingerprint of its frames, or None if
+    provenance["trained_on"]   stage -> dataset -> video -> fingerprint of its frames, or None if
                                unknown; also in run.json
-    training["progress"]       see `progress`
+    training["progress"]       epoch, epochs, the following stages, and whether the stage has ended
 """
 
 import hashlib
@@ -23,10 +23,11 @@ from vsodpipe.models import checkpoint
 
 Videos = dict[str, str | None]
 """Video -> fingerprint of its frames; None if unknown."""
-BEFORE = "initial weights"
+INITIAL_WEIGHTS = "initial weights"
 """Stage name for the training data of weights from `--init`."""
-SHARED_FRAMES = 0.1
-"""Share of a video's frames above which it counts as trained on; less may be black frames."""
+MAX_SHARED_FRACTION = 0.1
+"""A video counts as trained on if more of its frames than this are training frames. Fewer may be
+black frames."""
 
 
 def weights_sha256(state: Mapping[str, Tensor]) -> str:
@@ -39,56 +40,56 @@ def weights_sha256(state: Mapping[str, Tensor]) -> str:
 
 
 def videos(source: Source, split: Split) -> Videos:
-    """Return the videos of a data set, with fingerprints to recognise copies."""
+    """Return the videos of a dataset, with fingerprints to recognise copies."""
     if not current.at_hand(source, split):  # only a store exists
         return {video.name: (video.contents or {}).get("img") for video in split.videos}
     contents = current.contents(source, split, ("img",))
     return {name: digests["img"] for name, digests in contents.items()}
 
 
-def before(files: Sequence[Path]) -> dict[str, Videos]:
-    """Return data set -> videos that the weights in `files` were trained on, if known."""
+def read_training_videos(files: Sequence[Path]) -> dict[str, Videos]:
+    """Return dataset -> videos that the weights in `files` were trained on, if known."""
     by_dataset: dict[str, Videos] = {}
     for file in files:
         content = checkpoint.load(file)
-        origin = content.get("provenance") if isinstance(content, Mapping) else None
-        noted = origin.get("trained_on") if isinstance(origin, Mapping) else None
-        for datasets in noted.values() if isinstance(noted, Mapping) else ():
-            for dataset, videos in datasets.items():
-                by_dataset.setdefault(dataset, {}).update(videos)
+        provenance = content.get("provenance") if isinstance(content, Mapping) else None
+        recorded = provenance.get("trained_on") if isinstance(provenance, Mapping) else None
+        for datasets in recorded.values() if isinstance(recorded, Mapping) else ():
+            for dataset, own in datasets.items():
+                by_dataset.setdefault(dataset, {}).update(own)
     return by_dataset
 
 
 def seen(saved: checkpoint.Checkpoint, source: Source, split: Split) -> list[str]:
-    """Return the videos of a data set that `saved` was trained on, including copies.
+    """Return the videos of a dataset that `saved` was trained on, including copies.
 
     Copies of parts are found if the training videos are in the manifest, too.
-    For published weights, the data sets of their recipe count. Raises WeightsError for bad records.
+    For published weights, the datasets of their recipe count. Raises WeightsError for bad records.
     """
-    noted = saved.provenance.get("trained_on")
-    if noted is None:
+    recorded = saved.provenance.get("trained_on")
+    if recorded is None:
         published = split.dataset in saved.stage.data.datasets
         return [video.name for video in split.videos] if published else []
     by_dataset: dict[str, Videos] = {}
     try:
-        for stage, datasets in noted.items():
+        for stage, datasets in recorded.items():
             for dataset, own in datasets.items():
                 by_dataset.setdefault(dataset, {}).update(own)
             if stage == saved.stage.name:
                 break
-        whole = common(by_dataset, source, split)
+        copies = find_common_videos(by_dataset, source, split)
         shared = count_shared_frames(source, _find_unchanged(by_dataset, source), split)
         return [
             video.name
             for video in split.videos
-            if video.name in whole or shared[video.name] > SHARED_FRAMES * len(video.frames)
+            if video.name in copies or shared[video.name] > MAX_SHARED_FRACTION * len(video.frames)
         ]
     except (AttributeError, TypeError, ValueError) as error:
         raise WeightsError(f"{saved.file}: corrupt record of its training data.") from error
 
 
-def common(known: Mapping[str, Videos], source: Source, split: Split) -> list[str]:
-    """Return the videos of `split` that are in `known` (data set -> videos), including copies."""
+def find_common_videos(known: Mapping[str, Videos], source: Source, split: Split) -> list[str]:
+    """Return the videos of `split` that are in `known` (dataset -> videos), including copies."""
     names = known.get(split.dataset, {})
     frames = {digest for own in known.values() for digest in own.values() if digest}
     return [n for n, digest in videos(source, split).items() if n in names or digest in frames]
@@ -133,15 +134,15 @@ def progress(epoch: float, epochs: int, following: Sequence[str], *, ended: bool
 
 def unfinished(saved: checkpoint.Checkpoint) -> str | None:
     """Return text such as `epoch 2 of 400` for unfinished training, else None."""
-    noted = saved.training.get("progress")
-    if noted is None:
+    recorded = saved.training.get("progress")
+    if recorded is None:
         return None
     try:
-        part = f"epoch {round(noted['epoch'], 1):g} of {noted['epochs']}"
-        following = ", ".join(noted["following"])
-        if noted["ended"] and not following:
+        part = f"epoch {round(recorded['epoch'], 1):g} of {recorded['epochs']}"
+        following = ", ".join(recorded["following"])
+        if recorded["ended"] and not following:
             return None
     except (KeyError, TypeError) as error:
         raise WeightsError(f"{saved.file}: corrupt record of its progress.") from error
-    part = f"stage {saved.stage.name}" if noted["ended"] else part
+    part = f"stage {saved.stage.name}" if recorded["ended"] else part
     return f"{part}, before {following}" if following else part

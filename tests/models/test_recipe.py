@@ -9,7 +9,7 @@ from vsodpipe import models
 from vsodpipe.errors import UsageError
 from vsodpipe.models import recipe
 from vsodpipe.models.recipe import Augment, Data, Maps, Optim, ParameterGroup, Stage, Validate
-from vsodpipe.models.recipe_toml import field_notes
+from vsodpipe.models.recipe_toml import read_field_docs
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -57,7 +57,7 @@ def test_every_key_is_explained() -> None:
     """Field by field, in the text that `vsodpipe recipe` prints above each key."""
     kinds: tuple[type, ...] = (Stage, Data, Augment, Optim, ParameterGroup, Validate, Maps)
     for kind in (*kinds, *(models.load(name).Options for name in models.names())):
-        notes = field_notes(kind)
+        notes = read_field_docs(kind)
         assert set(notes) == {each.name for each in fields(kind)}, kind
         assert all(note.endswith((".", ")")) for note in notes.values()), kind
     lines = recipe.to_toml({"debug": STAGE}, explain=True).splitlines()
