@@ -1,1 +1,1 @@
-"""Scoring saliency maps against masks: protocols, matching maps to frames, tables, curves."""
+"""Evaluation of saliency maps and optical flow: protocols, metrics, tables and curves."""

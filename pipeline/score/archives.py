@@ -13,11 +13,13 @@ from vsodpipe.io.fingerprints import digests
 from vsodpipe.runtime.progress import Reporter
 
 SUFFIX = "_FILES"
+"""Added to the name of an archive for the folder that it is unpacked to."""
 OTHER_FORMATS = (".rar", ".7z")
+"""Archives that are recognised, but not read."""
 
 
 def unpack(file: Path, reporter: Reporter) -> Path:
-    """Return the folder with the content of an archive. Raises DataError if it is none."""
+    """Unpack the archive `file` once, and return its folder. Raises DataError for other files."""
     if file.suffix.lower() in OTHER_FORMATS:
         raise DataError(
             f"{file}: only zip and tar archives are read. Unpack it, and name the folder."

@@ -1,4 +1,4 @@
-"""Scores by the video attributes of DAVIS, such as occlusion, from its official list.
+"""Metrics by the video attributes of DAVIS, such as occlusion, from its official list.
 
 The list is `db_info.yml` in the DAVIS download or evaluation code: `sequences`, each with a `name`
 and its `attributes`. It is not part of vsodpipe.
@@ -14,7 +14,7 @@ import yaml
 from vsodpipe.errors import DataError
 from vsodpipe.io.text import name_key, read_text
 
-PLACES = ("db_info.yml", "db_info.yaml", "Annotations/db_info.yml", "data/db_info.yaml")
+LIST_PATHS = ("db_info.yml", "db_info.yaml", "Annotations/db_info.yml", "data/db_info.yaml")
 """Paths of the list in the download and the evaluation code."""
 MAX_BYTES = 2**22
 """Size limit; the official list has 20 kB."""
@@ -27,13 +27,18 @@ def read(path: Path) -> dict[str, tuple[str, ...]]:
     """
     file = path
     if path.is_dir():
-        file = next((path / place for place in PLACES if (path / place).is_file()), path)
+        file = next((path / place for place in LIST_PATHS if (path / place).is_file()), path)
         if file == path:
-            raise DataError(f"{path}: contains no {' or '.join(PLACES[:2])}. Give the file itself.")
+            raise DataError(
+                f"{path}: contains no {' or '.join(LIST_PATHS[:2])}. Give the file itself."
+            )
     try:
         # the base loader builds only text, lists and dicts: `007` and `NO` stay as they are
         rows = yaml.load(read_text(file, limit=MAX_BYTES), yaml.BaseLoader)["sequences"]
-        attributes = {name_key(_word(row["name"])): _words(row["attributes"]) for row in rows}
+        attributes = {
+            name_key(_require_text(row["name"])): _parse_attributes(row["attributes"])
+            for row in rows
+        }
     except (yaml.YAMLError, TypeError, KeyError, ValueError, RecursionError) as error:
         raise DataError(
             f"{file}: expected the official list of DAVIS, with `sequences` that have a `name` and "
@@ -42,26 +47,26 @@ def read(path: Path) -> dict[str, tuple[str, ...]]:
     return attributes
 
 
-def _words(value: Any) -> tuple[str, ...]:
+def _parse_attributes(value: Any) -> tuple[str, ...]:
     """Return the attributes in a list, or in a text such as `OCC` or `OCC, FM`."""
     if isinstance(value, list):
-        return tuple(map(_word, value))
-    if _word(value) in ("~", "null", "Null", "NULL"):
+        return tuple(map(_require_text, value))
+    if _require_text(value) in ("~", "null", "Null", "NULL"):
         return ()
     return tuple(value.replace(",", " ").split())
 
 
-def _word(value: Any) -> str:
+def _require_text(value: Any) -> str:
     """Return a scalar as text. Nothing else, as YAML aliases can expand to billions of items."""
     if not isinstance(value, str):
-        raise TypeError("not a word")
+        raise TypeError("not text")
     return value
 
 
-def add(result: Mapping[str, Any], attributes: Mapping[str, Sequence[str]]) -> None:
-    """Add the mean scores per attribute to each data set of `result` that the list covers.
+def add_attribute_means(result: Mapping[str, Any], attributes: Mapping[str, Sequence[str]]) -> None:
+    """Add the mean metrics per attribute to each dataset of `result` that the list covers.
 
-    Raises DataError if the list covers only some videos of a data set, or no data set at all.
+    Raises DataError if the list covers only some videos of a dataset, or no dataset at all.
     """
     count = 0
     for method in result["methods"].values():
@@ -71,18 +76,22 @@ def add(result: Mapping[str, Any], attributes: Mapping[str, Sequence[str]]) -> N
             if len(missing) == len(videos):
                 continue
             if missing:
-                raise DataError(f"attributes: {missing[0]} of {dataset} is not in the list.")
+                raise DataError(
+                    f"attributes: {missing[0]} of {dataset} is not in the list. Add it."
+                )
             count += 1
             names = sorted({name for video in videos for name in attributes[video]})
             scored["attributes"] = {
-                name: _mean([row for v, row in videos.items() if name in attributes[v]])
+                name: _average_videos([row for v, row in videos.items() if name in attributes[v]])
                 for name in names
             }
     if not count:
-        raise DataError("attributes: none of these videos is in the list.")
+        raise DataError(
+            "attributes: none of these videos is in the list. Use that of this dataset."
+        )
 
 
-def _mean(rows: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
+def _average_videos(rows: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
     means: dict[str, Any] = {"videos": len(rows)}
     for key in rows[0]:
         values = [row[key] for row in rows if row.get(key) is not None]

@@ -1,6 +1,6 @@
-"""Averaging the scores of frames over videos, classes and data sets.
+"""Average the metrics of frames over videos, classes and datasets.
 
-Videos are summed in the order of their names, so that results do not depend on the scoring order.
+Videos are summed in the order of their names, so that results do not depend on the input order.
 """
 
 import math
@@ -17,28 +17,28 @@ from vsodpipe.score.metrics.boundary import davis_statistics
 from vsodpipe.score.metrics.frame import a2s_f_curve
 from vsodpipe.score.protocols import METRICS, Protocol
 
-PLAIN = {
+FRAME_MEANS = {
     "mae": "mae",
     "s_measure": "s",
     "adaptive_f": "f_adaptive",
     "adaptive_e": "e_adaptive",
     "weighted_f": "f_weighted",
 }
-"""Key in the result -> score of a frame, for plain means over frames."""
+"""Key in the result -> metric of a frame, for simple means over frames."""
 
 Values = dict[str, float | None]
 
 
 @dataclass(frozen=True)
-class Unit:
-    """The averages of a video, a class, or a whole data set."""
+class Averages:
+    """The averages of a video, a class, or a whole dataset."""
 
     frames: int
     values: Values
     curves: dict[str, NDArray[np.float64]]
 
-    def row(self) -> dict[str, Any]:
-        """Return the scores in the order of METRICS."""
+    def to_row(self) -> dict[str, Any]:
+        """Return the metrics in the order of METRICS."""
         scores = dict(self.values)
         for name in ("f", "e"):
             if (curve := self.curves.get(f"{name}_curve")) is not None:
@@ -47,65 +47,65 @@ class Unit:
         return {"frames": self.frames, **{key: scores[key] for key in METRICS if key in scores}}
 
 
-def average(
+def average_videos(
     parts: Mapping[str, FrameTotals], protocol: Protocol, *, classes: bool = False
 ) -> dict[str, Any]:
-    """Average the scores of `parts`, by video; `classes` also averages by class.
+    """Average `parts`, the totals of each video, as `protocol` says.
 
-    Returns the `total` that the protocol reports, all means, and the scores of each video, as
-    `vsodpipe eval` does.
+    `classes` also averages by class. Returns the `total` that the protocol reports, all means, and
+    the metrics of each video, as `vsodpipe eval` does.
     """
     order = sorted(parts)
-    videos = {video: _of_frames(part, protocol) for video, part in parts.items()}
+    videos = {video: _average_frames(part, protocol) for video, part in parts.items()}
     pooled = FrameTotals()
     for video in order:
         pooled.add(parts[video])
     means = {
-        "frame": _of_frames(pooled, protocol, ordered=False),
-        "video": _mean(videos[video] for video in order),
+        "frame": _average_frames(pooled, protocol, ordered=False),
+        "video": _average_groups(videos[video] for video in order),
     }
-    groups: dict[str, list[Unit]] = {}
+    groups: dict[str, list[Averages]] = {}
     if classes or protocol.average == "class":
         for video in order:
             groups.setdefault(protocols.class_of(video), []).append(videos[video])
-        means["class"] = _mean(_mean(units) for units in groups.values())
-    of_classes = {name: _mean(units).row() for name, units in groups.items()}
+        means["class"] = _average_groups(_average_groups(members) for members in groups.values())
+    class_rows = {name: _average_groups(members).to_row() for name, members in groups.items()}
     total = means[protocol.average]
     return {
-        "total": {"videos": len(videos), **total.row()},
-        **{f"{name}_mean": unit.row() for name, unit in means.items()},
-        **({"classes": of_classes} if of_classes else {}),
-        "videos": {video: unit.row() for video, unit in videos.items()},
+        "total": {"videos": len(videos), **total.to_row()},
+        **{f"{name}_mean": averages.to_row() for name, averages in means.items()},
+        **({"classes": class_rows} if class_rows else {}),
+        "videos": {video: averages.to_row() for video, averages in videos.items()},
         "curves": {name: curve.tolist() for name, curve in total.curves.items()},
     }
 
 
-def _of_frames(part: FrameTotals, protocol: Protocol, ordered: bool = True) -> Unit:
+def _average_frames(part: FrameTotals, protocol: Protocol, *, ordered: bool = True) -> Averages:
     """Average over frames; `ordered` if they are from one video, for which decay is defined."""
-    values: Values = {key: _average(part.values[name]) for key, name in PLAIN.items()}
+    values: Values = {key: _average_values(part.values[name]) for key, name in FRAME_MEANS.items()}
     for name, key in (("j", "j"), ("f", "f_boundary")):
         statistics = davis_statistics(part.values[key])
         values |= {f"{name}_mean": statistics.mean, f"{name}_recall": statistics.recall}
         values[f"{name}_decay"] = statistics.decay if ordered else None
-    values["jf"] = _average([values["j_mean"], values["f_mean"]])
+    values["jf"] = _average_values([values["j_mean"], values["f_mean"]])
     curves = {name: total / part.scored for name, total in part.curves.items()}
     if protocol.flavour == "a2s":
         values["mean_f"] = values["adaptive_f"]  # A2S-v2 calls this mean F
         curves["f_curve"] = a2s_f_curve(curves["precision"], curves["recall"])
-    return Unit(part.scored, values, curves)
+    return Averages(part.scored, values, curves)
 
 
-def _mean(units: Iterable[Unit]) -> Unit:
+def _average_groups(members: Iterable[Averages]) -> Averages:
     """Return the mean of videos or classes, with equal weights."""
-    rows = list(units)
-    return Unit(
+    rows = list(members)
+    return Averages(
         sum(row.frames for row in rows),
-        {key: _average([row.values[key] for row in rows]) for key in rows[0].values},
+        {key: _average_values([row.values[key] for row in rows]) for key in rows[0].values},
         {name: np.mean([row.curves[name] for row in rows], axis=0) for name in rows[0].curves},
     )
 
 
-def _average(values: Iterable[float | None]) -> float | None:
+def _average_values(values: Iterable[float | None]) -> float | None:
     """Return the mean of the known values, None if there are none."""
     numbers = [value for value in values if value is not None and not math.isnan(value)]
     return float(np.mean(numbers)) if numbers else None

@@ -16,15 +16,15 @@ from vsodpipe.score import tables
 SUFFIXES = (".png", ".svg", ".pdf")
 
 
-def check(file: Path) -> None:
-    """Raise UsageError if `draw` cannot write this file."""
+def check_plot_file(file: Path) -> None:
+    """Raise UsageError if `plot_curves` cannot write `file`."""
     check_suffix("--curves", file, SUFFIXES)
     if find_spec("matplotlib") is None:
         raise UsageError('--curves needs matplotlib. Install it: pip install "vsodpipe[plots]"')
 
 
-def draw(result: Mapping[str, Any], file: Path) -> None:
-    """Plot the curves of all methods, with one row per data set."""
+def plot_curves(result: Mapping[str, Any], file: Path) -> None:
+    """Plot the curves of all methods in `result` to `file`, with one row per dataset."""
     from matplotlib.figure import Figure
 
     by_dataset = tables.datasets(result)
@@ -32,13 +32,14 @@ def draw(result: Mapping[str, Any], file: Path) -> None:
     rows = figure.subplots(len(by_dataset), 2, squeeze=False)
     for (dataset, methods), (left, right) in zip(by_dataset.items(), rows, strict=True):
         for name, scored in methods.items():
-            method = _plain(name)
-            curves, best = scored["curves"], max(scored["curves"]["f_curve"])
+            method = _escape_label(name)
+            curves = scored["curves"]
+            best = max(curves["f_curve"])
             left.plot(curves["recall"], curves["precision"], label=method)
             right.plot(range(256), curves["f_curve"], label=f"{method} (max {best:.3f})")
-        title = _plain(dataset)
-        _label(left, f"{title}: precision and recall", "recall", "precision", (0, 1))
-        _label(right, f"{title}: F-measure", "threshold", "F", (0, 255))
+        title = _escape_label(dataset)
+        _label_axes(left, f"{title}: precision and recall", "recall", "precision", (0, 1))
+        _label_axes(right, f"{title}: F-measure", "threshold", "F", (0, 255))
     data = io.BytesIO()
     kind = file.suffix.lower()[1:]
     # no time stamp, so that equal results give equal files
@@ -47,13 +48,13 @@ def draw(result: Mapping[str, Any], file: Path) -> None:
     write_bytes(file, data.getvalue())
 
 
-def _plain(name: str) -> str:
+def _escape_label(name: str) -> str:
     """Escape a name for matplotlib, which interprets $ and hides labels that start with _."""
     text = tables.printable(name).replace("$", r"\$")
     return f" {text}" if text.startswith("_") else text
 
 
-def _label(axes: Any, title: str, x: str, y: str, limits: tuple[float, float]) -> None:
+def _label_axes(axes: Any, title: str, x: str, y: str, limits: tuple[float, float]) -> None:
     axes.set(title=title, xlabel=x, ylabel=y, xlim=limits, ylim=(0, 1))
     axes.grid(alpha=0.3)
     axes.legend(fontsize="small")

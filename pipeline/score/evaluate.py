@@ -1,10 +1,10 @@
-"""Scoring saliency maps against the masks of manifests, under named protocols.
+"""Evaluate saliency maps against the ground truth of manifests, under named protocols.
 
     folders = match_maps.find([Path("runs/RUN/maps")], [open_manifest("manifests/davis.json")])
     result = evaluate(folders, EvalOptions(), reporter)
     result["methods"]["RUN"]["datasets"]["DAVIS_test"]["total"]["jf"]
 
-Results have all scores in `protocols.METRICS` that the protocol defines, and null for undefined
+Results have all metrics in `protocols.METRICS` that the protocol defines, and null for undefined
 values, such as decay over the frames of several videos.
 """
 
@@ -21,7 +21,7 @@ from vsodpipe.runtime.cores import core_count
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import frames as score_frames
 from vsodpipe.score import match_maps, protocols, saved
-from vsodpipe.score.averages import average
+from vsodpipe.score.averages import average_videos
 from vsodpipe.score.frames import FrameToScore, FrameTotals, Rules
 from vsodpipe.score.match_maps import Folder, Title
 from vsodpipe.score.protocols import Frames, Protocol
@@ -29,20 +29,22 @@ from vsodpipe.score.protocols import Frames, Protocol
 
 @dataclass(frozen=True)
 class EvalOptions:
-    """Options of an evaluation. None means the default of the data set's protocol."""
+    """Options of an evaluation. None means the default of the dataset's protocol."""
 
     protocol: Protocol | str | None = None
-    """A protocol or its name; by default, that on the data set's card."""
+    """A protocol or its name; by default, that on the dataset's card."""
     frames: Frames | None = None
+    """Which frames count; see `Protocol.frames`."""
     resize: bool = False
+    """Resize maps to their masks; by default, the protocol decides."""
     workers: int | None = 1
     """Number of processes; None for one per core."""
     partial: bool = False
-    """Score only the existing maps if some are missing."""
+    """Evaluate only the existing maps if some are missing."""
 
     @property
     def words(self) -> list[str]:
-        """The options on the command line that affect the scores."""
+        """The options on the command line that affect the results."""
         protocol = self.protocol.name if isinstance(self.protocol, Protocol) else self.protocol
         return [
             *(["--protocol", protocol] if protocol else []),
@@ -52,7 +54,7 @@ class EvalOptions:
         ]
 
     def of(self, folder: Folder) -> Protocol:
-        """Return the protocol for a folder of maps. Raises UsageError for an unknown one."""
+        """Return the protocol for a `folder` of maps. Raises UsageError for an unknown one."""
         protocol = self.protocol or protocols.of(folder.split.dataset, folder.cards)
         protocol = protocols.get(protocol) if isinstance(protocol, str) else protocol
         sizes = "bilinear" if self.resize else protocol.sizes
@@ -60,12 +62,12 @@ class EvalOptions:
 
 
 def evaluate(folders: Sequence[Folder], options: EvalOptions, reporter: Reporter) -> dict[str, Any]:
-    """Return the scores of all `folders` of maps.
+    """Return the metrics of all `folders` of saliency maps; `reporter` gets progress and warnings.
 
     Each annotated frame that the protocol counts needs a map, unless `options.partial`. Maps must
     have the size of their masks, unless they are resized. Results include `coverage` if maps or
     masks are missing, `notes` with further remarks, and a `record` of the files. Raises DataError
-    before scoring if maps are missing, are copies of the ground truth, or are of other frames.
+    before evaluating if maps are missing, are copies of the ground truth, or are of other frames.
     """
     return collected(folders, by_folder(folders, options, reporter), reporter)
 
@@ -73,14 +75,14 @@ def evaluate(folders: Sequence[Folder], options: EvalOptions, reporter: Reporter
 def collected(
     folders: Sequence[Folder], scored: Mapping[Path, dict[str, Any]], reporter: Reporter
 ) -> dict[str, Any]:
-    """Return the result of `evaluate` from the scores of each folder, by its path."""
+    """Return the result of `evaluate` from `scored`, the result of `by_folder` for `folders`."""
     result: dict[str, Any] = {
         "manifests": list(dict.fromkeys(str(folder.source.file) for folder in folders)),
         "methods": {},
     }
     for folder in folders:
-        about = {"maps": str(folder.root), "datasets": {}}
-        method = result["methods"].setdefault(folder.method, about)
+        empty = {"maps": str(folder.root), "datasets": {}}
+        method = result["methods"].setdefault(folder.method, empty)
         method["datasets"][folder.split.dataset] = scored[folder.path]
     for folder in {folder.split.dataset: folder for folder in folders}.values():
         if count := saved.of_videos(folder):
@@ -94,68 +96,68 @@ def collected(
 def by_folder(
     folders: Sequence[Folder], options: EvalOptions, reporter: Reporter
 ) -> dict[Path, dict[str, Any]]:
-    """Return the scores of each folder of maps by its path."""
-    about: dict[Path, dict[str, Any]] = {}
-    todo: list[tuple[Path, FrameToScore]] = []
+    """Return the metrics of each of the `folders` by its path; arguments as for `evaluate`."""
+    details: dict[Path, dict[str, Any]] = {}
+    queue: list[tuple[Path, FrameToScore]] = []
     for folder in folders:
-        frames, about[folder.path] = _frames(folder, options, reporter)
-        todo += [(folder.path, frame) for frame in frames]
+        frames, details[folder.path] = _list_frames(folder, options, reporter)
+        queue += [(folder.path, frame) for frame in frames]
     for split, root in {f.split.dataset: (f.split, f.source.root) for f in folders}.values():
         mask_reading.tell(split, root, reporter)
-    totals: dict[Path, dict[str, FrameTotals]] = {folder.path: {} for folder in folders}
-    title = "eval " + (folders[0].split.dataset if len(folders) == 1 else f"{len(folders)} folders")
-    scored = score_frames.run([frame for _, frame in todo], options.workers or core_count())
-    with reporter.task(title, len(todo), "frame") as counter:
-        for (path, frame), part in zip(todo, scored, strict=True):
-            totals[path].setdefault(frame.video, FrameTotals()).add(part)
-            counter.advance()
+    totals = _sum_videos(folders, queue, options.workers or core_count(), reporter)
     for dataset, path in {folder.split.dataset: folder.path for folder in folders}.items():
-        if empty := [name for name, part in totals[path].items() if part.scored and not part.full]:
+        empty = [name for name, part in totals[path].items() if part.scored and not part.full]
+        if empty:
             reporter.warn(
                 f"{dataset}: every mask of {few(empty)} is empty. See vsodpipe manifest --check."
             )
     for folder in folders:
         parts = totals[folder.path]
         _warn_of_maps(folder, parts, reporter)
-        summary = _summary(parts, options.of(folder), folder, reporter)
-        about[folder.path] = {**summary, **about[folder.path]}
-    return about
+        summary = _summarise_folder(parts, options.of(folder), folder, reporter)
+        details[folder.path] = {**summary, **details[folder.path]}
+    return details
 
 
-def _frames(
+def _sum_videos(
+    folders: Sequence[Folder],
+    queue: Sequence[tuple[Path, FrameToScore]],
+    workers: int,
+    reporter: Reporter,
+) -> dict[Path, dict[str, FrameTotals]]:
+    """Evaluate the frames in `queue`; return the path of their folder -> video -> totals."""
+    totals: dict[Path, dict[str, FrameTotals]] = {folder.path: {} for folder in folders}
+    title = "eval " + (folders[0].split.dataset if len(folders) == 1 else f"{len(folders)} folders")
+    scored = score_frames.run([frame for _, frame in queue], workers)
+    with reporter.task(title, len(queue), "frame") as counter:
+        for (path, frame), part in zip(queue, scored, strict=True):
+            totals[path].setdefault(frame.video, FrameTotals()).add(part)
+            counter.advance()
+    return totals
+
+
+def _list_frames(
     folder: Folder, options: EvalOptions, reporter: Reporter
 ) -> tuple[list[FrameToScore], dict[str, Any]]:
-    """Return the frames of a folder to score, and additional fields of its result.
+    """Return the frames of a folder to evaluate, and additional fields of its result.
 
     Raises DataError if maps are missing, unless `options.partial`.
     """
-    split, source, protocol = folder.split, folder.source, options.of(folder)
-    masks = {title: gt for v in split.videos for title, gt in _counted(folder, v, protocol.frames)}
+    split = folder.split
+    source = folder.source
+    protocol = options.of(folder)
+    masks = {
+        title: gt
+        for video in split.videos
+        for title, gt in _list_counted_masks(folder, video, protocol.frames)
+    }
     if not masks:
-        raise DataError(f"{split.dataset}: no frame of {source.file} has a mask.")
-    matched = folder.matched
-    if lacking := match_maps.missing(matched, masks):
-        present = {title: gt for title, gt in masks.items() if title in matched.files}
-        if not options.partial or not present:
-            remedy = "Create them" + (
-                ", or score only the existing ones with --partial." if present else "."
-            )
-            if matched.extra:
-                usual = "/".join(next(iter(masks)))
-                remedy = f"Found {matched.extra[0]}, expected names such as {usual}.png."
-            raise DataError(f"{folder.path}: {lacking}. {remedy}")
-        reporter.warn(f"{folder.path}: {lacking}. They are not included in the scores.")
-        masks = present
-    if matched.assumed:
-        reporter.say(f"note: {folder.path}: {matched.assumed}")
-    if late := match_maps.one_late(matched, split):
-        reporter.warn(
-            f"{folder.path}: {few(late)}: only the first frame has no map. If the maps "
-            "are numbered from 1 and the frames from 0, these scores are wrong."
+        raise DataError(
+            f"{split.dataset}: no frame of {source.file} has a mask. Evaluation needs ground truth."
         )
-    if matched.extra:
-        names = few(matched.extra)
-        reporter.warn(f"{folder.path}: {len(matched.extra)} maps have no frame: {names}.")
+    masks = _select_masks_with_maps(folder, masks, options.partial, reporter)
+    _report_matching(folder, reporter)
+    matched = folder.matched
     maps = mask_survey.survey(list(matched.files.values()), maps=True)
     mask_survey.say(str(folder.path), [maps], reporter, "maps")
     rules = Rules.of(protocol, mask_reading.reading(split, source.root), maps.reading)
@@ -165,17 +167,56 @@ def _frames(
     ]
     _refuse_ground_truth(folder, frames)
     usual = protocols.of(split.dataset, folder.cards).name
-    about = {
+    details = {
         "coverage": saved.coverage(folder, protocol.frames, masks),
         "card_protocol": usual if usual != protocol.name else None,
         "of_videos": saved.of_videos(folder),
         "notes": saved.notes(folder, reporter),
         "record": saved.record(folder),
     }
-    return frames, {key: value for key, value in about.items() if value}
+    return frames, {key: value for key, value in details.items() if value}
 
 
-def _counted(folder: Folder, video: Video, frames: Frames) -> Iterator[tuple[Title, str]]:
+def _select_masks_with_maps(
+    folder: Folder, masks: dict[Title, str], partial: bool, reporter: Reporter
+) -> dict[Title, str]:
+    """Return the `masks` that have a map. Raises DataError if some have none, unless `partial`."""
+    matched = folder.matched
+    lacking = match_maps.missing(matched, masks)
+    if not lacking:
+        return masks
+    present = {title: gt for title, gt in masks.items() if title in matched.files}
+    if partial and present:
+        reporter.warn(f"{folder.path}: {lacking}. They are not included in the scores.")
+        return present
+    if matched.extra:
+        usual = "/".join(next(iter(masks)))
+        remedy = f"Found {matched.extra[0]}, expected names such as {usual}.png."
+    elif present:
+        remedy = "Create them, or evaluate only the existing ones with --partial."
+    else:
+        remedy = "Create them."
+    raise DataError(f"{folder.path}: {lacking}. {remedy}")
+
+
+def _report_matching(folder: Folder, reporter: Reporter) -> None:
+    """Report what was assumed in matching maps to frames, and what looks wrong."""
+    matched = folder.matched
+    if matched.assumed:
+        reporter.say(f"note: {folder.path}: {matched.assumed}")
+    if late := match_maps.one_late(matched, folder.split):
+        reporter.warn(
+            f"{folder.path}: {few(late)}: only the first frame has no map. If the maps "
+            "are numbered from 1 and the frames from 0, these scores are wrong."
+        )
+    if matched.extra:
+        names = few(matched.extra)
+        reporter.warn(f"{folder.path}: {len(matched.extra)} maps have no frame: {names}.")
+
+
+def _list_counted_masks(
+    folder: Folder, video: Video, frames: Frames
+) -> Iterator[tuple[Title, str]]:
     """Yield name and mask of the annotated frames that the protocol counts."""
     annotated = [((video.name, f.name), f.gt) for f in video.frames if f.gt is not None]
     counted = annotated[1:-1] if frames == "trim" else annotated
@@ -198,7 +239,7 @@ def _refuse_ground_truth(folder: Folder, frames: Sequence[FrameToScore]) -> None
 
 
 def _warn_of_maps(folder: Folder, parts: Mapping[str, FrameTotals], reporter: Reporter) -> None:
-    """Warn about maps that are probably wrong: copies of masks, or with levels 0 and 1 only."""
+    """Warn details maps that are probably wrong: copies of masks, or with levels 0 and 1 only."""
     perfect = [video for video, part in parts.items() if 0 < part.full == part.perfect]
     if perfect:
         reporter.warn(
@@ -213,20 +254,21 @@ def _warn_of_maps(folder: Folder, parts: Mapping[str, FrameTotals], reporter: Re
         )
 
 
-def _summary(
+def _summarise_folder(
     parts: Mapping[str, FrameTotals], protocol: Protocol, folder: Folder, reporter: Reporter
 ) -> dict[str, Any]:
+    """Return the result of one folder from `parts`, the totals of its videos."""
     skipped = [video for video, part in parts.items() if not part.scored]
     if len(skipped) == len(parts):
         raise DataError(f"{folder.split.dataset}: every mask is empty. Use --frames all.")
     if skipped:
         reporter.warn(f"{folder.split.dataset}: skipped videos without foreground: {few(skipped)}.")
     scored = {video: part for video, part in parts.items() if part.scored}
-    of_classes = folder.card is not None and folder.card.key == "ytobj"
+    has_classes = folder.card is not None and folder.card.key == "ytobj"
     return {
         "protocol": protocol.facts(),
         "maps": str(folder.path),
-        **average(scored, protocol, classes=of_classes),
+        **average_videos(scored, protocol, classes=has_classes),
         "skipped_videos": skipped,
         "empty_masks": sum(part.empty for part in scored.values()),
         "resized_maps": sum(part.resized for part in scored.values()),

@@ -113,7 +113,7 @@ def _match_flow(
             reporter.say(f"note: {only.folder} and {reference.folder} are taken as the same video")
     pairs: list[FieldPair] = []
     missing: list[str] = []
-    filled = 0
+    tail_frames = 0
     for name, reference in videos.items():
         flow = paired.get(name)
         frames = flow_folders.pair_frames(flow, reference) if flow else {}
@@ -121,7 +121,7 @@ def _match_flow(
         truth_tail = reference.find_tail()
         for frame, field in reference.fields.items():
             if frame in truth_tail or frames.get(frame) in tail:
-                filled += 1
+                tail_frames += 1
             elif flow and frame in frames:
                 pairs.append(FieldPair(name, flow.fields[frames[frame]], field))
             else:
@@ -140,8 +140,8 @@ def _match_flow(
         if not partial:
             raise DataError(f"{problem} Compute it, or use --partial.")
         reporter.warn(problem)
-    if filled:
-        reporter.say(f"note: {folder}: left out {counted(filled, 'frame')} filled by --tail")
+    if tail_frames:
+        reporter.say(f"note: {folder}: left out {counted(tail_frames, 'frame')} filled by --tail")
     _report_assumptions(folder, predicted, paired, videos, reporter)
     return MatchedFlow(pairs, len(missing))
 

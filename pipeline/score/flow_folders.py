@@ -73,15 +73,15 @@ def find_videos(root: Path, reporter: Reporter) -> dict[str, FlowFolder]:
         remedy = "Name its folder, or unpack it" if root.exists() else "Check the path"
         raise DataError(f"{root}: expected a folder of flow. {remedy}.")
     candidates: dict[str, list[FlowFolder]] = {}
-    picture = None
-    for folder in _walk(root, set()):
+    first_image = None
+    for folder in _walk_folders(root, set()):
         if fields := _list_fields(folder):
             flow = FlowFolder(folder, fields, flow_record.read(folder) or {})
             candidates.setdefault(_name_video(root, folder), []).append(flow)
-        elif picture is None:
-            picture = min(folders.pictures(folder), default=None)
+        elif first_image is None:
+            first_image = min(folders.pictures(folder), default=None)
     if not candidates:
-        content = f"images such as {picture}, which have no vectors" if picture else "none"
+        content = f"images such as {first_image}, which have no vectors" if first_image else "none"
         raise DataError(
             f"{root}: expected flow vectors (.flo, KITTI PNG, raw, .npy, .npz or .pfm), got "
             f"{content}. Use vsodpipe flow with --format flo."
@@ -95,14 +95,14 @@ def find_videos(root: Path, reporter: Reporter) -> dict[str, FlowFolder]:
     return videos
 
 
-def _walk(folder: Path, seen: set[str]) -> Iterator[Path]:
+def _walk_folders(folder: Path, seen: set[str]) -> Iterator[Path]:
     """Yield `folder` and the folders below it; links are followed, but not in circles."""
     real = os.path.realpath(folder)
     if real not in seen:
         yield folder
         for path in sorted(folders.entries(folder)):
             if path.suffix != ".zarr" and folders.is_folder(path):
-                yield from _walk(path, seen | {real})
+                yield from _walk_folders(path, seen | {real})
 
 
 def _list_fields(folder: Path) -> dict[str, FlowField]:
@@ -176,7 +176,9 @@ def pair_videos(
     paired: dict[str, FlowFolder] = {}
     for name in truth:
         key = name_key(name)
-        matches = [key] if key in by_key else [path for path in spare if _end_alike(key, path)]
+        matches = (
+            [key] if key in by_key else [path for path in spare if _has_same_ending(key, path)]
+        )
         if len(matches) > 1:
             raise DataError(f"video {name} has flow in {few(matches)}. Name one of their folders.")
         if matches:
@@ -190,7 +192,7 @@ def pair_videos(
     return paired
 
 
-def _end_alike(first: str, second: str) -> bool:
+def _has_same_ending(first: str, second: str) -> bool:
     parts = (reversed(PurePosixPath(name).parts) for name in (first, second))
     return all(left_part == right_part for left_part, right_part in zip(*parts, strict=False))
 
@@ -206,7 +208,7 @@ def pair_frames(predicted: FlowFolder, truth: FlowFolder) -> dict[str, str]:
             f"{describe_pairing(truth)}. Compute it with the same --direction and --gap."
         )
     match = frame_names.match(predicted.fields, truth.fields)
-    frames = {name: frame for name, frame in match.frames.items() if _agree(name, frame)}
+    frames = {name: frame for name, frame in match.frames.items() if _has_same_numbers(name, frame)}
     tail = predicted.find_tail()
     ordered = list(frame_names.numbers(predicted.fields))
     opposite_end = ordered[:1] if predicted.pairing[0] == "forward" else ordered[-1:]
@@ -225,7 +227,7 @@ def pair_frames(predicted: FlowFolder, truth: FlowFolder) -> dict[str, str]:
     return frames
 
 
-def _agree(first: str, second: str) -> bool:
+def _has_same_numbers(first: str, second: str) -> bool:
     """Return False for names of one form with other numbers, as `000003_10` and `000004_10`."""
     numbers = [[int(digits) for digits in re.findall("[0-9]+", name)] for name in (first, second)]
     return len(numbers[0]) != len(numbers[1]) or numbers[0] == numbers[1]

@@ -41,7 +41,7 @@ def choose_metrics(names: Sequence[str]) -> Sequence[Metric]:
     return [by_key[name.lower()] for name in names] or METRICS
 
 
-def terminal(result: tables.Row, metrics: Sequence[Metric]) -> list[Table]:
+def make_terminal_tables(result: tables.Row, metrics: Sequence[Metric]) -> list[Table]:
     """Return the tables for the terminal."""
     return [
         tables.table(t.title, t.rows, metrics, t.first, best=t.total is None, total=t.total)

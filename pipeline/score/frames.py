@@ -1,4 +1,4 @@
-"""Scoring maps frame by frame, in one or several processes, with identical results.
+"""Evaluate saliency maps frame by frame, in one or several processes, with identical results.
 
 One frame per process is in memory at a time. Results come in the order of the frames, so that sums
 do not depend on the number of workers.
@@ -25,18 +25,18 @@ from vsodpipe.score.metrics.frame import ALL, OF_MASKS, a2s_scores, frame_scores
 from vsodpipe.score.protocols import Protocol
 
 VALUES = ("mae", "s", "f_adaptive", "e_adaptive", "f_weighted", "j", "f_boundary")
-"""Scores of a frame, as fields of `FrameScores`."""
+"""Metrics of a frame, as fields of `FrameScores`."""
 CURVES = ("f_curve", "e_curve", "precision", "recall")
 """Curves over the thresholds; A2S-v2 only has precision and recall."""
-CHUNK = 8
+FRAMES_PER_TASK = 8
 """Frames that a process takes at once."""
-ALONE = 128
-"""With fewer frames, starting more processes would take longer than scoring."""
+MIN_PARALLEL_FRAMES = 128
+"""With fewer frames, starting more processes would take longer than the evaluation."""
 
 
 @dataclass(frozen=True, slots=True)
 class Rules:
-    """How a protocol scores a frame."""
+    """How a protocol evaluates a frame."""
 
     skip_empty: bool = False
     resize: bool = False
@@ -45,6 +45,7 @@ class Rules:
     masks: Reading = PLAIN
     """How mask files are read."""
     maps: Reading = PLAIN
+    """How the files of saliency maps are read."""
 
     @classmethod
     def of(cls, protocol: Protocol, masks: Reading = PLAIN, maps: Reading = PLAIN) -> Self:
@@ -60,7 +61,7 @@ class Rules:
 
 @dataclass(frozen=True, slots=True)
 class FrameToScore:
-    """A frame to score: the name of its video, and the paths of its mask and map."""
+    """A frame to evaluate: the name of its video, and the paths of its mask and map."""
 
     video: str
     gt: str
@@ -70,24 +71,26 @@ class FrameToScore:
 
 @dataclass(slots=True)
 class FrameTotals:
-    """Scores of a frame, or totals over frames of a video."""
+    """Metrics of a frame, or totals over frames of a video."""
 
     values: dict[str, list[float]] = field(default_factory=lambda: {name: [] for name in VALUES})
     curves: dict[str, NDArray[np.float64]] = field(default_factory=dict)
     """Sums over the frames."""
     scored: int = 0
+    """Frames that count."""
     empty: int = 0
-    """Frames with an empty mask, scored or skipped."""
+    """Frames with an empty mask, whether they count or not."""
     full: int = 0
     """Frames with foreground in the mask."""
     perfect: int = 0
     """Those whose map equals the mask."""
     resized: int = 0
+    """Frames whose map was resized to its mask."""
     ones: int = 0
     """Frames whose map has only the levels 0 and 1."""
 
     def add(self, other: Self) -> None:
-        """Add the scores of the following frames."""
+        """Add the metrics of the following frames."""
         for name, values in other.values.items():
             self.values[name] += values
         for name, total in other.curves.items():
@@ -97,18 +100,18 @@ class FrameTotals:
 
 
 def run(frames: Sequence[FrameToScore], workers: int) -> Iterator[FrameTotals]:
-    """Yield the scores of each frame, in order, computed by up to `workers` processes.
+    """Yield the metrics of each frame, in order, computed by up to `workers` processes.
 
     Raises the first DataError of a frame and cancels the others.
     """
-    if workers < 2 or len(frames) < ALONE:
-        with one_thread():
-            yield from map(score, frames)
+    if workers < 2 or len(frames) < MIN_PARALLEL_FRAMES:
+        with use_one_thread():
+            yield from map(evaluate_frame, frames)
         return
     # spawn, as a forked child would inherit locks held by other threads
-    with ProcessPoolExecutor(workers, get_context("spawn"), _start) as pool:
+    with ProcessPoolExecutor(workers, get_context("spawn"), _init_worker) as pool:
         try:
-            yield from pool.map(score, frames, chunksize=CHUNK)
+            yield from pool.map(evaluate_frame, frames, chunksize=FRAMES_PER_TASK)
         except BrokenProcessPool as error:
             raise VsodpipeError(
                 "eval: a worker died; it may be out of memory. Use fewer --workers."
@@ -117,15 +120,15 @@ def run(frames: Sequence[FrameToScore], workers: int) -> Iterator[FrameTotals]:
             pool.shutdown(wait=False, cancel_futures=True)
 
 
-def _start() -> None:
+def _init_worker() -> None:
     ignore_interrupt(0)
     end_with_parent()
     cv2.setNumThreads(1)
 
 
 @contextmanager
-def one_thread() -> Iterator[None]:
-    """Limit OpenCV to one thread: the last digits of some scores depend on their number."""
+def use_one_thread() -> Iterator[None]:
+    """Limit OpenCV to one thread: the last digits of some metrics depend on their number."""
     threads = cv2.getNumThreads()
     cv2.setNumThreads(1)
     try:
@@ -134,9 +137,9 @@ def one_thread() -> Iterator[None]:
         cv2.setNumThreads(threads)
 
 
-def score(frame: FrameToScore) -> FrameTotals:
-    """Return the scores of a frame. Raises DataError if it cannot be scored."""
-    return score_map(*read(frame), frame.rules)
+def evaluate_frame(frame: FrameToScore) -> FrameTotals:
+    """Return the metrics of `frame`. Raises DataError if its files are unsuitable."""
+    return evaluate_map(*read(frame), frame.rules)
 
 
 def is_copy(frame: FrameToScore) -> bool | None:
@@ -148,8 +151,8 @@ def is_copy(frame: FrameToScore) -> bool | None:
     return scores.mae == 0 or scores.j == 1
 
 
-def score_map(prediction: NDArray[np.uint8], gt: NDArray[np.bool_], rules: Rules) -> FrameTotals:
-    """Return the scores of a map (H, W) against its mask (H, W), to whose size it is resized."""
+def evaluate_map(prediction: NDArray[np.uint8], gt: NDArray[np.bool_], rules: Rules) -> FrameTotals:
+    """Return the metrics of a map (H, W) against its mask (H, W), to whose size it is resized."""
     empty = not gt.any()
     if empty and rules.skip_empty:
         return FrameTotals(empty=1)
@@ -176,7 +179,8 @@ def score_map(prediction: NDArray[np.uint8], gt: NDArray[np.bool_], rules: Rules
 def read(frame: FrameToScore) -> tuple[NDArray[np.uint8], NDArray[np.bool_]]:
     """Return map and mask. Raises DataError if their sizes differ, unless maps are resized."""
     rules = frame.rules
-    prediction, gt = masks.read_soft(frame.map, rules.maps), masks.read(frame.gt, rules.masks)
+    prediction = masks.read_soft(frame.map, rules.maps)
+    gt = masks.read(frame.gt, rules.masks)
     if not rules.resize:
         remedy = "Write maps at the original size, or use --resize."
         check_size(frame.map, prediction.shape, gt.shape, "pixels like its mask", remedy)

@@ -1,4 +1,4 @@
-"""What `vsodpipe eval` does: scores of saliency maps, or errors of optical flow."""
+"""What `vsodpipe eval` does: metrics of saliency maps, or errors of optical flow."""
 
 import json
 from collections.abc import Sequence
@@ -36,11 +36,12 @@ _ONLY_FOR_MAPS = (
     "attributes",
     "compare",
 )
+"""Options that do not apply to flow."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class ScoreOptions(EvalOptions):
-    """Which maps to score, how, and what to add."""
+    """Which saliency maps to evaluate, how, and what to add."""
 
     folders: Sequence[Path]
     """Folders or archives of maps: one per method, dataset or video."""
@@ -52,18 +53,18 @@ class ScoreOptions(EvalOptions):
     metric: Sequence[str] = ()
     """The metrics to show and compare; by default those of the protocol."""
     form: str = "table"
-    """How the scores are printed: table, json, csv, markdown or latex."""
+    """How the results are printed: table, json, csv, markdown or latex."""
     workers: int | None = None
     curves: Path | None = None
     """File for a plot of the curves."""
     attributes: Path | None = None
-    """List of the attributes of each video, for scores per attribute."""
+    """List of the attributes of each video, for metrics per attribute."""
     compare: bool = False
     """Test whether the first method differs from the others."""
 
 
 def run(options: ScoreOptions, reporter: Reporter) -> Outcome:
-    """Score maps against the masks of manifests; the value is that of `evaluate`.
+    """Evaluate saliency maps against the ground truth; the value is that of `evaluate`.
 
     With `truth`, the value is that of `evaluate_flow`.
     """
@@ -75,28 +76,28 @@ def run(options: ScoreOptions, reporter: Reporter) -> Outcome:
             "For optical flow, use --truth FOLDER."
         )
     if options.curves is not None:
-        curves.check(options.curves)
+        curves.check_plot_file(options.curves)
     metrics = [protocols.metric(name) for name in options.metric]
-    lists = attributes.read(options.attributes) if options.attributes else None
+    video_attributes = attributes.read(options.attributes) if options.attributes else None
     sources = [
         open_manifest(place, reporter, masks_as=options.masks_as) for place in options.manifest
     ]
     folders = match_maps.find(options.folders, sources, reporter)
     if options.compare and len({folder.split.dataset for folder in folders}) == len(folders):
-        raise UsageError("--compare needs maps of at least two methods for the same data set.")
+        raise UsageError("--compare needs maps of at least two methods for the same dataset.")
     used = [options.of(folder) for folder in folders]
     for metric in metrics:
         if not any(protocol.defines(metric) for protocol in used):
             names = ", ".join(dict.fromkeys(protocol.name for protocol in used))
             raise UsageError(f"--metric {metric.key}: not defined by the protocol {names}.")
     result = evaluate.evaluate(folders, options, reporter)
-    if lists is not None:
-        attributes.add(result, lists)
+    if video_attributes is not None:
+        attributes.add_attribute_means(result, video_attributes)
     if options.compare:
         result["comparison"] = significance.compare(result, metrics)
     files = saved.save(result)
     if options.curves is not None:
-        curves.draw(result, options.curves)
+        curves.plot_curves(result, options.curves)
         files.append(options.curves)
     manifests = [word for place in options.manifest for word in ("--manifest", place)]
     places = [run_of(folder) or folder for folder in options.folders]
@@ -105,7 +106,7 @@ def run(options: ScoreOptions, reporter: Reporter) -> Outcome:
         result,
         tuple(f"wrote {file}" for file in files),
         "" if options.masks_as else report,  # which would read the masks in another way
-        shown=_shown(result, options.form, metrics),
+        shown=_format_result(result, options.form, metrics),
     )
 
 
@@ -118,23 +119,25 @@ def _run_on_flow(options: ScoreOptions, truth: Path, reporter: Reporter) -> Outc
     result = flow.evaluate_flow(
         options.folders, truth, reporter, partial=options.partial, threads=options.workers
     )
-    texts = {
+    formatters = {
         "csv": flow_tables.as_csv,
         "markdown": flow_tables.as_markdown,
         "latex": flow_tables.as_latex,
     }
-    if options.form in texts:
-        return Outcome(result, shown=(texts[options.form](result, metrics).rstrip("\n"),))
+    if options.form in formatters:
+        return Outcome(result, shown=(formatters[options.form](result, metrics).rstrip("\n"),))
     if options.form == "json":
         return Outcome(result, shown=(json.dumps(result, indent=1),))
-    return Outcome(result, shown=tuple(flow_tables.terminal(result, metrics)))
+    return Outcome(result, shown=tuple(flow_tables.make_terminal_tables(result, metrics)))
 
 
-def _shown(result: dict[str, Any], form: str, metrics: Sequence[Metric]) -> tuple[Any, ...]:
+def _format_result(result: dict[str, Any], form: str, metrics: Sequence[Metric]) -> tuple[Any, ...]:
     """Return the result as texts or tables."""
-    texts = {"csv": tables.as_csv, "markdown": tables.as_markdown, "latex": tables.as_latex}
-    if form in texts:
-        return (texts[form](result, metrics).rstrip("\n"),)
+    formatters = {"csv": tables.as_csv, "markdown": tables.as_markdown, "latex": tables.as_latex}
+    if form in formatters:
+        return (formatters[form](result, metrics).rstrip("\n"),)
     if form == "json":
         return (json.dumps(result, indent=1),)
-    return *tables.terminal(result, metrics), *significance.terminal(result.get("comparison", {}))
+    return *tables.terminal(result, metrics), *significance.make_terminal_tables(
+        result.get("comparison", {})
+    )

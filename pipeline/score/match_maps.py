@@ -1,6 +1,6 @@
-"""Matching folders of saliency maps, in common published layouts, to the frames of a manifest.
+"""Match folders of saliency maps, in common published layouts, to the frames of a manifest.
 
-    MAPS/METHOD/DATASET/...   MAPS/DATASET/...   DATASET/...   or the videos of a data set
+    MAPS/METHOD/DATASET/...   MAPS/DATASET/...   DATASET/...   or the videos of a dataset
 
 Maps are named `video/frame.png`, `video_frame.png`, or `frame.png` if that is unique. Case, `-`
 versus `_`, and the suffix (.png, .jpg, .bmp) do not matter, and names may follow the frame, its
@@ -10,48 +10,33 @@ image or its mask. `frame_names.match` adds variants such as `0000` and `00000_s
 import os
 import re
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 
-from vsodpipe.datasets import card, catalogue, file_tree, folders, frame_names
+from vsodpipe.datasets import card, catalogue, file_tree, folders
 from vsodpipe.datasets.card import Card
 from vsodpipe.datasets.file_tree import Tree
 from vsodpipe.errors import DataError, few
 from vsodpipe.io import images
-from vsodpipe.io.text import name_key
-from vsodpipe.manifest.schema import Frame, Source, Split
+from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.score import archives
-
-OTHER_NAMES: Mapping[str, tuple[str, ...]] = {
-    "davis": ("davis16", "davis2016"),
-    "fbms": ("fbms59",),
-    "longvideos": ("lvid",),
-    "pascals": ("pascal",),
-    "segtrack2": ("segv2",),
-    "ytobj": ("ytobj", "ytobjects"),
-}
-"""Names that published maps use for data sets, besides name and key on the card."""
-
-TRAINING = ("train", "train2985", "val", "valid", "all")
-"""Splits that a bare data set name does not stand for, as published maps are of test splits."""
-
-Title = tuple[str, str]
-"""Video and frame name."""
-SourceSplit = tuple[Source, Split]
+from vsodpipe.score import archives, map_names
+from vsodpipe.score.dataset_names import SourceSplit, index_by_folder_name, normalise_dataset_name
+from vsodpipe.score.map_names import Title as Title
+from vsodpipe.score.map_names import normalise_name
 
 
 @dataclass(frozen=True)
 class Folder:
-    """The maps of one method for one data set."""
+    """The maps of one method for one dataset."""
 
     method: str
     root: Path
     """Folder of the method."""
     path: Path
-    """Folder of its maps for the data set."""
+    """Folder of its maps for the dataset."""
     source: Source
     split: Split
 
@@ -62,7 +47,7 @@ class Folder:
 
     @cached_property
     def card(self) -> Card | None:
-        """The card of the data set, None if it has none."""
+        """The card of the dataset, None if it has none."""
         owner = card.card_of(self.split.dataset, self.cards)
         return owner[0] if owner else None
 
@@ -80,36 +65,39 @@ class Matched:
     extra: tuple[str, ...]
     """Maps without a matching frame."""
     assumed: str = ""
-    """A map and its frame, if names of maps have other text than that of their video."""
+    """A note on how a map was matched, if names of maps have more text than video and frame."""
 
 
 def find(
     paths: Sequence[Path], sources: Sequence[Source], reporter: Reporter | None = None
 ) -> list[Folder]:
-    """Return the folders of maps below `paths`, for the data sets of the manifests `sources`.
+    """Return the folders of maps below `paths`, for the datasets of the manifests `sources`.
 
     A path may be an archive, which is unpacked. Methods are named by their folder (for `RUN/maps`,
     that of the run) or archive, with parent folders if needed to distinguish them. Raises DataError
-    for no maps, or two folders for a data set.
+    for no maps, or two folders for a dataset.
     """
     splits = [(source, split) for source in sources for split in source.manifest.datasets]
-    ((twice, count),) = Counter(split.dataset for _, split in splits).most_common(1)
+    ((dataset, count),) = Counter(split.dataset for _, split in splits).most_common(1)
     if count > 1:
-        raise DataError(f"{twice} is in {count} manifests. Choose one with --manifest.")
-    names = _labels(splits)
+        raise DataError(f"{dataset} is in {count} manifests. Choose one with --manifest.")
+    names = index_by_folder_name(splits)
     by_place: dict[tuple[Path, str], Folder] = {}
     for path in paths:
         if not path.exists():
             raise DataError(f"{path}: no such folder or archive. Create maps with vsodpipe test.")
         top = path if path.is_dir() else archives.unpack(path, reporter or Reporter(quiet=True))
-        below = list(_below(top, splits, names))
-        while not below and top != path and len(inner := _folders(top)) == 1:
+        below = list(_find_map_folders(top, splits, names))
+        while not below and top != path:
+            inner = _list_subfolders(top)
+            if len(inner) != 1:
+                break
             top = inner[0]  # most archives have all in one folder
-            below = list(_below(top, splits, names))
+            below = list(_find_map_folders(top, splits, names))
         if not below:
             datasets = ", ".join(split.dataset for _, split in splits)
             raise DataError(
-                f"{path}: expected maps for one of the data sets {datasets} of "
+                f"{path}: expected maps for one of the datasets {datasets} of "
                 f"{sources[0].file}. Create them with vsodpipe test."
             )
         for folder in below:
@@ -120,13 +108,14 @@ def find(
                     f"{folder.root}: {first.path.name} and {folder.path.name} both hold maps of "
                     f"{folder.split.dataset}. Move one of them away."
                 )
-    methods = _methods({root for root, _ in by_place})
+    methods = _name_methods({root for root, _ in by_place})
     return [replace(folder, method=methods[folder.root]) for folder in by_place.values()]
 
 
 def _check_no_frames(folder: Folder) -> None:
-    """Raise DataError if a folder is the data set itself, not maps of it."""
-    source, split = folder.source, folder.split
+    """Raise DataError if a folder is the dataset itself, not maps of it."""
+    source = folder.source
+    split = folder.split
     frame = Path(os.path.abspath(source.path(split.videos[0].frames[0].img)))
     if Path(os.path.abspath(folder.path)) in frame.parents:
         raise DataError(
@@ -144,14 +133,14 @@ def match(folder: Path, split: Split, root: Path | None = None) -> Matched:
     described = card.card_of(split.dataset, root)
     official = described[0].official if described else str
     names = {
-        name: _key(name, official)
-        for name in _pictures(file_tree.of_folder(folder))
+        name: map_names.make_key(name, official)
+        for name in _list_images(file_tree.of_folder(folder))
         if os.path.isfile(folder / name)  # no pipes or broken links
     }
     matched: dict[Title, str] = {}
     used: dict[str, Title] = {}
-    for frames, maps, alone in _groups(split, names):
-        for name, title in _of_frames(folder, frames, maps, alone):
+    for candidates in map_names.group_by_video(split, names):
+        for name, title in map_names.pair_with_frames(folder, candidates):
             first = matched.setdefault(title, name)
             if first != name:
                 raise DataError(
@@ -164,77 +153,27 @@ def match(folder: Path, split: Split, root: Path | None = None) -> Matched:
                     "Use one folder per video."
                 )
     extra = tuple(name for name in names if name not in used)
-    assumed = (
-        f"{name} is taken as the map of {video}/{frame}"
-        for (video, frame), name in matched.items()
-        if video != frame  # no still picture
-        and not (text := names[name].replace(_plain(frame), "")).startswith(f"{_plain(video)}/")
-        and re.search("[a-z]", text.removeprefix(_plain(video)))
-    )
     files = {title: folder / name for title, name in matched.items()}
-    return Matched(files, extra, next(assumed, ""))
+    return Matched(files, extra, _describe_assumption(matched, names))
 
 
-def _groups(
-    split: Split, names: Mapping[str, str]
-) -> Iterator[tuple[dict[Title, Frame], dict[str, list[str]], bool]]:
-    """Yield frames, the maps that may belong to them (by the part of the name after the video), and
-    whether the frames are all from one video."""
-    videos = {_plain(video.name): video for video in split.videos}
-    stems = {key: {stem for f in v.frames for stem in _stems(f)} for key, v in videos.items()}
-    stills = all(len(v.frames) == 1 and v.frames[0].name == v.name for v in split.videos)
-    by_video: dict[str, dict[str, list[str]]] = {key: {} for key in videos}
-    bare: dict[str, list[str]] = {}
-    for name, key in names.items():
-        place, _, stem = key.rpartition("/")
-        flat = key.replace("/", "_")
-        owners = [(place, stem)] if place in videos else []
-        if not owners and not stills:
-            marks = (i for i, letter in enumerate(flat) if letter == "_")
-            owners = [(flat[:i], flat[i + 1 :]) for i in marks if flat[:i] in videos]
-            # car_2_00000 belongs to car_2, not car, unless both have such a frame
-            owners = [(v, rest) for v, rest in owners if rest in stems[v]] or owners[-1:]
-        for owner, rest in owners:
-            by_video[owner].setdefault(rest, []).append(name)
-        if not owners:
-            bare.setdefault(flat, []).append(name)
-    for key, video in videos.items():
-        if by_video[key]:
-            yield {(video.name, f.name): f for f in video.frames}, by_video[key], True
-    if bare and (stills or not any(by_video.values())):  # else they are from other videos
-        every = {(video.name, f.name): f for video in split.videos for f in video.frames}
-        often = Counter(stem for frame in every.values() for stem in _stems(frame))
-        single = {t: f for t, f in every.items() if all(often[stem] == 1 for stem in _stems(f))}
-        yield single, bare, len(videos) == 1
-
-
-def _of_frames(
-    folder: Path, frames: Mapping[Title, Frame], maps: Mapping[str, Sequence[str]], alone: bool
-) -> Iterator[tuple[str, Title]]:
-    """Yield maps with their frames, comparing the names of frames, masks or images."""
-    best = frame_names.Match({}, ())
-    titles: dict[str, Title] = {}
-    for place in range(3):  # names of frames, of masks, of images
-        called = {_stems(f)[: place + 1][-1]: title for title, f in frames.items()}
-        matching = frame_names.match(called, maps, stills=not alone)
-        if len(matching.frames) > len(best.frames) or (best.shift and not matching.shift):
-            best, titles = matching, called
-    if best.shift:
-        stem, frame = next(reversed(best.frames.items()))
-        first, second = ("1", "0") if best.shift > 0 else ("0", "1")
-        raise DataError(
-            f"{folder}: the maps are numbered from {first}, but the frames from {second}: "
-            f"{maps[stem][0]} is the last map, {'/'.join(titles[frame])} the last frame. "
-            "Rename the maps."
-        )
-    for stem, frame in best.frames.items():
-        yield from ((name, titles[frame]) for name in maps[stem])
+def _describe_assumption(matched: Mapping[Title, str], keys: Mapping[str, str]) -> str:
+    """Return a note on the first map whose name has more letters than its video and frame."""
+    for (video, frame), name in matched.items():
+        if video == frame:  # a still image
+            continue
+        prefix = normalise_name(video)
+        rest = keys[name].replace(normalise_name(frame), "")
+        if not rest.startswith(f"{prefix}/") and re.search("[a-z]", rest.removeprefix(prefix)):
+            return f"{name} is taken as the map of {video}/{frame}"
+    return ""
 
 
 def missing(matched: Matched, wanted: Collection[Title]) -> str:
     """Return a message on missing maps for `wanted` frames, or an empty text."""
     lacking = [title for title in wanted if title not in matched.files]
-    total, gone = (Counter(video for video, _ in titles) for titles in (wanted, lacking))
+    total = Counter(video for video, _ in wanted)
+    gone = Counter(video for video, _ in lacking)
     names = dict.fromkeys(
         f"{video} (all {gone[video]})" if gone[video] == total[video] > 1 else f"{video}/{name}"
         for video, name in lacking
@@ -255,66 +194,40 @@ def one_late(matched: Matched, split: Split) -> list[str]:
     return late
 
 
-def _labels(splits: Sequence[SourceSplit]) -> dict[str, SourceSplit]:
-    """Return each data set by the possible names of its folder, in plain letters."""
-    full = {_letters(split.dataset): (source, split) for source, split in splits}
-    short: dict[str, SourceSplit] = {}
-    for source, split in splits:
-        for name in _other_names(split.dataset, catalogue.cards_root(source.root)):
-            short.setdefault(_letters(name), (source, split))
-    return {**short, **full}
-
-
-def _other_names(dataset: str, root: Path) -> Iterator[str]:
-    on_card = card.card_of(dataset, root)
-    if on_card is None:
-        if dataset.endswith("_test"):
-            yield dataset.removesuffix("_test")
-        return
-    described, split = on_card
-    main = next((s for s in described.splits if s not in TRAINING), None)
-    aliases = OTHER_NAMES.get(described.key, ())
-    for base in (described.name, described.key, *described.folders, *aliases):
-        yield f"{base}{split}"
-        if split == "train":
-            yield f"{base}tr"
-        if split == main:
-            yield from (base, f"{base}te", f"{base}test")
-            yield from () if "val" in described.splits else (f"{base}val",)
-    if split not in (*TRAINING, "test"):
-        yield split
-
-
-def _below(
+def _find_map_folders(
     path: Path, splits: Sequence[SourceSplit], names: Mapping[str, SourceSplit]
 ) -> Iterator[Folder]:
     """Yield the folders of maps in `path`, still without the names of their methods."""
 
-    def named(folder: Path) -> SourceSplit | None:
-        return names.get(_letters(folder.absolute().name))
+    def find_dataset(folder: Path) -> SourceSplit | None:
+        return names.get(normalise_dataset_name(folder.absolute().name))
 
-    def children(root: Path) -> list[Folder]:
-        pairs = ((below, named(below)) for below in _folders(root))
+    def find_dataset_folders(root: Path) -> list[Folder]:
+        pairs = ((below, find_dataset(below)) for below in _list_subfolders(root))
         return [Folder("", root.absolute(), below, *hit) for below, hit in pairs if hit]
 
-    if hits := children(path):
+    if hits := find_dataset_folders(path):
         yield from hits
-    elif hit := named(path):
+    elif hit := find_dataset(path):
         yield Folder("", path.absolute().parent, path, *hit)
-    elif hits := [folder for below in _folders(path) for folder in children(below)]:
+    elif hits := [
+        folder for below in _list_subfolders(path) for folder in find_dataset_folders(below)
+    ]:
         yield from hits
-    else:  # a folder with the videos of a data set
-        inside = {_plain(below.name) for below in _folders(path)}
-        fits = [hit for hit in splits if any(_plain(v.name) in inside for v in hit[1].videos)]
+    else:  # a folder with the videos of a dataset
+        inside = {normalise_name(below.name) for below in _list_subfolders(path)}
+        fits = [
+            hit for hit in splits if any(normalise_name(v.name) in inside for v in hit[1].videos)
+        ]
         if len(fits) == 1:
             yield Folder("", path.absolute(), path, *fits[0])
 
 
-def _folders(folder: Path) -> list[Path]:
+def _list_subfolders(folder: Path) -> list[Path]:
     return sorted(filter(Path.is_dir, folders.entries(folder)))
 
 
-def _methods(roots: Collection[Path]) -> dict[Path, str]:
+def _name_methods(roots: Collection[Path]) -> dict[Path, str]:
     """Return a unique name for each method."""
     origins = {root: archives.find_origin(root) for root in roots}
     counts = Counter(origins.values())
@@ -331,34 +244,7 @@ def _methods(roots: Collection[Path]) -> dict[Path, str]:
     return names
 
 
-def _pictures(tree: Tree) -> list[str]:
+def _list_images(tree: Tree) -> list[str]:
     """Return the paths of all images in a tree of files, in order."""
     paths = (folder + name for folder, names in tree.items() for name in names)
     return [path for path in paths if os.path.splitext(path)[1].lower() in images.IMAGE_SUFFIXES]
-
-
-def _stems(frame: Frame) -> list[str]:
-    """Return the possible names of a frame's map, without suffix."""
-    paths = (PurePosixPath(path).stem for path in (frame.gt, frame.img) if path)
-    return list(dict.fromkeys(map(_plain, (frame.name, *paths))))
-
-
-def _key(name: str, official: Callable[[str], str]) -> str:
-    """Return `video/frame` for the relative path of a map, and `a_b/frame` for `a/b/frame`.
-
-    `official` returns the official name of a video that is renamed in re-packed copies.
-    """
-    path = PurePosixPath(name)
-    start, mark, frame = path.stem.rpartition("_")
-    stem = f"{official(start)}_{frame}" if mark else path.stem
-    video = "_".join(_plain(official(part)) for part in path.parts[:-1])
-    return f"{video}/{_plain(stem)}" if video else _plain(stem)
-
-
-def _plain(name: str) -> str:
-    """Normalise a name: `Select-0616` becomes `select_0616`."""
-    return re.sub(r"[-_ ]+", "_", name_key(name)).lower()
-
-
-def _letters(name: str) -> str:
-    return re.sub(r"[^a-z0-9]", "", name.lower())

@@ -1,4 +1,4 @@
-"""Scoring maps in memory, with the same results as `vsodpipe eval`."""
+"""Evaluate saliency maps in memory, with the same results as `vsodpipe eval`."""
 
 import warnings
 from collections.abc import Iterable, Sequence
@@ -11,12 +11,12 @@ from vsodpipe.errors import DataError, few
 from vsodpipe.io.images import check_size
 from vsodpipe.io.memory import to_array, to_levels
 from vsodpipe.score import protocols
-from vsodpipe.score.averages import average
-from vsodpipe.score.frames import FrameTotals, Rules, one_thread, score_map
+from vsodpipe.score.averages import average_videos
+from vsodpipe.score.frames import FrameTotals, Rules, evaluate_map, use_one_thread
 
 
 class Scores:
-    """Scores saliency maps by a named protocol, with the same results as `vsodpipe eval`.
+    """Evaluates saliency maps under a named protocol, with the same results as `vsodpipe eval`.
 
         scores = Scores("davis16")
         scores.update(saliency, masks, video="bear")  # one call, or one per frame or batch
@@ -31,7 +31,8 @@ class Scores:
     """
 
     def __init__(self, protocol: str = "davis16", *, resize: bool = False) -> None:
-        self.protocol, self.resize = protocols.get(protocol), resize
+        self.protocol = protocols.get(protocol)
+        self.resize = resize
         self._rules = Rules.of(self.protocol)
         self.reset()
 
@@ -45,14 +46,14 @@ class Scores:
 
         Args:
             preds: Saliency as floats in 0..1 (not logits) or uint8 levels.
-            target: Masks: bool, 0 and 1, or 0 and 255.
+            target: Ground-truth masks: bool, 0 and 1, or 0 and 255.
             video: Name of the video, or one name per frame. It matters if there are several videos,
                 as most protocols average over videos.
 
         Raises DataError for invalid values, shapes or names.
         """
-        maps = to_levels("preds", _planes("preds", preds))
-        masks = _foreground(_planes("target", target))
+        maps = to_levels("preds", _to_stack("preds", preds))
+        masks = _binarise_masks(_to_stack("target", target))
         names = [video] * len(maps) if isinstance(video, str) else video
         if not isinstance(names, Iterable) or not all(isinstance(name, str) for name in names):
             raise DataError(f"video: expected one name, or one per frame, got {video!r}.")
@@ -65,11 +66,11 @@ class Scores:
         if not self.resize:
             remedy = "Resize the maps, or use Scores(..., resize=True)."
             check_size("preds", maps.shape[1:], masks.shape[1:], "like target", remedy)
-        with one_thread():
+        with use_one_thread():
             for prediction, gt, name in zip(maps, masks, names, strict=True):
-                self._add(name, score_map(prediction, gt, self._rules))
+                self._add_frame(name, evaluate_map(prediction, gt, self._rules))
 
-    def _add(self, video: str, frame: FrameTotals) -> None:
+    def _add_frame(self, video: str, frame: FrameTotals) -> None:
         total = self._videos.setdefault(video, FrameTotals())
         if self.protocol.frames != "trim":
             total.add(frame)
@@ -80,17 +81,17 @@ class Scores:
             self._last[video] = frame
 
     def compute(self) -> dict[str, Any]:
-        """Return the total: `videos`, `frames`, and all scores, such as `jf`, `max_f` and `mae`.
+        """Return the total: `videos`, `frames`, and all metrics, such as `jf`, `max_f` and `mae`.
 
-        Raises DataError if nothing was scored, or if no frame of a video counts.
+        Raises DataError if no frame was added, or if no frame of a video counts.
         """
-        return dict(self._averages()["total"])
+        return dict(self._compute_averages()["total"])
 
     def per_video(self) -> dict[str, dict[str, Any]]:
-        """Return the scores of each video."""
-        return dict(self._averages()["videos"])
+        """Return the metrics of each video."""
+        return dict(self._compute_averages()["videos"])
 
-    def _averages(self) -> dict[str, Any]:
+    def _compute_averages(self) -> dict[str, Any]:
         if not self._videos:
             raise DataError("scores: no frames yet. Call update(preds, target) first.")
         short = [video for video, part in self._videos.items() if not part.scored + part.empty]
@@ -103,16 +104,17 @@ class Scores:
         scored = {video: part for video, part in self._videos.items() if part.scored}
         if not scored:
             raise DataError("target: every mask is empty. Use a protocol that counts these frames.")
-        if dark := [video for video, part in scored.items() if part.scored == part.ones]:
+        dark = [video for video, part in scored.items() if part.scored == part.ones]
+        if dark:
             warnings.warn(
                 f"preds of {few(dark)} only have the levels 0 and 1, which count as black in J "
                 "and F. Multiply uint8 masks by 255.",
                 stacklevel=3,
             )
-        return average(scored, self.protocol)
+        return average_videos(scored, self.protocol)
 
 
-def _planes(name: str, value: Any) -> NDArray[Any]:
+def _to_stack(name: str, value: Any) -> NDArray[Any]:
     """Return an array or tensor as (N, H, W)."""
     array = to_array(value)
     if array.ndim == 4 and array.shape[1] == 1:
@@ -130,7 +132,7 @@ def _planes(name: str, value: Any) -> NDArray[Any]:
     return array if array.ndim == 3 else array[None]
 
 
-def _foreground(masks: NDArray[Any]) -> NDArray[np.bool_]:
+def _binarise_masks(masks: NDArray[Any]) -> NDArray[np.bool_]:
     if masks.dtype == np.bool_:
         return masks
     high = masks.max()

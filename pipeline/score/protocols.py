@@ -1,4 +1,4 @@
-"""Evaluation protocols: which frames count, how scores are averaged, and which ones tables show.
+"""Evaluation protocols: which frames count, how metrics are averaged, and which are shown.
 
     protocol = protocols.get("davsod")            # or protocols.of("DAVSOD_easy35"), from its card
 
@@ -20,7 +20,7 @@ Average = Literal["frame", "video", "class"]
 
 @dataclass(frozen=True, slots=True)
 class Metric:
-    """A score: its key in results, its heading in tables, and which direction is better."""
+    """A metric: its key in results, its heading in tables, and which direction is better."""
 
     key: str
     heading: str
@@ -34,22 +34,23 @@ METRICS: Mapping[str, Metric] = {
     key: Metric(key, **table)
     for key, table in read_toml(Path(__file__).with_name("metrics.toml")).items()
 }
-"""All scores by key. The protocol decides how they are computed."""
+"""All metrics by key. The protocol decides how they are computed."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Protocol:
-    """Which frames count and how scores are averaged; stored in every result."""
+    """Which frames count and how metrics are averaged; stored in every result."""
 
     name: str
     used_by: str
+    """The benchmarks or papers that use it."""
     headline: tuple[str, ...]
     """Keys of METRICS shown in tables, in order; results have the others as well."""
     frames: Frames
     """trim: all annotated frames of a video but the first and last. non-empty: frames with
     foreground in the mask; videos without any are skipped."""
     average: Average
-    """frame: over all frames of the data set. video: per video, then over videos. class: per video,
+    """frame: over all frames of the dataset. video: per video, then over videos. class: per video,
     then over the videos of a class, then over classes."""
     saliency: str = "each map stretched to 0..1 by its own minimum and maximum"
     threshold: str = "J and boundary F: 8-bit value >= 128, not stretched"
@@ -60,7 +61,7 @@ class Protocol:
     """Definitions of S, F, E and MAE: those of PySODMetrics or of the A2S-v2 script."""
 
     def defines(self, metric: Metric) -> bool:
-        """Return whether results have this score; A2S-v2 has no E curve."""
+        """Return whether results have this `metric`; A2S-v2 has no E curve."""
         return self.flavour == "pysod" or metric.key not in ("max_e", "mean_e")
 
     def facts(self) -> dict[str, Any]:
@@ -75,18 +76,18 @@ PROTOCOLS: Mapping[str, Protocol] = {
 """All protocols by name."""
 
 WITHOUT_CARD = "davis16"
-"""Protocol of data sets without a card."""
+"""Protocol of datasets without a card."""
 
 
 def get(name: str) -> Protocol:
-    """Return a protocol by name. Raises UsageError."""
+    """Return the protocol `name`. Raises UsageError."""
     if not isinstance(name, str) or name not in PROTOCOLS:
         raise unknown("protocol", name, PROTOCOLS)
     return PROTOCOLS[name]
 
 
 def of(dataset: str, root: Path | None = None) -> Protocol:
-    """Return the protocol on the data set's card, `davis16` if there is no card.
+    """Return the protocol on the card of `dataset`, `davis16` if there is no card.
 
     `root` is the data root with the user's own cards. Raises UsageError for an unknown protocol.
     """
@@ -98,7 +99,10 @@ def of(dataset: str, root: Path | None = None) -> Protocol:
 
 
 def metric(name: str) -> Metric:
-    """Return a metric by key or heading, such as `max_f` or `max F`. Raises UsageError."""
+    """Return the metric whose key or heading is `name`, such as `max_f` or `max F`.
+
+    Raises UsageError for an unknown one.
+    """
     lowered = name.lower()
     for key, entry in METRICS.items():
         if lowered in (key, entry.heading.lower()):
@@ -107,15 +111,17 @@ def metric(name: str) -> Metric:
 
 
 def class_of(video: str) -> str:
-    """Return the class of a YouTube-Objects video: the part before the first underscore."""
+    """Return the class of a YouTube-Objects `video`: the part before the first underscore."""
     name = video.partition("_")[0]
     if not name:
-        raise UsageError(f"{video}: names no class. Use a protocol that averages over videos.")
+        raise UsageError(
+            f"{video}: no class in this name. Use a protocol that averages over videos."
+        )
     return name
 
 
 def frames_rule(text: str) -> Frames:
-    """Return a rule for frames. Raises UsageError for an unknown one."""
+    """Return `text` as a rule for frames. Raises UsageError for an unknown one."""
     if text not in get_args(Frames):
         raise unknown("value of --frames:", text, get_args(Frames))
     return cast(Frames, text)

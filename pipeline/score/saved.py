@@ -1,4 +1,4 @@
-"""`scores.json` of a run: its scores, what they are based on, and whether that has changed.
+"""`scores.json` of a run: its metrics, their provenance, and whether they are outdated.
 
 `vsodpipe test` writes a record beside the maps of each video. Maps from elsewhere have none.
 """
@@ -40,7 +40,7 @@ def save(result: Mapping[str, Any]) -> list[Path]:
 
 
 def load(folder: Folder, protocol: Protocol, reporter: Reporter) -> dict[str, Any] | None:
-    """Return the saved scores of these maps, None if maps, masks or protocol have changed.
+    """Return the saved metrics of `folder`, None if maps, masks or protocol have changed.
 
     Raises DataError if the frames have changed since the maps were made.
     """
@@ -51,13 +51,13 @@ def load(folder: Folder, protocol: Protocol, reporter: Reporter) -> dict[str, An
     try:
         (of_method,) = read_json(file)["methods"].values()
         scores: dict[str, Any] = of_method["datasets"][folder.split.dataset]
-        same = scores["protocol"] == json.loads(json.dumps(protocol.facts()))
-        whole = all(scores[key] for key in ("total", "videos", "curves"))
-        whole = whole and bool(scores["record"]["inputs"])
-        json.dumps(scores, allow_nan=False)
+        is_same_protocol = scores["protocol"] == json.loads(json.dumps(protocol.facts()))
+        is_complete = all(scores[key] for key in ("total", "videos", "curves"))
+        is_complete = is_complete and bool(scores["record"]["inputs"])
+        json.dumps(scores, allow_nan=False)  # raises for NaN
     except (DataError, KeyError, TypeError, ValueError, AttributeError):
         return None
-    if not same or not whole or scores["record"] != record(folder):
+    if not is_same_protocol or not is_complete or scores["record"] != record(folder):
         return None
     return {**scores, "notes": notes(folder, reporter)}
 
@@ -65,7 +65,7 @@ def load(folder: Folder, protocol: Protocol, reporter: Reporter) -> dict[str, An
 def compared(
     result: Mapping[str, Any], file: Path
 ) -> Iterator[tuple[str, Mapping[str, Any], Folder, list[str]]]:
-    """Yield method, scores, maps, and which of maps and masks have changed since they were scored.
+    """Yield method, scores, maps, and which of maps and masks have changed since the evaluation.
 
     `result` is what `vsodpipe eval` wrote into `file`. Raises DataError if either is missing.
     """
@@ -79,7 +79,7 @@ def compared(
 
 
 def faults(file: Path) -> dict[tuple[str, str], str]:
-    """Return (method, data set) -> why the scores in a scores.json are outdated.
+    """Return (method, dataset) -> why the scores in a scores.json are outdated.
 
     Raises DataError if maps or manifest are missing.
     """
@@ -97,15 +97,15 @@ def faults(file: Path) -> dict[tuple[str, str], str]:
 
 
 def located(name: str, file: Path) -> Path:
-    """Return the path that the result in `file` names, from here or from a folder around it."""
+    """Return the path `name` of the result in `file`, from here or from a parent of `file`."""
     candidates = [Path(name), *(folder / name for folder in file.absolute().parents)]
     return next((path for path in candidates if path.exists()), Path(name))
 
 
 def record(folder: Folder) -> dict[str, Any]:
-    """Return a record of the files behind the scores of a folder, as JSON values.
+    """Return the provenance of the metrics of `folder`, as JSON values.
 
-    Masks at a URL are not read, so these scores are always computed again.
+    Masks at a URL are not read, so these metrics are always computed again.
     """
     masks = {
         f"{video.name}/{frame.name}": folder.source.path(frame.gt)
@@ -156,11 +156,11 @@ def records(folder: Folder) -> dict[str, Record]:
     """Return the records of the maps, by video."""
     names = [video.name for video in folder.split.videos]
     by_video = {name: derived.read(folder.path / name / MAPS_RECORD) for name in names}
-    return {name: record for name, record in by_video.items() if record is not None}
+    return {name: entry for name, entry in by_video.items() if entry is not None}
 
 
 def notes(folder: Folder, reporter: Reporter) -> list[str]:
-    """Return remarks on the scores, from the records of the maps.
+    """Return remarks on the results, from the records of the maps.
 
     Raises DataError if the maps come from different weights, or if the frames have changed since.
     """
@@ -169,26 +169,28 @@ def notes(folder: Folder, reporter: Reporter) -> list[str]:
         return []
     first = next(iter(by_video.values()))
     again = "Run vsodpipe test again."
-    if odd := [name for name, record in by_video.items() if record.settings != first.settings]:
+    odd = [name for name, entry in by_video.items() if entry.settings != first.settings]
+    if odd:
         raise DataError(
             f"{folder.path}: the maps of {few(odd)} have other weights or settings than those "
             f"of {next(iter(by_video))}. {again}"
         )
-    if changed := _changed(folder, by_video):
+    if changed := _find_changed_videos(folder, by_video):
         raise DataError(
             f"{folder.path}: the frames of {few(changed)} have changed since these maps were made. "
             f"{again}"
         )
-    unfinished = (record.made.get("unfinished") for record in by_video.values())
+    unfinished = (entry.made.get("unfinished") for entry in by_video.values())
     remarks = [printable(str(part)) for part in unfinished if part]
-    if seen := [name for name, record in by_video.items() if record.made.get("trained_on")]:
+    seen = [name for name, entry in by_video.items() if entry.made.get("trained_on")]
+    if seen:
         remarks.append(f"trained on {len(seen)} of these {len(folder.split.videos)} videos")
         reporter.warn(f"{folder.path}: the network was trained on {few(seen)}.")
     flow = (folder.split.flow or {}).get("fingerprint")
-    if flow and any(record.made.get("flow", flow) != flow for record in by_video.values()):
+    if flow and any(entry.made.get("flow", flow) != flow for entry in by_video.values()):
         remarks.append("made with other flow")
         reporter.warn(f"{folder.path}: made with another flow than that in {folder.source.file}.")
-    if file := _newer_weights(folder, by_video):
+    if file := _find_newer_weights(folder, by_video):
         remarks.append("made by earlier weights")
         reporter.warn(
             f"{folder.path}: {file} has changed since these maps were made. "
@@ -197,7 +199,7 @@ def notes(folder: Folder, reporter: Reporter) -> list[str]:
     return list(dict.fromkeys(remarks))
 
 
-def _newer_weights(folder: Folder, by_video: Mapping[str, Record]) -> Path | None:
+def _find_newer_weights(folder: Folder, by_video: Mapping[str, Record]) -> Path | None:
     """Return the checkpoint of the maps if its weights have changed since.
 
     It is only loaded if the file has changed. A missing file is ignored.
@@ -217,14 +219,14 @@ def _newer_weights(folder: Folder, by_video: Mapping[str, Record]) -> Path | Non
     return None if digest == first.settings.get("weights_sha256") else file
 
 
-def _changed(folder: Folder, by_video: Mapping[str, Record]) -> list[str]:
+def _find_changed_videos(folder: Folder, by_video: Mapping[str, Record]) -> list[str]:
     """Return the videos whose frames have changed since the maps were made."""
     is_store = folder.source.store is not None
     if "://" in folder.source.root and not is_store:
         return []
     videos = tuple(video for video in folder.split.videos if video.name in by_video)
     present = [v for v in videos if is_store or Path(folder.source.path(v.frames[0].img)).is_file()]
-    if not present:  # masks are enough for scoring
+    if not present:  # masks are enough for evaluation
         return []
     part = folder.split.model_copy(update={"videos": tuple(present)})
     return [

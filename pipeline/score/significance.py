@@ -1,4 +1,4 @@
-"""Comparing two methods video by video: is their difference significant?
+"""Compare two methods video by video: is their difference significant?
 
 A paired permutation test: if the methods were equally good, each difference could as well have the
 opposite sign. p is the fraction of sign patterns whose mean difference is at least as large as the
@@ -17,13 +17,16 @@ from vsodpipe.runtime.tables import make_table
 from vsodpipe.score import tables
 from vsodpipe.score.protocols import Metric
 
-EXACT = 20
+MAX_EXACT_VIDEOS = 20
 """Number of videos up to which all sign patterns are tried (a million)."""
-DRAWS = 100_000
+RANDOM_PATTERNS = 100_000
+"""Sign patterns that are sampled for more videos."""
+_BATCHES = 100
+"""They are sampled in this many batches, which bounds the memory."""
 
 
 def compare(result: Mapping[str, Any], chosen: Sequence[Metric] = ()) -> dict[str, Any]:
-    """Compare the first method of each data set with the others.
+    """Compare the first method of each dataset with the others.
 
     Each row has the metric, the means over the common videos, their difference (first minus other),
     the numbers of videos on which the first is better and worse, and p.
@@ -32,35 +35,38 @@ def compare(result: Mapping[str, Any], chosen: Sequence[Metric] = ()) -> dict[st
     for dataset, methods in tables.datasets(result).items():
         (first, scored), *rivals = methods.items()
         for name, rival in rivals:
-            rows = [
-                row
+            compared = (
+                _compare_metric(metric, scored["videos"], rival["videos"])
                 for metric in tables.columns(scored, chosen)
-                if (row := _row(metric, scored["videos"], rival["videos"]))
-            ]
+            )
+            rows = [row for row in compared if row is not None]
             pairs.setdefault(dataset, []).append({"first": first, "other": name, "rows": rows})
     return pairs
 
 
-def sign_flip(differences: NDArray[np.float64]) -> float:
+def compute_p_value(differences: NDArray[np.float64]) -> float:
     """Return p of the paired permutation test for `differences` (n,), 0 < p <= 1."""
     n = differences.size
     observed = abs(differences.sum())
     # tolerance, as the order of a sum affects its last bits
     limit = observed - 1e-12 * max(1.0, float(np.abs(differences).sum()))
-    if n <= EXACT:
-        halves = (_sums(differences[: n // 2]), _sums(differences[n // 2 :]))
+    if n <= MAX_EXACT_VIDEOS:
+        halves = (
+            _sum_sign_patterns(differences[: n // 2]),
+            _sum_sign_patterns(differences[n // 2 :]),
+        )
         return float(np.mean(np.abs(np.add.outer(*halves)) >= limit))
     rng = np.random.default_rng(0)
-    hits = 1  # the observed pattern counts as one draw
-    for _ in range(100):
-        signs = rng.integers(0, 2, (DRAWS // 100, n)) * 2.0 - 1.0
+    hits = 1  # the observed pattern counts as one sample
+    for _ in range(_BATCHES):
+        signs = rng.integers(0, 2, (RANDOM_PATTERNS // _BATCHES, n)) * 2.0 - 1.0
         hits += int(np.count_nonzero(np.abs(signs @ differences) >= limit))
-    return hits / (DRAWS + 1)
+    return hits / (RANDOM_PATTERNS + 1)
 
 
-def terminal(comparison: Mapping[str, Any]) -> list[Table]:
+def make_terminal_tables(comparison: Mapping[str, Any]) -> list[Table]:
     """Return one table per pair of methods."""
-    pages = []
+    result = []
     for dataset, pairs in comparison.items():
         for pair in pairs:
             name, first, second = map(tables.printable, (dataset, pair["first"], pair["other"]))
@@ -70,11 +76,11 @@ def terminal(comparison: Mapping[str, Any]) -> list[Table]:
                 numbers = (tables.number(row[key]) for key in ("first", "other", "difference"))
                 counts = (str(row["better"]), str(row["worse"]))
                 table.add_row(row["heading"], *numbers, *counts, f"{row['p']:.4f}")
-            pages.append(table)
-    return pages
+            result.append(table)
+    return result
 
 
-def _row(
+def _compare_metric(
     metric: Metric, first: Mapping[str, Any], other: Mapping[str, Any]
 ) -> dict[str, Any] | None:
     pairs = [
@@ -97,11 +103,11 @@ def _row(
         "difference": float(ours.mean() - theirs.mean()),
         "better": int((gain > 0).sum()),
         "worse": int((gain < 0).sum()),
-        "p": sign_flip(ours - theirs),
+        "p": compute_p_value(ours - theirs),
     }
 
 
-def _sums(values: NDArray[np.float64]) -> NDArray[np.float64]:
+def _sum_sign_patterns(values: NDArray[np.float64]) -> NDArray[np.float64]:
     """Return the sums of `values` (n,) for all 2^n sign patterns."""
     sums = np.zeros(1)
     for value in values:

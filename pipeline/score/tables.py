@@ -1,8 +1,8 @@
 """Results as tables: for the terminal, CSV, Markdown and LaTeX.
 
-There is one table per data set, with methods as rows and metrics as columns. The best value of a
+There is one table per dataset, with methods as rows and metrics as columns. The best value of a
 column is bold; in LaTeX, the second best is underlined. The columns are the protocol's main metrics
-unless others are chosen; CSV has all scores of all videos. Any name stays the text that it is.
+unless others are chosen; CSV has all metrics of all videos. Names are escaped for each format.
 """
 
 import csv
@@ -19,15 +19,16 @@ from vsodpipe.runtime.tables import make_table
 from vsodpipe.score.protocols import METRICS, Metric
 
 DIGITS = 3
+"""Decimal places in all tables but CSV."""
 Row = Mapping[str, Any]
 Rows = Sequence[tuple[str, Row]]
 """Names and scores; names may repeat."""
 Scored = dict[str, dict[str, Any]]
-"""Method -> its result for a data set."""
+"""Method -> its result for a dataset."""
 
 
 def datasets(result: Row) -> dict[str, Scored]:
-    """Return data set -> method -> scores, in the order of the result."""
+    """Return dataset -> method -> scores, in the order of the result."""
     by_dataset: dict[str, Scored] = {}
     for method, of_method in result["methods"].items():
         for dataset, scored in of_method["datasets"].items():
@@ -46,11 +47,12 @@ def terminal(result: Row, chosen: Sequence[Metric] = ()) -> list[Table]:
     tables = []
     for dataset, methods in datasets(result).items():
         first = next(iter(methods.values()))
-        metrics, title = columns(first, chosen), _title(dataset, methods)
+        metrics = columns(first, chosen)
+        title = _make_title(dataset, methods)
         if len(methods) > 1:
-            tables.append(table(title, _totals(methods), metrics, "method", best=True))
+            tables.append(table(title, _label_totals(methods), metrics, "method", best=True))
             if _has_videos(first):
-                tables.append(_side_by_side(metrics[0], methods))
+                tables.append(_compare_per_video(metrics[0], methods))
         else:
             videos = first["videos"] if _has_videos(first) else {}
             classes = first.get("classes", {}).items()
@@ -76,17 +78,17 @@ def table(
 ) -> Table:
     """Return a table with one row per name, and the `total` set apart."""
     result = make_table(printable(title), [first], [metric.heading for metric in metrics])
-    for name, cells in _cells(rows, metrics):
+    for name, cells in _rank_cells(rows, metrics):
         texts = (f"[bold]{text}[/]" if best and rank == 1 else text for text, rank in cells)
         result.add_row(escape(printable(name)), *texts)
     if total is not None:
         result.add_section()
-        result.add_row("total", *_numbers(total, metrics))
+        result.add_row("total", *_format_row(total, metrics))
     return result
 
 
 def coverage(scored: Row) -> str:
-    """Return how much of a data set was scored as text, empty if all of it."""
+    """Return how much of a dataset was evaluated, as text, empty if all of it."""
     counts = scored.get("coverage")
     if not counts:
         return ""
@@ -95,17 +97,21 @@ def coverage(scored: Row) -> str:
 
 
 def notes(scored: Row) -> list[str]:
-    """Return remarks on the scores of a data set, such as `epoch 2 of 400`."""
+    """Return remarks on the results of a dataset, such as `epoch 2 of 400`."""
     return [*filter(None, [coverage(scored)]), *scored.get("notes", ())]
 
 
 def as_csv(result: Row, chosen: Sequence[Metric] = ()) -> str:
-    """Return the scores of all methods, data sets and videos, all metrics unless some are chosen.
+    """Return a row per method, dataset and video, with all metrics unless some are `chosen`.
 
-    The last row of a data set is its total. There are additional columns `coverage` and `notes` if
+    The last row of a dataset is its total. There are additional columns `coverage` and `notes` if
     any total has them.
     """
-    sets = [(d, m, s) for d, methods in datasets(result).items() for m, s in methods.items()]
+    sets = [
+        (dataset, method, scored)
+        for dataset, methods in datasets(result).items()
+        for method, scored in methods.items()
+    ]
     every = [row for _, _, scored in sets for row in (*scored["videos"].values(), scored["total"])]
     candidates = [metric.key for metric in chosen] or METRICS
     keys = [key for key in candidates if any(key in row for row in every)]
@@ -125,20 +131,20 @@ def as_csv(result: Row, chosen: Sequence[Metric] = ()) -> str:
 
 
 def as_markdown(result: Row, chosen: Sequence[Metric] = ()) -> str:
-    """Return one Markdown table per data set, with the best values in bold."""
+    """Return one Markdown table per dataset, with the best values in bold."""
     return "\n".join(markdown_table(*content) for content in _list_totals(result, chosen))
 
 
 def as_latex(result: Row, chosen: Sequence[Metric] = ()) -> str:
-    """Return one `booktabs` table per data set: best values bold, second best underlined."""
+    """Return one `booktabs` table per dataset: best values bold, second best underlined."""
     return "\n".join(latex_table(*content) for content in _list_totals(result, chosen))
 
 
 def _list_totals(result: Row, chosen: Sequence[Metric]) -> Iterator[tuple[str, Rows, list[Metric]]]:
-    """Yield the title, the totals of all methods, and the columns of each data set."""
+    """Yield the title, the totals of all methods, and the columns of each dataset."""
     for dataset, methods in datasets(result).items():
         metrics = columns(next(iter(methods.values())), chosen)
-        yield _title(dataset, methods), _totals(methods), metrics
+        yield _make_title(dataset, methods), _label_totals(methods), metrics
 
 
 def markdown_table(
@@ -150,16 +156,16 @@ def markdown_table(
 ) -> str:
     """Return a Markdown table that ends with the `total`, or else has its best values in bold."""
     lines = [
-        f"**{_markdown_text(title)}**",
+        f"**{_escape_markdown(title)}**",
         "",
         "| " + " | ".join([first, *(metric.heading for metric in metrics)]) + " |",
         "| --- |" + " ---: |" * len(metrics),
     ]
-    for name, cells in _cells(rows, metrics):
+    for name, cells in _rank_cells(rows, metrics):
         texts = [f"**{text}**" if rank == 1 and total is None else text for text, rank in cells]
-        lines.append("| " + " | ".join([_markdown_text(name), *texts]) + " |")
+        lines.append("| " + " | ".join([_escape_markdown(name), *texts]) + " |")
     if total is not None:
-        lines.append("| " + " | ".join(["**total**", *_numbers(total, metrics)]) + " |")
+        lines.append("| " + " | ".join(["**total**", *_format_row(total, metrics)]) + " |")
     return "\n".join(lines) + "\n"
 
 
@@ -181,15 +187,15 @@ def latex_table(
         " & ".join([first.capitalize(), *headings]) + r" \\",
         "\\midrule",
     ]
-    for name, cells in _cells(rows, metrics):
+    for name, cells in _rank_cells(rows, metrics):
         texts = [styles[rank if total is None else 0].format(text) for text, rank in cells]
-        lines.append(" & ".join([_latex_text(name), *texts]) + r" \\")
+        lines.append(" & ".join([_escape_latex(name), *texts]) + r" \\")
     if total is not None:
-        lines += ["\\midrule", " & ".join(["total", *_numbers(total, metrics)]) + r" \\"]
+        lines += ["\\midrule", " & ".join(["total", *_format_row(total, metrics)]) + r" \\"]
     return "\n".join([*lines, "\\bottomrule", "\\end{tabular}"]) + "\n"
 
 
-def _numbers(row: Row, metrics: Sequence[Metric]) -> list[str]:
+def _format_row(row: Row, metrics: Sequence[Metric]) -> list[str]:
     return [number(row.get(metric.key)) for metric in metrics]
 
 
@@ -199,15 +205,15 @@ def printable(name: str) -> str:
 
 
 def number(value: float | None) -> str:
-    """Format a score for a table; a dash for None."""
+    """Format a metric for a table; a dash for None."""
     return "-" if value is None else f"{value:.{DIGITS}f}"
 
 
-def _title(dataset: str, methods: Scored) -> str:
-    """Return the title of a table: data set, number of videos, and protocol."""
+def _make_title(dataset: str, methods: Scored) -> str:
+    """Return the title of a table: dataset, number of videos, and protocol."""
     first = next(iter(methods.values()))
     protocol = first["protocol"]
-    kind = "videos" if _has_videos(first) else "pictures"
+    kind = "videos" if _has_videos(first) else "images"
     count = f"{max(scored['total']['videos'] for scored in methods.values())}"
     of = f" of {first['of_videos']}" if "of_videos" in first else ""
     usual = f" instead of {first['card_protocol']}" if "card_protocol" in first else ""
@@ -222,7 +228,7 @@ def _has_videos(scored: Row) -> bool:
     return any(row["frames"] > 1 for row in scored["videos"].values())
 
 
-def _totals(methods: Scored) -> list[tuple[str, Row]]:
+def _label_totals(methods: Scored) -> list[tuple[str, Row]]:
     """Return name and total of each method, with remarks behind the name."""
     return [
         (f"{method} ({', '.join(notes(scored))})" if notes(scored) else method, scored["total"])
@@ -230,19 +236,21 @@ def _totals(methods: Scored) -> list[tuple[str, Row]]:
     ]
 
 
-def _side_by_side(metric: Metric, methods: Scored) -> Table:
+def _compare_per_video(metric: Metric, methods: Scored) -> Table:
     """Return a table of one metric per video, with one column per method."""
     names = [escape(printable(method)) for method in methods]
     result = make_table(f"{metric.heading} per video", ["video"], names)
     for video in dict.fromkeys(video for s in methods.values() for video in s["videos"]):
         rows = [(name, scored["videos"].get(video, {})) for name, scored in methods.items()]
-        cells = [cell for _, (cell,) in _cells(rows, [metric])]
+        cells = [cell for _, (cell,) in _rank_cells(rows, [metric])]
         texts = (f"[bold]{text}[/]" if rank == 1 else text for text, rank in cells)
         result.add_row(escape(printable(video)), *texts)
     return result
 
 
-def _cells(rows: Rows, metrics: Sequence[Metric]) -> Iterator[tuple[str, list[tuple[str, int]]]]:
+def _rank_cells(
+    rows: Rows, metrics: Sequence[Metric]
+) -> Iterator[tuple[str, list[tuple[str, int]]]]:
     """Yield the name of each row, and its numbers as text with their rank: 1, 2, or 0 for others.
 
     Equal texts share their rank.
@@ -263,13 +271,13 @@ def csv_text(name: str) -> str:
     return f"'{text}" if text.startswith(("=", "+", "-", "@")) else text
 
 
-def _markdown_text(name: str) -> str:
+def _escape_markdown(name: str) -> str:
     """Escape everything in a name that Markdown or HTML would interpret."""
     text = re.sub(r"([\\`*\[\]<>&|~$])", r"\\\1", printable(name))
     return re.sub(r"(?<![^\W_])_|_(?![^\W_])", r"\_", text)  # inside a word it is plain text
 
 
-def _latex_text(name: str) -> str:
+def _escape_latex(name: str) -> str:
     """Escape everything in a name that LaTeX would interpret."""
     names = {
         "\\": r"\textbackslash{}",

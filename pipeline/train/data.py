@@ -38,7 +38,7 @@ def apply_training_inputs(model: str, stage: Stage) -> Stage:
 def stage_data(stage: Stage, source: Source, *, strict: bool = False) -> StageData:
     """Return the data of `stage` in a manifest.
 
-    Raises DataError if the manifest has none of the recipe's data sets, or with `strict` not all of
+    Raises DataError if the manifest has none of the recipe's datasets, or with `strict` not all of
     them, and if flow is missing.
     """
     named = stage.data.datasets or _find_train_splits(stage, source)
@@ -99,7 +99,7 @@ def _propose_datasets(stage: Stage, source: Source) -> str:
 
 
 def _is_usable(stage: Stage, split: Split) -> bool:
-    """Return whether a data set has the flow and masks that `stage` needs."""
+    """Return whether a dataset has the flow and masks that `stage` needs."""
     has_masks = any(frame.gt for video in split.videos for frame in video.frames)
     if stage.data.labels and not has_masks:
         return False
@@ -141,7 +141,7 @@ def describe(stage: Stage, data: StageData) -> list[str]:
         if stage.validate.split == "train":
             count = sum(len(split.videos) for split in data.validation)
             use = f"{count} videos of {names} are held out for validation"
-        mean = ", with equal weight per data set" if len(data.validation) > 1 else ""
+        mean = ", with equal weight per dataset" if len(data.validation) > 1 else ""
         notes.append(f"{use}{mean}{describe_leakage(stage, data)}")
     elif stage.validate.split == "val":
         notes.append(
@@ -152,7 +152,7 @@ def describe(stage: Stage, data: StageData) -> list[str]:
 
 
 def report_masks(stage: Stage, clips: Clips, data: StageData, reporter: Reporter) -> None:
-    """Report how the masks of every data set are read and their share of foreground."""
+    """Report how the masks of every dataset are read and their share of foreground."""
     for reader in clips.readers if stage.data.labels else ():
         split = data.training.split(reader.dataset)
         if not isinstance(reader, Store):

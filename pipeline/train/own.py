@@ -44,8 +44,8 @@ def fit(
     Args:
         network: The class (not an instance) or its file, `my_network.py`. The argument names of
             `forward` select the inputs: img, flow, depth, thermal.
-        source: A manifest (.json, .txt or a URL), a folder of data, the name of a data set, or a
-            store next to its data set, such as `datasets/DAVIS_train.zarr`.
+        source: A manifest (.json, .txt or a URL), a folder of data, the name of a dataset, or a
+            store next to its dataset, such as `datasets/DAVIS_train.zarr`.
         loss: A function loss(logits, gt) of two tensors (N, 1, H, W) that returns a scalar.
             Default: the function `loss` in the module of the network, else binary cross-entropy.
         run: Output folder (default: runs/NAME-TIME).
@@ -108,13 +108,13 @@ def _check_arguments(source: Any, loss: Any, run: Any, size: Any, lr: float) -> 
 
 
 def _locate_dataset(store: str) -> tuple[str, str]:
-    """Return the folder and the name of the data set beside a store, since training reads both."""
+    """Return the folder and the name of the dataset beside a store, since training reads both."""
     dataset = Store(store).dataset
     folder = Path(os.path.abspath(store)).with_name(dataset)
     if "://" in store or Path(store).stem != dataset or not folder.is_dir():
         raise UsageError(
-            f"source: {store} is not in the same folder as its data set {dataset}. Pass the "
-            'manifest of the data set instead, and settings=["data.source=store"].'
+            f"source: {store} is not in the same folder as its dataset {dataset}. Pass the "
+            'manifest of the dataset instead, and settings=["data.source=store"].'
         )
     return str(folder), dataset
 

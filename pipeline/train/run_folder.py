@@ -62,7 +62,7 @@ class Job:
     logs: tuple[str, ...] = ()
     """Loggers besides `events.jsonl`."""
     strict_data: bool = False
-    """Fail if the manifest lacks a data set of the recipe."""
+    """Fail if the manifest lacks a dataset of the recipe."""
     compiled: bool = False
     """Use torch.compile."""
     cache: Path | None = None
@@ -140,7 +140,7 @@ def provenance(job: Job, selections: Sequence[StageData], clips: Sequence[Clips]
         paths = initial_files(job)
         files = [{"file": str(path), "sha256": sha256(path)} for path in paths]
         init = files[0] if len(files) == 1 else files
-        trained_on[trained.BEFORE] = trained.before(paths)
+        trained_on[trained.INITIAL_WEIGHTS] = trained.read_training_videos(paths)
     elif (file := checkpoint.locate_pretrained(job.stages[0])) is not None:
         init = {"pretrained": job.stages[0].pretrained, "sha256": sha256(file)}
     for stage, data in zip(job.stages, selections, strict=True):
@@ -182,7 +182,7 @@ def provenance(job: Job, selections: Sequence[StageData], clips: Sequence[Clips]
 
 
 def _hash_frames_and_masks(source: Source, selections: Sequence[StageData]) -> dict[str, str]:
-    """Return data set -> hash of its frames and masks, for local files."""
+    """Return dataset -> hash of its frames and masks, for local files."""
     hashes = {}
     for name in dict.fromkeys(name for data in selections for name in data.datasets):
         split = source.split(name)
@@ -193,7 +193,7 @@ def _hash_frames_and_masks(source: Source, selections: Sequence[StageData]) -> d
 
 
 def _describe_stores(clips: Sequence[Clips]) -> dict[str, str]:
-    """Return data set -> image size and lossy compression, if any, of the store that is trained on."""
+    """Return dataset -> image size and lossy compression, if any, of its training store."""
     packed = {}
     for store in (reader for stage_clips in clips for reader in stage_clips.readers):
         if isinstance(store, Store):
@@ -227,9 +227,9 @@ def check_unchanged(
     if repacked := derived.differences(old, stores):
         changes = few([derived.change(name, old, stores) for name in repacked])
         raise DataError(
-            f"{job.run}: the stores were packed in another way when this run began: {changes}. Pack "
-            "them as before, or start a new run; "
-            f"--init {shell(job.run)} takes over its weights."
+            f"{job.run}: the stores were packed in another way when this run began: {changes}. "
+            f"Pack them as before, or start a new run; --init {shell(job.run)} takes over its "
+            "weights."
         )
 
 
@@ -246,8 +246,8 @@ def check_recipe(job: Job, saved: checkpoint.Checkpoint, reporter: Reporter) -> 
     if changed := derived.differences(old, new):
         changes = few([derived.change(key, old, new) for key in changed])
         raise UsageError(
-            f"{job.run}: recipe.toml has changed since this run was trained: {changes}. Restore it, "
-            "or start a new run: "
+            f"{job.run}: recipe.toml has changed since this run was trained: {changes}. "
+            "Restore it, or start a new run: "
             f"{shell('--recipe', job.run / 'recipe.toml', '--init', job.run)}"
         )
 

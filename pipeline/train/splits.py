@@ -15,9 +15,9 @@ class StageData:
     """Training and validation data of a stage."""
 
     datasets: tuple[str, ...]
-    """Data sets of the recipe that are in the manifest."""
+    """Datasets of the recipe that are in the manifest."""
     lacking: tuple[str, ...]
-    """Data sets of the recipe that are missing in the manifest."""
+    """Datasets of the recipe that are missing in the manifest."""
     source: Source
     """The whole manifest."""
     training: Source
@@ -25,7 +25,7 @@ class StageData:
     validation: tuple[Split, ...]
     """Validation data; empty if the manifest has none."""
     left_out: tuple[str, ...] = ()
-    """Usable data sets of the manifest that are not in the recipe."""
+    """Usable datasets of the manifest that are not in the recipe."""
     held_out: frozenset[tuple[str, str]] = frozenset()
     """(dataset, video) of the training videos that serve for validation."""
 
@@ -93,7 +93,7 @@ def _describe_overlap(data: StageData) -> str:
     shared_videos = 0
     shared_frames = 0
     for split in data.validation:
-        copies = trained.common(fingerprints, source, split)
+        copies = trained.find_common_videos(fingerprints, source, split)
         counts = trained.count_shared_frames(source, training, split)
         shared_videos += len(copies)
         shared_frames += sum(count for name, count in counts.items() if name not in copies)

@@ -41,7 +41,7 @@ PREVIEWS = 4
 def compute_metrics(
     job: Job, state: TrainState, splits: Sequence[Split], say: Callable[[str], None]
 ) -> dict[str, float]:
-    """Return the mean metrics on `splits`: over frames, then videos, then data sets.
+    """Return the mean metrics on `splits`: over frames, then videos, then datasets.
 
     Maps are 8-bit at mask size, as from `vsodpipe test`. The ranks share the videos. Raises
     UsageError if there are no masks.

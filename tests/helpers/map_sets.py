@@ -15,7 +15,7 @@ Columns = Mapping[str, Sequence[int | None]]
 
 
 def columns(count: int, fore: int = 255, back: int = 0) -> NDArray[np.uint8]:
-    """Return a picture uint8 (10, 10) whose first `count` columns are foreground."""
+    """Return an image uint8 (10, 10) whose first `count` columns are foreground."""
     image = np.full((10, 10), back, np.uint8)
     image[:, :count] = fore
     return image
@@ -49,7 +49,7 @@ def make_source(root: Path, datasets: Mapping[str, Columns], name: str = "made")
 
 
 def write_maps(folder: Path, videos: Columns) -> None:
-    """Write the maps of a data set as `folder`/video/frame.png, black for empty masks."""
+    """Write the maps of a dataset as `folder`/video/frame.png, black for empty masks."""
     for video, counts in videos.items():
         for t, count in enumerate(counts):
             write(folder / video / f"{t:05d}.png", columns(count or 0))

@@ -26,7 +26,7 @@ MAPS: Columns = {"a": [4] * 7, "b": [4] * 7, "c": [4] * 7}
 
 @pytest.fixture
 def mine(tmp_path: Path) -> Source:
-    """A data set of three videos of 7 frames, and its maps in `run/maps`."""
+    """A dataset of three videos of 7 frames, and its maps in `run/maps`."""
     source = make_source(tmp_path / "data", {"mine_test": MAPS})
     for number, video in enumerate(source.manifest.datasets[0].videos):
         for frame in video.frames:

@@ -75,7 +75,7 @@ def test_two_methods_in_every_format(vsodpipe: Run, made: Source) -> None:
 
 def test_equal_values_share_their_rank() -> None:
     rows = [("a", {"mae": 0.10001}), ("b", {"mae": 0.1}), ("c", {"mae": 0.2}), ("d", {"mae": 1})]
-    ranks = [cells[0][1] for _, cells in tables._cells(rows, [tables.METRICS["mae"]])]
+    ranks = [cells[0][1] for _, cells in tables._rank_cells(rows, [tables.METRICS["mae"]])]
     assert ranks == [1, 1, 2, 0]
 
 
@@ -93,7 +93,7 @@ def test_equal_values_share_their_rank() -> None:
     ],
 )
 def test_any_name_stays_text(name: str, csv_name: str, markdown: str, latex: str) -> None:
-    """As the name of a method and of a video, beside the total of the data set."""
+    """As the name of a method and of a video, beside the total of the dataset."""
     row = {"frames": 2, "mae": 0.25}
     scored = {
         "protocol": {"name": "pysod", "frames": "all", "headline": ["mae"]},
@@ -241,7 +241,7 @@ def test_curves_are_drawn(vsodpipe: Run, made: Source, tmp_path: Path) -> None:
 def test_curves_need_their_extra(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(curves, "find_spec", lambda name: None)
     with pytest.raises(UsageError, match=r'pip install "vsodpipe\[plots\]"'):
-        curves.check(Path("a.png"))
+        curves.check_plot_file(Path("a.png"))
 
 
 def test_comparison(vsodpipe: Run, made: Source) -> None:
@@ -261,18 +261,18 @@ def test_comparison(vsodpipe: Run, made: Source) -> None:
 
 
 def test_sign_flips() -> None:
-    assert significance.sign_flip(np.array([0.1, 0.2, 0.3, 0.4])) == 2 / 16
+    assert significance.compute_p_value(np.array([0.1, 0.2, 0.3, 0.4])) == 2 / 16
     # 0.3 with 0.2, 0, 0 or -0.2 on top: 6 of the 8 sums are at least 0.3 away from 0
-    assert significance.sign_flip(np.array([0.1, 0.3, -0.1])) == 6 / 8
-    assert significance.sign_flip(np.zeros(5)) == 1
+    assert significance.compute_p_value(np.array([0.1, 0.3, -0.1])) == 6 / 8
+    assert significance.compute_p_value(np.zeros(5)) == 1
     rng = np.random.default_rng(1)
     many = rng.normal(0.3, 1, 30)
-    p = significance.sign_flip(many)
+    p = significance.compute_p_value(many)
     z = abs(many.sum()) / math.sqrt((many**2).sum())
     assert p == pytest.approx(math.erfc(z / math.sqrt(2)), abs=0.02), (
         "far from the normal approximation"
     )
-    assert p == significance.sign_flip(many), "the result is not reproducible"
+    assert p == significance.compute_p_value(many), "the result is not reproducible"
 
 
 INFO = """
@@ -304,7 +304,7 @@ def test_scores_by_attribute(vsodpipe: Run, made: Source, tmp_path: Path) -> Non
 def test_workers_do_not_change_a_number(
     tmp_path: Path, quiet: Reporter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(score_frames, "ALONE", 8)
+    monkeypatch.setattr(score_frames, "MIN_PARALLEL_FRAMES", 8)
     many: Columns = {"camel": [(t * 7) % 5 for t in range(30)], "cows": [t % 4 for t in range(31)]}
     source = make_source(tmp_path / "more", {"DAVIS_test": many})
     write_maps(tmp_path / "m" / "DAVIS", many)

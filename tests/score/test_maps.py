@@ -25,7 +25,7 @@ FRAMES = {("car-shadow", "00000"), ("car-shadow", "00001"), ("dog", "00000")}
         "Car_Shadow|Dog/{f}.png",
     ],
 )
-def test_layouts_below_a_data_set(tmp_path: Path, pattern: str) -> None:
+def test_layouts_below_a_dataset(tmp_path: Path, pattern: str) -> None:
     source = make_source(tmp_path, DATA)
     other = dict(zip(("car-shadow", "dog"), pattern.partition("/")[0].split("|"), strict=False))
     for video, frame in FRAMES:
@@ -80,7 +80,7 @@ def test_classes_as_folders_and_official_names(tmp_path: Path) -> None:
         assert ("select_0616_1", "00000") in found.files
 
 
-def test_the_name_of_the_mask_and_of_the_picture(tmp_path: Path) -> None:
+def test_the_name_of_the_mask_and_of_the_image(tmp_path: Path) -> None:
     source = make_source(tmp_path, {"A_test": {"one": [1, 2]}})
     split = source.split("A_test")
     video = split.videos[0]
@@ -135,7 +135,7 @@ def test_missing_maps_are_listed(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "name", ["DAVIS_test", "DAVIS", "davis", "Davis-TE", "DAVIS16", "davis_val"]
 )
-def test_names_of_a_data_set(tmp_path: Path, name: str) -> None:
+def test_names_of_a_dataset(tmp_path: Path, name: str) -> None:
     source = make_source(tmp_path, DATA)
     write(tmp_path / "mine" / name / "dog" / "00000.png", columns(1))
     for path in (tmp_path / "mine", tmp_path / "mine" / name):
@@ -172,7 +172,7 @@ def test_a_folder_of_videos_and_no_folder(tmp_path: Path) -> None:
     with pytest.raises(DataError, match="no such folder"):
         match_maps.find([tmp_path / "none"], [source])
     (tmp_path / "empty").mkdir()
-    with pytest.raises(DataError, match="expected maps for one of the data sets DAVIS_test"):
+    with pytest.raises(DataError, match="expected maps for one of the datasets DAVIS_test"):
         match_maps.find([tmp_path / "empty"], [source])
     write(tmp_path / "m" / "DAVIS" / "dog" / "00000.png", columns(1))
     write(tmp_path / "m" / "DAVIS_test" / "dog" / "00000.png", columns(1))

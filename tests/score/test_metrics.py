@@ -42,8 +42,8 @@ def scores_of(kind: str, videos: tuple[str, ...]) -> dict[str, list[FrameScores]
     for video in videos:
         digest = hashlib.sha256()
         for index, path in enumerate(sorted((DAVIS / video).glob("*.png"))):
-            with Image.open(path) as picture:
-                mask = np.asarray(picture) > 128
+            with Image.open(path) as image:
+                mask = np.asarray(image) > 128
             prediction = predictions(mask, video, index)[kind]
             digest.update(prediction.tobytes())
             out[video].append(frame_scores(prediction, mask))
@@ -135,8 +135,8 @@ def test_scores_of_the_matlab_toolboxes(name: str) -> None:
     files = sorted((DAVIS / video).glob("*.png"))
     if not files:
         pytest.skip(f"needs the masks of {video} in {DAVIS}")
-    with Image.open(files[int(index)]) as picture:
-        mask = np.asarray(picture) > 128
+    with Image.open(files[int(index)]) as image:
+        mask = np.asarray(image) > 128
     got = frame_scores(predictions(mask, video, int(index))[kind], mask)
     found = {"mae": got.mae, "sm": got.s, "J": got.j, "F": got.f_boundary}
     found |= {"fm_adp": got.f_adaptive, "fm_max": got.f_curve.max(), "em_adp": got.e_adaptive}

@@ -62,7 +62,7 @@ def test_an_inverted_map() -> None:
         assert (got.mae, got.j, got.f_boundary) == (1.0, 0.0, 1.0)
         assert got.f_adaptive == 0.0 and not got.f_curve[1:].any()
         assert got.e_curve[1:] == pytest.approx(np.zeros(255), abs=1e-9)
-        # the Gaussian sees zeros outside the picture: errors at its border weigh less than 1
+        # the Gaussian sees zeros outside the image: errors at its border weigh less than 1
         assert 0.0 <= got.f_weighted < 0.35
 
 

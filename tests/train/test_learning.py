@@ -26,9 +26,9 @@ OTHERS = [1, 2]
 def shown(stage: Stage) -> tuple[list[Tensor], Tensor]:
     """Return the inputs, normalised as in the recipe, and the masks (2, 1, H, W)."""
     clip = synthetic.make_clip(3, 4, size=SIZE)
-    pictures = {"img": clip.img, "flow": np.stack([*map(colour.flow_to_picture, clip.flow)])}
+    images = {"img": clip.img, "flow": np.stack([*map(colour.flow_to_picture, clip.flow)])}
     mean, std = (torch.tensor(v).view(3, 1, 1) for v in (stage.data.mean, stage.data.std))
-    values = {k: torch.from_numpy(v).permute(0, 3, 1, 2) / 255 for k, v in pictures.items()}
+    values = {k: torch.from_numpy(v).permute(0, 3, 1, 2) / 255 for k, v in images.items()}
     values["img"] = (values["img"] - mean) / std
     if stage.data.normalise_flow:
         values["flow"] = (values["flow"] - mean) / std

@@ -448,7 +448,7 @@ def fakes() -> tuple[dict[str, Any], list[tuple[str, Any]]]:
         return call
 
     run = Fake(log=kept("wandb.log"), finish=kept("wandb.finish"))
-    wandb = Fake(init=kept("wandb.init", run), Image=lambda picture: picture)
+    wandb = Fake(init=kept("wandb.init", run), Image=lambda image: image)
     started = Fake(info=Fake(run_id="abc"))
     names = ("set_experiment", "log_dict", "log_metrics", "log_image", "end_run")
     mlflow = Fake(**{name: kept(f"mlflow.{name}") for name in names})
@@ -456,7 +456,7 @@ def fakes() -> tuple[dict[str, Any], list[tuple[str, Any]]]:
     return {"wandb": wandb, "mlflow": mlflow}, calls
 
 
-def test_curves_and_pictures_go_to_the_loggers(
+def test_curves_and_images_go_to_the_loggers(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, device: str
 ) -> None:
     modules, calls = fakes()
@@ -473,24 +473,24 @@ def test_curves_and_pictures_go_to_the_loggers(
     assert steps == sorted(steps) and steps[-1] == 7, "steps do not continue over the stages"
     values = next(given[0] for name, (given, _) in calls if name == "mlflow.log_metrics")
     assert values["loss"] == losses(tmp_path / "r")[0] and values["lr"] == 1e-2
-    picture = next(given[0] for name, (given, _) in calls if name == "mlflow.log_image")
-    assert picture.shape == (32, 96, 3) and picture.dtype == np.uint8
-    assert set(np.unique(picture[:, 32:64])) == {0, 255}, "the second panel is not the mask"
+    image = next(given[0] for name, (given, _) in calls if name == "mlflow.log_image")
+    assert image.shape == (32, 96, 3) and image.dtype == np.uint8
+    assert set(np.unique(image[:, 32:64])) == {0, 255}, "the second panel is not the mask"
     assert (tmp_path / "r/mlflow.txt").read_text() == "abc"
 
 
-def test_logged_runs_and_pictures_have_names_that_the_services_accept(
+def test_logged_runs_and_images_have_names_that_the_services_accept(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Runs of one name are different runs, a resumed one continues, and no video hides another."""
     modules, calls = fakes()
     for name, module in modules.items():
         monkeypatch.setitem(sys.modules, name, module)
-    pictures = ["t/ball", "t/surf (1)", "t/surf [1]", "t/\u00e9t\u00e9", "t/ball"]
+    images = ["t/ball", "t/surf (1)", "t/surf [1]", "t/\u00e9t\u00e9", "t/ball"]
     for folder in ("a/first", "b/first", "b/first"):
         (tmp_path / folder).mkdir(parents=True, exist_ok=True)
         with loggers.open_loggers(["wandb", "mlflow"], tmp_path / folder, {}) as logs:
-            for log, name in itertools.product(logs, pictures):
+            for log, name in itertools.product(logs, images):
                 log.log_image(0, name, np.zeros((4, 12, 3), np.uint8))
     started = [named for name, (_, named) in calls if name == "wandb.init"]
     ids = [named["id"] for named in started]

@@ -193,14 +193,14 @@ def test_fit_refuses_what_it_cannot_train(source: Source) -> None:
         vp.create_model(Plain)  # type: ignore[arg-type]
 
 
-def test_fit_reads_a_store_beside_its_data_set(source: Source, tmp_path: Path) -> None:
+def test_fit_reads_a_store_beside_its_dataset(source: Source, tmp_path: Path) -> None:
     store = Path(source.root) / "TINY_train.zarr"
     pack_train(source, store)
     small = {"size": (32, 32), "epochs": 1, "batch_size": 4, "quiet": True, "device": "cpu"}
     saved = checkpoint.read(vp.fit(Plain, store, run=tmp_path / "run", **small), "Plain")
     assert saved.stage.data.source == "store" and "TINY_train" in saved.provenance["stores"]
     alone = shutil.move(store, tmp_path / "TINY_train.zarr")
-    with pytest.raises(UsageError, match="is not in the same folder as its data set TINY_train"):
+    with pytest.raises(UsageError, match="is not in the same folder as its dataset TINY_train"):
         vp.fit(Plain, alone, **small)
 
 

@@ -260,7 +260,7 @@ def test_the_chain_is_the_default_and_backbone_weights_go_to_its_start() -> None
         choose_stages("dbsnet", ["finetun"], [], None)
 
 
-def test_a_key_for_an_unused_data_set() -> None:
+def test_a_key_for_an_unused_dataset() -> None:
     with pytest.raises(UsageError, match="Did you mean data.frame_steps.DAVIS_train?"):
         choose_stages("dbsnet", ["debug"], ["data.frame_steps.DAVIS_trian=[2]"], None)
     with pytest.raises(UsageError, match="data.anchor_stride.DAVIS'"):
@@ -283,7 +283,7 @@ def test_a_manifest_without_the_recipes_data(source: Source, tmp_path: Path) -> 
     assert not (tmp_path / "r").exists()
 
 
-def test_a_data_set_without_flow(data_root: Path, tmp_path: Path) -> None:
+def test_a_dataset_without_flow(data_root: Path, tmp_path: Path) -> None:
     quiet = Reporter(quiet=True)
     made = build_manifests([], data_root, tmp_path, quiet)["tiny"]
     bare = read_manifest(write_manifest(made, tmp_path, data_root)[0])

@@ -1,4 +1,4 @@
-"""The DAVIS scores of a binary mask: region similarity J and boundary accuracy F.
+"""The DAVIS metrics of a binary mask: region similarity J and boundary accuracy F.
 
     mask = binarise(prediction)                    # uint8 (H, W) -> bool (H, W)
     region_similarity(mask, gt), boundary_f(mask, gt)
@@ -19,9 +19,12 @@ from numpy.typing import NDArray
 from vsodpipe.score.metrics.grey_levels import check_pair
 
 CUT = 128
-"""Lowest foreground level for J and boundary F; maps are not stretched (2.5)."""
+"""Lowest foreground level for J and boundary F; maps are not stretched."""
 
+_TOLERANCE = 0.008
+"""Distance within which two boundary pixels match, as a fraction of the image diagonal."""
 _STATISTICS_BINS = 4
+"""Parts of a video, of which decay compares the first and the last."""
 
 
 @dataclass(frozen=True)
@@ -36,19 +39,22 @@ class Statistics:
 
 
 def binarise(prediction: NDArray[np.uint8]) -> NDArray[np.bool_]:
-    """Return the foreground of a map for J and boundary F."""
+    """Return the foreground of the saliency map `prediction`, for J and boundary F."""
     return prediction >= CUT
 
 
 def region_similarity(mask: NDArray[np.bool_], gt: NDArray[np.bool_]) -> float:
-    """Return J of two bool (H, W) masks: intersection over union, 1 if both are empty (2.1)."""
+    """Return J, the intersection over union (IoU) of `mask` and the ground truth `gt`.
+
+    Both are bool (H, W). J is 1 if both are empty.
+    """
     check_pair(mask, gt, np.bool_)
     union = np.count_nonzero(mask | gt)
     return np.count_nonzero(mask & gt) / union if union else 1.0
 
 
-def _boundary(mask: NDArray[np.bool_]) -> NDArray[np.uint8]:
-    """Return 1 for pixels that differ from their right, lower or lower right neighbour (2.2)."""
+def _extract_boundary(mask: NDArray[np.bool_]) -> NDArray[np.uint8]:
+    """Return 1 for pixels that differ from their right, lower or lower right neighbour."""
     edge = np.zeros(mask.shape, dtype=bool)
     edge[:, :-1] = mask[:, :-1] != mask[:, 1:]
     edge[:-1] |= mask[:-1] != mask[1:]
@@ -57,26 +63,26 @@ def _boundary(mask: NDArray[np.bool_]) -> NDArray[np.uint8]:
 
 
 @lru_cache(maxsize=64)
-def _rectangles(height: int, width: int) -> list[tuple[int, int]]:
+def _decompose_disk(height: int, width: int) -> list[tuple[int, int]]:
     """Return the half sizes (y, x) of rectangles whose union is the disk of the tolerance.
 
     Dilation with these rectangles gives the same result as with the disk, ten times faster.
     """
-    r = math.ceil(0.008 * math.sqrt(height**2 + width**2))
+    r = math.ceil(_TOLERANCE * math.sqrt(height**2 + width**2))
     widest = {math.isqrt(r * r - x * x): x for x in range(r + 1)}
     return list(widest.items())
 
 
-def _near(edge: NDArray[np.uint8], shape: tuple[int, int]) -> NDArray[np.uint8]:
+def _dilate_boundary(edge: NDArray[np.uint8], shape: tuple[int, int]) -> NDArray[np.uint8]:
     """Return 1 for pixels within the tolerance of `edge`, in a frame of this `shape`."""
     near = np.zeros_like(edge)
-    for y, x in _rectangles(*shape):
+    for y, x in _decompose_disk(*shape):
         np.maximum(near, cv2.dilate(edge, np.ones((2 * y + 1, 2 * x + 1), np.uint8)), out=near)
     return near
 
 
 def boundary_f(mask: NDArray[np.bool_], gt: NDArray[np.bool_]) -> float:
-    """Return the boundary accuracy of two bool (H, W) masks, 0..1.
+    """Return the boundary accuracy in 0..1 of `mask` against the ground truth `gt`, bool (H, W).
 
     The image border is not a boundary, so a full mask has none and scores 1 against an empty one.
     """
@@ -85,23 +91,27 @@ def boundary_f(mask: NDArray[np.bool_], gt: NDArray[np.bool_]) -> float:
     # There are no boundaries outside this box, which has a margin of one pixel at the top and left;
     # the margin at the bottom and right only provides neighbours.
     box = np.s_[max(y - 1, 0) : y + height + 1, max(x - 1, 0) : x + width + 1]
-    ours, theirs = _boundary(mask[box]), _boundary(gt[box])
-    if not ours.any() or not theirs.any():
-        return 0.0 if ours.any() or theirs.any() else 1.0  # (P, R) is (1, 0), (0, 1) or (1, 1)
-    precision = np.count_nonzero(ours & _near(theirs, gt.shape)) / np.count_nonzero(ours)
-    recall = np.count_nonzero(theirs & _near(ours, gt.shape)) / np.count_nonzero(theirs)
+    predicted = _extract_boundary(mask[box])
+    true = _extract_boundary(gt[box])
+    if not predicted.any() or not true.any():
+        # precision and recall are (1, 0), (0, 1) or (1, 1)
+        return 0.0 if predicted.any() or true.any() else 1.0
+    near_true = _dilate_boundary(true, gt.shape)
+    near_predicted = _dilate_boundary(predicted, gt.shape)
+    precision = np.count_nonzero(predicted & near_true) / np.count_nonzero(predicted)
+    recall = np.count_nonzero(true & near_predicted) / np.count_nonzero(true)
     total = precision + recall
     return 2.0 * precision * recall / total if total else 0.0
 
 
-def _mean(values: NDArray[np.float64]) -> float:
+def _nanmean(values: NDArray[np.float64]) -> float:
     """Return the mean without NaN; NaN, without numpy's warning, if there are no values."""
     numbers = values[~np.isnan(values)]
     return float(numbers.mean()) if numbers.size else math.nan
 
 
 def davis_statistics(values: Iterable[float]) -> Statistics:
-    """Return mean, recall and decay of a video's values, in frame order.
+    """Return mean, recall and decay of a video's `values`, in frame order.
 
     NaN values are ignored, but keep their position for decay. (In recall, the official code counts
     them as misses.) The four bins of decay overlap by one frame. All results are NaN without
@@ -113,6 +123,7 @@ def davis_statistics(values: Iterable[float]) -> Statistics:
     # 64-bit, as the 8-bit edges of the official code are wrong for more than 256 frames. floor(x +
     # 0.5) rounds half away from zero.
     edges = np.floor(np.linspace(1, series.size, _STATISTICS_BINS + 1) + 0.5).astype(np.int64)
-    first, last = series[: edges[1]], series[edges[-2] - 1 :]
+    first = series[: edges[1]]
+    last = series[edges[-2] - 1 :]
     above = np.where(np.isnan(series), math.nan, series > 0.5)
-    return Statistics(_mean(series), _mean(above), _mean(first) - _mean(last))
+    return Statistics(_nanmean(series), _nanmean(above), _nanmean(first) - _nanmean(last))

@@ -28,9 +28,9 @@ class FlowError:
 def end_point_error(
     flow: NDArray[np.floating], truth: NDArray[np.floating], valid: NDArray[np.bool_] | None = None
 ) -> float:
-    """Return the mean distance in pixels between two flows (H, W, 2), NaN if no pixel is `valid`.
+    """Return the EPE in pixels of `flow` against the ground truth `truth`, both (H, W, 2).
 
-    `valid` is bool (H, W); by default, all pixels count.
+    `valid` is bool (H, W); by default, all pixels count. The EPE is NaN if none is valid.
     """
     return measure_flow_error(flow, truth, valid).epe
 

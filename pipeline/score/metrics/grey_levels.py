@@ -1,4 +1,4 @@
-"""Grey-level scores of a map from a histogram: MAE, S, F, E, precision and recall.
+"""Grey-level metrics of a saliency map from a histogram: MAE, S, F, E, precision and recall.
 
     counts = count_levels(prediction, gt)          # uint8 (H, W), bool (H, W): the only pass
     mae(counts), s_measure(counts)
@@ -22,6 +22,7 @@ from numpy.typing import NDArray
 from vsodpipe.errors import DataError
 
 _EPS = 2.0**-52
+"""The machine epsilon of float64, which the reference adds to divisors."""
 _LEVELS = np.arange(256, dtype=np.int64)
 
 Counts = NDArray[np.int64]
@@ -55,9 +56,9 @@ class LevelCounts:
 
 
 def check_pair(prediction: NDArray[np.generic], gt: NDArray[np.generic], dtype: type) -> None:
-    """Raise DataError unless map and mask have the right types and the same size."""
-    right = prediction.dtype == dtype and gt.dtype == np.bool_
-    if right and prediction.ndim == 2 and prediction.shape == gt.shape and prediction.size:
+    """Raise DataError unless `prediction` is of `dtype` and `gt` is bool, both of one size."""
+    has_types = prediction.dtype == dtype and gt.dtype == np.bool_
+    if has_types and prediction.ndim == 2 and prediction.shape == gt.shape and prediction.size:
         return
     raise DataError(
         f"scores of a map: expected {np.dtype(dtype)} prediction and bool mask of the same size "
@@ -66,9 +67,10 @@ def check_pair(prediction: NDArray[np.generic], gt: NDArray[np.generic], dtype: 
     )
 
 
-def _centre(gt: NDArray[np.bool_]) -> tuple[int, int]:
+def _find_centroid(gt: NDArray[np.bool_]) -> tuple[int, int]:
     """Return the numbers of rows and columns in the upper left block of a mask."""
-    rows, columns = np.count_nonzero(gt, axis=1), np.count_nonzero(gt, axis=0)
+    rows = np.count_nonzero(gt, axis=1)
+    columns = np.count_nonzero(gt, axis=0)
     total = int(rows.sum())
     if total == 0:
         return gt.shape[0], gt.shape[1]
@@ -88,12 +90,13 @@ def count_levels(
     key = gt.astype(np.uint16)
     key *= 256
     key += prediction  # 0..255 background, 256..511 foreground
-    cy, cx = _centre(gt)
+    cy, cx = _find_centroid(gt)
     parts = (key[:cy, :cx], key[:cy, cx:], key[cy:, :cx], key[cy:, cx:])
     raw = np.stack([np.bincount(part.ravel(), minlength=512) for part in parts])
     raw = raw.astype(np.int64).reshape(4, 2, 256)
     present = np.flatnonzero(raw.sum(axis=(0, 1)))
-    low, high = int(present[0]), int(present[-1])
+    low = int(present[0])
+    high = int(present[-1])
     if low == high or not stretched:
         return LevelCounts(raw, offset=0, span=255)
     blocks = np.zeros_like(raw)
@@ -102,21 +105,24 @@ def count_levels(
 
 
 def mae(counts: LevelCounts) -> float:
-    """Return the mean of |p - g| over the stretched frame, 0..1."""
-    back, fore = counts.background, counts.foreground
+    """Return the mean absolute error |p - g| over the stretched frame, 0..1."""
+    back = counts.background
+    fore = counts.foreground
     total = int(back.sum() + fore.sum())
     error = int(back @ _LEVELS + fore @ (counts.span - _LEVELS))
     return error / (total * counts.span)
 
 
-def _moments(histogram: NDArray[np.int64]) -> tuple[int, int, int]:
+def _compute_moments(histogram: NDArray[np.int64]) -> tuple[int, int, int]:
     """Return the number of pixels, the sum and the sum of squares of their levels."""
     return int(histogram.sum()), int(histogram @ _LEVELS), int(histogram @ _LEVELS**2)
 
 
-def _object_score(histogram: Counts, span: int, inverse: bool, ddof: int, eps: float) -> float:
+def _compute_object_score(
+    histogram: Counts, span: int, inverse: bool, ddof: int, eps: float
+) -> float:
     """Return the object score of Fan et al. (2017) for x = p, or x = 1 - p if `inverse`."""
-    n, total, squares = _moments(histogram)
+    n, total, squares = _compute_moments(histogram)
     mean = total / (n * span)
     mean = 1.0 - mean if inverse else mean
     # Python integers, as n * squares can exceed 2^63 for a large frame
@@ -125,42 +131,48 @@ def _object_score(histogram: Counts, span: int, inverse: bool, ddof: int, eps: f
     return 2.0 * mean / (mean * mean + 1.0 + deviation + eps)
 
 
-def _block_score(block: Counts, span: int, ddof: int, eps: float) -> float:
+def _compute_block_ssim(block: Counts, span: int, ddof: int, eps: float) -> float:
     """Return the structural similarity of p and g in one block (2, 256)."""
-    n, total, squares = _moments(block.sum(axis=0))
-    g, total_fore, _ = _moments(block[1])
+    n, total, squares = _compute_moments(block.sum(axis=0))
+    g, total_fore, _ = _compute_moments(block[1])
     # Integers, as a = 0 and b = 0 need exact comparison: rounding errors in the variance of a
     # constant block would change its score from 1 to 0.
-    covariance, spread_x, spread_y = n * total_fore - total * g, n * squares - total**2, g * (n - g)
+    covariance = n * total_fore - total * g
+    spread_x = n * squares - total**2
+    spread_y = g * (n - g)
     if total == 0 or g == 0 or covariance == 0:  # a = 0
         b_is_zero = (total == 0 and g == 0) or (spread_x == 0 and spread_y == 0)
         return 1.0 if b_is_zero else 0.0
-    x, y = total / (n * span), g / n
+    x = total / (n * span)
+    y = g / n
     a = 4.0 * x * y * (covariance / span) / (n * (n - 1 + _EPS))
     b = (x * x + y * y) * (spread_x / span**2 + spread_y) / (n * (n - ddof + _EPS))
     return a / (b + eps)
 
 
 def s_measure(counts: LevelCounts, ddof: int = 1, eps: float = _EPS) -> float:
-    """Return the structure measure with alpha = 0.5.
+    """Return the S-measure (structure measure) with alpha = 0.5.
 
     A block without pixels (if the centre of the mask is in the last row or column) contributes 0;
     the reference returns NaN. `ddof` is subtracted from the divisor of variances. A2S-v2 uses ddof
-    0 and eps 1e-8, and its scores may be negative.
+    0 and eps 1e-8, and its S may be negative.
     """
-    back, fore, span = counts.background, counts.foreground, counts.span
-    background, foreground = int(back.sum()), int(fore.sum())
+    back = counts.background
+    fore = counts.foreground
+    span = counts.span
+    background = int(back.sum())
+    foreground = int(fore.sum())
     total = background + foreground
     if foreground == 0:
         return 1.0 - int(back @ _LEVELS) / (total * span)
     if background == 0:
         return int(fore @ _LEVELS) / (total * span)
     share = foreground / total
-    objects = share * _object_score(fore, span, False, ddof, eps)
-    objects += (1.0 - share) * _object_score(back, span, True, ddof, eps)
+    objects = share * _compute_object_score(fore, span, False, ddof, eps)
+    objects += (1.0 - share) * _compute_object_score(back, span, True, ddof, eps)
     sizes = counts.blocks.sum(axis=(1, 2)).tolist()
     regions = sum(
-        n / total * _block_score(block, span, ddof, eps)
+        n / total * _compute_block_ssim(block, span, ddof, eps)
         for n, block in zip(sizes, counts.blocks, strict=True)
         if n
     )
@@ -194,17 +206,19 @@ def thresholds(counts: LevelCounts) -> Thresholded:
 
 def adaptive(counts: LevelCounts) -> Thresholded:
     """Return the counts at the threshold min(2 * mean(p), 1); a zero map is all foreground."""
-    back, fore = counts.background, counts.foreground
+    back = counts.background
+    fore = counts.foreground
     total = int(back.sum() + fore.sum())
     # p >= t as integers, without rounding: value * total >= min(2 * sum, span * total)
     limit = min(2 * int((back + fore) @ _LEVELS), counts.span * total)
     above = _LEVELS * total >= limit
-    true, false = fore[above].sum(keepdims=True), back[above].sum(keepdims=True)
+    true = fore[above].sum(keepdims=True)
+    false = back[above].sum(keepdims=True)
     return Thresholded(true, true + false, int(fore.sum()), total)
 
 
 def f_values(binary: Thresholded) -> NDArray[np.float64]:
-    """Return F with beta^2 = 0.3; 0 without true positives.
+    """Return the F-measure with beta^2 = 0.3; 0 without true positives.
 
     Average curves over frames and videos before taking their mean (mean F) or maximum (max F).
     """
@@ -236,12 +250,14 @@ def recall_curve(counts: LevelCounts) -> NDArray[np.float64]:
 
 
 def e_values(binary: Thresholded, eps: float = _EPS) -> NDArray[np.float64]:
-    """Return the enhanced alignment measure of binarised maps.
+    """Return the E-measure (enhanced alignment) of binarised maps.
 
     A perfect map of N pixels scores N / (N - 1), as in the reference.
     """
-    n, actual = binary.total, binary.actual
-    true, false = binary.true, binary.predicted - binary.true
+    n = binary.total
+    actual = binary.actual
+    true = binary.true
+    false = binary.predicted - binary.true
     if actual == 0:
         enhanced = (n - binary.predicted).astype(np.float64)
     elif actual == n:
@@ -249,10 +265,12 @@ def e_values(binary: Thresholded, eps: float = _EPS) -> NDArray[np.float64]:
     else:
         enhanced = np.zeros(true.shape)
         # map and mask are binary, so there are only four cases
-        mean_b, mean_g = binary.predicted / n, actual / n
+        mean_b = binary.predicted / n
+        mean_g = actual / n
         cases = ((1, 1, true), (1, 0, false), (0, 1, actual - true), (0, 0, n - actual - false))
         for b, g, pixels in cases:
-            x, y = b - mean_b, g - mean_g
+            x = b - mean_b
+            y = g - mean_g
             align = 2.0 * x * y / (x * x + y * y + eps)
             enhanced += pixels * (align + 1.0) ** 2 / 4.0
     return enhanced / (n - 1 + eps)

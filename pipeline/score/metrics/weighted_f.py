@@ -15,22 +15,24 @@ from numpy.typing import NDArray
 from vsodpipe.score.metrics.grey_levels import check_pair
 
 _EPS = 2.0**-52
+"""The machine epsilon of float64, which the reference adds to divisors."""
 _RADIUS = 3
 """Radius of the 7x7 Gaussian."""
 _SIGMA = 5.0
+"""Standard deviation of the Gaussian, in pixels."""
 _DECAY = math.log(0.5) / 5.0
 """Decay per pixel of distance: half of the extra weight is reached after 5 pixels."""
 _FAR = 128
 """Distance beyond which the weight of the background is 2, up to 2e-8."""
 
 
-def _gaussian() -> NDArray[np.float64]:
+def _make_gaussian() -> NDArray[np.float64]:
     """Return one axis of the normalised Gaussian."""
     weights = np.exp(-(np.arange(-_RADIUS, _RADIUS + 1) ** 2) / (2.0 * _SIGMA**2))
     return weights / weights.sum()
 
 
-def _steps() -> NDArray[np.int64]:
+def _list_search_steps() -> NDArray[np.int64]:
     """Return (row, column) steps for finding the nearest foreground pixel, nearest first.
 
     Background pixels within the Gaussian of a foreground pixel have foreground within (3, 3). Among
@@ -42,23 +44,25 @@ def _steps() -> NDArray[np.int64]:
     return np.array([(y, x) for square, x, y in sorted(every) if 0 < square <= 2 * _RADIUS**2])
 
 
-_GAUSSIAN, _STEPS = _gaussian(), _steps()
+_GAUSSIAN = _make_gaussian()
+_STEPS = _list_search_steps()
 _REACH = int(_STEPS.max())
+"""The longest step along one axis, in pixels."""
 
 
-def _nearest_error(
-    error: NDArray[np.float32], gt: NDArray[np.bool_], seen: NDArray[np.bool_]
+def _spread_nearest_error(
+    error: NDArray[np.float32], gt: NDArray[np.bool_], in_reach: NDArray[np.bool_]
 ) -> None:
-    """Set the `seen` background pixels of `error` to the error of the nearest foreground pixel."""
+    """Give the background pixels `in_reach` the `error` of the nearest foreground pixel."""
     padded = np.pad(gt, _REACH).ravel()
     width = gt.shape[1] + 2 * _REACH
-    rows, columns = np.nonzero(seen)
-    places = (rows + _REACH) * width + columns + _REACH
+    rows, columns = np.nonzero(in_reach)
+    indices = (rows + _REACH) * width + columns + _REACH
     steps = _STEPS @ np.array([width, 1])
-    nearest = np.empty_like(places)
-    remaining = np.arange(places.size)
+    nearest = np.empty_like(indices)
+    remaining = np.arange(indices.size)
     for step in steps:  # most pixels are found in the first steps
-        target = places[remaining] + step
+        target = indices[remaining] + step
         hit = padded[target]
         nearest[remaining[hit]] = target[hit]
         remaining = remaining[~hit]
@@ -81,23 +85,26 @@ def weighted_f(
     x, y, width, height = cv2.boundingRect(mask)
     if not width:
         return 0.0
-    low, high = int(prediction.min()), int(prediction.max())
+    low = int(prediction.min())
+    high = int(prediction.max())
     if low == high or not stretched:
-        low, high = 0, 255
+        low = 0
+        high = 255
     table = ((np.arange(256) - low) / (high - low)).astype(np.float32)
 
-    def around(margin: int) -> tuple[slice, slice]:
+    def pad_box(margin: int) -> tuple[slice, slice]:
         """Return the box of the foreground with a margin."""
-        top, start = max(y - margin, 0), max(x - margin, 0)
+        top = max(y - margin, 0)
+        start = max(x - margin, 0)
         return np.s_[top : y + height + margin, start : x + width + margin]
 
     # Foreground: only the surrounding box that the Gaussian reaches
-    box = around(_RADIUS)
+    box = pad_box(_RADIUS)
     inside = gt[box]
     error = 1.0 - cv2.LUT(prediction[box], table)
     side = 2 * _RADIUS + 1
-    seen = cv2.dilate(mask[box], np.ones((side, side), np.uint8)).view(np.bool_) & ~inside
-    _nearest_error(error, inside, seen)
+    in_reach = cv2.dilate(mask[box], np.ones((side, side), np.uint8)).view(np.bool_) & ~inside
+    _spread_nearest_error(error, inside, in_reach)
     smooth = cv2.sepFilter2D(error, -1, _GAUSSIAN, _GAUSSIAN, borderType=cv2.BORDER_CONSTANT)
     foreground = int(np.count_nonzero(inside))
     missed = float(np.minimum(smooth, error)[inside].sum(dtype=np.float64))
@@ -106,7 +113,7 @@ def weighted_f(
     # foreground
     background = prediction.size - foreground
     levels = int(prediction.sum(dtype=np.int64)) - int(prediction[box][inside].sum(dtype=np.int64))
-    box = around(_FAR)
+    box = pad_box(_FAR)
     distance = cv2.distanceTransform(1 - mask[box], cv2.DIST_L2, cv2.DIST_MASK_PRECISE)
     spared = cv2.exp(distance * _DECAY) * cv2.LUT(prediction[box], table)
     spared[gt[box]] = 0.0

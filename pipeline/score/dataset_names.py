@@ -1,0 +1,61 @@
+"""The names that published folders of saliency maps have for a dataset, such as DAVIS16."""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+
+from vsodpipe.datasets import card, catalogue
+from vsodpipe.manifest.schema import Source, Split
+
+ALIASES: Mapping[str, tuple[str, ...]] = {
+    "davis": ("davis16", "davis2016"),
+    "fbms": ("fbms59",),
+    "longvideos": ("lvid",),
+    "pascals": ("pascal",),
+    "segtrack2": ("segv2",),
+    "ytobj": ("ytobj", "ytobjects"),
+}
+"""Names that published maps use for datasets, besides name and key on the card."""
+
+NON_TEST_SPLITS = ("train", "train2985", "val", "valid", "all")
+"""Splits that a bare dataset name does not stand for, as published maps are of test splits."""
+
+SourceSplit = tuple[Source, Split]
+"""A dataset with its manifest."""
+
+
+def index_by_folder_name(splits: Sequence[SourceSplit]) -> dict[str, SourceSplit]:
+    """Return each dataset by the possible names of its folder, normalised."""
+    full = {normalise_dataset_name(split.dataset): (source, split) for source, split in splits}
+    short: dict[str, SourceSplit] = {}
+    for source, split in splits:
+        for name in _list_aliases(split.dataset, catalogue.cards_root(source.root)):
+            short.setdefault(normalise_dataset_name(name), (source, split))
+    return {**short, **full}
+
+
+def _list_aliases(dataset: str, root: Path) -> Iterator[str]:
+    """Yield other names of `dataset`; `root` is the data root with the user's own cards."""
+    on_card = card.card_of(dataset, root)
+    if on_card is None:
+        if dataset.endswith("_test"):
+            yield dataset.removesuffix("_test")
+        return
+    described, split = on_card
+    main = next((s for s in described.splits if s not in NON_TEST_SPLITS), None)
+    aliases = ALIASES.get(described.key, ())
+    for base in (described.name, described.key, *described.folders, *aliases):
+        yield f"{base}{split}"
+        if split == "train":
+            yield f"{base}tr"
+        if split == main:
+            yield from (base, f"{base}te", f"{base}test")
+            if "val" not in described.splits:
+                yield f"{base}val"
+    if split not in (*NON_TEST_SPLITS, "test"):
+        yield split
+
+
+def normalise_dataset_name(name: str) -> str:
+    """Return the letters and digits of `name` in lower case: `DAVIS-16` becomes `davis16`."""
+    return re.sub(r"[^a-z0-9]", "", name.lower())
