@@ -203,13 +203,9 @@ def _find_inputs(network: type[nn.Module]) -> tuple[str, ...]:
     own = list(inspect.signature(network.forward).parameters.values())[1:]
     named = [p for p in own if p.kind in (p.POSITIONAL_ONLY, p.POSITIONAL_OR_KEYWORD)]
     needed = [p.name for p in named if p.default is p.empty]
-    if (
-        len(needed) == 1
-        and needed[0] not in INPUT_KEYS
-        and not any(p.name in INPUT_KEYS for p in named)
-    ):
-        return ("img",)
     inputs = tuple(p.name for p in named if p.name in INPUT_KEYS)
+    if len(needed) == 1 and not inputs:
+        return ("img",)
     for name in needed:
         if name not in INPUT_KEYS:
             raise UsageError(

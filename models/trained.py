@@ -26,8 +26,8 @@ Videos = dict[str, str | None]
 INITIAL_WEIGHTS = "initial weights"
 """Stage name for the training data of weights from `--init`."""
 MAX_SHARED_FRACTION = 0.1
-"""A video counts as trained on if more of its frames than this are training frames. Fewer may be
-black frames."""
+"""A video counts as trained on if more than this fraction of its frames are training frames. A few
+equal frames, such as black ones, prove nothing."""
 
 
 def weights_sha256(state: Mapping[str, Tensor]) -> str:

@@ -239,7 +239,7 @@ def _refuse_ground_truth(folder: Folder, frames: Sequence[FrameToScore]) -> None
 
 
 def _warn_of_maps(folder: Folder, parts: Mapping[str, FrameTotals], reporter: Reporter) -> None:
-    """Warn details maps that are probably wrong: copies of masks, or with levels 0 and 1 only."""
+    """Warn about maps that are probably wrong: copies of masks, or with levels 0 and 1 only."""
     perfect = [video for video, part in parts.items() if 0 < part.full == part.perfect]
     if perfect:
         reporter.warn(

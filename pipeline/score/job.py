@@ -138,6 +138,5 @@ def _format_result(result: dict[str, Any], form: str, metrics: Sequence[Metric])
         return (formatters[form](result, metrics).rstrip("\n"),)
     if form == "json":
         return (json.dumps(result, indent=1),)
-    return *tables.terminal(result, metrics), *significance.make_terminal_tables(
-        result.get("comparison", {})
-    )
+    comparisons = significance.make_terminal_tables(result.get("comparison", {}))
+    return *tables.terminal(result, metrics), *comparisons

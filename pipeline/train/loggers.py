@@ -25,9 +25,8 @@ class TensorBoard:
     """Event files in the run folder: `tensorboard --logdir runs`."""
 
     def __init__(self, run: Path, config: dict[str, Any]) -> None:
-        self._writer: Any = _import_optional(
-            "torch.utils.tensorboard", "tensorboard"
-        ).SummaryWriter(run)
+        tensorboard = _import_optional("torch.utils.tensorboard", "tensorboard")
+        self._writer: Any = tensorboard.SummaryWriter(run)
 
     def log_scalars(self, step: int, values: dict[str, float]) -> None:
         for name, value in values.items():
