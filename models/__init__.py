@@ -100,33 +100,35 @@ class Model(Protocol):
 
 def names() -> tuple[str, ...]:
     """Return the sorted names of all networks, without importing them."""
-    return tuple(sorted({*_files(), *_plugins(), *_registered}))
+    return tuple(sorted({*_list_built_in(), *_find_plugins(), *_registered}))
 
 
 def load(name: str) -> Model:
     """Return the module of network `name`, with defaults. Raises UsageError if unknown."""
     if name in _registered:
         return _registered[name]
-    if name in _files():
+    if name in _list_built_in():
         from vsodpipe.models import contract  # imports torch, as every network does
 
         return contract.of_module(importlib.import_module(f"{networks.__name__}.{name}"))
-    if (point := _plugins().get(name)) is None:
+    point = _find_plugins().get(name)
+    if point is None:
         error = unknown("model", name, names())
         raise UsageError(f"{error} For your own network, give its file, such as my_network.py.")
-    _registered[name] = _loaded(point)  # cached, because training calls this every step
+    _registered[name] = _load_plugin(point)  # cached, because training calls this every step
     return _registered[name]
 
 
 def register(name: str, model: Model) -> None:
-    """Register a network of the user in this process, replacing an earlier version.
+    """Register the user's network `model` as `name` in this process, replacing an earlier version.
 
     Raises UsageError if the name belongs to another network.
     """
     earlier = _registered.get(name)
-    file, earlier_file = getattr(model, "__file__", None), getattr(earlier, "__file__", None)
+    file = getattr(model, "__file__", None)
+    earlier_file = getattr(earlier, "__file__", None)
     owner = earlier_file if file and earlier_file and file != earlier_file else None
-    if name in (*_files(), *_plugins()):
+    if name in (*_list_built_in(), *_find_plugins()):
         owner = "vsodpipe or a package"
     if owner is not None:
         raise UsageError(f"network {name}: {owner} already has this name. Rename your network.")
@@ -134,29 +136,29 @@ def register(name: str, model: Model) -> None:
 
 
 def is_own(name: str) -> bool:
-    """Return whether a network is one of the user's own."""
+    """Return whether network `name` is one of the user's own."""
     return name in _registered
 
 
 def code(name: str) -> dict[str, str]:
-    """Return the file of a user's network and its SHA-256; empty for other networks."""
+    """Return the file of the user's network `name` and its SHA-256; empty for other networks."""
     file = getattr(_registered.get(name), "__file__", None)
     if file is None:
         return {}
     return {"file": file, "sha256": hashlib.sha256(Path(file).read_bytes()).hexdigest()}
 
 
-def _files() -> list[str]:
+def _list_built_in() -> list[str]:
     modules = (module.name for module in pkgutil.iter_modules(networks.__path__))
     return [name for name in modules if not name.startswith("_")]
 
 
-def _plugins() -> dict[str, EntryPoint]:
+def _find_plugins() -> dict[str, EntryPoint]:
     """Map the names of other packages' networks to their entry points, without loading them."""
-    return plugins.found(GROUP, "network", _files())
+    return plugins.found(GROUP, "network", _list_built_in())
 
 
-def _loaded(point: EntryPoint) -> Model:
+def _load_plugin(point: EntryPoint) -> Model:
     from vsodpipe.models import contract
 
     loaded = plugins.load(point, "network")
@@ -180,9 +182,9 @@ def create_model(name: str, checkpoint_path: str | Path | None = None, **options
     """Return a network, optionally with the weights of a run, checkpoint or published file.
 
     `name` is a network such as `dbsnet`, or your own `my_network.py` or `my_network.py:CLASS`.
-    `options` are constructor options; they can be combined with a plain state dict of your own
-    network, but not with other weights, which come with their own. Raises UsageError for an unknown
-    name or option, and WeightsError for wrong weights.
+    `checkpoint_path` has the weights. `options` are constructor options; they can be combined with
+    a plain state dict of your own network, but not with other weights, which come with their own.
+    Raises UsageError for an unknown name or option, and WeightsError for wrong weights.
 
     Example: `create_model("dbsnet", "runs/first")`.
     """
@@ -213,6 +215,7 @@ def create_model(name: str, checkpoint_path: str | Path | None = None, **options
 
 
 def stages(name: str) -> dict[str, Stage]:
+    """Return the stages of network `name`, by their names."""
     return {stage.name: stage for stage in load(name).STAGES}
 
 
@@ -222,9 +225,9 @@ def published_keys(name: str, keys: Iterable[str]) -> dict[str, str] | None:
     if not rules:
         return None
 
-    def renamed(key: str) -> str:
+    def rename(key: str) -> str:
         for pattern, replacement in rules:
             key = re.sub(pattern, replacement, key)
         return key
 
-    return {key: renamed(key) for key in keys}
+    return {key: rename(key) for key in keys}

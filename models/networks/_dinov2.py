@@ -1,11 +1,11 @@
-"""DINOv2-small as a fixed backbone: frames to tokens that tell what each part of a frame shows.
+"""DINOv2-small as a frozen backbone: frames to semantic patch tokens.
 
 The weights are those of facebook/dinov2-small on Hugging Face (Apache-2.0, 88 MB). They are
 downloaded on first use, are never trained, and are no part of a checkpoint.
 
 The network is written out here, because importing it from timm takes three seconds of every start.
 
-Legend: N frames, r c rows and columns of tokens, L tokens of a frame with the one of the class.
+Legend: N frames, r c rows and columns of tokens, L tokens of a frame with the class token.
 """
 
 from functools import cache
@@ -17,22 +17,35 @@ from torch import Tensor, nn
 from vsodpipe.models.networks import _downloads, _hub
 from vsodpipe.models.networks._layers import attention, gelu_
 
-PATCH, WIDTH, LAYERS = 14, 384, (6, 9, 12)
-"""Pixels along a token, its numbers in a layer, and the layers whose tokens are used."""
-HEADS, SIDE = 6, 37
-"""Heads of the attention, and tokens along a frame of the training."""
-MEAN, STD = (0.485, 0.456, 0.406), (0.229, 0.224, 0.225)
+PATCH = 14
+"""Pixels along a token."""
+WIDTH = 384
+"""Channels of a token in one layer."""
+LAYERS = (6, 9, 12)
+"""The layers whose tokens are concatenated, counted from 1."""
+HEADS = 6
+"""Attention heads."""
+PRETRAINING_SIDE = 37
+"""Tokens along an image in pretraining: the size of the position embedding."""
+MEAN = (0.485, 0.456, 0.406)
+STD = (0.229, 0.224, 0.225)
 
 
 class Layer(nn.Module):
-    """Attention between all tokens, then two layers for each; both are added to the tokens."""
+    """A transformer block: self-attention and an MLP, each with layer scale and a shortcut."""
 
     def __init__(self) -> None:
         super().__init__()
-        self.norm1, self.norm2 = norm(), norm()
-        self.query, self.key, self.value, self.dense = (nn.Linear(WIDTH, WIDTH) for _ in range(4))
-        self.fc1, self.fc2 = nn.Linear(WIDTH, 4 * WIDTH), nn.Linear(4 * WIDTH, WIDTH)
-        self.scale1, self.scale2 = (nn.Parameter(torch.ones(WIDTH)) for _ in range(2))
+        self.norm1 = _layer_norm()
+        self.norm2 = _layer_norm()
+        self.query = nn.Linear(WIDTH, WIDTH)
+        self.key = nn.Linear(WIDTH, WIDTH)
+        self.value = nn.Linear(WIDTH, WIDTH)
+        self.dense = nn.Linear(WIDTH, WIDTH)
+        self.fc1 = nn.Linear(WIDTH, 4 * WIDTH)
+        self.fc2 = nn.Linear(4 * WIDTH, WIDTH)
+        self.scale1 = nn.Parameter(torch.ones(WIDTH))
+        self.scale2 = nn.Parameter(torch.ones(WIDTH))
 
     def forward(self, x: Tensor) -> Tensor:
         """Map (N, L, WIDTH) to the same shape."""
@@ -42,30 +55,30 @@ class Layer(nn.Module):
         return x.addcmul(self.scale2, self.fc2(gelu_(self.fc1(self.norm2(x)))))
 
 
-def norm() -> nn.LayerNorm:
+def _layer_norm() -> nn.LayerNorm:
     return nn.LayerNorm(WIDTH, eps=1e-6)
 
 
 class Dino(nn.Module):
-    """The vision transformer (Oquab et al., 2023), with the names of Hugging Face's file."""
+    """The vision transformer (Oquab et al., 2023)."""
 
     def __init__(self) -> None:
         super().__init__()
         self.cls_token = nn.Parameter(torch.zeros(1, 1, WIDTH))
-        self.position_embeddings = nn.Parameter(torch.zeros(1, 1 + SIDE**2, WIDTH))
+        self.position_embeddings = nn.Parameter(torch.zeros(1, 1 + PRETRAINING_SIDE**2, WIDTH))
         self.projection = nn.Conv2d(3, WIDTH, PATCH, PATCH)
         self.layer = nn.ModuleList(Layer() for _ in range(LAYERS[-1]))
-        self.layernorm = norm()
+        self.layernorm = _layer_norm()
 
     def forward(self, img: Tensor) -> Tensor:
         """Map normalised frames (N, 3, 14 r, 14 c) to the tokens (N, 3 WIDTH, r, c) of `LAYERS`."""
         x = self.projection(img)
         size = x.shape[2:]
-        of_class, places = self.position_embeddings.split((1, SIDE**2), 1)
-        grid = places.mT.unflatten(2, (SIDE, SIDE))
-        places = F.interpolate(grid, size, mode="bicubic", antialias=True)
-        x = (x + places).flatten(2).mT
-        x = torch.cat(((self.cls_token + of_class).expand(len(x), -1, -1), x), 1)
+        class_position, positions = self.position_embeddings.split((1, PRETRAINING_SIDE**2), 1)
+        grid = positions.mT.unflatten(2, (PRETRAINING_SIDE, PRETRAINING_SIDE))
+        positions = F.interpolate(grid, size, mode="bicubic", antialias=True)
+        x = (x + positions).flatten(2).mT
+        x = torch.cat(((self.cls_token + class_position).expand(len(x), -1, -1), x), 1)
         tokens = []
         for number, layer in enumerate(self.layer, 1):
             x = layer(x)
@@ -77,19 +90,22 @@ class Dino(nn.Module):
 @cache
 @torch.random.fork_rng(devices=[])
 def backbone(device: torch.device) -> nn.Module:
-    """Return the trained backbone, one for all networks of a process."""
-    state = {}
-    for key, tensor in _hub.read_state_dict(_downloads.weights(_downloads.DINO)[0]).items():
-        *groups, module, last = key.split(".")
-        if last == "lambda1":
-            module, last = f"scale{module[-1]}", ""
-        layer = groups[1:3] if groups[:2] == ["encoder", "layer"] else []
-        state[".".join(filter(None, (*layer, module, last)))] = tensor
-    state = {key.removeprefix("embeddings."): tensor for key, tensor in state.items()}
+    """Return the frozen backbone; one per process and `device`."""
+    (file,) = _downloads.weights(_downloads.DINO)
+    state = {_rename_key(key): tensor for key, tensor in _hub.read_state_dict(file).items()}
     state.pop("mask_token")
     network = Dino()
     _hub.load_strictly(network, state, f"{_downloads.DINO} as backbone")
     return network.to(device).eval().requires_grad_(False)
+
+
+def _rename_key(key: str) -> str:
+    """Return the name in `Dino` of a weight in Hugging Face's file, which is nested more deeply."""
+    *groups, module, parameter = key.split(".")
+    layer = groups[1:3] if groups[:2] == ["encoder", "layer"] else []
+    if parameter == "lambda1":  # of layer_scale1 or layer_scale2
+        return ".".join((*layer, f"scale{module[-1]}"))
+    return ".".join((*layer, module, parameter)).removeprefix("embeddings.")
 
 
 def tokens(img: Tensor, half: bool = False) -> Tensor:

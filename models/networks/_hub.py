@@ -41,8 +41,8 @@ def read_state_dict(path: Path) -> dict[str, Tensor]:
     state = read_file(path)
     if not isinstance(state, dict) or not all(isinstance(v, Tensor) for v in state.values()):
         raise WeightsError(
-            f"backbone weights: expected a dictionary of name -> tensor, got {_outline(state)} "
-            f"({path}). Save only the state_dict() of the backbone."
+            f"backbone weights: expected a dictionary of name -> tensor, got "
+            f"{_describe_content(state)} ({path}). Save only the state_dict() of the backbone."
         )
     return state
 
@@ -79,7 +79,7 @@ def endpoint() -> str:
 
 def cached(hub_id: str, pin: Pin | None = None) -> Path | None:
     """Return the weights of a model on the hub if they are on this machine, and intact."""
-    return next((file for file in _cached_files(hub_id, pin) if _is_intact(file, pin)), None)
+    return next((file for file in _list_cached_files(hub_id, pin) if _is_intact(file, pin)), None)
 
 
 def fetch(hub_id: str, announce: Callable[[], None] | None = None, pin: Pin | None = None) -> Path:
@@ -88,24 +88,25 @@ def fetch(hub_id: str, announce: Callable[[], None] | None = None, pin: Pin | No
     A corrupt file in the cache is downloaded again. With `announce`, which is called before a
     download, a progress bar is shown. Raises DownloadError.
     """
-    if (file := cached(hub_id, pin)) is not None:  # no network needed
+    file = cached(hub_id, pin)
+    if file is not None:  # works offline
         return file
-    corrupt = _cached_files(hub_id, pin)
-    replaces = bool(corrupt)
+    corrupt = _list_cached_files(hub_id, pin)
+    forces_download = bool(corrupt)
 
     def download(attempt: int) -> Path:
-        nonlocal replaces
-        options = _locate(hub_id, pin, HUB_TIMEOUTS[min(attempt, len(HUB_TIMEOUTS) - 1)])
-        if replaces:
+        nonlocal forces_download
+        options = _choose_revision(hub_id, pin, HUB_TIMEOUTS[min(attempt, len(HUB_TIMEOUTS) - 1)])
+        if forces_download:
             options["force_download"] = True
         log.info("fetching %s from %s", hub_id, endpoint())
         if announce is not None:
             announce()
-        with _quiet_hub(bars=announce is not None):
+        with _silence_hub(bars=announce is not None):
             file = Path(huggingface_hub.hf_hub_download(hub_id, HUB_FILE, **options))
         if not _is_intact(file, pin):
-            replaces = True
-            raise _wrong_file(hub_id, downloads.sha256(file), attempts=2)
+            forces_download = True
+            raise _checksum_error(hub_id, downloads.sha256(file), attempts=2)
         return file
 
     folder = Path(huggingface_hub.constants.HF_HUB_CACHE)
@@ -118,7 +119,7 @@ def fetch(hub_id: str, announce: Callable[[], None] | None = None, pin: Pin | No
         raise DownloadError(cause, error.remedy) from error
 
 
-def _cached_files(hub_id: str, pin: Pin | None) -> list[Path]:
+def _list_cached_files(hub_id: str, pin: Pin | None) -> list[Path]:
     """Return the files in the cache: of the pinned commit, and of `main`."""
     paths = [huggingface_hub.try_to_load_from_cache(hub_id, HUB_FILE)]
     if pin is not None:
@@ -136,7 +137,7 @@ def _is_sha256(text: str) -> bool:
     return re.fullmatch("[0-9a-f]{64}", text) is not None
 
 
-def _locate(hub_id: str, pin: Pin | None, timeout: float) -> dict[str, Any]:
+def _choose_revision(hub_id: str, pin: Pin | None, timeout: float) -> dict[str, Any]:
     """Return the options of the download: the pinned commit, if the server has it.
 
     This HEAD request also checks the connection, for which the hub's own retries take a minute.
@@ -144,7 +145,7 @@ def _locate(hub_id: str, pin: Pin | None, timeout: float) -> dict[str, Any]:
 
     def head(revision: str | None) -> Any:
         url = huggingface_hub.hf_hub_url(hub_id, HUB_FILE, revision=revision, endpoint=endpoint())
-        with _quiet_hub():
+        with _silence_hub():
             return huggingface_hub.get_hf_file_metadata(url, timeout=timeout)
 
     if pin is None:
@@ -156,21 +157,23 @@ def _locate(hub_id: str, pin: Pin | None, timeout: float) -> dict[str, Any]:
     except Exception as error:  # depends on the HTTP library of the hub
         if downloads.http_status(error) not in _NO_SUCH_COMMIT:
             raise
-    if _is_sha256(etag := head(None).etag or "") and etag != pin.sha256:
-        raise _wrong_file(hub_id, etag, attempts=1)
+    etag = head(None).etag or ""
+    if _is_sha256(etag) and etag != pin.sha256:
+        raise _checksum_error(hub_id, etag, attempts=1)
     return {}
 
 
-def _wrong_file(hub_id: str, sha256: str, attempts: int) -> DownloadError:
+def _checksum_error(hub_id: str, sha256: str, attempts: int) -> DownloadError:
     cause = f"{endpoint()} sends a file with the wrong SHA-256 {sha256[:16]}... for {hub_id}"
     return DownloadError(cause, "Choose another server with HF_ENDPOINT.", attempts, 0.0)
 
 
 @contextmanager
-def _quiet_hub(bars: bool = False) -> Iterator[None]:
+def _silence_hub(bars: bool = False) -> Iterator[None]:
     """Silence the log and warnings of the hub during the block, and its progress unless `bars`."""
     logger = logging.getLogger("huggingface_hub")
-    level, no_bars = logger.level, huggingface_hub.utils.are_progress_bars_disabled()
+    level = logger.level
+    no_bars = huggingface_hub.utils.are_progress_bars_disabled()
     logger.setLevel(logging.CRITICAL)
     hides_bars = not bars and not no_bars
     if hides_bars:
@@ -185,7 +188,7 @@ def _quiet_hub(bars: bool = False) -> Iterator[None]:
             huggingface_hub.utils.enable_progress_bars()
 
 
-def _outline(state: object) -> str:
+def _describe_content(state: object) -> str:
     if not isinstance(state, dict):
         return f"a {type(state).__name__}"
     return f"one with {', '.join(map(str, list(state)[:4])) or 'nothing'}"

@@ -1,6 +1,6 @@
-"""Layers that take their names and sizes from a file of weights, for networks that stay fixed.
+"""Layers that take their names and sizes from a file of weights, for frozen networks.
 
-Legend: N pictures, L tokens, r c their rows and columns, C channels, which always come last.
+Legend: N images, L tokens, r c their rows and columns, C channels, which always come last.
 """
 
 from __future__ import annotations
@@ -34,17 +34,19 @@ class Layers(nn.Module):
 
     def forward(self, x: Tensor, stride: int = 1, eps: float = 1e-6) -> Tensor:
         """Apply a layer norm, a linear layer or a convolution, as the shape of the weight says."""
-        weight, bias = self.weight, self.bias
+        weight = self.weight
+        bias = self.bias
         if weight.ndim == 1:
             return F.layer_norm(x, weight.shape, weight, bias, eps)
         if weight.ndim == 2 or weight.shape[-1] == 1:
             return F.linear(x, weight.flatten(1), bias)
-        padding, groups = (weight.shape[-1] - 1) // 2, x.shape[-1] // weight.shape[1]
+        padding = (weight.shape[-1] - 1) // 2
+        groups = x.shape[-1] // weight.shape[1]
         return F.conv2d(x.movedim(3, 1), weight, bias, stride, padding, 1, groups).movedim(1, 3)
 
 
 def attention(query: Tensor, key: Tensor, value: Tensor, heads: int) -> Tensor:
-    """Map three tensors (N, L, C) to one of the shape of `query`."""
+    """Apply multi-head attention to tensors (N, L, C); the result has the shape of `query`."""
     parts = (x.unflatten(2, (heads, -1)).transpose(1, 2) for x in (query, key, value))
     return F.scaled_dot_product_attention(*parts).transpose(1, 2).flatten(2)
 
@@ -55,13 +57,13 @@ def gelu_(x: Tensor) -> Tensor:
     return x
 
 
-def chained(first: Layers, second: Layers, x: Tensor) -> Tensor:
+def apply_fused(first: Layers, second: Layers, x: Tensor) -> Tensor:
     """Apply two linear layers as one, which skips the wide result between them."""
     weight = second.weight.flatten(1) @ first.weight.flatten(1)
     return F.linear(x, weight, second(first.bias))
 
 
-def perceptron(mlp: Layers, x: Tensor, activation: Callable[[Tensor], Tensor] = F.relu) -> Tensor:
+def apply_mlp(mlp: Layers, x: Tensor, activation: Callable[[Tensor], Tensor] = F.relu) -> Tensor:
     """Apply the linear layers `proj_in`, `layers` if there are any, and `proj_out`."""
     for layer in (mlp.proj_in, *getattr(mlp, "layers", ())):
         x = activation(layer(x))

@@ -6,7 +6,7 @@ from torch import Tensor, nn
 
 from vsodpipe.errors import WeightsError
 from vsodpipe.models.networks import _dinov2, _downloads
-from vsodpipe.models.networks._objects import sam2 as _sam
+from vsodpipe.models.networks._objects import sam2
 
 
 class Colours(nn.Module):
@@ -17,24 +17,26 @@ class Colours(nn.Module):
 
 
 class ColourTracker(nn.Module):
-    """Takes a thing to be all that has its colour."""
+    """Stands in for SAM 2: an object is all that has its colour."""
 
-    def encode(self, img):
+    def encode_image(self, img):
         return nn.functional.avg_pool2d(img, 4)
 
-    def outline(self, picture, box, hint=None):
-        (left, top), (right, bottom) = (box * picture.shape[-1]).round().int().tolist()
-        inside = torch.full_like(picture[0], -6)
+    def segment_box(self, features, box, mask_prompt=None):
+        (left, top), (right, bottom) = (box * features.shape[-1]).round().int().tolist()
+        inside = torch.full_like(features[0], -6)
         inside[top:bottom, left:right] = 6
-        logits = inside.minimum(self.find(picture, [self.remember(picture, inside)]))
-        logits, quality = (logits, 0.9) if hint is None else (hint, 0.8)
-        return _sam.Masks(logits[None], picture.new_tensor([quality]))
+        logits = inside.minimum(
+            self.segment_from_memory(features, [self.encode_memory(features, inside)])
+        )
+        logits, quality = (logits, 0.9) if mask_prompt is None else (mask_prompt, 0.8)
+        return sam2.Masks(logits[None], features.new_tensor([quality]))
 
-    def remember(self, picture, logits):
-        return picture[:, logits >= logits.max().clamp_max(0)].median(1).values.view(3, 1, 1)
+    def encode_memory(self, features, logits):
+        return features[:, logits >= logits.max().clamp_max(0)].median(1).values.view(3, 1, 1)
 
-    def find(self, picture, memories):
-        distances = (picture - torch.stack(memories)).abs().amax(1).amin(0)
+    def segment_from_memory(self, features, memories):
+        distances = (features - torch.stack(memories)).abs().amax(1).amin(0)
         return (6 - 20 * distances).clamp_min(-6)
 
 
@@ -42,7 +44,7 @@ def use(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let `objects` work without its downloads."""
     monkeypatch.setattr(_downloads, "weights", lambda *hub_ids: None)
     monkeypatch.setattr(_dinov2, "backbone", lambda device: Colours().to(device))
-    monkeypatch.setattr(_sam, "tracker", lambda device: ColourTracker())
+    monkeypatch.setattr(sam2, "load_pretrained", lambda device: ColourTracker())
 
 
 def download() -> None:

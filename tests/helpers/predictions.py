@@ -15,7 +15,7 @@ def _gaussian(radius: int, sigma: float) -> NDArray[np.float32]:
     return np.floor(4096.0 * np.exp(-(k * k) / (2.0 * sigma * sigma)) + 0.5).astype(np.float32)
 
 
-def _blurred(a: NDArray[np.int64]) -> NDArray[np.int64]:
+def _blur(a: NDArray[np.int64]) -> NDArray[np.int64]:
     """Integer convolution, rounded half up after each axis, edge pixels repeated."""
     weights, one = _gaussian(9, 3.0), np.ones(1, np.float32)
     total = int(weights.sum())
@@ -27,7 +27,7 @@ def _blurred(a: NDArray[np.int64]) -> NDArray[np.int64]:
     return a
 
 
-def _moved(a: NDArray[np.int64], dy: int, dx: int) -> NDArray[np.int64]:
+def _shift(a: NDArray[np.int64], dy: int, dx: int) -> NDArray[np.int64]:
     h, w = a.shape
     out = np.zeros_like(a)
     y0, y1, x0, x1 = max(0, dy), min(h, h + dy), max(0, dx), min(w, w + dx)
@@ -41,7 +41,7 @@ def _soft(mask: Mask, video: str, index: int) -> NDArray[np.int64]:
     base = zlib.crc32(video.encode())
     rng = np.random.RandomState((base + 7919 * index) % 2**32)
     dy, dx = base % 5 - 2 + index // 16, (base >> 8) % 7 - 3 + index // 9
-    a = _blurred(_moved(mask.astype(np.int64) * 255, dy, dx))
+    a = _blur(_shift(mask.astype(np.int64) * 255, dy, dx))
     cy, cx = int(rng.randint(0, h)), int(rng.randint(0, w))
     rad = 10 + int(rng.randint(0, 30))
     distance = np.abs(np.arange(h)[:, None] - cy) + np.abs(np.arange(w) - cx)

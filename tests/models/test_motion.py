@@ -1,4 +1,4 @@
-"""The embedded network: camera motion, colours, and what it finds in a clip."""
+"""The network `motion`: camera motion, colours, and what it finds in a clip."""
 
 import pytest
 import torch
@@ -9,6 +9,7 @@ from vsodpipe.errors import UsageError
 from vsodpipe.models.networks import motion
 from vsodpipe.models.networks._motion.camera import backward_flow, camera_flow, warp
 from vsodpipe.models.networks._motion.colour_model import colour_bins, colour_evidence
+from vsodpipe.models.networks._motion.features import project_onto_camera_flow
 
 HEIGHT, WIDTH = 128, 224
 
@@ -54,7 +55,7 @@ def test_near_things_at_rest_go_along_with_the_camera(device: str) -> None:
     after[:, :, 0] = -8  # the ground
     after[:, :, 0, :, :2], after[:, :, 2, :, :2] = -14, -6  # a post that is nearer
     after[:, :, 0, :, 6:], after[:, :, 2, :, 6:] = 0, 8  # what the camera follows
-    along, across = motion.along(after)[0, 0]
+    along, across = project_onto_camera_flow(after)[0, 0]
     assert along[0, 0] > 5 and along[0, 4] == 0 and along[0, 7] < -7
     assert not across.any()
 
@@ -110,7 +111,7 @@ def test_the_included_weights_find_moving_objects(device: str) -> None:
     assert overlap.min() > 0.5
 
 
-def test_it_learns_from_photographs(device: str) -> None:
+def test_it_learns_from_still_images(device: str) -> None:
     network = models.create("motion", channels=(4, 8, 8, 8)).to(device)
     (stage,) = (stage for stage in motion.STAGES if stage.name == "photographs")
     gt = torch.zeros(2, 1, 1, 120, 160, device=device)

@@ -15,13 +15,13 @@ from helpers.batches import debug_sample
 from helpers.fake_gpu import APPLE, apple
 from vsodpipe import models, synthetic
 from vsodpipe.errors import VsodpipeError
-from vsodpipe.models.networks import _dinov2, _pooling, objects
-from vsodpipe.models.networks._objects import sam2 as _sam
+from vsodpipe.models.networks import _dinov2, _pooling
+from vsodpipe.models.networks._objects import motion_prior, sam2
 
 
 @pytest.fixture(autouse=True)
 def forget_simulated_networks():
-    caches = (objects.embedded, _dinov2.backbone, _sam.tracker)
+    caches = (motion_prior.load_motion_network, _dinov2.backbone, sam2.load_pretrained)
     yield
     for cached in caches:
         cached.cache_clear()

@@ -130,13 +130,13 @@ def test_a_video_that_was_interrupted_in_its_last_frames(network, monkeypatch, t
 def test_nothing_is_handed_over_across_a_cut(cut, monkeypatch) -> None:
     """Clips share the frames 8 and 16. A shot begins without a past, and has one from then on."""
     backbone.use(monkeypatch)
-    starts, agreed = [], objects.agreed
+    starts, refine_keyframes = [], objects.refine_keyframes
 
-    def watched(sam, shot, outlines, past):
+    def watched(sam, shot, segmentations, past):
         starts.append((len(shot.img), bool(past)))
-        return agreed(sam, shot, outlines, past)
+        return refine_keyframes(sam, shot, segmentations, past)
 
-    monkeypatch.setattr(objects, "agreed", watched)
+    monkeypatch.setattr(objects, "refine_keyframes", watched)
     monkeypatch.setattr(objects, "AT_ONCE", 1)
     frames = [np.roll(textured(0) // 4, 2 * n, 1) + np.uint8(190 * (n >= cut)) for n in range(22)]
     predictor = vp.Predictor("objects", size=(64, 96))

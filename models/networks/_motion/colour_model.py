@@ -1,4 +1,4 @@
-"""Which colours in a clip belong to the object: two histograms, and what they say of each pixel.
+"""A colour model of one clip: histograms of the object and of the background around it.
 
 Legend: B clips, T frames, h w rows and columns.
 """
@@ -9,6 +9,12 @@ from torch import Tensor
 
 BINS = 16
 """Along each of the three axes: brightness, red-green, yellow-blue."""
+BINS_PER_DEVIATION = 3.2
+"""Bins that one standard deviation of the clip's colours spans."""
+MIN_FREQUENCY = 2.5e-4
+"""Added to both histograms, so that rare colours give no evidence."""
+MAX_EVIDENCE = 3
+"""Limit of the log-likelihood ratio, in both directions."""
 
 
 def colour_bins(img: Tensor) -> Tensor:
@@ -19,7 +25,7 @@ def colour_bins(img: Tensor) -> Tensor:
     red, green, blue = (channel.flatten(1) for channel in img.unbind(2))
     axes = torch.stack(((red + green + blue) / 3, red - green, (red + green) / 2 - blue))
     spread = axes.std(-1, keepdim=True) + 5 / 255
-    steps = (axes - axes.mean(-1, keepdim=True)) * (3.2 / spread) + BINS / 2
+    steps = (axes - axes.mean(-1, keepdim=True)) * (BINS_PER_DEVIATION / spread) + BINS / 2
     first, second, third = steps.clamp(0, BINS - 1).long()
     return (first * BINS + second) * BINS + third
 
@@ -28,20 +34,18 @@ def colour_evidence(saliency: Tensor, bins: Tensor) -> Tensor:
     """Return, per pixel, how much more common its colour is in the object than near it.
 
     `saliency` is (B, T, h, w) in 0..1, `bins` as from `colour_bins`. The result (B, T, h, w) is the
-    logarithm of the ratio, from -3 to 3.
+    log-likelihood ratio.
     """
     # cells of 8x8 pixels, and those up to an eighth of the frame away
     near = F.max_pool2d(F.avg_pool2d(saliency, 8), (5, 7), 1, (2, 3)) > 0.1
     near = near.repeat_interleave(8, -2).repeat_interleave(8, -1)
-    counts = [
-        _histogram(weight.flatten(1), bins) + 2.5e-4
-        for weight in (saliency.square(), (1 - saliency).square() * near)
-    ]
-    ratio = (counts[0] / counts[1]).log().clamp(-3, 3)
+    foreground = _build_histogram(saliency.square().flatten(1), bins) + MIN_FREQUENCY
+    background = _build_histogram(((1 - saliency).square() * near).flatten(1), bins) + MIN_FREQUENCY
+    ratio = (foreground / background).log().clamp(-MAX_EVIDENCE, MAX_EVIDENCE)
     return ratio.gather(1, bins).view_as(saliency)
 
 
-def _histogram(weight: Tensor, bins: Tensor) -> Tensor:
+def _build_histogram(weight: Tensor, bins: Tensor) -> Tensor:
     """Return the smoothed, normalised histogram (B, BINS^3) of weighted pixels."""
     counts = weight.new_zeros(len(weight), BINS**3).scatter_add_(1, bins, weight)
     counts = counts / (counts.sum(1, keepdim=True) + 1e-3)

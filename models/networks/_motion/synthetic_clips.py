@@ -1,6 +1,6 @@
-"""Photographs set in motion, for the training of `motion` and `objects`.
+"""Synthetic clips from still images with masks, for the training of `motion` and `objects`.
 
-Legend: B photographs and clips, H W rows and columns of a photograph, h w those of a clip.
+Legend: B images and clips, H W rows and columns of an image.
 """
 
 from collections.abc import Mapping
@@ -17,16 +17,20 @@ from vsodpipe.synthetic import moving_photo, photo, training_clip
 
 
 def TRAINS_ON(stage: Stage) -> tuple[str, ...]:
-    """Return what training reads: of clips also the flow, of photographs only these."""
+    """Return the inputs that `stage` reads: still images have no flow."""
     return ("img", "flow") if stage.data.clip > 1 else ("img",)
 
 
-def clips(sample: Mapping[str, Any], drawn: float = 0, still: float = 0) -> dict[str, Tensor]:
-    """Return a clip for each photograph of a batch: `img`, `flow`, `gt` and `valid`.
+def animate_images(
+    sample: Mapping[str, Any], rendered_share: float = 0, partly_static_share: float = 0
+) -> dict[str, Tensor]:
+    """Return a clip of three frames for each image of a batch: `img`, `flow`, `gt` and `valid`.
 
-    `img` (B, 1, 3, H, W) and `gt` (B, 1, 1, H, W) are in 0..1; `size` has the native (H, W). A
-    share of the clips is `drawn` without photographs: all, if no photograph has an object. In a
-    share of `still` clips, only a part of the object moves.
+    Args:
+        sample: `img` (B, 1, 3, H, W) and `gt` (B, 1, 1, H, W) in 0..1, and the native `size`.
+        rendered_share: Share of the clips that are rendered without an image. All are, if no image
+            has an object.
+        partly_static_share: Share of the clips in which only a part of the object moves.
     """
     photos = []
     for img, gt, (rows, cols) in zip(sample["img"], sample["gt"], sample["size"], strict=True):
@@ -34,11 +38,11 @@ def clips(sample: Mapping[str, Any], drawn: float = 0, still: float = 0) -> dict
         both = F.interpolate(torch.cat((img[0], gt[0].float()))[None], shape, mode="bilinear")
         levels = (255 * both[0]).permute(1, 2, 0).byte().cpu().numpy()
         photos.append(photo(*map(np.ascontiguousarray, (levels[..., :3], levels[..., 3]))))
-    objects = [still for still in photos if still]
+    objects = [cutout for cutout in photos if cutout]
     seed = int(torch.randint(2**31, ()))
-    count = round(drawn * len(photos)) if objects else len(photos)
+    count = round(rendered_share * len(photos)) if objects else len(photos)
     scenes = [
-        training_clip(seed, n) if n < count else moving_photo(seed, n, objects, still)
+        training_clip(seed, n) if n < count else moving_photo(seed, n, objects, partly_static_share)
         for n in range(len(photos))
     ]
     dis = flows.create("dis")

@@ -1,12 +1,23 @@
-"""The parts of a frame that the head of `objects` looks at from nearer by."""
+"""Crops through which the head zooms in on a small object. They apply to maps of any size."""
 
 from dataclasses import dataclass
 
 from torch import Tensor
 
+MARGIN = 1.5
+"""Smallest size of a crop, relative to the object."""
+MIN_SIDE = 0.3
+"""Smallest `RelativeCrop.side`, which limits the zoom."""
+MAX_SIDE = 0.85
+"""Largest `RelativeCrop.side` for which zooming in is worth another inference."""
+MIN_PIXELS = 12
+"""A mask with fewer pixels counts as empty."""
+EXTENT_QUANTILES = (0.01, 0.99)
+"""The extent of a mask lies between these quantiles of its pixels, which ignores outliers."""
+
 
 @dataclass(frozen=True)
-class Window:
+class RelativeCrop:
     """A part of a frame: `height` and `width` are shares of it, `top` and `left` of the rest."""
 
     top: float
@@ -16,47 +27,55 @@ class Window:
 
     @property
     def side(self) -> float:
-        """The longer share, that of a window with the shape of the frame."""
+        """The larger of `height` and `width`."""
         return max(self.height, self.width)
 
-    def slices(self, height: int, width: int) -> tuple[slice, slice]:
-        """Return the rows and columns of the window in a picture of this size."""
-        rows, cols = round(self.height * height), round(self.width * width)
-        top, left = round(self.top * (height - rows)), round(self.left * (width - cols))
+    def to_slices(self, height: int, width: int) -> tuple[slice, slice]:
+        """Return the rows and columns of the crop in an image of this size."""
+        rows = round(self.height * height)
+        cols = round(self.width * width)
+        top = round(self.top * (height - rows))
+        left = round(self.left * (width - cols))
         return slice(top, top + rows), slice(left, left + cols)
 
+    def apply(self, image: Tensor) -> Tensor:
+        """Return the crop of `image` (C, H, W), as a view."""
+        return image[:, *self.to_slices(*image.shape[-2:])]
 
-WHOLE = Window(0, 0, 1, 1)
+
+WHOLE_FRAME = RelativeCrop(0, 0, 1, 1)
 
 
-def window(marked: Tensor, *, framed: bool = False) -> Window | None:
-    """Return a window at least half as large again as what is `marked` (1, h, w).
+def find_zoom_crop(mask: Tensor, *, keep_aspect_ratio: bool = False) -> RelativeCrop | None:
+    """Return a crop around `mask` (1, h, w); None if it is empty or fills most of the frame.
 
-    Around small things it is square if they fit; a large one, and any that is `framed`, has the
-    shape of the frame. None if that is nearly the whole frame, or if nothing is marked.
+    The crop around a small object is square if the object fits. Larger crops approach the aspect
+    ratio of the frame; with `keep_aspect_ratio`, all have it.
     """
-    rows, cols = (span(marked[0].sum(axis)) for axis in (1, 0))
+    rows = _find_extent(mask[0].sum(1))
+    cols = _find_extent(mask[0].sum(0))
     if rows is None or cols is None:
         return None
-    side = max(1.5 * (rows[1] - rows[0]), 1.5 * (cols[1] - cols[0]), 0.3)
-    if side > 0.85:
+    side = max(MARGIN * (rows[1] - rows[0]), MARGIN * (cols[1] - cols[0]), MIN_SIDE)
+    if side > MAX_SIDE:
         return None
-    sides, least = marked.shape[1:], side if framed else 1.4 * side - 0.35
-    shares = [
-        min(side, max(1.5 * (high - low), side * min(sides) / length, least))
-        for (low, high), length in zip((rows, cols), sides, strict=True)
-    ]
-    top, left = (
-        min(max(sum(ends) - share, 0) / 2, 1 - share) / (1 - share)
-        for ends, share in zip((rows, cols), shares, strict=True)
-    )
-    return Window(top, left, *shares)
+    min_share = side if keep_aspect_ratio else 1.4 * side - 0.35
+
+    def fit_axis(low: float, high: float, pixels: int) -> tuple[float, float]:
+        """Return offset and size of the crop along one axis."""
+        square = side * min(mask.shape[1:]) / pixels
+        share = min(side, max(MARGIN * (high - low), square, min_share))
+        return min(max(low + high - share, 0) / 2, 1 - share) / (1 - share), share
+
+    top, height = fit_axis(*rows, mask.shape[1])
+    left, width = fit_axis(*cols, mask.shape[2])
+    return RelativeCrop(top, left, height, width)
 
 
-def span(counts: Tensor) -> tuple[float, float] | None:
-    """Return where the middle 98 % of `counts` lie, as shares; None if there are too few."""
+def _find_extent(counts: Tensor) -> tuple[float, float] | None:
+    """Return start and end in 0..1 of a mask, given its pixels per line; None if it is empty."""
     total = counts.cumsum(0)
-    if total[-1] < 12:
+    if total[-1] < MIN_PIXELS:
         return None
-    low, high = (int((total < share * total[-1]).sum()) for share in (0.01, 0.99))
+    low, high = (int((total < quantile * total[-1]).sum()) for quantile in EXTENT_QUANTILES)
     return low / len(counts), (high + 1) / len(counts)

@@ -1,6 +1,6 @@
-"""Leaves out what stands beside a moving object: spectators that sway, near things that pass by.
+"""Remove distractors beside a moving object: spectators that sway, static things with parallax.
 
-Legend: T frames, H W a map of saliency, h w a map of how far things move.
+Legend: T frames, H W a saliency map, h w a map of speed.
 """
 
 import cv2
@@ -9,54 +9,70 @@ import torch
 from torch import Tensor
 
 from vsodpipe.models.networks._motion.camera import backward_flow, camera_flow, warp
-from vsodpipe.models.networks._motion.temporal import Shot, resized_flow, smoothed
+from vsodpipe.models.networks._motion.resizing import resize_flow
+from vsodpipe.models.networks._motion.temporal import Shot, smooth_over_time
 
-FADE, FAST = 0.8, 0.003
-"""What the frames around count for `own_motion`, and what is never weak, as a share of a side."""
-NEAR, DOUBT = 0.2, 0.15
-"""What motion along with the camera's flow counts, as near things at rest have it, and how much of
-the camera's motion may be an error."""
-WEAK, PART = 0.4, 0.3
-"""Weak is what moves less than this share of the strongest tenth. A weak part is another thing if
-it is larger than this share of what is strong."""
-AROUND = np.ones((5, 5), np.uint8)
+SPEED_SMOOTHING = 0.8
+"""Weight of the neighbouring frames in the speed."""
+PARALLAX_WEIGHT = 0.2
+"""What residual flow along the camera's flow counts: static things near the camera have it, too."""
+CAMERA_FLOW_TOLERANCE = 0.15
+"""Residual flow up to this share of the camera's flow counts as an error of the fit."""
+SPEED_FLOOR = 0.1
+"""Speed of a static pixel, so that ratios of speeds stay finite."""
+MAX_SLOW_RATIO = 0.4
+"""A pixel is slow below this share of the 90th percentile of the speed in the mask."""
+MAX_SLOW_SPEED = 0.003
+"""A pixel is never slow above this speed, as a share of the frame's longer side."""
+MIN_DISTRACTOR_AREA = 0.3
+"""A slow part of a component is a distractor above this share of the fast area; else a limb."""
+KERNEL = np.ones((5, 5), np.uint8)
 
 
-def own_motion(shot: Shot) -> Tensor:
-    """Return how far things move by themselves in the frames around each, (T, h, w).
+def estimate_object_speed(shot: Shot) -> Tensor:
+    """Return how fast each pixel moves independently of the camera, (T, h, w), smoothed over time.
 
-    The result is a quarter as wide as the frames, and counts in its own pixels.
+    The result is a quarter as wide as the frames of the `shot`, in its own pixels per frame.
     """
-    flow = resized_flow(shot.flow, [max(1, side // 4) for side in shot.size])
-    camera, back, last = camera_flow(flow), backward_flow(flow), len(flow) - 1
-    rest = flow - camera
-    pace = torch.hypot(*camera.unbind(1))
-    along = (rest * camera).sum(1) / (pace + 0.5)
-    squares = rest.square().sum(1) - (1 - NEAR**2) * along.clamp_min(0).square()
-    squares = (squares.clamp_min(0).sqrt() - DOUBT * pace).clamp_min(0).square()[:, None]
-    if last:
-        squares[last] = warp(squares[last - 1 : last], back[last - 1 : last])[0]
-    squares = smoothed(squares, flow, back, FADE)
-    return squares[:, 0].sqrt() + 0.1
+    flow = resize_flow(shot.flow, [max(1, side // 4) for side in shot.size])
+    backward = backward_flow(flow)
+    camera = camera_flow(flow)
+    camera_speed = torch.hypot(*camera.unbind(1))
+    residual = flow - camera
+    along_camera = (residual * camera).sum(1) / (camera_speed + 0.5)
+    parallax = (1 - PARALLAX_WEIGHT**2) * along_camera.clamp_min(0).square()
+    speed = (residual.square().sum(1) - parallax).clamp_min(0).sqrt()
+    squares = (speed - CAMERA_FLOW_TOLERANCE * camera_speed).clamp_min(0).square()[:, None]
+    if len(flow) > 1:  # the flow of the last frame leaves the shot
+        squares[-1] = warp(squares[-2:-1], backward[-2:-1])[0]
+    squares = smooth_over_time(squares, flow, backward, SPEED_SMOOTHING)
+    return squares[:, 0].sqrt() + SPEED_FLOOR
 
 
-def without_bystanders(
-    saliency: Tensor, own: Tensor, level: float, nothing: float, *, parts: bool = False
+def suppress_distractors(
+    saliency: Tensor, speed: Tensor, threshold: float, fill: float, split_components: bool = False
 ) -> Tensor:
-    """Return a map (1, H, W) with `nothing` for things above a `level` that move much less.
+    """Return `saliency` (1, H, W) without the connected components that move much less than others.
 
-    `own` (h, w) is the `own_motion`. With `parts`, also for large parts: others may touch it.
+    Args:
+        saliency: Probabilities or logits.
+        speed: (h, w), one frame of `estimate_object_speed`.
+        threshold: Value of `saliency` above which a pixel is foreground.
+        fill: Value that distractors get.
+        split_components: Also remove large, slow parts: a distractor may touch the object.
     """
-    inside = (saliency[0] > level).cpu().numpy()
-    if not inside.any():
+    mask = (saliency[0] > threshold).cpu().numpy()
+    if not mask.any():
         return saliency
-    speed = cv2.resize(own.cpu().numpy(), inside.shape[::-1])
-    strong = inside & (speed >= min(WEAK * np.percentile(speed[inside], 90), FAST * max(own.shape)))
-    _, things = cv2.connectedComponents(inside.astype(np.uint8))
-    bystanders = inside & ~np.isin(things, np.unique(things[strong]))
-    if parts:
-        weak = cv2.morphologyEx((inside & ~strong).astype(np.uint8), cv2.MORPH_OPEN, AROUND)
-        things = np.asarray(cv2.connectedComponents(weak)[1], np.int64)
-        bystanders |= (weak > 0) & (np.bincount(things.ravel())[things] > PART * strong.sum())
-    mask = torch.from_numpy(cv2.dilate(bystanders.astype(np.uint8), AROUND) > 0)
-    return saliency.masked_fill(mask.to(saliency.device), nothing)
+    speeds = cv2.resize(speed.cpu().numpy(), mask.shape[::-1])
+    limit = min(MAX_SLOW_RATIO * np.percentile(speeds[mask], 90), MAX_SLOW_SPEED * max(speed.shape))
+    fast = mask & (speeds >= limit)
+    _, labels = cv2.connectedComponents(mask.astype(np.uint8))
+    distractors = mask & ~np.isin(labels, np.unique(labels[fast]))
+    if split_components:
+        slow = cv2.morphologyEx((mask & ~fast).astype(np.uint8), cv2.MORPH_OPEN, KERNEL)
+        labels = np.asarray(cv2.connectedComponents(slow)[1], np.int64)
+        areas = np.bincount(labels.ravel())[labels]
+        distractors |= (slow > 0) & (areas > MIN_DISTRACTOR_AREA * fast.sum())
+    dilated = torch.from_numpy(cv2.dilate(distractors.astype(np.uint8), KERNEL) > 0)
+    return saliency.masked_fill(dilated.to(saliency.device), fill)

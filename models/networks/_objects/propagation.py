@@ -1,87 +1,69 @@
-"""Maps of the frames between two key frames.
+"""Step 5: propagate the masks of the keyframes to all frames of a shot.
 
-Flow is wrong where it matters most: at the outline, and at fast limbs. So each pixel is looked up
-in both key frames in several ways, and those count most that find its colours there.
+Where the masks of two keyframes disagree after warping, the flow has failed, and SAM 2 tracks the
+object into the frame halfway between them. All other frames are interpolated.
 
-Legend: H W rows and columns of a frame, S pixels along the crop that is compared.
+Legend: T frames, H W their rows and columns.
 """
 
 from collections.abc import Mapping
+from functools import cache
+from itertools import pairwise
 
-import cv2
 import torch
-import torch.nn.functional as F
 from torch import Tensor
 
-from vsodpipe.models.networks._motion.camera import sample, warp
-from vsodpipe.models.networks._motion.components import SURE, box, crop_around, pasted
 from vsodpipe.models.networks._motion.temporal import Shot
+from vsodpipe.models.networks._objects.interpolation import interpolate_mask, locate_object
+from vsodpipe.models.networks._objects.masks import iou, paste_crop
+from vsodpipe.models.networks._objects.prompting import crop_map, encode_crop
+from vsodpipe.models.networks._objects.sam2 import Sam
+from vsodpipe.models.networks._objects.tracking import (
+    Keyframe,
+    find_object,
+    remove_speckles,
+    select_best,
+)
 
-SIDE = 192
-NUDGES = ((0, 0), (3, 0), (-3, 0), (0, 3), (0, -3))
-"""Pixels by which the flow may be wrong."""
-NOISE = 3 / 255
-"""Colours that differ by less are alike."""
-
-
-def whereabouts(shot: Shot, t: int, maps: Mapping[int, Tensor]) -> tuple[Tensor, Tensor]:
-    """Return where the object of two key frames may be in frame t: a mask, and corners (*, 2)."""
-    (first, earlier), (last, later) = maps.items()
-    mask = shot.carried(earlier, first, t).maximum(shot.carried(later, last, t)) > 0
-    # the flow loses what passes behind a tree, so it may also have gone straight on
-    ends = [box(logits > 0) for logits in (earlier, later) if logits.max() > 0] or [box(later > 0)]
-    return mask, torch.cat((box(mask), ends[0].lerp(ends[-1], (t - first) / (last - first))))
-
-
-def between(shot: Shot, t: int, maps: Mapping[int, Tensor]) -> Tensor:
-    """Return the logits (H, W) of frame t, given those of the key frames before and after it."""
-    mask, corners = whereabouts(shot, t, maps)
-    if not mask.any():
-        return shot.img.new_full(shot.size, -SURE)
-    crop = crop_around(corners, shot.size, 1.2)
-    steps = (torch.arange(SIDE, device=mask.device) + 0.5) / SIDE
-    y, x = (
-        2 * (part.start + steps * (part.stop - part.start)) / side - 1
-        for part, side in zip(crop, shot.size, strict=True)
-    )
-    places = torch.stack(torch.meshgrid(x, y, indexing="xy"), -1)
-    img = _sampled(shot.img[t], places)
-    votes, weights = torch.zeros_like(img[:2])
-    for key, logits in maps.items():
-        way = 2 * shot.way(t, key) / img.new_tensor(mask.shape[::-1]).view(2, 1, 1)
-        along_flow, as_a_whole = (
-            torch.cat([_sampled(part, places + step) for part in (shot.img[key], logits[None])])
-            for step in (_sampled(way, places).movedim(0, 2), way[:, mask].median(1).values)
-        )
-        for view, nudges in ((along_flow, NUDGES), (_aligned(as_a_whole, img), NUDGES[:1])):
-            padded = F.pad(view, (3, 3, 3, 3), mode="replicate")
-            for down, right in nudges:
-                nudged = padded.narrow(1, 3 + down, SIDE).narrow(2, 3 + right, SIDE)
-                red, green, blue = (nudged[:3] - img).abs_()
-                error = _summed(red.add_(green).add_(blue)).add_(3 * 9 * NOISE)  # colours, pixels
-                weight = error.square_().square_().reciprocal_()
-                votes.addcmul_(weight, nudged[3], value=1 / abs(t - key))
-                weights.add_(weight, alpha=1 / abs(t - key))
-    return pasted(votes / weights, crop, shot.size)
+MAX_EXTRA_KEYFRAMES = 0.13
+"""Share of the frames that SAM 2 may segment in addition to the keyframes."""
+MAX_INTERPOLATION_ERROR = 1.3
+"""A gap is split from this estimated error on: its frames times 1 - IoU of the warped masks."""
 
 
-def _sampled(picture: Tensor, places: Tensor) -> Tensor:
-    """Return (C, S, S) of a picture at `places` (S, S, 2) in -1..1."""
-    return sample(picture[None], places[None])[0]
+def propagate_masks(sam: Sam, shot: Shot, keyframes: Mapping[int, Keyframe]) -> Tensor:
+    """Return the logits (T, H, W) of a `shot`; its first and last frame must be `keyframes`."""
+    logits = {t: keyframe.paste(shot.size) for t, keyframe in keyframes.items()}
+
+    @cache
+    def estimate_error(gap: tuple[int, int]) -> float:
+        first, last = gap
+        earlier, later = (shot.warp(logits[t], t, (first + last) // 2) > 0 for t in gap)
+        return (last - first - 1) * float((earlier | later).any() * (1 - iou(earlier, later)))
+
+    for _ in range(int(MAX_EXTRA_KEYFRAMES * len(shot.img))):
+        gap = max(pairwise(sorted(logits)), key=estimate_error)
+        if estimate_error(gap) < MAX_INTERPOLATION_ERROR:
+            break
+        middle = sum(gap) // 2
+        logits[middle] = _track_into_gap(sam, shot, middle, {t: logits[t] for t in gap}, keyframes)
+
+    for first, last in pairwise(sorted(logits)):
+        ends = {first: logits[first], last: logits[last]}
+        for t in range(first + 1, last):
+            logits[t] = interpolate_mask(shot, t, ends)
+    return torch.stack([logits[t] for t in sorted(logits)])
 
 
-def _aligned(view: Tensor, img: Tensor) -> Tensor:
-    """Return colours and logits (4, S, S), moved by a flow of their own to fit `img`."""
-    target, source = ((255 * x[:3].mean(0)).byte().cpu().numpy() for x in (img, view))
-    dis = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_MEDIUM)
-    dis.setPatchStride(6)
-    dis.setVariationalRefinementIterations(2)
-    flow = torch.from_numpy(dis.calc(target, source, None))  # type: ignore[call-overload]
-    return warp(view[None], flow.movedim(2, 0)[None].to(view))[0]
-
-
-def _summed(x: Tensor) -> Tensor:
-    """Return the sum of 3x3 pixels; several times faster than `avg_pool2d` on a CPU."""
-    x = F.pad(x[None], (1, 1, 1, 1), mode="replicate")[0]
-    x = (x[:-2] + x[1:-1]).add_(x[2:])
-    return (x[:, :-2] + x[:, 1:-1]).add_(x[:, 2:])
+def _track_into_gap(
+    sam: Sam, shot: Shot, t: int, ends: Mapping[int, Tensor], keyframes: Mapping[int, Keyframe]
+) -> Tensor:
+    """Return the logits (H, W) of frame `t` from SAM 2, given those at the `ends` of its gap."""
+    _, crop = locate_object(shot, t, ends)
+    earlier = keyframes[max(frame for frame in keyframes if frame < t)]
+    later = keyframes[min(frame for frame in keyframes if frame > t)]
+    references = [earlier, later, *select_best(keyframes.values())]
+    logits = find_object(sam, encode_crop(sam, shot.img[t], crop), references)
+    if logits is None:
+        logits = crop_map(interpolate_mask(shot, t, ends), crop, shot)
+    return paste_crop(remove_speckles(logits), crop, shot.size)

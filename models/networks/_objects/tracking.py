@@ -1,184 +1,219 @@
-"""From outlines of a few frames to maps of a whole shot, with SAM 2.
+"""Step 4: make the keyframes of a shot agree on one object, with the memory of SAM 2.
 
-The best outlines vote in the other frames, which removes what was marked by mistake in some of
-them. Where the flow cannot carry the maps from one frame to the next, SAM follows the object into
-more key frames. A shot that goes on in the next clip hands over its last key frame and its voters.
+The keyframes with the best scores are the references. SAM 2 finds their object in every other
+keyframe, and this vote removes what was segmented there by mistake. A segmentation with a low score
+is only a guess, as when the object rests: the object is tracked into that frame instead.
 
-Legend: T frames, H W their rows and columns, s pixels along a map of SAM.
+Legend: s pixels along a map of SAM 2.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from functools import cache
-from itertools import pairwise, product
+from itertools import product
 from typing import Any, NamedTuple, Self
 
 import torch
 import torch.nn.functional as F
 from torch import Tensor
 
-from vsodpipe.models.networks._motion.components import Crop, box, crop_around, iou, pasted, things
 from vsodpipe.models.networks._motion.temporal import Shot
-from vsodpipe.models.networks._objects.prompting import (
-    SPECK,
-    Outline,
-    Sighting,
-    cropped,
-    pace,
-    seen,
+from vsodpipe.models.networks._objects.coarse_mask import CoarsePrediction
+from vsodpipe.models.networks._objects.masks import (
+    Crop,
+    bounding_box,
+    connected_components,
+    crop_around,
+    isolate_component,
+    paste_crop,
 )
-from vsodpipe.models.networks._objects.propagation import between, whereabouts
-from vsodpipe.models.networks._objects.sam2 import Features, Sam
+from vsodpipe.models.networks._objects.prompting import Segmentation, encode_crop
+from vsodpipe.models.networks._objects.sam2 import ImageFeatures, Sam
 
-VOTERS, VOTE = 2, 0.6
-"""Outlines that vote in a frame, and what they count against that of the frame itself."""
-LIVELY = 0.7
-"""A thing that loses the vote stays if it moves at least this share as fast as the object."""
-WEAK, AGEING = 0.55, 0.97
-"""An outline with less than this share of the best score is a guess, as when the object rests.
-Scores shrink by this factor from clip to clip, so that newer outlines take over."""
-MORE_KEYS, DOUBT = 0.13, 1.3
-"""Share of the frames that may become further key frames, and the `doubt` that asks for one."""
+MAX_REFERENCES = 2
+"""Keyframes that vote in another one."""
+MAX_MEMORIES = 3
+"""Keyframes that SAM 2 attends to at once."""
+VOTE_WEIGHT = 0.6
+"""Weight of the vote; the keyframe's own segmentation has the rest."""
+MIN_NEWCOMER_SPEED = 0.7
+"""A component that loses the vote stays if it has at least this share of the object's speed."""
+MIN_RELIABLE_SCORE = 0.55
+"""A segmentation with less than this share of the best score is a guess."""
+SCORE_DECAY = 0.97
+"""Factor of the scores from one clip to the next, so that newer keyframes take over."""
+CROP_MARGIN = 1.5
+"""Size of the crop in which the object is tracked, relative to where it is expected."""
+TRUNCATED_CROP_MARGIN = 2
+"""The same for an object that its first crop has cut off."""
+MAX_CROP_EXCESS = 4
+"""A keyframe is segmented again if its crop has this many times the area that it needs."""
+MIN_CONFIDENT_LOGIT = 0.9
+"""Where the mean absolute logit is lower, SAM 2 is unsure, and its logits are smoothed."""
 
 
-class Key(NamedTuple):
-    """The object in a key frame: logits (s, s) of a crop, SAM's memory of it, and its score."""
+class Keyframe(NamedTuple):
+    """The object in a keyframe: `logits` (s, s) of a `crop`, and SAM 2's `memory` of it."""
 
     crop: Crop
     logits: Tensor
     memory: Tensor
     score: float
+    """See `Segmentation.score`."""
 
     @property
     def is_empty(self) -> bool:
         return bool(self.logits.max() <= 0)
 
-    def plain(self) -> list[Any]:
-        """Return tensors and plain values, for a file."""
-        return [[(part.start, part.stop) for part in self.crop], *self[1:]]
+    def paste(self, size: Sequence[int]) -> Tensor:
+        """Return the logits of the whole frame, which has this `size`."""
+        return paste_crop(self.logits, self.crop, size)
+
+    def serialise(self) -> list[Any]:
+        """Return the keyframe as tensors and plain values."""
+        crop = [(part.start, part.stop) for part in self.crop]
+        return [crop, self.logits, self.memory, self.score]
 
     @classmethod
-    def from_plain(cls, values: Sequence[Any], device: torch.device) -> Self:
+    def deserialise(cls, values: Sequence[Any], device: torch.device) -> Self:
         (rows, cols), logits, memory, score = values
         return cls((slice(*rows), slice(*cols)), logits.to(device), memory.to(device), score)
 
 
-def agreed(
-    sam: Sam, shot: Shot, outlines: Mapping[int, Outline], past: Sequence[Key] = ()
-) -> tuple[dict[int, Key], list[Key]]:
-    """Return the key frames of some outlines, and the `past` of the next clip.
+def refine_keyframes(
+    sam: Sam, shot: Shot, segmentations: Mapping[int, Segmentation], past: Sequence[Keyframe] = ()
+) -> tuple[dict[int, Keyframe], list[Keyframe]]:
+    """Return the keyframes of a `shot` by frame number, and the `past` of the next clip.
 
-    That is the last key frame, which stands for frame 0 there, and then the best ones so far.
+    That is the last keyframe, which stands for frame 0 there, and then the best ones so far.
     """
-    ranked = sorted(outlines, key=lambda t: -outlines[t].score)
-    least = WEAK * max([own.score for own in outlines.values()] + [key.score for key in past])
-    keys = {0: past[0]} if past else {}
-    # an outline votes as it is until it has been corrected itself
-    candidates = {t: _unchanged(sam, outlines[t]) for t in ranked[: VOTERS + 1]}
+    previous = past[0] if past else None
+    scores = {t: segmentation.score for t, segmentation in segmentations.items()}
+    ranking = sorted(scores, key=lambda t: -scores[t])
+    min_score = MIN_RELIABLE_SCORE * max([*scores.values(), *(k.score for k in past)])
+    keyframes = {0: previous} if previous else {}
+    # a segmentation votes as it is until it has been corrected itself
+    voters = {t: _to_keyframe(sam, segmentations[t]) for t in ranking[: MAX_REFERENCES + 1]}
 
-    def voters(t: int | None = None) -> list[Key]:
-        return _best([*(key for frame, key in candidates.items() if frame != t), *past[1:]])
+    def select_references(without: int | None = None) -> list[Keyframe]:
+        others = [keyframe for t, keyframe in voters.items() if t != without]
+        return select_best([*others, *past[1:]])
 
-    for t in ranked:
-        if outlines[t].score >= least:
-            keys[t] = candidates[t] = _corrected(sam, shot, t, outlines[t], voters(t))
-    guesses = [t for t in ranked if t not in keys]
-    if past and past[0].score < least and len(keys) > 1:
-        guesses.append(0)
-        del keys[0]
-    while guesses:  # follow the object into them, nearest first
-        t, near = min(product(guesses, keys), key=lambda pair: abs(pair[0] - pair[1]))
+    for t in ranking:
+        if scores[t] >= min_score:
+            keyframes[t] = _correct_by_vote(sam, shot, t, segmentations[t], select_references(t))
+            voters[t] = keyframes[t]
+
+    guesses = [t for t in ranking if t not in keyframes]
+    if previous and previous.score < min_score and len(keyframes) > 1:
+        guesses.append(0)  # the previous clip ended with a guess, and this one knows better
+        del keyframes[0]
+    while guesses:  # track the object into them, nearest first
+        t, source = min(product(guesses, keyframes), key=lambda pair: abs(pair[0] - pair[1]))
         guesses.remove(t)
-        mask = shot.carried(pasted(keys[near].logits, keys[near].crop, shot.size), near, t) > 0
-        crop, guides = crop_around(box(mask), shot.size), [keys[near], *voters(t)]
-        key = _followed(sam, shot, t, crop, guides) if mask.any() else None
-        if key is None and t in outlines:
-            key = _corrected(sam, shot, t, outlines[t], voters(t))
-        keys[t] = key or past[0]
-    handover = (keys[max(keys)], *voters())
-    return keys, [key._replace(score=AGEING * key.score) for key in handover]
+        references = select_references(t)
+        tracked = _track_along_flow(sam, shot, source, t, [keyframes[source], *references])
+        if tracked:
+            keyframes[t] = tracked
+        elif t in segmentations:
+            keyframes[t] = _correct_by_vote(sam, shot, t, segmentations[t], references)
+        else:
+            assert previous, "only its frame has no segmentation"
+            keyframes[t] = previous
+
+    last = _decay_score(keyframes[max(keyframes)])
+    return keyframes, [last, *map(_decay_score, select_references())]
 
 
-def filled(sam: Sam, shot: Shot, keys: Mapping[int, Key]) -> Tensor:
-    """Return logits (T, H, W), given `keys` in the first frame, the last, and some between."""
-    best = _best(keys.values())
-    maps = {t: pasted(key.logits, key.crop, shot.size) for t, key in keys.items()}
-
-    @cache
-    def doubt(ends: tuple[int, int]) -> float:
-        """Return the frames between two key frames times how much their maps differ there."""
-        earlier, later = (shot.carried(maps[t], t, sum(ends) // 2) > 0 for t in ends)
-        return (ends[1] - ends[0] - 1) * float((earlier | later).any() * (1 - iou(earlier, later)))
-
-    for _ in range(int(MORE_KEYS * len(shot.img))):
-        ends = max(pairwise(sorted(maps)), key=doubt)
-        if doubt(ends) < DOUBT:
-            break
-        t, around = sum(ends) // 2, {end: maps[end] for end in ends}
-        crop = crop_around(whereabouts(shot, t, around)[1], shot.size, 1.2)
-        earlier, later = max(n for n in keys if n < t), min(n for n in keys if n > t)
-        logits = _search(sam, seen(sam, shot.img[t], crop), [keys[earlier], keys[later], *best])
-        if logits is None:
-            logits = cropped(between(shot, t, around), crop, shot)
-        maps[t] = pasted(_without_speckles(logits), crop, shot.size)
-    for first, last in pairwise(sorted(maps)):
-        around = {first: maps[first], last: maps[last]}
-        maps |= {t: between(shot, t, around) for t in range(first + 1, last)}
-    return torch.stack([maps[t] for t in sorted(maps)])
+def select_best(keyframes: Iterable[Keyframe]) -> list[Keyframe]:
+    """Return the `keyframes` with an object and the best scores, `MAX_REFERENCES` at most."""
+    with_object = (keyframe for keyframe in keyframes if not keyframe.is_empty)
+    return sorted(with_object, key=lambda keyframe: -keyframe.score)[:MAX_REFERENCES]
 
 
-def _best(keys: Iterable[Key]) -> list[Key]:
-    return sorted((key for key in keys if not key.is_empty), key=lambda key: -key.score)[:VOTERS]
+def find_object(sam: Sam, features: ImageFeatures, references: Iterable[Keyframe]) -> Tensor | None:
+    """Return logits (s, s) of the object of the first `references` in a crop; None if absent."""
+    memories = list(dict.fromkeys(k.memory for k in references if not k.is_empty))
+    return sam.segment_from_memory(features, memories[:MAX_MEMORIES]) if memories else None
 
 
-def _search(sam: Sam, picture: Features, guides: Iterable[Key]) -> Tensor | None:
-    """Return logits of what the first three `guides` with an object show; None if it is absent."""
-    memories = list(dict.fromkeys(key.memory for key in guides if not key.is_empty))
-    return sam.find(picture, memories[:3]) if memories else None
-
-
-def _key(sam: Sam, crop: Crop, picture: Features, logits: Tensor, score: float) -> Key:
-    return Key(crop, logits, sam.remember(picture, logits), score)
-
-
-def _unchanged(sam: Sam, own: Outline) -> Key:
-    return _key(sam, own.crop, own.picture, own.logits, own.score)
-
-
-def _followed(sam: Sam, shot: Shot, t: int, crop: Crop, guides: Sequence[Key]) -> Key | None:
-    """Return the object of some key frames in a crop of frame t; None if it is not there."""
-    picture = seen(sam, shot.img[t], crop)
-    if (logits := _search(sam, picture, guides)) is None:
-        return None
-    return _key(sam, crop, picture, _without_speckles(logits), max(key.score for key in guides))
-
-
-def _corrected(sam: Sam, shot: Shot, t: int, own: Outline, voters: Sequence[Key]) -> Key:
-    """Return an outline after the vote, seen anew if its crop cuts it off or is far too large."""
-    if (vote := _search(sam, own.picture, voters)) is None:
-        return _unchanged(sam, own)
-    key = _unchanged(sam, own._replace(logits=_voted(own.logits, vote, own.sighting)))
-    mask = pasted(key.logits, key.crop, shot.size) > 0
-    corners, inside = box(mask), box(key.logits > 0)
-    is_cut = (((inside - 0.5).abs() == 0.5) & ((corners - 0.5).abs() < 0.49)).any()
-    crop = crop_around(corners, shot.size, 2 if is_cut else 1.5)
-    if is_cut or 4 * mask[crop].numel() <= mask[key.crop].numel():
-        return (_followed(sam, shot, t, crop, [voters[0], key]) or key)._replace(score=key.score)
-    return key
-
-
-def _voted(outline: Tensor, vote: Tensor, sighting: Sighting) -> Tensor:
-    """Return the mean of an outline and the vote of other frames, which cannot know newcomers."""
-    logits = _without_speckles(outline.lerp(vote, VOTE))
-    marked = logits > 0
-    least = LIVELY * pace(sighting, marked)
-    for thing in things(outline > 0, SPECK):
-        moves = sighting.moving[thing].median() > 0 and pace(sighting, thing) > least
-        if moves and marked[thing].float().mean() < 0.5:
-            logits = logits.maximum(torch.where(thing, outline, -outline.abs()))
-    return logits
-
-
-def _without_speckles(logits: Tensor) -> Tensor:
-    """Return logits that are smooth where SAM is unsure: it draws a chequered pattern there."""
+def remove_speckles(logits: Tensor) -> Tensor:
+    """Smooth `logits` (s, s) where SAM 2 is unsure: it predicts a checkerboard pattern there."""
     confidence, mean = F.avg_pool2d(torch.stack((logits.abs(), logits)), 7, 1, 3)
-    return torch.where(confidence < 0.9, mean, logits)
+    return torch.where(confidence < MIN_CONFIDENT_LOGIT, mean, logits)
+
+
+def _decay_score(keyframe: Keyframe) -> Keyframe:
+    return keyframe._replace(score=SCORE_DECAY * keyframe.score)
+
+
+def _to_keyframe(sam: Sam, segmentation: Segmentation) -> Keyframe:
+    memory = sam.encode_memory(segmentation.features, segmentation.logits)
+    return Keyframe(segmentation.crop, segmentation.logits, memory, segmentation.score)
+
+
+def _track_along_flow(
+    sam: Sam, shot: Shot, source: int, t: int, references: Sequence[Keyframe]
+) -> Keyframe | None:
+    """Track the object to where the flow takes it in frame `t`; None if it is not there.
+
+    The first of the `references` is the keyframe of frame `source`.
+    """
+    expected = shot.warp(references[0].paste(shot.size), source, t) > 0
+    if not expected.any():
+        return None
+    crop = crop_around(bounding_box(expected), shot.size, CROP_MARGIN)
+    return _track_into_crop(sam, shot.img[t], crop, references)
+
+
+def _track_into_crop(
+    sam: Sam, img: Tensor, crop: Crop, references: Sequence[Keyframe]
+) -> Keyframe | None:
+    """Return the object of the `references` in a `crop` of a frame; None if it is not there."""
+    features = encode_crop(sam, img, crop)
+    logits = find_object(sam, features, references)
+    if logits is None:
+        return None
+    logits = remove_speckles(logits)
+    score = max(reference.score for reference in references)
+    return Keyframe(crop, logits, sam.encode_memory(features, logits), score)
+
+
+def _correct_by_vote(
+    sam: Sam, shot: Shot, t: int, segmentation: Segmentation, references: Sequence[Keyframe]
+) -> Keyframe:
+    """Return the keyframe of a `segmentation` after the vote of the `references`.
+
+    It is segmented again in a new crop if its crop then cuts the object off, or is far too large.
+    """
+    vote = find_object(sam, segmentation.features, references)
+    if vote is None:
+        return _to_keyframe(sam, segmentation)
+    logits = _merge_vote(segmentation.logits, vote, segmentation.coarse)
+    keyframe = _to_keyframe(sam, segmentation._replace(logits=logits))
+
+    mask = keyframe.paste(shot.size) > 0
+    box = bounding_box(mask)
+    touches_crop_edge = (bounding_box(logits > 0) - 0.5).abs() == 0.5
+    is_inside_frame = (box - 0.5).abs() < 0.49
+    is_truncated = (touches_crop_edge & is_inside_frame).any()
+    crop = crop_around(box, shot.size, TRUNCATED_CROP_MARGIN if is_truncated else CROP_MARGIN)
+    is_oversized = MAX_CROP_EXCESS * mask[crop].numel() <= mask[keyframe.crop].numel()
+    if not (is_truncated or is_oversized):
+        return keyframe
+    tracked = _track_into_crop(sam, shot.img[t], crop, [references[0], keyframe])
+    return tracked._replace(score=keyframe.score) if tracked else keyframe
+
+
+def _merge_vote(own: Tensor, vote: Tensor, coarse: CoarsePrediction) -> Tensor:
+    """Return the weighted mean of a keyframe's `own` logits and the `vote` of the references.
+
+    These cannot know an object that has just appeared, so a component that moves fast stays.
+    """
+    logits = remove_speckles(own.lerp(vote, VOTE_WEIGHT))
+    mask = logits > 0
+    min_speed = MIN_NEWCOMER_SPEED * coarse.mean_speed(mask)
+    for component in connected_components(own > 0):
+        is_in_prior = coarse.motion_logits[component].median() > 0
+        is_moving = is_in_prior and coarse.mean_speed(component) > min_speed
+        if is_moving and mask[component].float().mean() < 0.5:
+            logits = logits.maximum(isolate_component(own, component))
+    return logits
