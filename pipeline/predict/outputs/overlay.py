@@ -11,7 +11,7 @@ from PIL import Image as PILImage
 from PIL import ImageDraw, ImageFont
 
 from vsodpipe.flows import Flow
-from vsodpipe.flows.colour import flow_to_image
+from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.io.memory import Image
 from vsodpipe.runtime.progress import printable
 
@@ -140,7 +140,7 @@ class Canvas:
 
 def to_flow_image(flow: Any) -> Image:
     """Return flow as a flow image, which it may be already."""
-    return flow if flow.dtype == np.uint8 else flow_to_image(flow)
+    return flow if flow.dtype == np.uint8 else flow_to_picture(flow)
 
 
 def resize(image: Image, size: tuple[int, int]) -> Image:
