@@ -31,12 +31,7 @@ and optionally:
     augment_batch  augment_batch(sample, stage) -> sample, for augmentation on the training device
     TRAINS_ON   inputs that training reads, if they are fewer than `Data.inputs`; or a function of
                 the stage that returns them
-    AT_ONCE     clips that a CPU with as many cores predicts at once (default: 1, to save memory)
-    FIXED_CAMERA  True corrects its maps where the camera stands still (default: False)
-    ANY_LENGTH  True lets the last clip of a video be shorter or longer, instead of overlapping
-    ANY_FLOW_SIZE  True leaves flow vectors as small as they are computed, in their own pixels
-    FOLLOWS     True lets each clip go on from the one before: they share a frame, and forward gets
-                the futures `before` (None at the start) to wait for, and `after` to set
+    INFERENCE_TRAITS  an `InferenceTraits`: how to run the network on a long video
     REVISION    a number that rises when the same weights give other maps, so that none are mixed
     FLOW        the flow engine to predict with if training used no flow: its name and options
     PUBLISHED   (pattern, replacement) rules that turn our state dict keys into those of the
@@ -56,10 +51,11 @@ import importlib
 import pkgutil
 import re
 from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
 from importlib.metadata import EntryPoint
 from pathlib import Path
 from types import ModuleType
-from typing import TYPE_CHECKING, Any, Literal, Protocol
+from typing import TYPE_CHECKING, Any, Literal, Protocol, runtime_checkable
 
 from vsodpipe.errors import UsageError, check_path, unknown
 from vsodpipe.models import networks
@@ -98,65 +94,147 @@ class Model(Protocol):
         """Return the loss, a float32 scalar."""
 
 
+@dataclass(frozen=True, kw_only=True)
+class InferenceTraits:
+    """How to run a network on a long video; a network file may define `INFERENCE_TRAITS`.
+
+    The file may also set single fields, with the constants named below.
+    """
+
+    parallel_clips: int = 1
+    """Clips that a CPU with as many cores predicts at once; each takes memory. `AT_ONCE`."""
+    background_subtraction: bool = False
+    """Whether that refines its saliency maps if the camera is static. `FIXED_CAMERA`."""
+    any_clip_length: bool = False
+    """Whether the last clip may be shorter or longer, instead of overlapping. `ANY_LENGTH`."""
+    any_flow_size: bool = False
+    """Whether it takes flow vectors as small as they are computed. `ANY_FLOW_SIZE`."""
+    tracking: bool = False
+    """Whether each clip continues from the previous one. `FOLLOWS`.
+
+    The network is then a `Tracker`. Or its `forward` takes two futures: `before` has the state
+    of the previous clip (None for the first), and `after` must be set to that of this one.
+    """
+
+
+_TRAIT_CONSTANTS = {
+    "AT_ONCE": "parallel_clips",
+    "FIXED_CAMERA": "background_subtraction",
+    "ANY_LENGTH": "any_clip_length",
+    "ANY_FLOW_SIZE": "any_flow_size",
+    "FOLLOWS": "tracking",
+}
+
+
+class TrackingState(Protocol):
+    """What a `Tracker` knows of a video at the end of a clip."""
+
+    def serialise(self) -> Any:
+        """Return the state as tensors and plain values; an interrupted run continues from them."""
+
+
+@runtime_checkable
+class Tracker(Protocol):
+    """A network that tracks objects from clip to clip. Consecutive clips share one frame.
+
+    Inference on a clip has three steps. Only `track` waits for the previous clip, so the other two
+    can run in parallel threads. The network itself must keep no state.
+    """
+
+    def init_state(self, serialised: Any = ()) -> TrackingState:
+        """Return the state at the start of a video, or restore a `serialised` one."""
+
+    def detect(self, img: Tensor, flow: Tensor, is_continued: bool = False) -> Any:
+        """Return what one clip shows on its own; `is_continued` is False for the first clip.
+
+        The tensors are the inputs of `forward`, without the batch dimension.
+        """
+
+    def track(self, detections: Any, state: Any, /) -> tuple[Any, TrackingState]:
+        """Return the tracks of the `detections`, and the `state` at the end of their clip."""
+
+    def propagate(self, tracks: Any, /) -> Tensor:
+        """Return the logits (T, 1, h, w) of all frames of the clip with these `tracks`."""
+
+
 def names() -> tuple[str, ...]:
     """Return the sorted names of all networks, without importing them."""
-    return tuple(sorted({*_files(), *_plugins(), *_registered}))
+    return tuple(sorted({*_list_built_in(), *_find_plugins(), *_registered}))
 
 
 def load(name: str) -> Model:
     """Return the module of network `name`, with defaults. Raises UsageError if unknown."""
     if name in _registered:
         return _registered[name]
-    if name in _files():
+    if name in _list_built_in():
         from vsodpipe.models import contract  # imports torch, as every network does
 
         return contract.of_module(importlib.import_module(f"{networks.__name__}.{name}"))
-    if (point := _plugins().get(name)) is None:
+    point = _find_plugins().get(name)
+    if point is None:
         error = unknown("model", name, names())
         raise UsageError(f"{error} For your own network, give its file, such as my_network.py.")
-    _registered[name] = _loaded(point)  # cached, because training calls this every step
+    _registered[name] = _load_plugin(point)  # cached, because training calls this every step
     return _registered[name]
 
 
 def register(name: str, model: Model) -> None:
-    """Register a network of the user in this process, replacing an earlier version.
+    """Register the user's network `model` as `name` in this process, replacing an earlier version.
 
     Raises UsageError if the name belongs to another network.
     """
     earlier = _registered.get(name)
-    file, earlier_file = getattr(model, "__file__", None), getattr(earlier, "__file__", None)
+    file = getattr(model, "__file__", None)
+    earlier_file = getattr(earlier, "__file__", None)
     owner = earlier_file if file and earlier_file and file != earlier_file else None
-    if name in (*_files(), *_plugins()):
+    if name in (*_list_built_in(), *_find_plugins()):
         owner = "vsodpipe or a package"
     if owner is not None:
         raise UsageError(f"network {name}: {owner} already has this name. Rename your network.")
     _registered[name] = model
 
 
+def get_inference_traits(name: str) -> InferenceTraits:
+    """Return how to run network `name` on a long video. Raises UsageError for invalid traits."""
+    model = load(name)
+    traits = getattr(model, "INFERENCE_TRAITS", InferenceTraits())
+    if not isinstance(traits, InferenceTraits):
+        raise UsageError(
+            f"network {name}: INFERENCE_TRAITS is {traits!r}. Set it to a "
+            "vsodpipe.models.InferenceTraits(...)."
+        )
+    constants = {
+        field: getattr(model, constant)
+        for constant, field in _TRAIT_CONSTANTS.items()
+        if hasattr(model, constant)
+    }
+    return replace(traits, **constants)
+
+
 def is_own(name: str) -> bool:
-    """Return whether a network is one of the user's own."""
+    """Return whether network `name` is one of the user's own."""
     return name in _registered
 
 
 def code(name: str) -> dict[str, str]:
-    """Return the file of a user's network and its SHA-256; empty for other networks."""
+    """Return the file of the user's network `name` and its SHA-256; empty for other networks."""
     file = getattr(_registered.get(name), "__file__", None)
     if file is None:
         return {}
     return {"file": file, "sha256": hashlib.sha256(Path(file).read_bytes()).hexdigest()}
 
 
-def _files() -> list[str]:
+def _list_built_in() -> list[str]:
     modules = (module.name for module in pkgutil.iter_modules(networks.__path__))
     return [name for name in modules if not name.startswith("_")]
 
 
-def _plugins() -> dict[str, EntryPoint]:
+def _find_plugins() -> dict[str, EntryPoint]:
     """Map the names of other packages' networks to their entry points, without loading them."""
-    return plugins.found(GROUP, "network", _files())
+    return plugins.found(GROUP, "network", _list_built_in())
 
 
-def _loaded(point: EntryPoint) -> Model:
+def _load_plugin(point: EntryPoint) -> Model:
     from vsodpipe.models import contract
 
     loaded = plugins.load(point, "network")
@@ -180,9 +258,9 @@ def create_model(name: str, checkpoint_path: str | Path | None = None, **options
     """Return a network, optionally with the weights of a run, checkpoint or published file.
 
     `name` is a network such as `dbsnet`, or your own `my_network.py` or `my_network.py:CLASS`.
-    `options` are constructor options; they can be combined with a plain state dict of your own
-    network, but not with other weights, which come with their own. Raises UsageError for an unknown
-    name or option, and WeightsError for wrong weights.
+    `checkpoint_path` has the weights. `options` are constructor options; they can be combined with
+    a plain state dict of your own network, but not with other weights, which come with their own.
+    Raises UsageError for an unknown name or option, and WeightsError for wrong weights.
 
     Example: `create_model("dbsnet", "runs/first")`.
     """
@@ -213,6 +291,7 @@ def create_model(name: str, checkpoint_path: str | Path | None = None, **options
 
 
 def stages(name: str) -> dict[str, Stage]:
+    """Return the stages of network `name`, by their names."""
     return {stage.name: stage for stage in load(name).STAGES}
 
 
@@ -222,9 +301,9 @@ def published_keys(name: str, keys: Iterable[str]) -> dict[str, str] | None:
     if not rules:
         return None
 
-    def renamed(key: str) -> str:
+    def rename(key: str) -> str:
         for pattern, replacement in rules:
             key = re.sub(pattern, replacement, key)
         return key
 
-    return {key: renamed(key) for key in keys}
+    return {key: rename(key) for key in keys}
