@@ -40,8 +40,8 @@ from vsodpipe.store.pack import job as pack_job
 from vsodpipe.store.pack.plan import PackOptions
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import loader
-from vsodpipe.stream.dataset import Visit
 from vsodpipe.stream.readers import Files
+from vsodpipe.stream.sample_table import Visit
 
 SIZES: dict[str, list[tuple[int, int, int]]] = {
     "rows": [(100, 100, 0), (1000, 100, 0), (10_000, 100, 0)],
@@ -110,7 +110,7 @@ def sized(videos: int, frames: int, longer: int) -> None:
         assert step("order", lambda: len(clips.epoch_order(0))) == total
         items = next(clips.batches(0, 0))
         picks = step(
-            "200 picks", lambda: [clips._pick_frames(Visit(i[2], i[:2])) for i in items * 25]
+            "200 picks", lambda: [clips._table.pick_frames(Visit(i[2], i[:2])) for i in items * 25]
         )
         assert len(picks) == 200
         if total <= MAPS:

@@ -151,7 +151,7 @@ def is_done(
 ) -> bool:
     """Return whether the folder of `output` has complete flow of the current frames.
 
-    `made_from` has the digests of the source files, if known. See `derived.keeps` for the rest.
+    `made_from` has the digests of the source files, if known. See `derived.can_reuse_result` for the rest.
     """
     made_from = source(video) if made_from is None else made_from
     return derived.keeps(

@@ -16,7 +16,7 @@ PACKAGE = tempfile.TemporaryDirectory()
 """Holds the import package as it will be installed: docstrings are read from files."""
 MENU = {
     "Guides": (
-        *("get_started", "predict", "flow", "videos", "your_data", "training", "dbsnet_cpu"),
+        *("get_started", "run", "predict", "flow", "videos", "your_data", "training", "dbsnet_cpu"),
         *("own_network", "a2s", "evaluation", "clusters", "offline", "service"),
     ),
     "Reference": (

@@ -29,7 +29,7 @@ GROUPS = {
         *("import", "datasets", "synthetic", "flow", "manifest", "export"),
         *("pack", "store", "unpack"),
     ),
-    "Train": ("train", "recipe", "pseudo-labels", "inspect"),
+    "Train": ("run", "train", "recipe", "pseudo-labels", "inspect"),
     "Evaluate": ("test", "eval", "trace"),
     "Share": ("report", "serve"),
 }

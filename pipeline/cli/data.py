@@ -138,12 +138,12 @@ def synthetic(
     reporter: Reporter,
 ) -> Outcome:
     """Render synthetic videos with ground-truth masks, for training without real data."""
-    from vsodpipe.datasets import catalogue, drawn, flow_hints
+    from vsodpipe.datasets import catalogue, flow_hints, synthetic_dataset
     from vsodpipe.runtime.cores import core_count
 
     root = catalogue.data_root(data)
     processes = processes or core_count()
-    result = drawn.draw(
+    result = synthetic_dataset.render_dataset(
         name, videos, root, reporter, seed=seed, images=images, processes=processes, force=force
     )
     summary = f"{result.folder}: {counted(result.videos, 'video')}, {result.drawn} of them new"

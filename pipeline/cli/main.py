@@ -10,7 +10,7 @@ from typing import Any, NoReturn
 
 import typer
 
-from vsodpipe.cli import data, download, predict, score, store, train  # noqa: F401  (register commands)
+from vsodpipe.cli import data, download, predict, run, score, store, train  # noqa: F401  (register commands)
 from vsodpipe.cli.app import app
 from vsodpipe.errors import VsodpipeError, unwritable
 from vsodpipe.runtime import own_code

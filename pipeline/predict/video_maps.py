@@ -188,7 +188,7 @@ class VideoJob:
         return self.folders[label] / MAPS_RECORD
 
     def _reuse_rules(self, label: str) -> dict[str, Any]:
-        """Return the rules of `derived.keeps` for the maps of a network."""
+        """Return the rules of `derived.can_reuse_result` for the maps of a network."""
         folder = self.folders[label]
         return {
             "force": self.options.force,

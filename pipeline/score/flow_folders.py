@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 
 from vsodpipe.datasets import folders, frame_names
 from vsodpipe.errors import DataError, few
-from vsodpipe.flows import Flow, others, pairs
+from vsodpipe.flows import Flow, pairs, vector_files
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.files import STEPS
 from vsodpipe.flows.formats import FORMS
@@ -111,10 +111,10 @@ def _list_fields(folder: Path) -> dict[str, FlowField]:
         return _list_raw_fields(folder)
     fields: dict[str, FlowField] = {}
     for file in sorted(folders.entries(folder)):
-        if file.is_file() and others.vector_format(file):
+        if file.is_file() and vector_files.detect_format(file):
             if file.stem in fields:
                 raise DataError(f"{file}: frame {file.stem} has two flow files. Remove one.")
-            fields[file.stem] = FlowField(str(file), partial(others.read_with_validity, file))
+            fields[file.stem] = FlowField(str(file), partial(vector_files.read_with_validity, file))
     return fields
 
 

@@ -18,6 +18,7 @@ ServerOption = Annotated[
     str | None,
     Option(
         "--server",
+        metavar="URL",
         envvar="VSODPIPE_SERVER",
         show_envvar=False,
         help="Run on the vsodpipe serve at http://HOST:PORT (default: $VSODPIPE_SERVER).",
@@ -29,11 +30,17 @@ ServerOption = Annotated[
 def serve(
     data: DataOption = None,
     host: Annotated[
-        str, Option(help="Address to listen on; any but loopback requires $VSODPIPE_TOKEN.")
+        str,
+        Option(
+            metavar="HOST", help="Address to listen on; any but loopback requires $VSODPIPE_TOKEN."
+        ),
     ] = "127.0.0.1",
     port: Annotated[int, Option(min=0, max=65535, help="Port; 0 for any free one.")] = 8765,
     cluster: Annotated[
-        str | None, Option(help="Cluster for the tasks of jobs: local:N or tcp://... of dask.")
+        str | None,
+        Option(
+            metavar="ADDRESS", help="Cluster for the tasks of jobs: local:N or tcp://... of dask."
+        ),
     ] = None,
     watch: Annotated[
         Path | None, Option(help="Folder whose new videos are imported and packed.")

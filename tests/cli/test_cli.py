@@ -98,7 +98,7 @@ def test_missing_and_unknown_names(vsodpipe: Run, data_root: Path, tmp_path: Pat
     refused(vsodpipe(*dis, "--video", "bal"), "Did you mean ball?")
     refused(vsodpipe(*dis, "--cluster", "local:0"), "expected local:N")
     refused(vsodpipe(*dis, "--preview", "a.png", "--format", "flo"), "--preview needs flow")
-    refused(vsodpipe("flow", "none/*.mp4", "--engine", "dis"), "nothing matches")
+    refused(vsodpipe("flow", "none/*.mp4", "--engine", "dis"), "no video or folder matches")
     refused(vsodpipe("train", "dbsnt", "--manifest", "m.json"), "Did you mean dbsnet?")
     refused(vsodpipe("train", "dbsnet", "--manifest", "m.json"), "m.json: cannot be read")
     refused(vsodpipe("import", "davis", tmp_path / "none"), "none: does not exist")
@@ -243,7 +243,7 @@ def test_an_interrupted_training_shows_how_to_continue(
     def interrupted(*_: object) -> float:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(train_loop, "_step", interrupted)
+    monkeypatch.setattr(train_loop, "train_step", interrupted)
     code, _, err = vsodpipe("train", "dbsnet", "--manifest", source.file, *TINY, "--run", "r")
     assert code == 130
     assert f"vsodpipe train dbsnet --manifest {source.file} --resume r" in err.splitlines()[-1]

@@ -20,7 +20,7 @@ from vsodpipe.__main__ import main
 
 PAGES = (
     *("get_started", "predict", "flow", "your_data", "training", "recipes", "own_network", "a2s"),
-    *("evaluation", "testing", "clusters", "service", "python"),
+    *("evaluation", "testing", "clusters", "offline", "service", "python"),
     *("datasets", "data", "layouts", "stores", "models", "dbsnet_cpu", "videos"),
 )
 INSTALLS = ("pip", "python3")

@@ -29,12 +29,12 @@ FOLDERS = {
 WHEEL_SUFFIXES = (".py", ".toml", ".pt", ".sql", ".typed", ".html", ".css", ".js", ".webp")
 WINGS = (
     *("errors", "synthetic", "runtime", "io", "datasets", "flows", "manifest", "models", "store"),
-    *("score", "stream", "predict", "train", "report", "demo", "doctor", "cli", "service"),
+    *("score", "stream", "predict", "train", "report", "run", "demo", "doctor", "cli", "service"),
     "__main__",
 )
 """Sub-packages in order of the data flow; each only imports from those before it."""
 PLUG_INS = {
-    "vsodpipe.flows.engines": ("vsodpipe.flows",),
+    "vsodpipe.flows.engines": ("vsodpipe.flows", "vsodpipe.flows.interface"),
     "vsodpipe.models.networks": (
         *("vsodpipe.models", "vsodpipe.models.recipe"),
         *("vsodpipe.flows", "vsodpipe.flows.shots", "vsodpipe.synthetic"),
@@ -288,7 +288,7 @@ def test_flag_list() -> None:
     """Adding an option should be a deliberate decision, so it changes this list."""
     found = {n: {o for p in c.params for o in p.opts if o[0] == "-"} for n, c in commands().items()}
     elsewhere = {name for name, flags in found.items() if "--server" in flags}
-    jobs = {"import", "flow", "manifest", "pack", "train", "test", "predict", "eval"}
+    jobs = {"run", "import", "flow", "manifest", "pack", "train", "test", "predict", "eval"}
     assert elsewhere == jobs
     found = {name: flags - {"--server"} for name, flags in found.items()}
     common = {"--data", "--force", "--json", "--quiet", "-q"}
@@ -345,6 +345,18 @@ def test_flag_list() -> None:
         "report": {"--quoted"}
         | {"--manifest", "--out", "--protocol", "--frames", "--resize", "--workers"}
         | {"--partial", "--json", "--quiet", "-q"},
+        "run": common
+        | {
+            "--network",
+            "--with",
+            "--no-objects",
+            "--stage",
+            "--set",
+            "--task",
+            "--backbone-weights",
+        }
+        | {"--engine", "--weights", "--updates", "--preset", "--precision", "--max-side"}
+        | {"--out", "--manifests", "--dry-run", "--cluster", "--device"},
         "trace": {"--json"},
         "serve": {"--data", "--host", "--port", "--cluster", "--watch", "--jobs", "--engine"},
         "demo": {"--out", "--json", "--quiet", "-q"},

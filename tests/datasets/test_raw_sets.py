@@ -342,7 +342,7 @@ def test_the_table_of_cards_is_up_to_date() -> None:
 
 
 def test_real_samples(tmp_path: Path, quiet: Reporter) -> None:
-    if not SHARED.is_dir():
+    if not all((SHARED / name).is_dir() for name in ("duts_sample", "davsod_layout_sample")):
         pytest.skip(f"no real samples in {SHARED}")
     (done,) = import_dataset("duts", SHARED / "duts_sample", tmp_path, quiet)
     assert (done.dataset, done.videos, done.frames) == ("DUTS_train", 0, 24)

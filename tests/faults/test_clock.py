@@ -119,9 +119,9 @@ def test_files_being_downloaded_are_not_deleted(tmp_path: Path, clock: Clock) ->
         os.utime(file, (time.time() - age,) * 2)
     clock.ahead = 2
     with locks.exclusive(busy):
-        cache.local("memory://clock/file")
+        cache.fetch_file("memory://clock/file")
         assert sorted(tmp_path.glob("*.partial")) == [busy]
-    cache.local("memory://clock/file", "again")
+    cache.fetch_file("memory://clock/file", "again")
     assert not list(tmp_path.glob("*.partial"))
 
 

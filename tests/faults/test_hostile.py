@@ -180,7 +180,7 @@ def test_text_in_a_picture_that_unpacks_to_a_huge_size(tmp_path: Path) -> None:
     file = tmp_path / "x.png"
     text = b"a\0\0" + zlib.compress(bytes(2**26), 9)
     file.write_bytes(png(4, 4, (b"zTXt", text), (b"IDAT", zlib.compress(bytes(52)))))
-    refused(lambda: images.read_image(file), "damaged picture")
+    refused(lambda: images.read_image(file), "damaged image")
 
 
 def test_videos_that_claim_a_huge_size(tmp_path: Path) -> None:
@@ -282,7 +282,7 @@ def test_tar_headers_that_unpack_to_a_huge_size(tmp_path: Path) -> None:
             file = tmp_path / "x.tar.gz"
             file.write_bytes(gzip.compress(buffer.getvalue(), 1))
             assert io_archive.is_archive(file) is not first
-            refused(lambda file=file: io_archive.members(file), "damaged")
+            refused(lambda file=file: io_archive.members(file), "damaged archive")
 
 
 def test_zip_bombs(tmp_path: Path) -> None:

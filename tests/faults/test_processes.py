@@ -38,9 +38,9 @@ def script(tmp_path: Path) -> Path:
         "import time\nfrom vsodpipe.__main__ import main\n"
         "from vsodpipe.models import networks\nfrom vsodpipe.train import loop\n"
         f"networks.__path__.append({str(EXTRA)!r})\n"
-        "loop.SAVE_SECONDS = 0.0\nreal = loop._step\n"
+        "loop.SAVE_SECONDS = 0.0\nreal = loop.train_step\n"
         "def step(*given):\n    time.sleep(0.3)\n    return real(*given)\n"
-        "loop._step = step\nmain()\n"
+        "loop.train_step = step\nmain()\n"
     )
     return file
 

@@ -140,7 +140,7 @@ def test_an_existing_scheduler_and_a_damaged_frame(
         frame = root / "S/b/RGB/00004.jpg"
         frame.write_bytes(frame.read_bytes()[:-200])
         code, _, err = vsodpipe(*call, "--cluster", address)
-        assert code == 2 and f"{frame}: damaged picture" in err, (
+        assert code == 2 and f"{frame}: damaged image" in err, (
             "the error of the worker is not shown"
         )
         assert not [name for name in files_below(root) if "partial" in name]
@@ -221,7 +221,7 @@ def test_two_commands_at_once_wait_for_each_other(root: Path, quiet: Reporter) -
     video = catalogue.find("S", root).videos[0]
     code = (
         "import sys; from pathlib import Path; from vsodpipe.runtime import locks\n"
-        "with locks.exclusive(Path(sys.argv[1]), print): print('mine')"
+        "with locks.hold_lock(Path(sys.argv[1]), print): print('mine')"
     )
     place = video.frames[0].img.parent
     with locks.exclusive(place):

@@ -188,7 +188,7 @@ def test_a_damaged_frame_in_the_middle_leaves_no_flow_of_its_video(
 ) -> None:
     frame = root / "S/b/RGB/00001.jpg"
     frame.write_bytes(frame.read_bytes()[:-60])
-    with pytest.raises(DataError, match="damaged picture") as error:
+    with pytest.raises(DataError, match="damaged image") as error:
         flow_job.compute(catalogue.find("S", root), Difference(), FlowOptions(), quiet)
     assert str(frame) in str(error.value)
     assert (root / "S/a/FLOW/flow.json").exists()

@@ -1,5 +1,6 @@
 """Helper functions for the tests."""
 
+import os
 import re
 from functools import cache
 from pathlib import Path
@@ -12,7 +13,9 @@ from vsodpipe.io.files import write_bytes
 
 TESTS = Path(__file__).resolve().parents[1]
 ROOT = TESTS.parent
-DAVIS = ROOT.parent / "shared" / "data" / "davis"
+REAL_DATA = Path(os.environ.get("VSODPIPE_TEST_DATA") or ROOT.parent / "shared" / "data").resolve()
+"""Samples of real datasets; see CONTRIBUTING.md. Without them, their tests are skipped."""
+DAVIS = REAL_DATA / "davis"
 
 
 def write_video(folder: Path, seed: int, frames: int, size: tuple[int, int] = (48, 64)) -> None:

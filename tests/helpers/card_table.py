@@ -5,7 +5,7 @@ from vsodpipe.datasets.inventory import size
 
 
 def markdown() -> str:
-    lines = ["| card | data set | content |", "| --- | --- | --- |"]
+    lines = ["| card | dataset | content |", "| --- | --- | --- |"]
     for one in card.cards().values():
         is_image = one.kind == "image"
         splits = ", ".join(

@@ -200,6 +200,6 @@ def apple() -> Iterator[None]:
     to = nn.Module.to
     with pytest.MonkeyPatch.context() as patch, _Apple():
         patch.setattr(OnApple, "thread", threading.current_thread())
-        patch.setattr(devices, "count", lambda kind: int(kind == "mps"))
+        patch.setattr(devices, "count_devices", lambda kind: int(kind == "mps"))
         patch.setattr(nn.Module, "to", move)
         yield

@@ -112,7 +112,7 @@ def device(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> s
 def auto_device(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
     """Let `--device auto` be the test's `device`, or else the CPU, whose results repeat exactly."""
     own = request.getfixturevalue("device") if "device" in request.fixturenames else "cpu"
-    monkeypatch.setattr(devices, "best", lambda: own)
+    monkeypatch.setattr(devices, "find_best_device", lambda: own)
     monkeypatch.setattr(hints, "has_gpu", lambda: True)  # proposes the same everywhere
 
 

@@ -14,10 +14,10 @@ import pytest
 
 from helpers import backbone, write_video
 from vsodpipe import flows, models, synthetic
-from vsodpipe.datasets import drawn
+from vsodpipe.datasets import synthetic_dataset
 from vsodpipe.io.video_writer import VideoWriter
 from vsodpipe.models.recipe import Stage
-from vsodpipe.train import job as train_job
+from vsodpipe.train import one_network
 
 PROGRAMS = (
     *("vsodpipe", "pip", "python", "python3", "export", "torchrun", "dask", "curl", "docker"),
@@ -76,7 +76,7 @@ def blocks(text: str) -> Iterator[Block]:
 def small(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let a training take one step of a small network, in its first stage, and download nothing."""
     backbone.use(monkeypatch)
-    job, create, draw = train_job.Job, flows.create, drawn.draw
+    job, create, draw = one_network.Job, flows.create, synthetic_dataset.render_dataset
 
     def shrunk(name: str, stage: Stage) -> Stage:
         tiny = models.stages(name).get("debug", stage)
@@ -99,9 +99,9 @@ def small(monkeypatch: pytest.MonkeyPatch) -> None:
     def few(name: str, videos: int, *rest: Any, **more: Any) -> Any:
         return draw(name, min(videos, 2), *rest, **{**more, "processes": 1})
 
-    monkeypatch.setattr(train_job, "Job", small_job)
-    monkeypatch.setattr(drawn, "draw", few)
-    monkeypatch.setattr(drawn, "BANK", (3, *drawn.BANK[1:]))
+    monkeypatch.setattr(one_network, "Job", small_job)
+    monkeypatch.setattr(synthetic_dataset, "render_dataset", few)
+    monkeypatch.setattr(synthetic_dataset, "BANK", (3, *synthetic_dataset.BANK[1:]))
     monkeypatch.setattr(flows, "create", small_engine)
 
 

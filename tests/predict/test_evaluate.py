@@ -179,7 +179,7 @@ def test_missing_and_wrong_maps_are_named(source: Source, tmp_path: Path, quiet:
     with pytest.raises(DataError, match="1 of 3 maps are missing: dice/00002"):
         scored(maps, source, quiet)
     (tmp_path / "empty").mkdir()
-    with pytest.raises(DataError, match="expected maps for one of the data sets"):
+    with pytest.raises(DataError, match="expected maps for one of the datasets"):
         scored(tmp_path / "empty", source, quiet)
 
 

@@ -174,7 +174,7 @@ def test_references_are_encoded_once_per_video(
     assert min(map(np.ptp, found)) > 0.05, "the maps are nearly constant"
     for one, other in zip(found, expected, strict=True):
         assert np.abs(one - other).max() < 1e-5
-    monkeypatch.setattr(stream_sampling, "even_references", lambda count, n: (0,) * n)
+    monkeypatch.setattr(stream_sampling, "select_even_references", lambda count, n: (0,) * n)
     others = maps(kept, 2)
     assert max(np.abs(a - b).max() for a, b in zip(found, others, strict=True)) > 1e-4
 
@@ -272,7 +272,7 @@ def test_an_error_on_one_device_ends_the_others(
     frame = source.split("TINY_train").videos[1].frames[2]
     Path(source.path(frame.img)).write_bytes(b"\xff\xd8\xff damaged")
     forget_flow(source)
-    with pytest.raises(VsodpipeError, match=r"cube/RGB/00002.jpg: damaged picture"):
+    with pytest.raises(VsodpipeError, match=r"cube/RGB/00002.jpg: damaged image"):
         manifest_maps.predict(saved, source, ["TINY_train"], tmp_path / "maps", "cpu,cpu", quiet)
     assert not [name for name in files_below(tmp_path / "maps") if "cube" in name]
 
@@ -451,7 +451,7 @@ def test_a_manifest_without_flow_and_a_damaged_frame(
     forget_flow(source)
     code, out, err = vsodpipe(*run, "--manifest", source.file, "--dataset", "TINY_train")
     assert code == 2 and out == "" and len(err.splitlines()) == 1, err
-    assert "cube/RGB/00002.jpg: damaged picture" in err and "Restore the file" in err
+    assert "cube/RGB/00002.jpg: damaged image" in err and "Restore the file" in err
     folder = maps / "TINY_train"
     assert sorted(p.name for p in folder.iterdir()) == ["ball"], "expected finished videos only"
     text = json.loads(source.file.read_text())

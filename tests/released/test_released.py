@@ -136,7 +136,7 @@ def test_an_interrupted_training_continues(
     old: dict[str, Any], vsodpipe: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     events = Path("runs/half/events.jsonl")
-    real, steps, before = train_loop._step, [], events.read_text().count('"loss"')
+    real, steps, before = train_loop.train_step, [], events.read_text().count('"loss"')
 
     def step(*arguments: Any) -> Any:
         if len(steps) == 3:
@@ -144,7 +144,7 @@ def test_an_interrupted_training_continues(
         steps.append(1)
         return real(*arguments)
 
-    monkeypatch.setattr(train_loop, "_step", step)
+    monkeypatch.setattr(train_loop, "train_step", step)
     call = ("train", "my_network.py", "--resume", "runs/half", "--manifest", "manifests/old.json")
     code, _, err = vsodpipe(*call, "--device", "cpu")
     assert code == 130, err

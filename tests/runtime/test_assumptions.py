@@ -89,7 +89,7 @@ def test_a_lock_without_fcntl_ends_with_its_process(without_fcntl, tmp_path):
         "import sys, pathlib\n"
         "from vsodpipe.runtime import locks\n"
         "sys.modules['fcntl'] = None\n"
-        "with locks.exclusive(pathlib.Path(sys.argv[1])):\n"
+        "with locks.hold_lock(pathlib.Path(sys.argv[1])):\n"
         "    input('locked\\n')"
     )
     command = [sys.executable, "-c", program, tmp_path]

@@ -47,7 +47,7 @@ from vsodpipe.cli import main
 from vsodpipe.runtime import signals
 
 def command(**_):
-    with signals.stopping(lambda message: None) as stop:
+    with signals.catch_stop_signals(lambda message: None) as stop:
         signal.raise_signal(signal.SIGINT)
         signal.raise_signal(signal.SIGINT)
         print("saved", stop.requested, flush=True)

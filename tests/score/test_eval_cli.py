@@ -153,7 +153,7 @@ def test_nothing_is_written_for_maps_that_fail(vsodpipe: Run, made: Source, tmp_
     call = ("eval", run / "maps", "--manifest", made.file, "--curves", "c.svg")
     code, out, err = vsodpipe(*call)
     assert code == 2 and out == "" and len(err.splitlines()) == 1
-    assert "goat/00002.png: damaged picture" in err
+    assert "goat/00002.png: damaged image" in err
     file.unlink()
     code, _, err = vsodpipe(*call)
     assert code == 2 and "1 of 6 maps are missing: goat/00002." in err
@@ -313,5 +313,5 @@ def test_workers_do_not_change_a_number(
     two = evaluate.evaluate(found, EvalOptions(workers=2), quiet)
     assert json.dumps(one) == json.dumps(two)
     (tmp_path / "m" / "DAVIS" / "camel" / "00003.png").write_bytes(b"no picture")
-    with pytest.raises(DataError, match="camel/00003.png: damaged picture"):
+    with pytest.raises(DataError, match="camel/00003.png: damaged image"):
         evaluate.evaluate(found, EvalOptions(workers=2), quiet)

@@ -62,8 +62,8 @@ def test_commands_give_the_same_output_on_a_server(
     assert (there[0], there[1]) == (here[0], here[1]) and here[0] == 0, "another table than locally"
     there, here = vsodpipe("flow", "NOPE"), vsodpipe("flow", "NOPE", "--server", "")
     assert there[0] == here[0] == 2, "another exit code than locally"
-    assert there[2].splitlines()[-1].startswith("error: unknown data set 'NOPE'")
-    assert here[2].splitlines()[-1].startswith("error: unknown data set 'NOPE'")
+    assert there[2].splitlines()[-1].startswith("error: unknown dataset 'NOPE'")
+    assert here[2].splitlines()[-1].startswith("error: unknown dataset 'NOPE'")
 
 
 def test_a_task_seen_only_at_its_end_is_shown(capsys: pytest.CaptureFixture[str]) -> None:

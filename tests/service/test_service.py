@@ -127,7 +127,7 @@ def test_a_killed_job_starts_again(server: Server, root: Path) -> None:
 def test_a_failed_job_reports_its_error(server: Server) -> None:
     ended = server.wait(server.submit("flow", names=["NOPE"], engine="dis")["id"])
     assert (ended["state"], ended["code"]) == ("failed", 2)
-    assert ended["message"].startswith("unknown data set 'NOPE'") and ended["summary"] is None
+    assert ended["message"].startswith("unknown dataset 'NOPE'") and ended["summary"] is None
 
 
 WRONG = [

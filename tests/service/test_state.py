@@ -98,7 +98,7 @@ def test_unchanged_folders_are_not_read_again(
         listed.append(str(path))
         return entries(path)
 
-    monkeypatch.setattr(dataset_folders, "entries", counted)
+    monkeypatch.setattr(dataset_folders, "list_entries", counted)
     made = data_state.Shelf(settings)
     before = made.datasets()
     assert any(path.endswith("ball/RGB") for path in listed)

@@ -216,7 +216,7 @@ def test_a_damaged_file_leaves_no_store(source: Source, tmp_path: Path) -> None:
     frame.write_bytes(frame.read_bytes()[:-40])
     before = files_below(tmp_path)
     for compression, size in (("raw", SIZE), ("jpeg", None)):
-        with pytest.raises(DataError, match="damaged picture"):
+        with pytest.raises(DataError, match="damaged image"):
             pack_train(source, tmp_path / "t.zarr", compression=compression, size=size)
         assert files_below(tmp_path) == before
 

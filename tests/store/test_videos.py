@@ -381,7 +381,7 @@ def test_a_dry_run_writes_nothing(pack):
         (("clips/*.mp4", "--occlusion"), "Add --engine"),
         (("clips/*.mp4", "--stride", "2", "--fps", "3"), "Remove one"),
         (("clips/*.mp4", "--format", "hdf5"), "zarr stores only"),
-        (("clips/*.avi",), "nothing matches"),
+        (("clips/*.avi",), "no video or folder matches"),
         (("clips/*.mp4", "--out", "clips"), "already exists and is not a store"),
         (("clips/*.mp4", "--masks", "clips"), "has no folder of images named like a video"),
         (("clips/*.mp4", "--masks", "clips/a.mp4"), "expected a folder"),

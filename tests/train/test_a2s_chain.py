@@ -356,7 +356,7 @@ def test_hints_can_be_pasted(
     place = tmp_path / "my manifest.json"
     text = json.loads(Path(mini.file).read_text()) | {"root": "datasets"}
     place.write_text(json.dumps(text))
-    real, calls = train_loop._step, []
+    real, calls = train_loop.train_step, []
 
     def killed(*given: object) -> float:
         calls.append(given)
@@ -364,7 +364,7 @@ def test_hints_can_be_pasted(
             raise KeyboardInterrupt
         return real(*given)  # type: ignore[arg-type]
 
-    monkeypatch.setattr(train_loop, "_step", killed)
+    monkeypatch.setattr(train_loop, "train_step", killed)
     call = ("train", "a2s-v2", "--task", "t", "--manifest", place, "--run", "my run", *SMALL)
     code, _, err = vsodpipe(*call)
     assert code == 130

@@ -214,7 +214,7 @@ def test_a_damaged_frame_gives_one_line_with_any_workers(
     with pytest.raises(DataError) as error:
         broken = replace(job(source, tmp_path / "r", "epochs=3"), workers=workers)
         train_loop.train(broken, Reporter(quiet=True))
-    assert str(error.value).startswith(f"{frame}: damaged picture")
+    assert str(error.value).startswith(f"{frame}: damaged image")
     assert "\n" not in str(error.value)
 
 

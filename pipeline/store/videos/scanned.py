@@ -70,7 +70,7 @@ class Labels:
     files: str = ""
     """Array -> the file of each stored frame or None, compressed."""
     reading: str = ""
-    """How the masks are read; see `masks.Reading`."""
+    """How the masks are read; see `masks.MaskEncoding`."""
     foreground: float = 0.0
     """Their mean share of foreground."""
     note: str = ""

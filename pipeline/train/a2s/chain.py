@@ -36,8 +36,10 @@ from vsodpipe.store.pack import job as pack_job
 from vsodpipe.store.pack.plan import PackOptions
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.readers import open_reader
-from vsodpipe.train import continuing, job, run_folder
+from vsodpipe.train import continuing, run_folder
 from vsodpipe.train.a2s import pseudo_labels
+from vsodpipe.train.one_network import train_network
+from vsodpipe.train.options import TrainOptions
 
 NAME = "a2s-v2"
 RECORD = "chain.json"
@@ -76,7 +78,7 @@ class Chain:
     logs: tuple[str, ...] = ()
 
 
-def run(options: job.TrainOptions, reporter: Reporter) -> Outcome:
+def run(options: TrainOptions, reporter: Reporter) -> Outcome:
     """Train both stages, or continue a run; the value has the run folder and all scores.
 
     Raises Interrupted if the run can be continued, and the errors of `execute`.
@@ -117,7 +119,7 @@ def run(options: job.TrainOptions, reporter: Reporter) -> Outcome:
     )
 
 
-def _settings(options: job.TrainOptions) -> ChainOptions:
+def _settings(options: TrainOptions) -> ChainOptions:
     if len(options.stage) > 1:
         stages = ", ".join(options.stage)
         raise UsageError(f"--stage: a2s-v2 takes one of cpu, msra and debug, got {stages}.")
@@ -133,7 +135,7 @@ def _settings(options: job.TrainOptions) -> ChainOptions:
 
 
 def _choose_default_stage(
-    options: job.TrainOptions, settings: ChainOptions, run: Path, device: str, reporter: Reporter
+    options: TrainOptions, settings: ChainOptions, run: Path, device: str, reporter: Reporter
 ) -> ChainOptions:
     """Return `settings` with `CPU_STAGE` on a CPU. A started run keeps its choice on any device."""
     if (run / RECORD).is_file():
@@ -322,7 +324,7 @@ def _trained(
     chain: Chain, model: str, stage: recipe.Stage, source: Source, run: Path, reporter: Reporter
 ) -> Checkpoint:
     """Return the result of a stage; trains it if necessary."""
-    options = job.TrainOptions(
+    options = TrainOptions(
         model=model,
         manifest=source,
         recipe=(stage,),
@@ -332,7 +334,7 @@ def _trained(
         workers=chain.workers,
         device=chain.device,
     )
-    job.run(options, reporter)
+    train_network(options, reporter)
     return checkpoint.read(run, model)
 
 
