@@ -126,6 +126,11 @@ class Data:
                 "recipe key features: needs a store and binary masks. To run the encoder in every "
                 "step instead: --set data.features=false."
             )
+        if self.features and "img" not in self.inputs:
+            raise UsageError(
+                "recipe key features: they are those of img, which is not in data.inputs. Use "
+                "--set data.features=false."
+            )
         if self.uint8 and self.without_flow == "zero":
             raise UsageError("recipe key uint8: cannot be combined with without_flow=zero.")
         if self.sample == "frame" and self.clip != 1:

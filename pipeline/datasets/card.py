@@ -1,9 +1,10 @@
 """Dataset cards: what is known about each published dataset, one TOML file each.
 
-The built-in ones are in `vsodpipe.cards`, your own in the folder `load_cards` of the data root.
+The built-in ones are in `vsodpipe.cards`, your own in the folder `cards` of the data root.
 """
 
 import re
+import tomllib
 from collections.abc import Collection, Mapping
 from dataclasses import asdict, dataclass, field, fields
 from functools import cache
@@ -228,6 +229,14 @@ def _built_in() -> dict[str, tuple[Card, str]]:
     return dict(sorted(known_cards.items()))
 
 
+def _differs_from_built_in(key: str, text: str) -> bool:
+    """Return whether `text` says something else than a built-in card; comments do not count."""
+    try:
+        return tomllib.loads(text) != tomllib.loads(_built_in()[key][1])
+    except tomllib.TOMLDecodeError:
+        return True
+
+
 def cards(root: Path | None = None) -> dict[str, Card]:
     """Return all cards by key (their file name), including the private ones in `root`/cards.
 
@@ -239,7 +248,7 @@ def cards(root: Path | None = None) -> dict[str, Card]:
         text = read_text(file)
         if file.stem not in _built_in():
             by_key[file.stem] = parse_card(file.stem, text, str(file), file)
-        elif _built_in()[file.stem][1] != text:  # a checkout has them there too
+        elif _differs_from_built_in(file.stem, text):  # a checkout has them there too
             raise DataError(
                 f"{file}: {file.stem} is the name of a built-in card. Rename the file, or install "
                 "the version of vsodpipe that it belongs to."

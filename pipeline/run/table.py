@@ -83,11 +83,7 @@ def describe_network(network: Network, evaluation: Evaluation) -> Row:
 
 
 def _name_backbone(module: object, options: object) -> str | None:
-    has_dinov2 = getattr(options, "encoder", None) == "dinov2"  # then `backbone` is not used
-    names = (
-        getattr(module, "backbone_name", None),
-        "DINOv2-small" if has_dinov2 else getattr(options, "backbone", None),
-    )
+    names = (getattr(module, "backbone_name", None), getattr(options, "backbone", None))
     return next((name for name in names if isinstance(name, str)), None)
 
 

@@ -75,19 +75,24 @@ def _choose_network(word: str, options: RunOptions, splits: Splits) -> Network:
         raise unknown("network", word, (*models.names(), A2S_V2))
     name = own_file.find_one(word)
     run = options.folder / name
-    names = options.stage or _choose_stage_names(name, run, options.device)
+    names = options.stage or _choose_stage_names(name, run, options)
     stages = choose_stages(name, names, options.assignments, options.backbone_weights)
     return Network(name=name, model=word, run=run, maps=run / "maps", stages=stages)
 
 
-def _choose_stage_names(model: str, run: Path, device: str) -> tuple[str, ...]:
-    """Return the stages for `device`. A run that has begun keeps its choice on another one."""
+def _wants_cpu_stages(options: RunOptions) -> bool:
+    """Return whether new runs take the stages for a CPU, which have a backbone of their own."""
+    return devices.resolve(options.device) == "cpu" and options.backbone_weights is None
+
+
+def _choose_stage_names(model: str, run: Path, options: RunOptions) -> tuple[str, ...]:
+    """Return the stages for the device. A run that has begun keeps its choice on another one."""
     on_cpu = name_cpu_stages(model)
     published = tuple(models.load(model).CHAIN)
     begun = tuple(read_metadata(run).get("stages", ()))
     if begun and begun in (on_cpu, published):
         return begun
-    return on_cpu if on_cpu and devices.resolve(device) == "cpu" else published
+    return on_cpu if on_cpu and _wants_cpu_stages(options) else published
 
 
 def list_runs(network: Network) -> list[Path]:
@@ -190,11 +195,14 @@ def pack_stores(network: Network, source: Source, options: RunOptions, reporter:
 
 def train(network: Network, source: Source, options: RunOptions, reporter: Reporter) -> None:
     """Train `network`, or continue its run. A finished run is checked and kept."""
+    stage = options.stage
+    if not stage and options.assignments and _wants_cpu_stages(options):
+        stage = ("cpu",)  # by itself, a2s-v2 applies --set to the paper's stages
     job = train_job.TrainOptions(
         model=network.model,
         manifest=source,
         recipe=network.stages,
-        stage=options.stage if network.task else (),
+        stage=stage if network.task else (),
         assignments=options.assignments if network.task else (),
         backbone_weights=options.backbone_weights if network.task else None,
         task=network.task,

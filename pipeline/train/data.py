@@ -82,8 +82,11 @@ def _find_train_splits(stage: Stage, source: Source) -> tuple[str, ...]:
     """Return the default training data: the train splits, or else data without splits."""
     splits = source.manifest.datasets
     for kind in ("train", None):
-        if names := tuple(split.dataset for split in splits if split.split == kind):
-            return names
+        chosen = [split for split in splits if split.split == kind]
+        # still images have no flow, so a stage that needs it takes the videos among them
+        with_flow = [s for s in chosen if not (s.is_still and loader.needs_flow(stage, s))]
+        if chosen:
+            return tuple(split.dataset for split in with_flow or chosen)
     raise DataError(
         f"{source.file}: has no train split, only {', '.join(source.names())}. Choose the "
         f"training data: {_propose_datasets(stage, source)}"

@@ -433,6 +433,13 @@ def test_a_private_card_with_the_name_of_a_built_in_one(vsodpipe: Run, tmp_path:
     assert code == 2 and "cards/davis.toml: davis is the name of a built-in card" in err
 
 
+def test_a_copy_of_a_built_in_card_may_have_other_comments(tmp_path: Path) -> None:
+    (tmp_path / "cards").mkdir()
+    text = (ROOT / "datasets" / "cards" / "davis.toml").read_text(encoding="utf-8")
+    (tmp_path / "cards" / "davis.toml").write_text(f"# of an older checkout\n{text}", "utf-8")
+    assert catalogue.cards(tmp_path) == catalogue.cards()
+
+
 def test_a_checkout_has_the_built_in_cards(tmp_path: Path) -> None:
     folder = ROOT / "datasets"
     assert card.cards(folder) == card.cards() and len(card.cards()) > 20
