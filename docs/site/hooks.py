@@ -17,15 +17,14 @@ PACKAGE = tempfile.TemporaryDirectory()
 MENU = {
     "Guides": (
         *("get_started", "run", "predict", "flow", "videos", "your_data", "training", "dbsnet_cpu"),
-        *("own_network", "a2s", "evaluation", "clusters", "offline", "service"),
+        *("cpu_stages", "own_network", "a2s", "evaluation", "clusters", "offline", "service"),
     ),
     "Reference": (
         *("datasets", "data", "layouts", "stores", "models", "recipes", "testing", "protocols"),
         *("python", "api/names", "api/modules", "http", "published_code"),
         *("performance", "reliability", "licences"),
     ),
-    "Developers": ("developers/README", "developers/tests", "developers/trainings")
-    + ("developers/published_code",),
+    "Developers": ("developers/README", "developers/tests", "developers/published_code"),
 }
 """All pages in the order in which a newcomer needs them."""
 ELSEWHERE = {

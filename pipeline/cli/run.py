@@ -5,7 +5,7 @@ from typing import Annotated
 
 from typer import Argument, Option
 
-from vsodpipe.cli import app, choices, completion
+from vsodpipe.cli import app, completion, predict
 
 
 @app.command(job="run.job:run", epilog="Example: vsodpipe run davis ~/Downloads/DAVIS")
@@ -68,19 +68,11 @@ def run(
             autocompletion=completion.engines,
         ),
     ] = None,
-    weights: Annotated[
-        str | None, Option(help="RAFT weights: a file, or a name such as C_T_V1.")
-    ] = None,
-    updates: Annotated[
-        int | None, Option(min=1, help="RAFT iterations per frame pair (default: 20).")
-    ] = None,
-    preset: Annotated[choices.Preset | None, Option(help="DIS preset (default: medium).")] = None,
-    precision: Annotated[
-        choices.Precision | None, Option(help="RAFT precision (default: fp32).")
-    ] = None,
-    max_side: Annotated[
-        int | None, Option(min=1, help="Shrink frames to this longest side (px) for flow.")
-    ] = None,
+    weights: predict.WeightsOption = None,
+    updates: predict.UpdatesOption = None,
+    preset: predict.PresetOption = None,
+    precision: predict.PrecisionOption = None,
+    max_side: predict.MaxSideOption = None,
     out: Annotated[
         Path | None, Option(help="Folder for runs, table and report (default: runs/NAME).")
     ] = None,

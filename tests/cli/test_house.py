@@ -346,15 +346,8 @@ def test_flag_list() -> None:
         | {"--manifest", "--out", "--protocol", "--frames", "--resize", "--workers"}
         | {"--partial", "--json", "--quiet", "-q"},
         "run": common
-        | {
-            "--network",
-            "--with",
-            "--no-objects",
-            "--stage",
-            "--set",
-            "--task",
-            "--backbone-weights",
-        }
+        | {"--network", "--with", "--no-objects", "--stage", "--set", "--task"}
+        | {"--backbone-weights"}
         | {"--engine", "--weights", "--updates", "--preset", "--precision", "--max-side"}
         | {"--out", "--manifests", "--dry-run", "--cluster", "--device"},
         "trace": {"--json"},
