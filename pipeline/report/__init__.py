@@ -1,1 +1,1 @@
-"""The report: one self-contained HTML page about runs and maps."""
+"""The report: one self-contained HTML page about runs and saliency maps."""

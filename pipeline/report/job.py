@@ -1,6 +1,6 @@
-"""What `vsodpipe report` does: one HTML page about runs and folders of maps.
+"""What `vsodpipe report` does: one HTML page about runs and folders of saliency maps.
 
-It has scores, curves, pictures, and the commands to reproduce them.
+It has metrics, curves, example images, and the commands to reproduce them.
 """
 
 from collections.abc import Mapping, Sequence
@@ -14,7 +14,7 @@ from vsodpipe.errors import DataError, UsageError, check_suffix, few
 from vsodpipe.io.files import near, write_bytes
 from vsodpipe.manifest.open import open_manifest
 from vsodpipe.manifest.schema import Source
-from vsodpipe.report import page
+from vsodpipe.report import page, reproduce
 from vsodpipe.report import runs as report_runs
 from vsodpipe.report import scores as report_scores
 from vsodpipe.report import strips as report_strips
@@ -28,7 +28,7 @@ from vsodpipe.score.protocols import METRICS
 
 @dataclass(frozen=True, kw_only=True)
 class ReportOptions(EvalOptions):
-    """What the page is about, and how its maps are scored."""
+    """What the page is about, and how its saliency maps are evaluated."""
 
     places: Sequence[Path]
     """Run folders, or folders of maps as for `vsodpipe eval`."""
@@ -37,7 +37,7 @@ class ReportOptions(EvalOptions):
     out: Path = Path("report.html")
     workers: int | None = None
     quoted: Path | None = None
-    """CSV file with published scores, as `report.scores.quoted` describes it."""
+    """CSV file with published scores, as `report.scores` describes it."""
     names: Mapping[Path, str] = field(default_factory=dict)
     """Names of methods by the resolved folder of a dataset's maps; by default, that of the run."""
     scores: Mapping[Path, dict[str, Any]] = field(default_factory=dict)
@@ -53,12 +53,12 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
     check_suffix("--out", out, (".html", ".htm"))
     if out.is_dir():
         raise DataError(f"{out}: is a folder. Choose another file with --out.")
-    runs, sources, folders = _subjects(options, reporter)
+    runs, sources, folders = _find_inputs(options, reporter)
     folders = [replace(f, method=options.names.get(f.path.resolve(), f.method)) for f in folders]
     result: dict[str, Any] = {"methods": {}}
     if folders:
         result = report_scores.scores(folders, options, reporter, options.scores)
-    strips, pictures, notes = report_strips.strips(result, folders, reporter)
+    strips, thumbnails, notes = report_strips.strips(result, folders, reporter)
     used = [source for source in sources if any(f.source is source for f in folders)]
     datasets = {row["name"]: row for row in report_scores.described(result, folders)}
     if options.quoted is not None:
@@ -74,14 +74,14 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
         },
         "manifests": [str(source.file) for source in used],
         "datasets": list(datasets.values()),
-        "comparison": _comparison(result),
+        "comparison": _compare_methods(result),
         "strips": strips,
         "notes": notes,
         "runs": [report_runs.described(run) for run in runs],
         "fingerprints": report_runs.fingerprints(folders, used or sources, runs),
-        "commands": report_runs.commands(folders, used or sources, runs, options.words),
+        "commands": reproduce.list_commands(folders, used or sources, runs, options.words),
     }
-    content = page.render(data, pictures)
+    content = page.render(data, thumbnails)
     write_bytes(out, content)
     value = {
         "page": str(out),
@@ -89,14 +89,14 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
         "methods": data["methods"],
         "datasets": list(datasets),
         "runs": [run["name"] for run in data["runs"]],
-        "videos_shown": len(pictures),
+        "videos_shown": len(thumbnails),
         "notes": notes,
     }
     written = f"wrote {out} ({len(content) / 1e6:.1f} MB). Open it in a browser."
     return Outcome(value, (*(f"note: {note}" for note in notes), written))
 
 
-def _subjects(
+def _find_inputs(
     options: ReportOptions, reporter: Reporter
 ) -> tuple[list[Path], list[Source], list[Folder]]:
     """Return the runs, manifests and folders of maps that the page is about."""
@@ -113,12 +113,12 @@ def _subjects(
             raise UsageError("a manifest is required: --manifest manifests/davis.json")
     sources = [open_manifest(place, reporter) for place in manifests]
     folders = match_maps.find(scored, sources, reporter) if scored else []
-    beside = [run for f in folders if (run := run_of(near(f.root)))]
-    return list(dict.fromkeys([*runs, *beside])), sources, folders
+    parent_runs = filter(None, (run_of(near(folder.root)) for folder in folders))
+    return list(dict.fromkeys([*runs, *parent_runs])), sources, folders
 
 
-def _comparison(result: Mapping[str, Any]) -> list[dict[str, Any]]:
-    """Compare the first method of each data set with the others."""
+def _compare_methods(result: Mapping[str, Any]) -> list[dict[str, Any]]:
+    """Compare the first method of each dataset with the others."""
     return [
         {
             "dataset": printable(dataset),

@@ -15,18 +15,21 @@ from importlib import resources
 from typing import Any
 
 Strip = list[list[str]]
-"""The pictures of a video as base64 WebP: frame -> layer."""
+"""The thumbnails of a video as base64 WebP: frame -> layer."""
 
 
-def render(data: Mapping[str, Any], pictures: Sequence[Strip]) -> bytes:
+def render(data: Mapping[str, Any], thumbnails: Sequence[Strip]) -> bytes:
     """Return the page with this content as HTML."""
-    style, script = _part("report.css"), _part("report.js")
+    style = _read_asset("report.css")
+    script = _read_asset("report.js")
     policy = (
-        f"default-src 'none'; img-src data:; style-src '{_hash(style)}'; "
-        f"script-src '{_hash(script)}'; base-uri 'none'; form-action 'none'"
+        f"default-src 'none'; img-src data:; style-src '{_hash_for_policy(style)}'; "
+        f"script-src '{_hash_for_policy(script)}'; base-uri 'none'; form-action 'none'"
     )
-    blocks = [_block("data", data)]
-    blocks += [_block(f"strip-{number}", frames) for number, frames in enumerate(pictures)]
+    blocks = [_format_json_block("data", data)]
+    blocks += [
+        _format_json_block(f"strip-{number}", frames) for number, frames in enumerate(thumbnails)
+    ]
     parts = {
         "POLICY": policy,
         "TITLE": html.escape(f"{data['title']} - vsodpipe report"),
@@ -35,20 +38,20 @@ def render(data: Mapping[str, Any], pictures: Sequence[Strip]) -> bytes:
         "DATA": "\n".join(blocks),
     }
     # in one pass, so that placeholders inside the inserted parts are ignored
-    return re.sub(r"<!--(\w+)-->", lambda mark: parts[mark[1]], _part("report.html")).encode()
+    return re.sub(r"<!--(\w+)-->", lambda mark: parts[mark[1]], _read_asset("report.html")).encode()
 
 
-def _block(name: str, value: Any) -> str:
+def _format_json_block(name: str, value: Any) -> str:
     """Return a script tag with JSON in ASCII, without `<`, `>` and `&`."""
     text = json.dumps(value, separators=(",", ":"), allow_nan=False)
     text = re.sub("[<>&]", lambda found: f"\\u{ord(found[0]):04x}", text)
     return f'<script type="application/json" id="{name}">{text}</script>'
 
 
-def _part(name: str) -> str:
+def _read_asset(name: str) -> str:
     return resources.files("vsodpipe.report").joinpath(name).read_text(encoding="utf-8")
 
 
-def _hash(text: str) -> str:
+def _hash_for_policy(text: str) -> str:
     """Return the hash that allows an inline script or style in the policy."""
     return f"sha256-{base64.b64encode(hashlib.sha256(text.encode()).digest()).decode()}"

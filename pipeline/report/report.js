@@ -143,7 +143,7 @@
     draw(dataset.headline);
     const { videos, frames } = rows[0].values;
     const of = dataset.of_videos ? ` of ${dataset.of_videos}` : "";
-    const count = dataset.still ? `${frames}${of} pictures` : `${videos}${of} videos, ${frames} frames`;
+    const count = dataset.still ? `${frames}${of} images` : `${videos}${of} videos, ${frames} frames`;
     const usual = dataset.card_protocol ? ` instead of ${dataset.card_protocol}` : "";
     return [
       h("h3", {}, name(dataset.name)),
@@ -306,7 +306,7 @@
     const figures = images.map((image, i) => h("figure", {}, image, captions[i]));
     frames.append(h("div", { class: `base of${about.layers.length}` }, figures.slice(0, about.layers.length)));
     for (let i = about.layers.length; i < figures.length; i += 2) frames.append(h("div", { class: "pair" }, figures.slice(i, i + 2)));
-    let pictures = null; // decoded when the strip comes near the viewport
+    let thumbnails = null; // decoded when the strip comes near the viewport
     const count = about.shown.length;
     const output = h("output", {});
     const slider = h("input", { type: "range", min: 0, max: count - 1, step: 1, value: about.opens, "aria-label": `frame of ${about.video}` });
@@ -337,14 +337,14 @@
         const parts = i < about.layers.length ? [layer]
           : [name(method.name), layer === "errors" ? `: errors, J ${number(method.j[judged])}` : ": map"];
         captions[i].replaceChildren(...parts);
-        if (!pictures) return;
+        if (!thumbnails) return;
         images[i].alt = `${captions[i].textContent}, ${about.video} ${title}`;
-        if (pictures[at][i]) images[i].src = `data:image/webp;base64,${pictures[at][i]}`;
+        if (thumbnails[at][i]) images[i].src = `data:image/webp;base64,${thumbnails[at][i]}`;
         else images[i].removeAttribute("src");
       });
     };
     const load = () => {
-      pictures = JSON.parse(document.getElementById(`strip-${index}`).textContent);
+      thumbnails = JSON.parse(document.getElementById(`strip-${index}`).textContent);
       images[0].addEventListener("load", () => {
         frames.style.setProperty("--shape", `${images[0].naturalWidth} / ${images[0].naturalHeight}`);
       }, { once: true });

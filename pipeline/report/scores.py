@@ -16,9 +16,9 @@ from vsodpipe.score.evaluate import EvalOptions
 from vsodpipe.score.match_maps import Folder
 from vsodpipe.score.protocols import METRICS
 
-COLUMNS = ("method", "dataset", "source")
-COSTS = {"parameters": (1000, "their number, such as 27300000"), "fps": (0, "such as 31.5")}
-"""Columns about the network: what lies above this number, and an example."""
+REQUIRED_COLUMNS = ("method", "dataset", "source")
+COST_COLUMNS = {"parameters": (1000, "their number, such as 27300000"), "fps": (0, "such as 31.5")}
+"""Optional columns about the network: their minimum, and an example for error messages."""
 CURVES = ("precision", "recall", "f_curve")
 
 
@@ -45,7 +45,7 @@ def scores(
 
 
 def described(result: Mapping[str, Any], folders: Sequence[Folder]) -> list[dict[str, Any]]:
-    """Return the protocol and scores of each data set, as shown on the page.
+    """Return the protocol and scores of each dataset, as shown on the page.
 
     Control characters in names are escaped, and curves are rounded to 5 digits.
     """
@@ -56,7 +56,7 @@ def described(result: Mapping[str, Any], folders: Sequence[Folder]) -> list[dict
         split = next(folder.split for folder in folders if folder.split.dataset == dataset)
         places = {f.method: f for f in folders if f.split.dataset == dataset}
         still = all(len(video.frames) == 1 for video in split.videos)
-        videos = [] if still else _videos(methods)
+        videos = [] if still else _list_videos(methods)
         rows.append(
             {
                 "name": printable(dataset),
@@ -94,20 +94,24 @@ def described(result: Mapping[str, Any], folders: Sequence[Folder]) -> list[dict
 
 
 def read_cost(folder: Folder) -> dict[str, Any]:
-    """Return what the records of the maps say of the network: its parameters, speed and device.
+    """Return the network's parameter count, throughput and device from the metadata of its maps.
 
-    The speed is the median over the videos, and left out if they were made on several devices.
+    The throughput is the median over the videos; it is omitted if several devices were used.
     """
     notes = [record.made for record in saved.records(folder).values()]
-    sizes, rates = (
-        [n for note in notes if isinstance(n := note.get(key), int | float) and 0 < n < math.inf]
-        for key in ("parameters", "frames_per_second")
-    )
+    sizes = _collect_positive(notes, "parameters")
+    rates = _collect_positive(notes, "frames_per_second")
     devices = {str(note.get("device")) for note in notes if "frames_per_second" in note}
     cost: dict[str, Any] = {"parameters": sizes[0]} if sizes else {}
     if rates and len(devices) == 1:
         cost |= {"fps": statistics.median(rates), "device": printable(*devices)}
     return cost
+
+
+def _collect_positive(notes: Sequence[Mapping[str, Any]], key: str) -> list[float]:
+    """Return the values of `key` that are finite, positive numbers."""
+    numbers = (note.get(key) for note in notes)
+    return [n for n in numbers if isinstance(n, int | float) and 0 < n < math.inf]
 
 
 def values(methods: Mapping[str, Any], video: str, key: str) -> list[float]:
@@ -116,20 +120,20 @@ def values(methods: Mapping[str, Any], video: str, key: str) -> list[float]:
     return [row[key] for row in rows if row.get(key) is not None]
 
 
-def _videos(methods: Mapping[str, Any]) -> list[str]:
+def _list_videos(methods: Mapping[str, Any]) -> list[str]:
     """Return the videos that any method has scores of."""
     return list(dict.fromkeys(video for scored in methods.values() for video in scored["videos"]))
 
 
 def ranked(methods: Mapping[str, Any], key: str) -> list[str]:
     """Return the videos with a value of metric `key`, best mean over the methods first."""
-    videos = _videos(methods)
-    means = {v: statistics.fmean(scores) for v in videos if (scores := values(methods, v, key))}
+    by_video = {video: values(methods, video, key) for video in _list_videos(methods)}
+    means = {video: statistics.fmean(numbers) for video, numbers in by_video.items() if numbers}
     return sorted(means, key=means.__getitem__, reverse=not METRICS[key].less)
 
 
 def quoted(file: Path, datasets: Collection[str]) -> dict[str, list[dict[str, Any]]]:
-    """Return data set -> rows with `name`, `source` and `total`, quoted from papers in a CSV file.
+    """Return dataset -> rows with `name`, `source` and `total`, quoted from papers in a CSV file.
 
         method,dataset,source,max_f,mae
         DBSNet,DAVIS_test,"Example et al. 2024, table 2",0.912,0.014
@@ -137,17 +141,17 @@ def quoted(file: Path, datasets: Collection[str]) -> dict[str, list[dict[str, An
     Each column after `source` is a metric, by key or heading, in the same units as in results: 0 to
     1. Two more may be `parameters`, such as 27300000, and `fps`, frames per second.
 
-    Raises DataError for a file of another form, for a data set that is not among `datasets`, and
+    Raises DataError for a file of another form, for a dataset that is not among `datasets`, and
     for scores outside 0..1.
     """
     lines = list(text.rows(text.read_text(file)))
     title = lines[0][1] if lines else ""
     separator = max(",;\t", key=title.count)
     titles = [name.lower() for name in text.cells(title, separator)]
-    if missing := [name for name in COLUMNS if name not in titles]:
-        expected = ", ".join(COLUMNS)
+    if missing := [name for name in REQUIRED_COLUMNS if name not in titles]:
+        expected = ", ".join(REQUIRED_COLUMNS)
         raise DataError(f"{file}: has no column {missing[0]}. Expected: {expected} and metrics.")
-    scores = [name for name in titles if name not in (*COLUMNS, *COSTS, "")]
+    scores = [name for name in titles if name not in (*REQUIRED_COLUMNS, *COST_COLUMNS, "")]
     metrics = {name: protocols.metric(name).key for name in scores}
     by_dataset: dict[str, list[dict[str, Any]]] = {name: [] for name in datasets}
     # a cell in quotes can have several lines
@@ -155,7 +159,7 @@ def quoted(file: Path, datasets: Collection[str]) -> dict[str, list[dict[str, An
     for cells in islice(rows, 1, None):
         place = f"{file}, line {lines[rows.line_num - 1][0]}"
         row = dict(zip(titles, map(str.strip, cells), strict=False))
-        if len(cells) > len(titles) or row.get("") or not all(map(row.get, COLUMNS)):
+        if len(cells) > len(titles) or row.get("") or not all(map(row.get, REQUIRED_COLUMNS)):
             raise DataError(f"{place}: expected a value for each column, also for source.")
         if row["dataset"] not in by_dataset:
             expected = ", ".join(datasets)
@@ -166,20 +170,20 @@ def quoted(file: Path, datasets: Collection[str]) -> dict[str, list[dict[str, An
             "total": {},
         }
         for name, value in row.items():
-            if name in COLUMNS or not value:
+            if name in REQUIRED_COLUMNS or not value:
                 continue
-            if name in COSTS:
-                least, example = COSTS[name]
+            if name in COST_COLUMNS:
+                least, example = COST_COLUMNS[name]
                 expected = f"{place}, {name}: expected {example}"
-                about[name] = _number(value, least, math.inf, expected)
+                about[name] = _parse_number(value, least, math.inf, expected)
             else:
                 expected = f"{place}, {name}: expected a score from 0 to 1, such as 0.861"
-                about["total"][metrics[name]] = _number(value, -1, 1, expected)
+                about["total"][metrics[name]] = _parse_number(value, -1, 1, expected)
         by_dataset[row["dataset"]].append(about)
     return by_dataset
 
 
-def _number(text: str, least: float, most: float, expected: str) -> float:
+def _parse_number(text: str, least: float, most: float, expected: str) -> float:
     try:
         value = float(text)
     except ValueError:

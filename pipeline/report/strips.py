@@ -1,7 +1,7 @@
-"""Pictures for a page: the best, the worst and the most different videos.
+"""Example images for a report: the best, the worst and the most different videos.
 
 A strip shows one video: frame, mask, flow, and the map and errors of each method, as small WebP
-images. `STRIPS`, `FRAMES`, `METHODS` and `BYTES` limit the page, which says what it omits.
+images. The `MAX_` constants limit the size of the page, which says what it omits.
 """
 
 import base64
@@ -14,7 +14,7 @@ from typing import Any
 import cv2
 import numpy as np
 from numpy.typing import NDArray
-from PIL import Image as Pictures
+from PIL import Image as PILImage
 
 from vsodpipe.datasets import mask_survey
 from vsodpipe.io import images
@@ -27,24 +27,31 @@ from vsodpipe.score.frames import FrameToScore, Rules, fitted, read
 from vsodpipe.score.metrics.boundary import binarise, region_similarity
 from vsodpipe.score.protocols import METRICS
 
-BEST, WORST, DIFFERENT = 2, 3, 2
-"""Videos of each kind per data set."""
-STRIPS = 24
-"""Strips per page, over all data sets."""
-FRAMES = 20
+BEST_VIDEOS = 2
+"""Videos with the best headline metric that are shown per dataset."""
+WORST_VIDEOS = 3
+"""Videos with the worst headline metric that are shown per dataset."""
+DIFFERENT_VIDEOS = 2
+"""Videos on which the methods differ most that are shown per dataset."""
+MAX_STRIPS = 24
+"""Strips per page, over all datasets."""
+FRAMES_PER_STRIP = 20
 """Evenly spaced frames per strip, in addition to the one shown first."""
-JUDGED = 200
+MAX_PLOTTED_FRAMES = 200
 """Evenly spaced frames per video for the plot of J."""
-METHODS = 6
+MAX_METHODS = 6
 """Methods whose maps are shown."""
-BYTES = 16_000_000
-"""Size limit of all pictures on a page, base64-encoded."""
-WIDTH, HEIGHT = 320, 200
-"""Maximum size of a picture in pixels."""
-QUALITY = 62
+MAX_THUMBNAIL_BYTES = 16_000_000
+"""Size limit of all thumbnails on a page, base64-encoded."""
+THUMBNAIL_SIZE = (320, 200)
+"""Maximum width and height of a thumbnail in pixels."""
+WEBP_QUALITY = 62
+"""Quality of thumbnails, from 0 to 100."""
 
-FALSE_POSITIVE, FALSE_NEGATIVE = (255, 122, 26), (40, 150, 255)
-"""Orange and blue (RGB), which can be distinguished with any colour vision."""
+FALSE_POSITIVE = (255, 122, 26)
+"""Orange (RGB)."""
+FALSE_NEGATIVE = (40, 150, 255)
+"""Blue (RGB). The two colours can be distinguished with any colour vision."""
 
 
 @dataclass(frozen=True)
@@ -58,10 +65,10 @@ class Choice:
 
 
 def choose(result: Mapping[str, Any]) -> tuple[list[Choice], int]:
-    """Return the videos to show, and the number of others omitted because of `STRIPS`.
+    """Return the videos to show, and the number of others omitted because of `MAX_STRIPS`.
 
     Videos are ranked by the first metric of the protocol, averaged over the methods, and by its
-    range over the methods. Data sets take turns.
+    range over the methods. Datasets take turns.
     """
     of_datasets = []
     for dataset, methods in tables.datasets(result).items():
@@ -70,9 +77,9 @@ def choose(result: Mapping[str, Any]) -> tuple[list[Choice], int]:
         spread = {video: np.ptp(values(methods, video, key)) for video in order}
         apart = sorted((v for v in order if spread[v] > 0), key=lambda v: -spread[v])
         kinds = {
-            "worst": order[::-1][: min(WORST, (len(order) + 1) // 2)],
-            "best": order[: min(BEST, len(order) // 2)],
-            "most different": apart[:DIFFERENT],
+            "worst": order[::-1][: min(WORST_VIDEOS, (len(order) + 1) // 2)],
+            "best": order[: min(BEST_VIDEOS, len(order) // 2)],
+            "most different": apart[:DIFFERENT_VIDEOS],
         }
         turns = zip_longest(*([(kind, v) for v in videos] for kind, videos in kinds.items()))
         reasons: dict[str, list[str]] = {}
@@ -81,20 +88,22 @@ def choose(result: Mapping[str, Any]) -> tuple[list[Choice], int]:
         of_datasets.append([Choice(dataset, v, tuple(why)) for v, why in reasons.items()])
     everything = [c for turn in zip_longest(*of_datasets) for c in turn if c]
     places = {dataset: place for place, dataset in enumerate(tables.datasets(result))}
-    chosen = sorted(everything[:STRIPS], key=lambda choice: places[choice.dataset])
+    chosen = sorted(everything[:MAX_STRIPS], key=lambda choice: places[choice.dataset])
     return chosen, len(everything) - len(chosen)
 
 
-class _Video:
+class _VideoReader:
     """The frames of a video that the protocol counts and every method has a map for."""
 
     def __init__(
         self, choice: Choice, folders: Sequence[match_maps.Folder], methods: Mapping[str, Any]
     ) -> None:
-        source, split = folders[0].source, folders[0].split
+        source = folders[0].source
+        split = folders[0].split
         (video,) = (video for video in split.videos if video.name == choice.video)
         frames = [frame for frame in video.frames if frame.gt is not None]
-        self._source, self._choice = source, choice
+        self._source = source
+        self._choice = choice
         self._maps = [folder.matched.files for folder in folders]
         trims = methods[folders[0].method]["protocol"]["frames"] == "trim"
         frames = frames[1:-1] if trims else frames
@@ -104,87 +113,97 @@ class _Video:
         maps = (mask_survey.survey(list(files.values()), maps=True) for files in self._maps)
         self._rules = [Rules(resize=True, masks=gt, maps=survey.reading) for survey in maps]
 
-    def pair(self, method: int, frame: int) -> tuple[Image, NDArray[np.bool_]]:
-        """Return a method's map and the mask of a frame, at the same size."""
-        entry, video = self.frames[frame], self._choice.video
+    def read_pair(self, method: int, frame: int) -> tuple[Image, NDArray[np.bool_]]:
+        """Return a method's saliency map and the ground truth of a frame, at the same size."""
+        entry = self.frames[frame]
+        video = self._choice.video
         files = self._source.path(str(entry.gt)), str(self._maps[method][video, entry.name])
         prediction, gt = read(FrameToScore(video, *files, self._rules[method]))
         return fitted(prediction, gt.shape), gt
 
-    def j(self, method: int, frame: int) -> float:
+    def compute_j(self, method: int, frame: int) -> float:
         """Return J of a frame, as `vsodpipe eval` defines it."""
-        prediction, gt = self.pair(method, frame)
+        prediction, gt = self.read_pair(method, frame)
         return float(region_similarity(binarise(prediction), gt))
 
-    def pictures(self, frame: int) -> Iterator[str]:
+    def encode_layers(self, frame: int) -> Iterator[str]:
         """Yield frame, mask, flow if there is any, and map and errors of each method."""
         entry = self.frames[frame]
         image = images.read_image(self._source.path(entry.img))
-        yield _thumbnail(image)
-        prediction, gt = self.pair(0, frame)
-        yield _thumbnail(gt.astype(np.uint8) * 255)
+        yield _encode_thumbnail(image)
+        prediction, gt = self.read_pair(0, frame)
+        yield _encode_thumbnail(gt.astype(np.uint8) * 255)
         if self.has_flow:
             flow = self._source.path(entry.flow) if entry.flow else None
-            yield _thumbnail(images.read_image(flow)) if flow else ""
+            yield _encode_thumbnail(images.read_image(flow)) if flow else ""
         for method in range(len(self._maps)):
-            prediction, gt = self.pair(method, frame)
-            yield _thumbnail(prediction)
-            yield _thumbnail(errors(image, binarise(prediction), gt))
+            prediction, gt = self.read_pair(method, frame)
+            yield _encode_thumbnail(prediction)
+            yield _encode_thumbnail(errors(image, binarise(prediction), gt))
 
 
 def strips(
     result: Mapping[str, Any], folders: Sequence[match_maps.Folder], reporter: Reporter
 ) -> tuple[list[dict[str, Any]], list[list[list[str]]], list[str]]:
-    """Return the data and pictures of each strip, and notes on what is omitted.
+    """Return the data and thumbnails of each strip, and notes on what is omitted.
 
-    Pictures are base64 WebP, for each frame in the order of the strip's `layers`. Raises DataError
-    if an image cannot be read.
+    Thumbnails are base64 WebP, for each frame in the order of the strip's `layers`. Raises
+    DataError if an image cannot be read.
     """
     chosen, beyond = choose(result)
-    notes = [f"{beyond} more videos are not shown (limit: {STRIPS} per page)."] if beyond else []
+    notes = (
+        [f"{beyond} more videos are not shown (limit: {MAX_STRIPS} per page)."] if beyond else []
+    )
     of_dataset: dict[str, list[match_maps.Folder]] = {}
     for folder in folders:
         of_dataset.setdefault(folder.split.dataset, []).append(folder)
-    if (omitted := max(map(len, of_dataset.values()), default=0) - METHODS) > 0:
-        notes.append(f"Only the first {METHODS} methods have pictures; {omitted} more have scores.")
-    about, pictures, used = [], [], 0
+    omitted = max(map(len, of_dataset.values()), default=0) - MAX_METHODS
+    if omitted > 0:
+        notes.append(
+            f"Only the first {MAX_METHODS} methods have images; {omitted} more have scores."
+        )
+    about = []
+    thumbnails = []
+    used = 0
     scores = tables.datasets(result)
-    with reporter.task("report: pictures", len(chosen), "video") as counter:
+    with reporter.task("report: images", len(chosen), "video") as counter:
         for number, choice in enumerate(chosen):
             methods = scores[choice.dataset]
             readable = [  # partial results lack some videos
                 folder
-                for folder in of_dataset[choice.dataset][:METHODS]
+                for folder in of_dataset[choice.dataset][:MAX_METHODS]
                 if choice.video in methods[folder.method]["videos"]
             ]
-            reader = _Video(choice, readable, methods) if readable else None
+            reader = _VideoReader(choice, readable, methods) if readable else None
             if reader is None or not reader.frames:
                 counter.advance()
                 continue
-            described, frames = _strip(choice, methods, readable, reader)
+            described, frames = _build_strip(choice, methods, readable, reader)
             size = sum(len(text) for frame in frames for text in frame)
-            if used + size > BYTES:
+            if used + size > MAX_THUMBNAIL_BYTES:
                 remaining = len(chosen) - number
-                notes.append(
-                    f"{remaining} more videos are not shown (limit: {BYTES // 10**6} MB per page)."
-                )
+                limit = f"{MAX_THUMBNAIL_BYTES // 10**6} MB per page"
+                notes.append(f"{remaining} more videos are not shown (limit: {limit}).")
                 break
             used += size
             about.append(described)
-            pictures.append(frames)
+            thumbnails.append(frames)
             counter.advance()
-    return about, pictures, notes
+    return about, thumbnails, notes
 
 
-def _strip(
-    choice: Choice, methods: Mapping[str, Any], folders: Sequence[match_maps.Folder], reader: _Video
+def _build_strip(
+    choice: Choice,
+    methods: Mapping[str, Any],
+    folders: Sequence[match_maps.Folder],
+    reader: _VideoReader,
 ) -> tuple[dict[str, Any], list[list[str]]]:
     key = methods[folders[0].method]["protocol"]["headline"][0]
-    judged = images.spaced(range(len(reader.frames)), JUDGED)
-    j = [[reader.j(number, frame) for frame in judged] for number in range(len(folders))]
-    opens = _opening(choice.reasons[0], np.array(j, np.float64))
-    frames = sorted({opens, *images.spaced(range(len(judged)), FRAMES)})
-    pictures = [list(reader.pictures(judged[place])) for place in frames]
+    plotted = images.spaced(range(len(reader.frames)), MAX_PLOTTED_FRAMES)
+    j = [[reader.compute_j(number, frame) for frame in plotted] for number in range(len(folders))]
+    opens = _choose_first_frame(choice.reasons[0], np.array(j, np.float64))
+    frames = sorted({opens, *images.spaced(range(len(plotted)), FRAMES_PER_STRIP)})
+    thumbnails = [list(reader.encode_layers(plotted[place])) for place in frames]
     layers = ["frame", "mask", *(["flow"] if reader.has_flow else [])]
     about = {
         "dataset": printable(choice.dataset),
@@ -201,15 +220,15 @@ def _strip(
             }
             for folder, values in zip(folders, j, strict=True)
         ],
-        "names": [printable(reader.frames[frame].name) for frame in judged],
+        "names": [printable(reader.frames[frame].name) for frame in plotted],
         "shown": frames,
         "opens": frames.index(opens),
         "frames": len(reader.frames),
     }
-    return about, pictures
+    return about, thumbnails
 
 
-def _opening(reason: str, j: NDArray[np.float64]) -> int:
+def _choose_first_frame(reason: str, j: NDArray[np.float64]) -> int:
     """Return the most informative frame, from J (methods, frames)."""
     if reason == "most different":
         return int(np.argmax(j.max(axis=0) - j.min(axis=0)))
@@ -218,8 +237,10 @@ def _opening(reason: str, j: NDArray[np.float64]) -> int:
 
 
 def errors(image: Image, prediction: NDArray[np.bool_], gt: NDArray[np.bool_]) -> Image:
-    """Return the frame (H, W, 3) in grey with errors in colour: false positives orange, false
-    negatives blue. Correct foreground is bright, the background dark."""
+    """Return the frame (H, W, 3) in grey, with false positives orange and false negatives blue.
+
+    Correct foreground is bright, the background dark.
+    """
     if image.shape[:2] != gt.shape:
         image = cv2.resize(image, (gt.shape[1], gt.shape[0])).astype(np.uint8, copy=False)
     grey = cv2.cvtColor(image, cv2.COLOR_RGB2GRAY).astype(np.float32)[..., None]
@@ -229,10 +250,10 @@ def errors(image: Image, prediction: NDArray[np.bool_], gt: NDArray[np.bool_]) -
     return np.clip(np.rint(painted), 0, 255).astype(np.uint8)
 
 
-def _thumbnail(image: Image) -> str:
+def _encode_thumbnail(image: Image) -> str:
     """Return a small version of an RGB or grey image as base64 WebP."""
-    picture = Pictures.fromarray(image).convert("RGB")
-    picture.thumbnail((WIDTH, HEIGHT), Pictures.Resampling.BOX)
+    thumbnail = PILImage.fromarray(image).convert("RGB")
+    thumbnail.thumbnail(THUMBNAIL_SIZE, PILImage.Resampling.BOX)
     data = io.BytesIO()
-    picture.save(data, "WEBP", quality=QUALITY)
+    thumbnail.save(data, "WEBP", quality=WEBP_QUALITY)
     return base64.b64encode(data.getvalue()).decode()

@@ -41,38 +41,38 @@ def trace(path: Path) -> list[Step]:
 
     Raises DataError for anything else.
     """
-    return list(dict.fromkeys(_steps(path)))
+    return list(dict.fromkeys(_trace_path(path)))
 
 
-def _steps(path: Path) -> Iterator[Step]:
+def _trace_path(path: Path) -> Iterator[Step]:
     suffix = path.suffix.lower()
     if not path.exists():
         raise DataError(f"{path}: no such file or folder. Give scores, maps, a run or a store.")
     if suffix in (".html", ".htm"):
-        yield from _scores(_page(path), path)
+        yield from _trace_scores(_read_report_scores(path), path)
     elif path.name == saved.NAME:
-        yield from _scores(read_json(path), path)
+        yield from _trace_scores(read_json(path), path)
     elif suffix in (".zarr", ".h5"):
-        yield from _store(path)
+        yield from _trace_store(path)
     elif suffix in FILES:
         source = open_manifest(path)
         for split in source.manifest.datasets:
-            yield from _data(source, split)
+            yield from _trace_dataset(source, split)
     elif (path / "run.json").is_file():
         parts = (path / saved.NAME, path / "maps", checkpoint.locate(path))
-        yield from _steps(next(part for part in parts if part.exists()))
+        yield from _trace_path(next(part for part in parts if part.exists()))
     elif (path / folders.FLOW_RECORD).is_file():
-        yield _flow(path)
+        yield _trace_flow(path)
     elif path.is_dir():
-        yield from _maps(path)
+        yield from _trace_maps(path)
     elif folders.has_record(path.parent):
-        yield from _steps(path.parent)
+        yield from _trace_path(path.parent)
     else:
         checkpoint.load(path)  # raises DataError if it is not a weights file
-        yield from _weights(path)
+        yield from _trace_weights(path)
 
 
-def _page(file: Path) -> dict[str, Any]:
+def _read_report_scores(file: Path) -> dict[str, Any]:
     """Return the scores in a report, in the form of `vsodpipe eval`."""
     text = read_bytes(file).decode(errors="replace")
     block = re.search(r'<script type="application/json" id="data">(.*?)</script>', text, re.S)
@@ -87,7 +87,7 @@ def _page(file: Path) -> dict[str, Any]:
     return {"manifests": data["manifests"], "methods": methods}
 
 
-def _scores(result: Mapping[str, Any], file: Path) -> Iterator[Step]:
+def _trace_scores(result: Mapping[str, Any], file: Path) -> Iterator[Step]:
     for method, scored, folder, changed in saved.compared(result, file):
         key = scored["protocol"]["headline"][0]
         numbers = f"{METRICS[key].heading} {tables.number(scored['total'][key])}"
@@ -95,11 +95,11 @@ def _scores(result: Mapping[str, Any], file: Path) -> Iterator[Step]:
         about = ", ".join([about, f"protocol {scored['protocol']['name']}", *tables.notes(scored)])
         fault = f"{few(changed)} have changed: run vsodpipe eval again" if changed else None
         yield Step("scores", str(file), about, fault)
-        yield from _maps(folder.path)
-        yield from _data(folder.source, folder.split)
+        yield from _trace_maps(folder.path)
+        yield from _trace_dataset(folder.source, folder.split)
 
 
-def _maps(path: Path) -> Iterator[Step]:
+def _trace_maps(path: Path) -> Iterator[Step]:
     notes = {file.parent: derived.read(file) for file in sorted(path.rglob(folders.MAPS_RECORD))}
     groups: dict[tuple[Path, str], dict[Path, derived.Record]] = {}
     for folder, record in notes.items():
@@ -114,22 +114,29 @@ def _maps(path: Path) -> Iterator[Step]:
         sources = []
         if name := first.made.get("manifest"):
             sources.append(open_manifest(name if "://" in name else near(folder / name)))
-        changed = [video for source in sources for video in _changed(source, place.name, records)]
+        changed = [
+            video
+            for source in sources
+            for video in _find_changed_videos(source, place.name, records)
+        ]
         fault = f"frames or flow of {few(changed)} have changed since: run vsodpipe test again"
         yield Step("maps", str(near(place)), about, fault if changed else None)
         if at := first.made.get("checkpoint"):
-            yield from _weights(near(folder / at), first.settings["weights_sha256"])
+            yield from _trace_weights(near(folder / at), first.settings["weights_sha256"])
         for source in sources:
             if place.name in source.names():
-                yield from _data(source, source.split(place.name))
+                yield from _trace_dataset(source, source.split(place.name))
 
 
-def _changed(source: Source, dataset: str, records: Mapping[Path, derived.Record]) -> list[str]:
+def _find_changed_videos(
+    source: Source, dataset: str, records: Mapping[Path, derived.Record]
+) -> list[str]:
     """Return the videos whose frames or other inputs have changed since the maps were made."""
     if dataset not in source.names():
         return []
     split = source.split(dataset)
-    frames, contents = current.frames(source, split), current.contents(source, split)
+    frames = current.frames(source, split)
+    contents = current.contents(source, split)
     changed = []
     for folder, record in records.items():
         sides = {f"{key} pictures": digest for key, digest in contents.get(folder.name, {}).items()}
@@ -139,7 +146,7 @@ def _changed(source: Source, dataset: str, records: Mapping[Path, derived.Record
     return changed
 
 
-def _weights(file: Path, expected: str | None = None) -> Iterator[Step]:
+def _trace_weights(file: Path, expected: str | None = None) -> Iterator[Step]:
     try:
         saved_weights = checkpoint.read(file, None)
     except VsodpipeError as error:  # missing, or of a network in the user's own file
@@ -157,10 +164,10 @@ def _weights(file: Path, expected: str | None = None) -> Iterator[Step]:
     if recipe.is_file():
         yield Step("recipe", str(recipe), "")
     if name := saved_weights.provenance.get("manifest"):
-        yield from _training(saved_weights, near(saved.located(name, file)))
+        yield from _trace_training(saved_weights, near(saved.located(name, file)))
 
 
-def _training(found: checkpoint.Checkpoint, manifest: Path) -> Iterator[Step]:
+def _trace_training(found: checkpoint.Checkpoint, manifest: Path) -> Iterator[Step]:
     """Yield the training data of the weights, compared by content."""
     noted = found.provenance.get("trained_on", {}).get(found.stage.name, {})
     try:
@@ -174,8 +181,8 @@ def _training(found: checkpoint.Checkpoint, manifest: Path) -> Iterator[Step]:
     yield Step("training", str(manifest), about, fault)
 
 
-def _data(source: Source, split: Split) -> Iterator[Step]:
-    """Yield the manifest, flow and frames of a data set."""
+def _trace_dataset(source: Source, split: Split) -> Iterator[Step]:
+    """Yield the manifest, flow and frames of a dataset."""
     fault = current.outdated(source, [split.dataset])
     about = f"{split.dataset}: {counted(len(split.videos), 'video')}"
     yield Step("manifest", str(source.file), about, fault)
@@ -185,8 +192,9 @@ def _data(source: Source, split: Split) -> Iterator[Step]:
     yield Step("frames", f"{root}/{split.dataset}", counted(split.frames, "frame"))
 
 
-def _store(path: Path) -> Iterator[Step]:
-    store, fault = Store(str(path)), None
+def _trace_store(path: Path) -> Iterator[Step]:
+    store = Store(str(path))
+    fault = None
     source = open_manifest(store.dataset, data=path.parent)
     split = source.split(store.dataset)
     try:
@@ -194,13 +202,14 @@ def _store(path: Path) -> Iterator[Step]:
     except DataError as error:
         fault = str(error)
     yield Step("store", str(path), f"{store.dataset}: {counted(len(store), 'frame')}", fault)
-    yield from _data(source, split)
+    yield from _trace_dataset(source, split)
 
 
-def _flow(folder: Path) -> Step:
+def _trace_flow(folder: Path) -> Step:
     """Return a flow folder, compared with the frames beside it."""
     record = flow_record.read(folder) or {}
-    source, fault = record.get("source", {}), None
+    source = record.get("source", {})
+    fault = None
     beside = folders.frames_of(folder.parent) or folder.with_name(folder.name.partition("_FLOW")[0])
     frames = {file.stem: file for file in folders.pictures(beside)} if beside != folder else {}
     if frames and source:

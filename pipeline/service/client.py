@@ -23,11 +23,11 @@ from vsodpipe.runtime.progress import Counter, Reporter
 
 T = TypeVar("T")
 
-PATIENCE = 300.0
+RETRY_SECONDS = 300.0
 """Seconds for which a server that does not respond is tried again, as it may be restarting."""
-_SILENCE = 60.0
+_TIMEOUT_SECONDS = 60.0
 """Seconds without data after which a connection counts as lost; event streams send more often."""
-_PART = 8 * 2**20
+_CHUNK_BYTES = 8 * 2**20
 """Bytes of a file sent at once."""
 
 
@@ -40,7 +40,8 @@ class Server:
             port = parts.port
             (parts.hostname or "").encode("idna")
         except ValueError:
-            parts, port = urlsplit(""), None
+            parts = urlsplit("")
+            port = None
         if parts.scheme not in ("http", "https") or not parts.hostname:
             raise UsageError(f"--server {url}: expected http://HOST:PORT of a vsodpipe serve.")
         if parts.username or parts.query:
@@ -48,13 +49,13 @@ class Server:
         kind = (
             http.client.HTTPSConnection if parts.scheme == "https" else http.client.HTTPConnection
         )
-        self._connection = lambda: kind(parts.hostname or "", port, timeout=_SILENCE)
+        self._connection = lambda: kind(parts.hostname or "", port, timeout=_TIMEOUT_SECONDS)
         self._base = parts.path.rstrip("/")
         self.url = f"{parts.scheme}://{parts.netloc}{self._base}"
         self._headers = {"Authorization": f"Bearer {token}"} if token else {}
         self.header = '-H "Authorization: Bearer $VSODPIPE_TOKEN" ' if token else ""
         """The curl option for the token, without revealing it."""
-        self._heard = time.monotonic()
+        self._last_response = time.monotonic()
         """When the server last responded."""
 
     @contextmanager
@@ -72,15 +73,15 @@ class Server:
                     raise ConnectionError(str(error)) from error
                 with response as answer:
                     if answer.status >= 300:
-                        raise self._error(answer, method)
-                    self._heard = time.monotonic()
+                        raise self._parse_error(answer, method)
+                    self._last_response = time.monotonic()
                     yield answer
                     if answer.length:  # http.client does not report the end of a broken connection
                         raise ConnectionError("the connection broke")
         except http.client.HTTPException as error:
             raise ConnectionError(str(error)) from error
 
-    def _error(self, answer: http.client.HTTPResponse, method: str) -> Exception:
+    def _parse_error(self, answer: http.client.HTTPResponse, method: str) -> Exception:
         try:
             reason = str(json.loads(answer.read(10_000))["error"])
         except (ValueError, KeyError, TypeError):
@@ -93,7 +94,7 @@ class Server:
         return UsageError(reason)
 
     def job(self, path: str, body: Any = None) -> int:
-        """Return the number of the job that the server answers with. Raises UsageError."""
+        """Send a POST request; return the id of the job in the response. Raises UsageError."""
         with self.open("POST", path, body) as answer:
             text = answer.read()
         try:
@@ -101,20 +102,20 @@ class Server:
         except (ValueError, KeyError, TypeError):
             raise UsageError(f"{self.url}: this is not a vsodpipe serve.") from None
 
-    def patiently(self, reporter: Reporter, step: Callable[[], T]) -> T:
+    def retry(self, reporter: Reporter, step: Callable[[], T]) -> T:
         """Return `step()`, and repeat it while the connection fails."""
         warned = 0.0
         while True:
             try:
                 return step()
             except (ConnectionError, TimeoutError, ssl.SSLError) as error:
-                if warned <= self._heard:  # once for each interruption
+                if warned <= self._last_response:  # once for each interruption
                     reporter.warn(f"{self.url}: {error}; trying again")
                     warned = time.monotonic()
-                if time.monotonic() - self._heard > PATIENCE:
+                if time.monotonic() - self._last_response > RETRY_SECONDS:
                     raise VsodpipeError(
-                        f"{self.url}: no response for {PATIENCE:.0f} s. Its jobs continue when it "
-                        "is back. Run the same command to follow them again."
+                        f"{self.url}: no response for {RETRY_SECONDS:.0f} s. Its jobs continue "
+                        "when it is back. Run the same command to follow them again."
                     ) from error
                 time.sleep(1)
 
@@ -127,18 +128,18 @@ class Server:
                 upload = json.load(answer)
             path = f"/api/uploads/{upload['id']}"
 
-            def continued() -> dict[str, Any]:
+            def send_chunk() -> dict[str, Any]:
                 with self.open("GET", path) as answer:  # an interrupted part may have arrived
                     upload = json.load(answer)
                 if upload["job"] is None:
                     video.seek(upload["offset"])
                     headers = {"Upload-Offset": str(upload["offset"])}
-                    with self.open("PATCH", path, video.read(_PART), **headers) as answer:
+                    with self.open("PATCH", path, video.read(_CHUNK_BYTES), **headers) as answer:
                         upload = json.load(answer)
                 return dict(upload)
 
             while upload["job"] is None:
-                upload = self.patiently(reporter, continued)
+                upload = self.retry(reporter, send_chunk)
                 counter.advance(upload["offset"] - counter.done)
         return int(upload["job"])
 
@@ -146,15 +147,15 @@ class Server:
         """Write the results of a prediction into `folder`; return their paths."""
         from vsodpipe.io.files import replacing
 
-        def load(url: str, file: Path) -> None:
+        def download(url: str, file: Path) -> None:
             with self.open("GET", url) as answer, open(file, "wb") as copy:
                 shutil.copyfileobj(answer, copy)
 
-        def listed() -> list[dict[str, str]]:
+        def list_files() -> list[dict[str, str]]:
             with self.open("GET", f"/api/jobs/{job}/results") as answer:
                 return [file for video in json.load(answer)["videos"] for file in video["files"]]
 
-        files = self.patiently(reporter, listed)
+        files = self.retry(reporter, list_files)
         targets = [folder / Path(file["name"].removesuffix(".zip")).name for file in files]
         for target in targets:
             if target.exists() and not force:
@@ -166,7 +167,7 @@ class Server:
             with replacing(target) as draft, tempfile.TemporaryDirectory() as unpacked:
                 is_folder = file["name"].endswith(".zip")
                 copy = Path(unpacked, "zip") if is_folder else draft
-                self.patiently(reporter, partial(load, file["url"], copy))
+                self.retry(reporter, partial(download, file["url"], copy))
                 if is_folder:
                     zipfile.ZipFile(copy).extractall(unpacked)
                     shutil.copytree(Path(unpacked, target.name), draft)
@@ -177,7 +178,7 @@ class Server:
         with self.open("GET", f"/api/events?job={job}", **{"Last-Event-ID": after}) as answer:
             fields: dict[str, str] = {}
             while line := answer.readline():
-                self._heard = time.monotonic()
+                self._last_response = time.monotonic()
                 key, _, value = line.decode().rstrip("\r\n").partition(": ")
                 if key:
                     fields[key] = value
@@ -194,9 +195,9 @@ def run(
 
     Raises VsodpipeError if it failed, and Interrupted if the user leaves it.
     """
-    with _reached(server):
+    with _explain_unreachable(server):
         job = server.job("/api/jobs", {"kind": kind, "arguments": arguments})
-    _wait(server, job, reporter, lines=True, show=show)
+    _wait_for_job(server, job, reporter, lines=True, show=show)
 
 
 def predict(
@@ -209,9 +210,9 @@ def predict(
     """Predict local videos on the server; write the results next to them, or in `out`."""
     written = {}
     for file in files:
-        with _reached(server):
+        with _explain_unreachable(server):
             job = server.send(file, arguments, reporter)
-        _wait(server, job, reporter, lines=False)  # they name paths of the server
+        _wait_for_job(server, job, reporter, lines=False)  # they name paths of the server
         folder = file.parent if out is None else out
         folder.mkdir(parents=True, exist_ok=True)
         written[str(file)] = server.fetch(job, folder, bool(arguments.get("force")), reporter)
@@ -222,7 +223,7 @@ def predict(
 
 
 @contextmanager
-def _reached(server: Server) -> Iterator[None]:
+def _explain_unreachable(server: Server) -> Iterator[None]:
     try:
         yield
     except OSError as error:
@@ -232,7 +233,9 @@ def _reached(server: Server) -> Iterator[None]:
         ) from error
 
 
-def _wait(server: Server, job: int, reporter: Reporter, *, lines: bool, show: bool = False) -> None:
+def _wait_for_job(
+    server: Server, job: int, reporter: Reporter, *, lines: bool, show: bool = False
+) -> None:
     """Follow a job to its end, with its `lines` or only its warnings.
 
     Raises VsodpipeError with the exit code of the command if it failed.
@@ -240,11 +243,11 @@ def _wait(server: Server, job: int, reporter: Reporter, *, lines: bool, show: bo
     try:
         files = ", with its files" if lines else ""
         reporter.say(f"running on {server.url}{files} (--server or VSODPIPE_SERVER)")
-        ended = _follow(server, job, reporter, lines)
+        ended = _follow_job(server, job, reporter, lines)
     except KeyboardInterrupt:
         _ask_to_cancel(server, job)
         reporter.say("cancelling; finished work is saved")
-        ended = _follow(server, job, reporter, lines)
+        ended = _follow_job(server, job, reporter, lines)
     if show:
         with server.open("GET", f"/api/jobs/{job}/output") as answer:
             shutil.copyfileobj(answer, sys.stdout.buffer)
@@ -255,11 +258,11 @@ def _wait(server: Server, job: int, reporter: Reporter, *, lines: bool, show: bo
         raise failure
 
 
-def _follow(server: Server, job: int, reporter: Reporter, lines: bool) -> dict[str, Any]:
-    """Show the events of a job until it ends; return it. Reconnects if the server is away."""
+def _follow_job(server: Server, job: int, reporter: Reporter, lines: bool) -> dict[str, Any]:
+    """Show the events of a job until it ends; return it. Reconnects if the connection breaks."""
     after = "0"
 
-    def shown() -> dict[str, Any]:
+    def show_events() -> dict[str, Any]:
         nonlocal after
         for event, data, place in server.events(job, after):
             after = place or after
@@ -268,9 +271,9 @@ def _follow(server: Server, job: int, reporter: Reporter, lines: bool) -> dict[s
                 return data
         raise ConnectionError("the stream ended")
 
-    with _View(reporter, lines) as view:
+    with _EventPrinter(reporter, lines) as view:
         try:
-            return server.patiently(reporter, shown)
+            return server.retry(reporter, show_events)
         except (ValueError, KeyError, TypeError) as error:
             raise VsodpipeError(
                 f"{server.url}: uses another version of vsodpipe "
@@ -278,30 +281,31 @@ def _follow(server: Server, job: int, reporter: Reporter, lines: bool) -> dict[s
             ) from error
 
 
-class _View(ExitStack):
+class _EventPrinter(ExitStack):
     """Shows events on the terminal: lines as they are, progress as a bar, which it can close."""
 
     def __init__(self, reporter: Reporter, lines: bool) -> None:
         super().__init__()
-        self._reporter, self._lines = reporter, lines
+        self._reporter = reporter
+        self._lines = lines
         self._counter: Counter | None = None
         self._finished: set[tuple[str, int]] = set()
         """Tasks whose end was shown. After a reconnection, they are sent again."""
-        self._waits = ""
+        self._waiting_state = ""
 
     def show(self, event: str, data: dict[str, Any]) -> None:
         """Show one event."""
         if event == "line":
-            self._line(data["text"])
+            self._show_line(data["text"])
         elif event == "progress":
-            self._progress(data)
+            self._show_progress(data)
         elif event == "job":
-            if data["state"] in ("queued", "waiting") and data["state"] != self._waits:
-                self._waits = data["state"]
+            if data["state"] in ("queued", "waiting") and data["state"] != self._waiting_state:
+                self._waiting_state = data["state"]
                 why = "its turn" if data["state"] == "queued" else "another job"
                 self._reporter.say(f"job {data['id']} is waiting for {why}")
 
-    def _line(self, text: str) -> None:
+    def _show_line(self, text: str) -> None:
         if self._counter is not None and self._counter.done >= self._counter.total:
             self.close()  # so that the line appears below the finished bar
         if text.startswith("warning: "):
@@ -309,15 +313,16 @@ class _View(ExitStack):
         elif self._lines and not text.startswith("error: "):  # the error is also the job's message
             self._reporter.say(text)
 
-    def _progress(self, data: dict[str, Any]) -> None:
+    def _show_progress(self, data: dict[str, Any]) -> None:
         counter = self._counter
-        label, total, unit = data["label"], data["total"], data["unit"]
+        label = data["label"]
+        total = data["total"]
         same = counter is not None and (counter.title, counter.total) == (label, total)
         if not same and (label, total) in self._finished and data["done"] == total:
             return
         if counter is None or not same or data["done"] < counter.done:  # less: it started again
             self.close()
-            task = self._reporter.task(label, total, unit, data["resumed_at"])
+            task = self._reporter.task(label, total, data["unit"], data["resumed_at"])
             counter = self._counter = self.enter_context(task)
             counter.started = counter.printed = time.monotonic() - data["elapsed"]
         if data["done"] == total:

@@ -83,22 +83,22 @@ def add_server_option() -> None:
     for command in app.registered_commands:
         function = command.callback
         if function is not None and (command.name or function.__name__) in KINDS:
-            command.callback = _here_or_there(function)
+            command.callback = _wrap_with_server_option(function)
 
 
-def _here_or_there(function: Callable[..., None]) -> Callable[..., None]:
+def _wrap_with_server_option(function: Callable[..., None]) -> Callable[..., None]:
     @functools.wraps(function)
-    def called(ctx: typer.Context, server: str | None, **values: Any) -> None:
+    def run_command(ctx: typer.Context, server: str | None, **values: Any) -> None:
         if not server:
             return function(**values)
         from vsodpipe.io import remote
         from vsodpipe.service import client
 
         kind = str(ctx.info_name)
-        options = _given(ctx, values)
+        options = _collect_given_options(ctx, values)
         reporter = Reporter(options.pop("quiet", False))
         connection = client.Server(server, remote.token())
-        if kind == "predict" and (files := _local_files(options["names"], reporter)):
+        if kind == "predict" and (files := _find_local_files(options["names"], reporter)):
             arguments = {k: v for k, v in options.items() if k not in ("names", "out", "json")}
             folder = Path(options["out"]) if "out" in options else None
             written = client.predict(connection, files, arguments, folder, reporter)
@@ -110,18 +110,19 @@ def _here_or_there(function: Callable[..., None]) -> Callable[..., None]:
             options.pop("json", None)
         client.run(connection, kind, options, reporter, show=show)
 
-    signature, kind = inspect.signature(function, eval_str=True), inspect.Parameter.KEYWORD_ONLY
+    signature = inspect.signature(function, eval_str=True)
+    kind = inspect.Parameter.KEYWORD_ONLY
     parameters = [
         *(parameter.replace(kind=kind) for parameter in signature.parameters.values()),
         inspect.Parameter("server", kind, default=None, annotation=ServerOption),
         inspect.Parameter("ctx", kind, annotation=typer.Context),
     ]
-    called.__signature__ = signature.replace(parameters=parameters)  # type: ignore[attr-defined]
-    called.__annotations__ = {parameter.name: parameter.annotation for parameter in parameters}
-    return called
+    run_command.__signature__ = signature.replace(parameters=parameters)  # type: ignore[attr-defined]
+    run_command.__annotations__ = {parameter.name: parameter.annotation for parameter in parameters}
+    return run_command
 
 
-def _local_files(names: list[str], reporter: Reporter) -> list[Path]:
+def _find_local_files(names: list[str], reporter: Reporter) -> list[Path]:
     """Return the videos if they are files of this machine. Raises UsageError if only some are."""
     from vsodpipe.datasets.select import originals
 
@@ -136,17 +137,19 @@ def _local_files(names: list[str], reporter: Reporter) -> list[Path]:
     return files
 
 
-def _given(ctx: typer.Context, values: dict[str, Any]) -> dict[str, Any]:
+def _collect_given_options(ctx: typer.Context, values: dict[str, Any]) -> dict[str, Any]:
     """Return the options given on the command line, by their JSON names."""
     options = {}
     for parameter in ctx.command.params:
         source = ctx.get_parameter_source(parameter.name or "")
         if parameter.name in values and source is not None and source.name == "COMMANDLINE":
             value = values[parameter.name]
-            many = isinstance(value, (list, tuple))
-            options[json_name(parameter)] = [_plain(v) for v in value] if many else _plain(value)
+            is_list = isinstance(value, (list, tuple))
+            options[json_name(parameter)] = (
+                [_to_json_value(v) for v in value] if is_list else _to_json_value(value)
+            )
     return options
 
 
-def _plain(value: Any) -> Any:
+def _to_json_value(value: Any) -> Any:
     return value if isinstance(value, (bool, int, float, str)) else str(value)

@@ -147,7 +147,7 @@ def test_strips_show_the_best_and_worst_videos(made: Source) -> None:
     folders = match_maps.find([Path(made.root).parent / "all"], [made])
     quiet = Reporter(quiet=True)
     result = report_scores.scores(folders, EvalOptions(), quiet)
-    about, pictures, notes = report_strips.strips(result, folders, quiet)
+    about, thumbnails, notes = report_strips.strips(result, folders, quiet)
     assert [(s["video"], s["reasons"]) for s in about] == [
         ("goat", ("worst", "most different")),
         ("camel", ("best", "most different")),
@@ -155,10 +155,12 @@ def test_strips_show_the_best_and_worst_videos(made: Source) -> None:
     ]
     by_name = {strip["video"]: strip for strip in about}
     assert by_name["<b>x"]["opens"] == 1, "not the worst frame"
-    assert report_strips._opening("best", np.array([[0.1, 0.9, 0.2]])) == 1
-    assert report_strips._opening("most different", np.array([[0.1, 0.9], [0.2, 0.5]])) == 1
-    assert not notes and by_name["goat"]["layers"] == ["frame", "mask"], "expected no flow picture"
-    strip, found = by_name["<b>x"], pictures[about.index(by_name["<b>x"])]
+    assert report_strips._choose_first_frame("best", np.array([[0.1, 0.9, 0.2]])) == 1
+    assert (
+        report_strips._choose_first_frame("most different", np.array([[0.1, 0.9], [0.2, 0.5]])) == 1
+    )
+    assert not notes and by_name["goat"]["layers"] == ["frame", "mask"], "expected no flow image"
+    strip, found = by_name["<b>x"], thumbnails[about.index(by_name["<b>x"])]
     assert len(found) == 3 and all(len(frame) == 2 + 2 * 2 for frame in found)
     decoded = [
         cv2.imdecode(np.frombuffer(base64.b64decode(p), np.uint8), cv2.IMREAD_COLOR)[..., ::-1]
@@ -224,7 +226,7 @@ def test_the_security_policy_matches_the_page(vsodpipe: Run, made: Source, tmp_p
     text = (tmp_path / "report.html").read_text()
     for tag in ("style", "script"):
         (inside,) = re.findall(f"<{tag}>(.*?)</{tag}>", text, re.DOTALL)
-        assert f"{tag}-src '{report_page._hash(inside)}'" in text
+        assert f"{tag}-src '{report_page._hash_for_policy(inside)}'" in text
 
 
 def test_equal_results_give_equal_pages(vsodpipe: Run, made: Source, tmp_path: Path) -> None:
@@ -240,20 +242,20 @@ def test_a_page_stays_small(made: Source, monkeypatch: pytest.MonkeyPatch) -> No
     result = report_scores.scores(folders, EvalOptions(), quiet)
     _, whole, _ = report_strips.strips(result, folders, quiet)
     used = sum(len(text) for strip in whole for frame in strip for text in frame)
-    monkeypatch.setattr(report_strips, "BYTES", used - 1)
-    about, pictures, notes = report_strips.strips(result, folders, quiet)
-    assert len(pictures) == len(about) == 2 and "1 more videos are not shown" in notes[0]
-    monkeypatch.setattr(report_strips, "STRIPS", 1)
-    monkeypatch.setattr(report_strips, "METHODS", 1)
-    about, pictures, notes = report_strips.strips(result, folders, quiet)
-    assert len(pictures) == 1 and len(about[0]["methods"]) == 1
+    monkeypatch.setattr(report_strips, "MAX_THUMBNAIL_BYTES", used - 1)
+    about, thumbnails, notes = report_strips.strips(result, folders, quiet)
+    assert len(thumbnails) == len(about) == 2 and "1 more videos are not shown" in notes[0]
+    monkeypatch.setattr(report_strips, "MAX_STRIPS", 1)
+    monkeypatch.setattr(report_strips, "MAX_METHODS", 1)
+    about, thumbnails, notes = report_strips.strips(result, folders, quiet)
+    assert len(thumbnails) == 1 and len(about[0]["methods"]) == 1
     assert notes[0].startswith("2 more videos")
-    assert "first 1 methods have pictures; 1 more" in notes[1]
+    assert "first 1 methods have images; 1 more" in notes[1]
 
 
-def test_pictures_are_small() -> None:
+def test_thumbnails_are_small() -> None:
     picture = np.zeros((1080, 1920, 3), np.uint8)
-    data = np.frombuffer(base64.b64decode(report_strips._thumbnail(picture)), np.uint8)
+    data = np.frombuffer(base64.b64decode(report_strips._encode_thumbnail(picture)), np.uint8)
     assert cv2.imdecode(data, cv2.IMREAD_COLOR).shape == (180, 320, 3)
 
 

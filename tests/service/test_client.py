@@ -71,7 +71,7 @@ def test_a_task_seen_only_at_its_end_is_shown(capsys: pytest.CaptureFixture[str]
     about = {"total": 9, "unit": "frame", "elapsed": 1.0, "note": ""}
     ends = [{"label": label, "done": 9, "resumed_at": 4, **about} for label in ("one", "two")]
     before = {"label": "three", "done": 9, "resumed_at": 9, **about}
-    with client._View(Reporter(), lines=True) as view:
+    with client._EventPrinter(Reporter(), lines=True) as view:
         for data in (*ends, *ends, before):
             view.show("progress", data)
     lines = capsys.readouterr().err.splitlines()
@@ -83,8 +83,10 @@ def test_every_task_of_a_job_is_reported_to_its_end(data_root: Path) -> None:
     runner = Runner(settings_of(data_root.parent), Hub())
     job = runner.submit("flow", {"names": ["TINY_train", "TINY_test"], "engine": "dis"})["id"]
     for label, done in (("one", 0), ("one", 9), ("two", 0), ("two", 9), ("three", 9)):
-        runner._moved(job, json.dumps({"progress": {"label": label, "done": done}}).encode())
-    runner._end(job, "done", 0, None)
+        runner._update_progress(
+            job, json.dumps({"progress": {"label": label, "done": done}}).encode()
+        )
+    runner._end_job(job, "done", 0, None)
 
     async def told() -> str:
         return "".join([part.decode() async for part in events.of_job(runner, job, 0)])

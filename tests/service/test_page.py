@@ -103,7 +103,7 @@ def cells(page: Any, place: str, row: int) -> list[str]:
 def test_data_sets_runs_and_jobs_are_listed(page: Any) -> None:
     name, videos, frames, masks, flow, *_ = cells(page, "datasets", 1)
     assert (name, videos, frames, masks) == ("TINY_train", "2", "9", "9")
-    assert flow.startswith("picture ") and len(flow) == len("picture ") + 6
+    assert flow.startswith("image ") and len(flow) == len("image ") + 6
     run, model, stages, _, _, scores, report = cells(page, "trained", 0)
     assert (run, model, stages, report) == ("mine", HOSTILE, "debug", "report.html")
     assert scores.split()[:3] == ["TINY_test", "J&F", "0.812"]
@@ -124,7 +124,7 @@ def test_the_flow_button_fills_in_the_engine_of_the_data_root(page: Any) -> None
 
 
 def test_viewer(page: Any) -> None:
-    page.get_by_role("combobox", name="Data set").select_option("TINY_train")
+    page.get_by_role("combobox", name="Dataset").select_option("TINY_train")
     video = page.get_by_role("combobox", name="Video")
     expect(video).to_have_value(HOSTILE)
     video.select_option("ball")
@@ -232,7 +232,7 @@ def test_an_upload_becomes_a_data_set(page: Any, server: Server, tmp_path: Path)
         writer.write(np.full((24, 32, 3), 40 * t, np.uint8))
     writer.release()
     page.get_by_label("video file or archive").set_input_files(tmp_path / "surf.mp4")
-    expect(page.get_by_label("data set").last).to_have_value("surf")
+    expect(page.get_by_label("dataset").last).to_have_value("surf")
     page.get_by_role("button", name="Upload").click()
     row = page.locator("#past tbody tr").filter(has_text="import --own surf")
     expect(row).to_contain_text("done")

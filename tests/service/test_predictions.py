@@ -67,17 +67,17 @@ def test_results_are_at_urls(settings: Settings) -> None:
 
 
 def test_a_local_video_is_sent_and_its_results_come_back(
-    server: Server, vsodpipe: Run, tmp_path: Path, film: Path, monkeypatch: pytest.MonkeyPatch
+    server: Server, vsodpipe: Run, tmp_path: Path, video_file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Also over a bad connection, which breaks off every other request or response."""
     monkeypatch.setattr(client.time, "sleep", lambda _: None)
-    monkeypatch.setattr(client, "_PART", 1000)
+    monkeypatch.setattr(client, "_CHUNK_BYTES", 1000)
     with proxy("127.0.0.1", int(server.url.rpartition(":")[2])) as between:
         between.plan = lambda number: ("pass", "drop", "pass", "truncate")[number % 4]
         url = f"http://127.0.0.1:{between.port}"
-        code, out, err = vsodpipe("predict", film.name, "--server", url, "--json")
+        code, out, err = vsodpipe("predict", video_file.name, "--server", url, "--json")
     assert code == 0 and "trying again" in err, err
-    assert sorted(json.loads(out)["files"][film.name]) == ["surf.vsod.mp4", "surf_maps"]
+    assert sorted(json.loads(out)["files"][video_file.name]) == ["surf.vsod.mp4", "surf_maps"]
     assert len(list((tmp_path / "surf_maps").glob("*.png"))) == 4
     (job,) = re.findall(rf"{url}/#job-(\d+)", err)
     (video,) = server.get(f"/api/jobs/{job}/results").json["videos"]
@@ -89,14 +89,14 @@ def test_a_local_video_is_sent_and_its_results_come_back(
     for gone in (f"/api/jobs/{job}", f"/api/jobs/{job}/log", *urls.values()):
         assert server.get(gone).status == 404
     assert not list(server.log.parent.rglob("surf*")), "the upload or a result is left"
-    everything = film.name, "surf.vsod.mp4", "other.mp4"
+    everything = video_file.name, "surf.vsod.mp4", "other.mp4"
     code, _, err = vsodpipe("predict", *everything, "--server", server.url)
     assert "left out earlier results and small copies: surf.vsod.mp4" in err
     assert code == 2 and "other.mp4: no such file on this machine, but surf.mp4 is" in err
 
 
 @pytest.fixture
-def film(tmp_path: Path) -> Path:
+def video_file(tmp_path: Path) -> Path:
     import cv2
 
     from vsodpipe import synthetic

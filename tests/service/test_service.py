@@ -75,7 +75,7 @@ def test_one_request_is_one_job_and_one_data_set_is_one_job_at_a_time(
     after = server.submit("manifest", names=["LONG_train"])
     other = server.submit("manifest", names=["TINY_test"])
     assert server.wait(after["id"], "waiting")
-    assert server.wait(other["id"])["state"] == "done", "a job on another data set had to wait"
+    assert server.wait(other["id"])["state"] == "done", "a job on another dataset had to wait"
     held.release()
     before, ended = server.wait(first.json["id"]), server.wait(after["id"])
     assert before["state"] == ended["state"] == "done", (before, ended)
@@ -141,8 +141,8 @@ WRONG = [
     ({"kind": "flow", "arguments": {"names": ["a"], "data": "/"}}, "--data is not available"),
     ({"kind": "flow", "arguments": {"names": ["../x"]}}, "expected a path inside"),
     ({"kind": "flow", "arguments": {"names": ["/etc"]}}, "is not inside the folder datasets"),
-    ({"kind": "flow", "arguments": {"names": [".service"]}}, "expected the name of a data set"),
-    ({"kind": "flow", "arguments": {"names": ["-x"]}}, "expected the name of a data set"),
+    ({"kind": "flow", "arguments": {"names": [".service"]}}, "expected the name of a dataset"),
+    ({"kind": "flow", "arguments": {"names": ["-x"]}}, "expected the name of a dataset"),
     ({"kind": "flow", "arguments": {"names": ["a/.service/b"]}}, "is not inside"),
     ({"kind": "flow", "arguments": {"names": ["a\x00"]}}, "printable characters"),
     ({"kind": "flow", "arguments": {"names": ["datasets/../.."]}}, "expected a path inside"),
@@ -434,7 +434,7 @@ def test_a_result_with_nan_is_shown(tmp_path: Path) -> None:
     runner = Runner(home, Hub())
     job = runner.submit("eval", {"folders": ["runs/a"], "manifest": ["a.json"]})["id"]
     runner.output(job).write_text('{"mae": NaN, "s": 0.5}')
-    runner._end(job, "done", 0, None)
+    runner._end_job(job, "done", 0, None)
     assert runner.get(job)["summary"] == {"mae": None, "s": 0.5}
     runner.queue.close()
 

@@ -1,4 +1,4 @@
-"""Data sets and runs as listed by the service, and when they are counted again."""
+"""Datasets and runs as listed by the service, and when they are counted again."""
 
 import json
 import os
@@ -22,6 +22,7 @@ from vsodpipe.errors import VsodpipeError
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.schema import Source
+from vsodpipe.service.data import inventory
 from vsodpipe.service.data import state as data_state
 from vsodpipe.service.jobs import requests as job_requests
 from vsodpipe.service.server import guard
@@ -35,7 +36,7 @@ def settings(source: Source, tmp_path: Path) -> Settings:
 
 @pytest.fixture
 def client(settings: Settings, monkeypatch: pytest.MonkeyPatch) -> Iterator[TestClient]:
-    monkeypatch.setattr(data_state, "SECONDS", 0.0)
+    monkeypatch.setattr(inventory, "RESCAN_SECONDS", 0.0)
     refused = {VsodpipeError: lambda _, error: guard.error(400, str(error))}
     with TestClient(
         Starlette(routes=data_state.routes(settings), exception_handlers=refused)
@@ -51,7 +52,7 @@ def size(*folders: Path) -> int:
     return sum(file.stat().st_size for folder in folders for file in folder.rglob("*.*"))
 
 
-def test_data_sets(
+def test_datasets(
     client: TestClient, settings: Settings, source: Source, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     small_shards(monkeypatch)
@@ -81,13 +82,13 @@ def test_data_sets(
     kinds = {(row["fingerprint"], row["videos"]) for row in rows(client)["TINY_train"]["flow"]}
     assert kinds == {(fingerprint, 1), (other["fingerprint"], 1)}
     write_bytes(settings.manifests / "b.json", b'{"datasets": [{"dataset": "a\\"\\u00e9"}]}')
-    assert data_state.datasets_in(settings.manifests / "b.json") == ['a"\u00e9']
+    assert inventory.read_dataset_names(settings.manifests / "b.json") == ['a"\u00e9']
 
 
 def test_unchanged_folders_are_not_read_again(
     settings: Settings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(data_state, "SECONDS", 0.0)
+    monkeypatch.setattr(inventory, "RESCAN_SECONDS", 0.0)
     past = time.time() - 60
     for folder, _, _ in os.walk(settings.data):
         os.utime(folder, (past, past))
@@ -99,13 +100,13 @@ def test_unchanged_folders_are_not_read_again(
         return entries(path)
 
     monkeypatch.setattr(dataset_folders, "entries", counted)
-    made = data_state.Shelf(settings)
-    before = made.datasets()
+    made = inventory.Inventory(settings)
+    before = made.list_datasets()
     assert any(path.endswith("ball/RGB") for path in listed)
     listed.clear()
-    assert made.datasets() == before and not [path for path in listed if "/TINY" in path]
+    assert made.list_datasets() == before and not [path for path in listed if "/TINY" in path]
     (settings.data / "TINY_train" / "ball" / "GT" / "00001.png").unlink()
-    after = made.datasets()
+    after = made.list_datasets()
     assert after[1]["masks"] == before[1]["masks"] - 1
     assert [path for path in listed if "TINY" in path] == [
         str(settings.data / "TINY_train" / "ball" / "GT")
@@ -165,3 +166,23 @@ def test_runs(client: TestClient, settings: Settings) -> None:
     assert found["scores"] == [
         {"method": "a b", "dataset": "D", "scores": {"J&F": 0.5}, "fault": fault}
     ]
+
+
+def test_nested_runs_are_listed(client: TestClient, settings: Settings) -> None:
+    """`vsodpipe run` writes runs/NAME/NETWORK, and one report in runs/NAME."""
+    comparison = settings.runs / "tiny"
+    write_bytes(comparison / "dpa" / "run.json", b'{"model": "dpa"}')
+    write_bytes(comparison / "dpa" / "checkpoints" / "last.pt", b"x")
+    write_bytes(comparison / "dpa" / "maps" / "TINY_train" / "ball" / "00000.png", b"x")
+    write_bytes(comparison / "scores" / "dpa.json", b"{}")
+    write_bytes(comparison / "report.html", b"x")
+    write_bytes(settings.runs / "chain" / "chain.json", b'{"name": "a2s"}')
+    write_bytes(settings.runs / "chain" / "step" / "run.json", b'{"model": "dpa"}')
+    runs = {run["name"]: run for run in client.get("/api/runs").json()["runs"]}
+    assert sorted(runs) == ["chain", "tiny/dpa"]
+    nested = runs["tiny/dpa"]
+    assert (nested["checkpoints"], nested["maps"]) == (["last"], ["TINY_train"])
+    assert nested["reports"] == ["/runs/tiny/report.html"]
+    (maps,) = client.get("/api/data/TINY_train/frames?video=ball").json()["maps"]
+    assert maps["run"] == "tiny/dpa"
+    assert maps["files"][0] == "/runs/tiny/dpa/maps/TINY_train/ball/00000.png"

@@ -298,7 +298,7 @@ def test_a_new_file_is_imported_and_packed(
     (drop / "notes.txt").write_text("no video")
     (drop / ".hidden.mp4").write_bytes(data)
     (tmp_path / "datasets" / "Mein_Urlaub").mkdir()
-    marks, asked = watch._marks, []
+    marks, asked = watch._scan_videos, []
 
     def growing(folder: Path) -> dict[str, str]:
         """Check the folder while the file grows before each check, longer than the waiting time."""
@@ -313,7 +313,7 @@ def test_a_new_file_is_imported_and_packed(
             jobs.states[number] = "done"
         return len(jobs.asked) == 4
 
-    monkeypatch.setattr(watch, "_marks", growing)
+    monkeypatch.setattr(watch, "_scan_videos", growing)
     watching(settings, jobs, all_done)
     assert asked == [0] * 20, "a growing file was imported"
     name = "Mein_Urlaub-2"

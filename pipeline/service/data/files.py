@@ -30,22 +30,27 @@ from vsodpipe.manifest.build import relative_root
 from vsodpipe.manifest.schema import resolve_root
 from vsodpipe.service.server.settings import Settings
 
-TYPES = {
+MEDIA_TYPES = {
     **dict.fromkeys(images.JPEG_SUFFIXES, "image/jpeg"),
-    **{".png": "image/png", ".webp": "image/webp", ".bmp": "image/bmp"},
-    **{".mp4": "video/mp4", ".webm": "video/webm"},
-    **{".json": "application/json", ".zip": "application/zip", ".html": "text/html"},
+    ".png": "image/png",
+    ".webp": "image/webp",
+    ".bmp": "image/bmp",
+    ".mp4": "video/mp4",
+    ".webm": "video/webm",
+    ".json": "application/json",
+    ".zip": "application/zip",
+    ".html": "text/html",
     **dict.fromkeys((".txt", ".csv", ".toml", ".jsonl", ".log"), "text/plain"),
 }
 """Types that a browser may show; other files are served as plain bytes."""
 _PAGE = Path(str(resources.files("vsodpipe.service.page")))
-_PARTS = {
+_ASSETS = {
     "report.css": Path(str(resources.files("vsodpipe.report"))) / "report.css",
     **{file.name: file for suffix in ("css", "js") for file in _PAGE.glob(f"*.{suffix}")},
 }
 """Scripts and styles by name; the page shares the style of reports."""
-_SEALED = "default-src 'none'; sandbox; frame-ancestors 'none'"
-_REPORT = (
+_FILE_POLICY = "default-src 'none'; sandbox; frame-ancestors 'none'"
+_REPORT_POLICY = (
     "sandbox allow-scripts allow-popups; default-src 'none'; img-src data:; "
     "style-src 'unsafe-inline'; script-src 'unsafe-inline'; frame-ancestors 'none'"
 )
@@ -56,29 +61,30 @@ def routes(settings: Settings) -> list[BaseRoute]:
     """Return the routes of the page, the three folders, and the data root as manifests name it."""
     runs = ServedFolder(settings.runs)
 
-    async def page(request: Request) -> Response:
+    async def get_page(request: Request) -> Response:
         """Return the page."""
         return FileResponse(_PAGE / "page.html", headers={"cache-control": "no-cache"})
 
-    async def part(request: Request) -> Response:
+    async def get_asset(request: Request) -> Response:
         """Return a script or stylesheet of the page."""
-        if (file := _PARTS.get(request.path_params["name"])) is None:
+        file = _ASSETS.get(request.path_params["name"])
+        if file is None:
             raise HTTPException(404, "no such file.")
         return FileResponse(file, headers={"cache-control": "no-cache"})
 
-    def archive(request: Request) -> Response:
+    def download_folder(request: Request) -> Response:
         """Return a folder of a run, such as its maps, as a zip file."""
         path, status = runs.lookup_path(request.path_params["folder"])
         if status is None or not os.path.isdir(path):
             raise HTTPException(404, "no such folder.")
-        return StreamingResponse(_zipped(Path(path)), media_type="application/zip")
+        return StreamingResponse(_stream_zip(Path(path)), media_type="application/zip")
 
     root = relative_root(settings.data, settings.manifests)
     named = urlsplit(resolve_root(root, "http://host/manifests/x.json")).path
     return [
-        Route("/", page, methods=["GET"]),
-        Route("/static/{name}", part, methods=["GET"]),
-        Route("/api/folders/{folder:path}.zip", archive, methods=["GET"]),
+        Route("/", get_page, methods=["GET"]),
+        Route("/static/{name}", get_asset, methods=["GET"]),
+        Route("/api/folders/{folder:path}.zip", download_folder, methods=["GET"]),
         Mount("/data", ServedFolder(settings.data)),
         Mount("/manifests", ServedFolder(settings.manifests)),
         Mount("/runs", runs),
@@ -104,7 +110,7 @@ class ServedFolder(StaticFiles):
         """Return the real path and status of a file, None for files that are not served."""
         try:
             real = os.path.realpath(os.path.join(self._root, path), strict=True)
-            if _hidden(path) or not self._may_serve(real):
+            if _is_hidden(path) or not self._may_serve(real):
                 return "", None
             return real, os.stat(real)
         except OSError:
@@ -114,7 +120,7 @@ class ServedFolder(StaticFiles):
         if os.path.commonpath([real, self._root]) != self._root:
             return os.path.splitext(real)[1].lower() in images.IMAGE_SUFFIXES
         inside = os.path.relpath(real, self._root)
-        return not _hidden(inside.removeprefix(f"{UNPACKED}/"))  # imported links point there
+        return not _is_hidden(inside.removeprefix(f"{UNPACKED}/"))  # imported links point there
 
     def file_response(
         self,
@@ -124,30 +130,31 @@ class ServedFolder(StaticFiles):
         status_code: int = 200,
     ) -> Response:
         """Return the response for a file; Starlette handles ranges."""
-        kind = TYPES.get(os.path.splitext(full_path)[1].lower(), "application/octet-stream")
-        about = stat_result
+        kind = MEDIA_TYPES.get(os.path.splitext(full_path)[1].lower(), "application/octet-stream")
         headers = {
             # the inode tells apart versions written within one clock tick
-            "etag": f'"{about.st_ino:x}-{about.st_mtime_ns:x}-{about.st_size:x}"',
+            "etag": f'"{stat_result.st_ino:x}-{stat_result.st_mtime_ns:x}-{stat_result.st_size:x}"',
             "cache-control": "private, no-cache",
             "x-content-type-options": "nosniff",
-            "content-security-policy": _REPORT if kind == "text/html" else _SEALED,
+            "content-security-policy": _REPORT_POLICY if kind == "text/html" else _FILE_POLICY,
         }
-        answer = _File(full_path, status_code, headers, kind, stat_result=about)
+        answer = _LargeChunkFileResponse(
+            full_path, status_code, headers, kind, stat_result=stat_result
+        )
         if self.is_not_modified(answer.headers, Headers(scope=scope)):
             return NotModifiedResponse(answer.headers)
         return answer
 
 
-class _File(FileResponse):
+class _LargeChunkFileResponse(FileResponse):
     chunk_size = 2**20
 
 
-def _hidden(path: str) -> bool:
+def _is_hidden(path: str) -> bool:
     return any(part.startswith(".") and part != "." for part in path.split("/"))
 
 
-class _Chunks(list[bytes]):
+class _ChunkBuffer(list[bytes]):
     """A file that is only written to; its parts are taken as it grows."""
 
     def write(self, data: bytes) -> int:
@@ -159,13 +166,13 @@ class _Chunks(list[bytes]):
         """Do nothing."""
 
 
-def _zipped(folder: Path) -> Iterator[bytes]:
-    """Yield a zip file with the visible files of `folder`, without compressing pictures again."""
-    chunks = _Chunks()
+def _stream_zip(folder: Path) -> Iterator[bytes]:
+    """Yield a zip file with the visible files of `folder`, without compressing images again."""
+    chunks = _ChunkBuffer()
     with zipfile.ZipFile(chunks, "w") as archive:  # type: ignore[call-overload]
         for file in sorted(folder.rglob("*")):
             inside = file.relative_to(folder).as_posix()
-            if file.is_file() and not _hidden(inside):
+            if file.is_file() and not _is_hidden(inside):
                 archive.write(file, f"{folder.name}/{inside}")
                 yield b"".join(chunks)
                 chunks.clear()

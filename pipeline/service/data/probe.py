@@ -13,7 +13,7 @@ from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.io import archive, images
 from vsodpipe.io import video as video_files
 
-_STARTS = (
+_SIGNATURES = (
     (4, (b"ftyp", b"moov", b"mdat", b"free", b"wide", b"skip")),  # mp4, mov, m4v, 3gp
     (8, (b"AVI ",)),
     (0, (b"\x1aE\xdf\xa3", b"FLV", b"OggS")),  # mkv and webm, flv, ogv
@@ -34,7 +34,8 @@ def check(file: Path, crc32c: str = "") -> None:
         checksum = google_crc32c.Checksum()
         with open(file, "rb") as opened:
             deque(checksum.consume(opened, 2**20), maxlen=0)
-        if (digest := checksum.digest().hex()) != crc32c:
+        digest = checksum.digest().hex()
+        if digest != crc32c:
             raise DataError(f"{file}: got checksum {digest}, expected {crc32c}. Upload it again.")
     if file.suffix.lower() not in images.VIDEO_SUFFIXES:
         if not archive.is_archive(file):
@@ -43,7 +44,7 @@ def check(file: Path, crc32c: str = "") -> None:
         return
     with open(file, "rb") as opened:
         head = opened.read(200)
-    if not any(head.startswith(starts, place) for place, starts in _STARTS):
+    if not any(head.startswith(starts, place) for place, starts in _SIGNATURES):
         raise DataError(f"{file}: not a known video container (mp4, mkv, avi, ...).")
     next(video_files.frames(file))
 

@@ -37,27 +37,31 @@ from vsodpipe.runtime.progress import printable
 from vsodpipe.service.jobs import processes, requests
 from vsodpipe.service.server.settings import Settings
 
-ARCHIVES = (".zip", ".tar", ".tgz", ".tar.gz", ".tbz2", ".tar.bz2", ".txz", ".tar.xz")
+ARCHIVE_SUFFIXES = (".zip", ".tar", ".tgz", ".tar.gz", ".tbz2", ".tar.bz2", ".txz", ".tar.xz")
 KEPT_SECONDS = 7 * 24 * 3600
 """Unfinished uploads, and those with a failed import, are deleted after this time."""
 OPEN = 64
 """Maximum number of unfinished uploads."""
 CHECK_SECONDS = 120
-WRITTEN = 2**20
+"""Time limit for checking a complete upload."""
+WRITE_BUFFER_BYTES = 2**20
 """Bytes per write."""
-RECORD, PART = "upload.json", "part"
+RECORD = "upload.json"
+"""File with the metadata of an upload."""
+PART = "part"
+"""File with the bytes of an unfinished upload."""
 
 _NAME = r"^[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}$"
 
 
-class Announced(BaseModel):
-    """A planned upload: a video file or an archive, for a data set or a prediction."""
+class UploadRequest(BaseModel):
+    """A planned upload: a video file or an archive, for a dataset or a prediction."""
 
     model_config = ConfigDict(extra="forbid", strict=True)
     name: str = Field(max_length=200)
     bytes: int = Field(gt=0)
     dataset: Annotated[str, Field(pattern=_NAME)] | None = None
-    """A new name, or one of your own data sets; for an official archive, its card: davis."""
+    """A new name, or one of your own datasets; for an official archive, its card: davis."""
     predict: dict[str, Any] | None = None
     """Instead of an import: the arguments of a prediction without `names`, {} for the defaults."""
     crc32c: Annotated[str, Field(pattern="^[0-9a-f]{8}$")] | None = None
@@ -68,68 +72,74 @@ class Uploads:
     """The uploads of a server."""
 
     def __init__(self, settings: Settings) -> None:
-        self._settings, self._busy = settings, set[str]()
+        self._settings = settings
+        self._busy = set[str]()
         self._folder = settings.state / "uploads"
 
-    async def announce(self, request: Request) -> Response:
+    async def start_upload(self, request: Request) -> Response:
         """Start or resume an upload; returns its id and the offset at which to continue."""
-        about = requests.parsed(Announced, await request.body())
+        about = requests.parsed(UploadRequest, await request.body())
         _check_name(about, self._settings)
-        await self.tidy(request.app.state.jobs)
-        upload = await run_in_threadpool(self._begin, about)
-        if _state_of(request.app.state.jobs, upload["job"]) in ("failed", "cancelled"):
-            with self._alone(upload["id"]):  # uploaded before, but the import failed: try it again
-                upload = await self._finish(request, upload["id"])
+        await self.delete_stale(request.app.state.jobs)
+        upload = await run_in_threadpool(self._create_upload, about)
+        if _get_job_state(request.app.state.jobs, upload["job"]) in ("failed", "cancelled"):
+            # uploaded before, but the import failed: try it again
+            with self._lock_upload(upload["id"]):
+                upload = await self._finish_upload(request, upload["id"])
         return JSONResponse(upload, 201)
 
-    async def show(self, request: Request) -> Response:
+    async def get_upload(self, request: Request) -> Response:
         """Return the state of an upload, also in the header Upload-Offset."""
-        upload = await run_in_threadpool(self._state, request.path_params["id"])
-        return JSONResponse(upload, headers=_offsets(upload))
+        upload = await run_in_threadpool(self._read_state, request.path_params["id"])
+        return JSONResponse(upload, headers=_build_offset_headers(upload))
 
-    async def send(self, request: Request) -> Response:
+    async def append_bytes(self, request: Request) -> Response:
         """Append bytes at Upload-Offset; the last ones start the check and import."""
-        number = request.path_params["id"]
-        with self._alone(number):  # first, as the offset may change otherwise
-            upload = await run_in_threadpool(self._state, number)
+        upload_id = request.path_params["id"]
+        with self._lock_upload(upload_id):  # first, as the offset may change otherwise
+            upload = await run_in_threadpool(self._read_state, upload_id)
             if request.headers.get("upload-offset") != str(upload["offset"]):
                 raise HTTPException(
-                    409, f"expected Upload-Offset: {upload['offset']}.", headers=_offsets(upload)
+                    409,
+                    f"expected Upload-Offset: {upload['offset']}.",
+                    headers=_build_offset_headers(upload),
                 )
-            await self._take(request, number, upload["bytes"] - upload["offset"])
-            upload = await run_in_threadpool(self._state, number)
+            await self._append_body(request, upload_id, upload["bytes"] - upload["offset"])
+            upload = await run_in_threadpool(self._read_state, upload_id)
             if upload["offset"] == upload["bytes"] and upload["job"] is None:
-                upload = await self._finish(request, number)
-        return JSONResponse(upload, headers=_offsets(upload))
+                upload = await self._finish_upload(request, upload_id)
+        return JSONResponse(upload, headers=_build_offset_headers(upload))
 
-    async def drop(self, request: Request) -> Response:
+    async def delete_upload(self, request: Request) -> Response:
         """Cancel an upload and delete its bytes."""
-        number = request.path_params["id"]
-        with self._alone(number):
-            await run_in_threadpool(self._state, number)
-            await run_in_threadpool(remove, self._folder / number)
+        upload_id = request.path_params["id"]
+        with self._lock_upload(upload_id):
+            await run_in_threadpool(self._read_state, upload_id)
+            await run_in_threadpool(remove, self._folder / upload_id)
         return Response(status_code=204)
 
     @contextmanager
-    def _alone(self, number: str) -> Iterator[None]:
-        if number in self._busy:
-            raise HTTPException(409, "another request sends bytes. Ask for Upload-Offset later.")
-        self._busy.add(number)
+    def _lock_upload(self, upload_id: str) -> Iterator[None]:
+        if upload_id in self._busy:
+            raise HTTPException(
+                409, "another request is sending bytes. Ask for Upload-Offset later."
+            )
+        self._busy.add(upload_id)
         try:
             yield
         finally:
-            self._busy.discard(number)
+            self._busy.discard(upload_id)
 
-    async def tidy(self, jobs: Any) -> None:
+    async def delete_stale(self, jobs: Any) -> None:
         """Delete imported uploads, and those unchanged for a week."""
-        for folder, job, age in await run_in_threadpool(self._lying):
+        for folder, job, age in await run_in_threadpool(self._list_uploads):
             if folder.name not in self._busy and (
-                age > KEPT_SECONDS or _state_of(jobs, job) == "done"
+                age > KEPT_SECONDS or _get_job_state(jobs, job) == "done"
             ):
-                with self._alone(folder.name):
+                with self._lock_upload(folder.name):
                     await run_in_threadpool(remove, folder)
 
-    def _lying(self) -> list[tuple[Path, int | None, float]]:
+    def _list_uploads(self) -> list[tuple[Path, int | None, float]]:
         """Return the folder of each upload, its job, and the seconds since its last change."""
         uploads = []
         for folder in self._folder.glob("*"):
@@ -141,11 +151,11 @@ class Uploads:
                 continue
         return uploads
 
-    def _begin(self, about: Announced) -> dict[str, Any]:
-        number = secrets.token_hex(16)
+    def _create_upload(self, about: UploadRequest) -> dict[str, Any]:
+        upload_id = secrets.token_hex(16)
         if about.crc32c is not None:
-            number = hashlib.sha256(about.model_dump_json().encode()).hexdigest()[:32]
-        folder = self._folder / number
+            upload_id = hashlib.sha256(about.model_dump_json().encode()).hexdigest()[:32]
+        folder = self._folder / upload_id
         if not (folder / RECORD).is_file():
             if about.bytes > self._settings.upload_bytes:
                 most = self._settings.upload_bytes
@@ -157,22 +167,23 @@ class Uploads:
                 raise HTTPException(507, f"{about.name}: not enough disk space on the server.")
             folder.mkdir(exist_ok=True)
             write_bytes(folder / RECORD, json.dumps({**about.model_dump(), "job": None}).encode())
-        return self._state(number)
+        return self._read_state(upload_id)
 
-    def _state(self, number: str) -> dict[str, Any]:
-        folder = self._folder / number
-        if not re.fullmatch("[0-9a-f]{32}", number) or not (folder / RECORD).is_file():
+    def _read_state(self, upload_id: str) -> dict[str, Any]:
+        folder = self._folder / upload_id
+        if not re.fullmatch("[0-9a-f]{32}", upload_id) or not (folder / RECORD).is_file():
             raise HTTPException(404, "no such upload. Start it again.")
         about = read_json(folder / RECORD)
-        part, whole = folder / PART, folder / about["name"]
+        part = folder / PART
+        whole = folder / about["name"]
         file = whole if whole.exists() else part
         size = file.stat().st_size if file.exists() else 0
-        return {"id": number, "offset": size, **about}
+        return {"id": upload_id, "offset": size, **about}
 
-    async def _take(self, request: Request, number: str, remaining: int) -> None:
+    async def _append_body(self, request: Request, upload_id: str, remaining: int) -> None:
         """Append the request body to the file; if the connection breaks, keep what has arrived."""
         try:
-            with open(self._folder / number / PART, "ab", buffering=WRITTEN) as file:
+            with open(self._folder / upload_id / PART, "ab", buffering=WRITE_BUFFER_BYTES) as file:
                 with suppress(ClientDisconnect):
                     async for data in request.stream():
                         remaining -= len(data)
@@ -182,41 +193,44 @@ class Uploads:
         except OSError as error:  # on a full disk, a part may be written
             raise HTTPException(507, f"cannot be written: {error.strerror}.") from None
 
-    async def _finish(self, request: Request, number: str) -> dict[str, Any]:
+    async def _finish_upload(self, request: Request, upload_id: str) -> dict[str, Any]:
         """Check the complete file and submit its job."""
-        folder = self._folder / number
+        folder = self._folder / upload_id
         about = read_json(folder / RECORD)
-        part, whole = folder / PART, folder / about["name"]
+        part = folder / PART
+        whole = folder / about["name"]
         if part.exists():
             os.replace(part, whole)  # the check needs the suffix
         try:
-            await run_in_threadpool(_check, whole, about["crc32c"], self._settings)
+            await run_in_threadpool(_probe_file, whole, about["crc32c"], self._settings)
         except DataError:
             await run_in_threadpool(remove, folder)
             raise
         if about.get("predict") is not None:
-            kind, arguments = "predict", {**about["predict"], "names": [str(whole)]}
+            kind = "predict"
+            arguments = {**about["predict"], "names": [str(whole)]}
         else:
             own = about["dataset"] not in card.cards(self._settings.data)
-            kind, arguments = "import", {"name": about["dataset"], "source": [str(whole)]}
+            kind = "import"
+            arguments = {"name": about["dataset"], "source": [str(whole)]}
             arguments["own"] = own
         job = request.app.state.jobs.submit(kind, arguments)
         write_bytes(folder / RECORD, json.dumps({**about, "job": job["id"]}).encode())
-        return self._state(number)
+        return self._read_state(upload_id)
 
 
 def routes(settings: Settings) -> list[BaseRoute]:
     """Return the routes of uploads."""
     uploads = Uploads(settings)
     return [
-        Route("/api/uploads", uploads.announce, methods=["POST"]),
-        Route("/api/uploads/{id}", uploads.show, methods=["GET"]),
-        Route("/api/uploads/{id}", uploads.send, methods=["PATCH"]),
-        Route("/api/uploads/{id}", uploads.drop, methods=["DELETE"]),
+        Route("/api/uploads", uploads.start_upload, methods=["POST"]),
+        Route("/api/uploads/{id}", uploads.get_upload, methods=["GET"]),
+        Route("/api/uploads/{id}", uploads.append_bytes, methods=["PATCH"]),
+        Route("/api/uploads/{id}", uploads.delete_upload, methods=["DELETE"]),
     ]
 
 
-def _state_of(jobs: Any, job: int | None) -> str | None:
+def _get_job_state(jobs: Any, job: int | None) -> str | None:
     """Return the state of an import, None if there is none, done if the queue has dropped it."""
     try:
         return None if job is None else str(jobs.get(job)["state"])
@@ -224,12 +238,12 @@ def _state_of(jobs: Any, job: int | None) -> str | None:
         return "done"
 
 
-def _check_name(about: Announced, settings: Settings) -> None:
+def _check_name(about: UploadRequest, settings: Settings) -> None:
     name = about.name
-    plain = name.isprintable() and not name.startswith(".") and not re.search(r"[/\\]", name)
-    if not plain or name in (RECORD, PART) or len(name.encode()) > 200:
+    is_plain = name.isprintable() and not name.startswith(".") and not re.search(r"[/\\]", name)
+    if not is_plain or name in (RECORD, PART) or len(name.encode()) > 200:
         raise UsageError(f"{name[:80]!r}: expected a file name without a path.")
-    if not _is_video(name) and not name.lower().endswith(ARCHIVES):
+    if not _is_video(name) and not name.lower().endswith(ARCHIVE_SUFFIXES):
         raise UsageError(f"{name}: expected a video file, or an archive (zip, tar).")
     if (about.dataset is None) == (about.predict is None):
         raise UsageError("expected either dataset, for an import, or predict.")
@@ -237,7 +251,7 @@ def _check_name(about: Announced, settings: Settings) -> None:
         requests.check("predict", {**about.predict, "names": ["clip"]}, settings)
     if about.dataset in card.cards(settings.data) and _is_video(name):
         raise UsageError(
-            f"{about.dataset} is a known data set: expected its official archive. Choose another "
+            f"{about.dataset} is a known dataset: expected its official archive. Choose another "
             "name for your own videos."
         )
 
@@ -246,7 +260,7 @@ def _is_video(name: str) -> bool:
     return Path(name).suffix.lower() in images.VIDEO_SUFFIXES
 
 
-def _check(file: Path, crc32c: str | None, settings: Settings) -> None:
+def _probe_file(file: Path, crc32c: str | None, settings: Settings) -> None:
     """Check an uploaded file in a separate process, as decoders may crash or hang."""
     try:
         probe = subprocess.run(
@@ -264,5 +278,5 @@ def _check(file: Path, crc32c: str | None, settings: Settings) -> None:
         raise DataError(printable(lines[-1]))
 
 
-def _offsets(found: dict[str, Any]) -> dict[str, str]:
-    return {"upload-offset": str(found["offset"]), "upload-length": str(found["bytes"])}
+def _build_offset_headers(upload: dict[str, Any]) -> dict[str, str]:
+    return {"upload-offset": str(upload["offset"]), "upload-length": str(upload["bytes"])}

@@ -1,6 +1,6 @@
 """The watched folder: new videos go through import, flow, manifest and pack automatically.
 
-A video file or folder of frames is taken when it has not changed for a while. It becomes a data set
+A video file or folder of frames is taken when it has not changed for a while. It becomes a dataset
 with its name; each step is an ordinary job. The progress is stored, so that a restarted server
 continues.
 """
@@ -23,18 +23,18 @@ from vsodpipe.io.files import read_json, write_bytes
 from vsodpipe.service.server.settings import Settings
 
 LOG = logging.getLogger("vsodpipe.service")
-SETTLED = 10.0
+SETTLE_SECONDS = 10.0
 """Seconds without a change after which a video is complete."""
-EVERY = 2.0
+POLL_SECONDS = 2.0
 """Seconds between checks; network folders do not send events."""
 RECORD = "watch.json"
 
 Drops = dict[str, dict[str, Any]]
-"""By name in the folder: a mark to detect changes, data set, step, and job or fault."""
+"""By name in the folder: a mark to detect changes, dataset, step, and job or fault."""
 
 
 async def watch(
-    settings: Settings, jobs: Any, settled: float = SETTLED, every: float = EVERY
+    settings: Settings, jobs: Any, settled: float = SETTLE_SECONDS, every: float = POLL_SECONDS
 ) -> None:
     """Process the watched folder until cancelled.
 
@@ -51,19 +51,21 @@ async def watch(
     while True:
         saved = json.dumps(drops)
         try:
-            for name, mark in (await run_in_threadpool(_marks, settings.watch)).items():
+            for name, mark in (await run_in_threadpool(_scan_videos, settings.watch)).items():
                 if name not in seen or seen[name][0] != mark:
                     seen[name] = mark, time.monotonic()
                 drop = drops.get(name, {})
                 is_new = drop.get("mark") != mark and drop.get("state") != "running"
                 if is_new and time.monotonic() >= seen[name][1] + settled:
-                    # a video with a known name keeps its data set
-                    dataset = drop.get("dataset") or _free_name(name, drops, settings.data)
+                    # a video with a known name keeps its dataset
+                    dataset = drop.get("dataset") or _choose_dataset_name(
+                        name, drops, settings.data
+                    )
                     new = {"step": 0, "job": None, "state": "running"}
                     drops[name] = {"mark": mark, "dataset": dataset, **new}
             for name, drop in drops.items():
                 if drop["state"] == "running":
-                    _advance(name, drop, settings, jobs)
+                    _submit_next_step(name, drop, settings, jobs)
             if json.dumps(drops) != saved:  # save at once, so that no job is submitted twice
                 write_bytes(file, json.dumps(drops, indent=1).encode())
         except DataError as error:  # a missing folder or a full disk may be temporary
@@ -82,7 +84,7 @@ def steps(drop: dict[str, Any], path: Path, engine: str) -> list[tuple[str, dict
     ]
 
 
-def _advance(name: str, drop: dict[str, Any], settings: Settings, jobs: Any) -> None:
+def _submit_next_step(name: str, drop: dict[str, Any], settings: Settings, jobs: Any) -> None:
     """Submit the next step for a video if the previous one is done."""
     assert settings.watch is not None
     todo = steps(drop, settings.watch / name, settings.engine)
@@ -104,8 +106,8 @@ def _advance(name: str, drop: dict[str, Any], settings: Settings, jobs: Any) -> 
         LOG.warning("watch", extra={"drop": name, "problem": str(error)})
 
 
-def _free_name(name: str, drops: Drops, root: Path) -> str:
-    """Return an unused data set name, valid for folders and jobs."""
+def _choose_dataset_name(name: str, drops: Drops, root: Path) -> str:
+    """Return an unused dataset name, valid for folders and jobs."""
     stem = Path(name).stem if Path(name).suffix.lower() in images.VIDEO_SUFFIXES else name
     plain = re.sub(r"[^A-Za-z0-9_-]+", "_", stem).strip("_-")[:100] or "drop"
     used = {drop["dataset"] for drop in drops.values()}
@@ -113,7 +115,7 @@ def _free_name(name: str, drops: Drops, root: Path) -> str:
     return next(n for n in numbered if n not in used and not (root / n).exists())
 
 
-def _marks(folder: Path) -> dict[str, str]:
+def _scan_videos(folder: Path) -> dict[str, str]:
     """Return a mark for each video file and folder of frames in `folder`, to detect changes.
 
     Raises DataError if the folder cannot be listed.
@@ -122,7 +124,9 @@ def _marks(folder: Path) -> dict[str, str]:
         raise DataError(f"{folder}: no such folder. Create or mount it.")
     inside = folders.entries(folder)
     copies = folders.copies(inside)
-    return {path.name: _mark(path) for path in inside if _is_video(path) and path not in copies}
+    return {
+        path.name: _compute_mark(path) for path in inside if _is_video(path) and path not in copies
+    }
 
 
 def _is_video(path: Path) -> bool:
@@ -131,7 +135,7 @@ def _is_video(path: Path) -> bool:
     return path.suffix.lower() in images.VIDEO_SUFFIXES and path.is_file()
 
 
-def _mark(path: Path) -> str:
+def _compute_mark(path: Path) -> str:
     """Return the number, total bytes and latest modification time of the files."""
     try:
         about = [file.stat() for file in (path, *path.rglob("*")) if not file.is_dir()]

@@ -13,10 +13,10 @@ from typing import Any
 from vsodpipe.service.jobs.queue import ENDED
 from vsodpipe.service.jobs.runner import Runner
 
-_ALIVE = b": alive\n\n"
-_CHUNK = 2 * 2**20
+_KEEPALIVE = b": alive\n\n"
+_LOG_CHUNK_BYTES = 2 * 2**20
 """Bytes of a log that are read at once; a line has at most half of them."""
-_AT_ONCE = 500
+_MAX_CHANGES = 500
 """If more changes come at once, clients are told to reload the list."""
 
 
@@ -26,8 +26,8 @@ async def of_all(runner: Runner) -> AsyncIterator[bytes]:
     async with aclosing(runner.hub.news(None, running)) as stream:
         async for news in stream:
             if not news:
-                yield _ALIVE
-            if len(news) > _AT_ONCE:
+                yield _KEEPALIVE
+            if len(news) > _MAX_CHANGES:
                 yield event("reload", {"jobs": len(news)})
                 continue
             for what, job in sorted(news):
@@ -44,9 +44,10 @@ async def of_job(runner: Runner, job: int, offset: int) -> AsyncIterator[bytes]:
     async with aclosing(runner.hub.news(job, [("job", job)])) as stream:
         async for news in stream:
             if not news:
-                yield _ALIVE
+                yield _KEEPALIVE
             # before reading the log, so that no line comes after the end
-            if (state := _find_job(runner, job)) is None:
+            state = _find_job(runner, job)
+            if state is None:
                 yield event("deleted", {"id": job})
                 return
             ended = state["state"] in ENDED
@@ -57,7 +58,7 @@ async def of_job(runner: Runner, job: int, offset: int) -> AsyncIterator[bytes]:
                 sent += 1
             if state["progress"] is not None:
                 yield event("progress", state["progress"])
-            while lines := _lines(runner.log(job), job, offset):
+            while lines := _read_line_events(runner.log(job), job, offset):
                 yield b"".join(lines.values())
                 offset = max(lines)
             if ended:
@@ -79,12 +80,12 @@ def event(kind: str, data: dict[str, Any], place: int | None = None) -> bytes:
     return f"{number}event: {kind}\ndata: {json.dumps(data)}\n\n".encode()
 
 
-def _lines(log: Path, job: int, offset: int) -> dict[int, bytes]:
+def _read_line_events(log: Path, job: int, offset: int) -> dict[int, bytes]:
     """Return the next complete lines of a log as events, by the offset behind them."""
     try:
         with open(log, "rb") as file:
             file.seek(offset)
-            chunk = file.read(_CHUNK)
+            chunk = file.read(_LOG_CHUNK_BYTES)
     except FileNotFoundError:
         return {}
     lines = {}

@@ -6,7 +6,7 @@ from contextlib import suppress
 
 ALIVE_SECONDS = 15.0
 """Time after which a stream is told that there is nothing new."""
-_TOGETHER = 0.1
+_BATCH_SECONDS = 0.1
 """Seconds for which changes are collected."""
 
 News = tuple[str, int]
@@ -17,7 +17,8 @@ class _Follower:
     """A listener for one job or all jobs; a slow one only accumulates job numbers."""
 
     def __init__(self, job: int | None, news: Collection[News]) -> None:
-        self.job, self.news = job, set(news)
+        self.job = job
+        self.news = set(news)
         self.woken = asyncio.Event()
 
 
@@ -40,7 +41,7 @@ class Hub:
                 yield news
                 with suppress(TimeoutError):
                     await asyncio.wait_for(follower.woken.wait(), ALIVE_SECONDS)
-                    await asyncio.sleep(_TOGETHER)
+                    await asyncio.sleep(_BATCH_SECONDS)
                 follower.woken.clear()
         finally:
             self._followers.discard(follower)

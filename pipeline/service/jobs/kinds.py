@@ -20,7 +20,7 @@ class Rule(Enum):
     """What an option expects; relative paths are those of the server."""
 
     FREE = "any value, as it is not a file"
-    DATA = "a data set, a path or glob inside the data root, or a manifest"
+    DATA = "a dataset, a path or glob inside the data root, or a manifest"
     SOURCE = "a path inside the data root or the watched folder"
     MANIFEST = "a manifest, such as manifests/davis.json"
     RUN = "a path inside the folder of runs"
@@ -39,9 +39,9 @@ class Kind:
     options: dict[str, Rule]
     """The options available over HTTP; others refer to local files or are set by the server."""
     writes: str | None = None
-    """The option with the data sets that it writes to; no other job may use them meanwhile."""
+    """The option with the datasets that it writes to; no other job may use them meanwhile."""
     reads: str | None = None
-    """The option with its manifest; it waits for jobs that write to the data sets in it."""
+    """The option with its manifest; it waits for jobs that write to the datasets in it."""
     prints: bool = False
     """Whether it prints readable results without --json; other commands always run with --json."""
 
@@ -89,31 +89,33 @@ def confined(text: Any, rule: Rule, settings: Settings) -> Any:
         raise UsageError(f"{text}: expected {rule.value}.")
     match rule:
         case Rule.DATA if text.endswith(".json"):
-            return _inside(text, settings, [settings.manifests])
+            return _resolve_inside(text, settings, [settings.manifests])
         case Rule.DATA if "/" in text:
-            return _inside(text, settings, [settings.data])
+            return _resolve_inside(text, settings, [settings.data])
         case Rule.DATA if text.startswith((".", "-", "~")) or text.endswith(LISTS):
-            raise UsageError(f"{text}: expected the name of a data set.")
+            raise UsageError(f"{text}: expected the name of a dataset.")
         case Rule.SOURCE:
             watched = [settings.watch] if settings.watch else []
-            return _inside(text, settings, [settings.data, *watched])
+            return _resolve_inside(text, settings, [settings.data, *watched])
         case Rule.MANIFEST:
-            return _inside(text, settings, [settings.manifests])
+            return _resolve_inside(text, settings, [settings.manifests])
         case Rule.RUN:
-            return _inside(text, settings, [settings.runs])
+            return _resolve_inside(text, settings, [settings.runs])
         case Rule.FILE:
-            return _inside(text, settings, [settings.runs, settings.data])
+            return _resolve_inside(text, settings, [settings.runs, settings.data])
         case Rule.NAMED:
             name = _LABEL.match(text)
             start = name.end() if name else 0
-            return text[:start] + _inside(text[start:], settings, [settings.runs, settings.data])
+            return text[:start] + _resolve_inside(
+                text[start:], settings, [settings.runs, settings.data]
+            )
         case Rule.WORD if not re.fullmatch(_PATTERNS[Rule.NAME], text) or "." in text:
-            return _inside(text, settings, [settings.runs, settings.data])
+            return _resolve_inside(text, settings, [settings.runs, settings.data])
         case _:
             return text
 
 
-def _inside(text: str, settings: Settings, roots: list[Path]) -> str:
+def _resolve_inside(text: str, settings: Settings, roots: list[Path]) -> str:
     """Return the absolute path of `text` in one of `roots`.
 
     `runs/X`, `manifests/X` and the name of the data root refer to these folders; other relative
@@ -121,7 +123,7 @@ def _inside(text: str, settings: Settings, roots: list[Path]) -> str:
     """
     parts = Path(text).parts
     if "://" in text or text.startswith("~") or ".." in parts or not parts:
-        raise UsageError(f"{text}: expected a path inside {_names(roots)}.")
+        raise UsageError(f"{text}: expected a path inside {_describe_roots(roots)}.")
     folders = {folder.name: folder for folder in (settings.data, settings.runs, settings.manifests)}
     if os.path.isabs(text):
         path = Path(os.path.normpath(text))
@@ -139,8 +141,8 @@ def _inside(text: str, settings: Settings, roots: list[Path]) -> str:
         if is_hidden and not path.is_relative_to(settings.state / "uploads"):
             break
         return str(path)
-    raise UsageError(f"{text}: is not inside {_names(roots)}.")
+    raise UsageError(f"{text}: is not inside {_describe_roots(roots)}.")
 
 
-def _names(roots: list[Path]) -> str:
+def _describe_roots(roots: list[Path]) -> str:
     return " or ".join(f"the folder {root.name}" for root in roots)

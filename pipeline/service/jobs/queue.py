@@ -1,6 +1,6 @@
 """The job queue in an SQLite file, which survives crashes.
 
-A job is queued, waiting (for another job on the same data set or device), running, done, failed or
+A job is queued, waiting (for another job on the same dataset or device), running, done, failed or
 cancelled. Identical requests share one job until it has ended.
 """
 
@@ -19,9 +19,11 @@ STATES = (*OPEN, *ENDED)
 
 _SCHEMA = Path(__file__).with_suffix(".sql").read_text()
 _VERSION = 1
-_PUBLIC = "id, kind, arguments, command, locks, state, code, created, started, ended, progress"
-_PUBLIC += ", message, summary"
-_JSON = ("arguments", "locks", "progress", "summary")
+_PUBLIC_COLUMNS = (
+    "id, kind, arguments, command, locks, state, code, created, started, ended, progress, "
+    "message, summary"
+)
+_JSON_COLUMNS = ("arguments", "locks", "progress", "summary")
 
 
 class Queue:
@@ -57,7 +59,8 @@ class Queue:
 
     def submit(self, request: Request) -> tuple[dict[str, Any], bool]:
         """Return the job for a request, and whether it is new; open jobs are reused."""
-        arguments, locks = json.dumps(request.arguments), json.dumps(request.locks)
+        arguments = json.dumps(request.arguments)
+        locks = json.dumps(request.locks)
         new = self._db.execute(
             "INSERT INTO jobs (kind, arguments, command, locks, digest, state, created) "
             "VALUES (?, ?, ?, ?, ?, 'queued', ?) ON CONFLICT DO NOTHING",
@@ -71,17 +74,19 @@ class Queue:
 
     def get(self, job: int) -> dict[str, Any]:
         """Return a job. Raises KeyError."""
-        row = self._db.execute(f"SELECT {_PUBLIC} FROM jobs WHERE id = ?", (job,)).fetchone()
+        row = self._db.execute(
+            f"SELECT {_PUBLIC_COLUMNS} FROM jobs WHERE id = ?", (job,)
+        ).fetchone()
         if row is None:
             raise KeyError(job)
-        return _public(row)
+        return _decode_job(row)
 
     def page(self, state: str | None, limit: int, before: int | None) -> list[dict[str, Any]]:
         """Return up to `limit` jobs older than job `before`, newest first."""
         where = "id < ?" if state is None else "id < ? AND state = ?"
         values = [before or 2**62, *([] if state is None else [state]), limit]
-        call = f"SELECT {_PUBLIC} FROM jobs WHERE {where} ORDER BY id DESC LIMIT ?"
-        return [_public(row) for row in self._db.execute(call, values)]
+        call = f"SELECT {_PUBLIC_COLUMNS} FROM jobs WHERE {where} ORDER BY id DESC LIMIT ?"
+        return [_decode_job(row) for row in self._db.execute(call, values)]
 
     def counts(self) -> dict[str, int]:
         """Return the number of jobs in each state."""
@@ -91,7 +96,7 @@ class Queue:
     def turn(self, free: int) -> tuple[list[int], list[int]]:
         """Return the jobs to start now, at most `free`, and those that have newly begun to wait.
 
-        Jobs wait for earlier open jobs on the same data set or device.
+        Jobs wait for earlier open jobs on the same dataset or device.
         """
         busy: set[tuple[str, bool]] = set()
         start: list[int] = []
@@ -107,7 +112,7 @@ class Queue:
                 if row["state"] != "running":
                     if len(start) >= free:
                         break
-                    if not _conflict(locks, busy):
+                    if not _has_conflict(locks, busy):
                         start.append(row["id"])
                     elif row["state"] == "queued":
                         changed.append(row["id"])
@@ -152,7 +157,7 @@ class Queue:
             "UPDATE jobs SET state = ?, code = ?, ended = MAX(COALESCE(started, created), ?), "
             "message = ?, progress = ?, "
             "summary = ? WHERE id = ?",
-            (state, code, time.time(), message, _text(progress), _text(summary), job),
+            (state, code, time.time(), message, _encode_json(progress), _encode_json(summary), job),
         )
 
     def cancel(self, job: int) -> None:
@@ -169,26 +174,26 @@ class Queue:
         return {row["id"]: bool(row["cancelled"]) for row in rows}
 
 
-def _conflict(locks: dict[str, bool], held: set[tuple[str, bool]]) -> bool:
+def _has_conflict(locks: dict[str, bool], held: set[tuple[str, bool]]) -> bool:
     """Return whether any of `locks` (name -> exclusive) conflicts with the `held` ones.
 
-    The name `*` stands for all data sets.
+    The name `*` stands for all datasets.
     """
     return any(
-        (alone or is_exclusive)
+        (wants_exclusive or is_exclusive)
         and (name == other or ("*" in (name, other) and "device " not in f"{name}{other}"))
-        for name, alone in locks.items()
+        for name, wants_exclusive in locks.items()
         for other, is_exclusive in held
     )
 
 
-def _text(value: Any) -> str | None:
+def _encode_json(value: Any) -> str | None:
     return None if value is None else json.dumps(value)
 
 
-def _public(row: sqlite3.Row) -> dict[str, Any]:
+def _decode_job(row: sqlite3.Row) -> dict[str, Any]:
     job = dict(row)
-    for key in _JSON:
+    for key in _JSON_COLUMNS:
         job[key] = None if job[key] is None else json.loads(job[key])
     locks = job.pop("locks")
     job["data_set"] = next((name for name in locks if not name.startswith("device ")), None)

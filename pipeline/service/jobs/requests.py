@@ -21,14 +21,15 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError, create_model
 
 from vsodpipe.cli.app import app
 from vsodpipe.errors import UsageError, shell, unknown
-from vsodpipe.service.data.state import RUN_RECORDS, datasets_in
+from vsodpipe.service.data.inventory import read_dataset_names
+from vsodpipe.service.data.runs import RUN_RECORDS
 from vsodpipe.service.jobs.kinds import KINDS, confined, json_name
 from vsodpipe.service.server.settings import Settings
 
 Model = TypeVar("Model", bound=BaseModel)
-_FRESH = ("stage", "set", "backbone_weights", "init", "strict_data", "task", "run")
+_NEW_RUN_OPTIONS = ("stage", "set", "backbone_weights", "init", "strict_data", "task", "run")
 """Options for starting a training that do not apply when resuming it."""
-_MANY = 1000
+_MAX_VALUES = 1000
 """Maximum number of values per option."""
 
 
@@ -52,7 +53,7 @@ class Request:
     command: str
     """The command as a user would type it."""
     locks: dict[str, bool]
-    """The data sets and devices it uses -> whether exclusively."""
+    """The datasets and devices it uses -> whether exclusively."""
 
     @property
     def digest(self) -> str:
@@ -71,7 +72,7 @@ def check(kind: str, arguments: dict[str, Any], settings: Settings) -> Request:
     rules = KINDS[kind].options
     for name in arguments.keys() - rules.keys():
         if name in options(kind):
-            raise UsageError(f"{kind}: {_flag(name)} is not available over HTTP.")
+            raise UsageError(f"{kind}: {_format_flag(name)} is not available over HTTP.")
         raise unknown(f"argument of {kind}", name, rules)
     try:
         checked = model(kind).model_validate(arguments)
@@ -86,14 +87,15 @@ def check(kind: str, arguments: dict[str, Any], settings: Settings) -> Request:
             raise UsageError(f"{kind}: {name}: {error}") from None
     uploads = settings.state / "uploads"  # whose files are shown without this folder
     words = [
-        Path(w).name if Path(w).is_relative_to(uploads) else w for w in _words(kind, requested)
+        Path(w).name if Path(w).is_relative_to(uploads) else w
+        for w in _format_arguments(kind, requested)
     ]
     return Request(
         kind,
         requested,
         allowed,
         shell("vsodpipe", *(word for word in words if word != "--")),
-        _locks(kind, allowed, settings.data),
+        _list_locks(kind, allowed, settings.data),
     )
 
 
@@ -111,14 +113,14 @@ def parsed(shape: type[Model], body: bytes) -> Model:
         raise UsageError(problem(error)) from None
 
 
-def _flag(name: str) -> str:
+def _format_flag(name: str) -> str:
     return f"--{name.replace('_', '-')}"
 
 
 @cache
 def options(kind: str) -> dict[str, Option]:
     """Return all parameters of a command by their JSON name."""
-    command = _commands()[kind]
+    command = _load_commands()[kind]
     function = inspect.unwrap(command.callback)
     hints = get_type_hints(function, include_extras=True)
     signature = inspect.signature(function).parameters
@@ -128,34 +130,34 @@ def options(kind: str) -> dict[str, Option]:
             continue
         base, info = get_args(hints[parameter.name])
         json_key = json_name(parameter)
-        flag = _flag(json_key) if parameter.param_type_name == "option" else None
+        flag = _format_flag(json_key) if parameter.param_type_name == "option" else None
         default = signature[parameter.name].default
         limits = {"alias": json_key, "ge": info.min, "le": info.max, "description": info.help}
         if any(get_origin(part) is list for part in (base, *get_args(base))):
-            limits |= {"max_length": _MANY, "min_length": 1}
+            limits |= {"max_length": _MAX_VALUES, "min_length": 1}
         known_limits = {key: value for key, value in limits.items() if value is not None}
         field = Field(... if default is inspect.Parameter.empty else default, **known_limits)
-        options_by_name[json_key] = Option(parameter.name, flag, (_plain(base), field))
+        options_by_name[json_key] = Option(parameter.name, flag, (_to_json_type(base), field))
     return options_by_name
 
 
 @cache
-def _commands() -> dict[str, Any]:
+def _load_commands() -> dict[str, Any]:
     group = typer.main.get_command(app)
     commands: dict[str, Any] = group.commands  # type: ignore[attr-defined]
     return commands
 
 
-def _plain(base: Any) -> Any:
+def _to_json_type(base: Any) -> Any:
     """Return the JSON type: strings for paths and enums."""
     if isinstance(base, type) and issubclass(base, Path):
         return str
     if isinstance(base, type) and issubclass(base, Enum):
         return Literal[tuple(choice.value for choice in base)]
     if get_origin(base) is list:
-        return list[_plain(get_args(base)[0])]  # type: ignore[misc]
+        return list[_to_json_type(get_args(base)[0])]  # type: ignore[misc]
     if get_origin(base) is UnionType:
-        return reduce(or_, map(_plain, get_args(base)))
+        return reduce(or_, map(_to_json_type, get_args(base)))
     return base
 
 
@@ -177,7 +179,8 @@ def words(job: dict[str, Any], settings: Settings) -> list[str]:
 
     Raises UsageError if the server no longer allows its arguments.
     """
-    kind, names = job["kind"], job["arguments"].get("names")
+    kind = job["kind"]
+    names = job["arguments"].get("names")
     values = check(kind, job["arguments"], settings).values
     if settings.cluster is not None and "cluster" in options(kind):
         values["cluster"] = settings.cluster
@@ -196,10 +199,12 @@ def words(job: dict[str, Any], settings: Settings) -> list[str]:
     if kind == "train" and "resume" not in values:
         run = Path(values.get("run", folder))
         if any((run / record).is_file() for record in RUN_RECORDS):
-            values = {k: v for k, v in values.items() if k not in _FRESH} | {"resume": run}
+            values = {k: v for k, v in values.items() if k not in _NEW_RUN_OPTIONS} | {
+                "resume": run
+            }
         else:
             values["run"] = run
-    return _words(kind, values)
+    return _format_arguments(kind, values)
 
 
 def default_folder(job: dict[str, Any], settings: Settings) -> Path:
@@ -208,9 +213,10 @@ def default_folder(job: dict[str, Any], settings: Settings) -> Path:
     return settings.runs / f"{job['arguments'].get('model', job['kind'])}-{when}-{job['id']}"
 
 
-def _words(kind: str, values: dict[str, Any]) -> list[str]:
+def _format_arguments(kind: str, values: dict[str, Any]) -> list[str]:
     """Return the command line: `--name=value`, and arguments after `--`."""
-    flags, rest = [kind], []
+    flags = [kind]
+    rest = []
     for name, option in options(kind).items():
         value = values.get(name)
         many = value if isinstance(value, list) else [value]
@@ -225,18 +231,18 @@ def _words(kind: str, values: dict[str, Any]) -> list[str]:
     return [*flags, "--", *rest]
 
 
-def _locks(kind: str, values: dict[str, Any], data: Path) -> dict[str, bool]:
-    """Return the data sets (grouped as in manifests) and devices that the job uses."""
+def _list_locks(kind: str, values: dict[str, Any], data: Path) -> dict[str, bool]:
+    """Return the datasets (grouped as in manifests) and devices that the job uses."""
     locks: dict[str, bool] = {}
-    for option, alone in ((KINDS[kind].writes, True), (KINDS[kind].reads, False)):
+    for option, is_exclusive in ((KINDS[kind].writes, True), (KINDS[kind].reads, False)):
         if option is None:
             continue
         named = values.get(option) or ([] if kind == "run" else ["*"])
         for name in [named] if isinstance(named, str) else named:
             # `run` computes flow and packs stores for the datasets that it reads, too
-            locks |= dict.fromkeys(_groups(name, data), alone or kind == "run")
+            locks |= dict.fromkeys(_find_dataset_groups(name, data), is_exclusive or kind == "run")
     if kind == "manifest" and "name" in values:
-        locks[_group(values["name"])] = True
+        locks[_get_dataset_group(values["name"])] = True
     # DIS runs on the CPU
     if "device" in options(kind) and (kind != "flow" or values.get("engine") != "dis"):
         aliases = {"auto": "cuda:0" if Path("/dev/nvidia0").exists() else "cpu", "cuda": "cuda:0"}
@@ -245,17 +251,20 @@ def _locks(kind: str, values: dict[str, Any], data: Path) -> dict[str, bool]:
     return locks
 
 
-def _groups(name: str, data: Path) -> set[str]:
-    """Return the groups of data sets in an argument: a name, a path or glob, or a manifest."""
+def _find_dataset_groups(name: str, data: Path) -> set[str]:
+    """Return the groups of datasets in an argument: a name, a path or glob, or a manifest."""
     if name.endswith(".json"):
         with suppress(OSError, ValueError):  # missing or invalid: left to the command
-            return {_group(dataset) for dataset in (Path(name).stem, *datasets_in(Path(name)))}
-        return {_group(Path(name).stem)}
+            return {
+                _get_dataset_group(dataset)
+                for dataset in (Path(name).stem, *read_dataset_names(Path(name)))
+            }
+        return {_get_dataset_group(Path(name).stem)}
     inside = Path(name).relative_to(data).parts[:1] if name.startswith("/") else (name,)
     # the data root itself has no parts
-    return {"*"} if set("*?[") & set("".join(inside) or "*") else {_group(inside[0])}
+    return {"*"} if set("*?[") & set("".join(inside) or "*") else {_get_dataset_group(inside[0])}
 
 
-def _group(dataset: str) -> str:
-    """Return the group of a data set: davis for DAVIS_train."""
+def _get_dataset_group(dataset: str) -> str:
+    """Return the group of a dataset: davis for DAVIS_train."""
     return re.sub("_(train|val|test)$", "", dataset).lower()

@@ -9,7 +9,7 @@ from typing import Any
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import read_json, remove
 from vsodpipe.service.data import upload
-from vsodpipe.service.data.state import url
+from vsodpipe.service.data.inventory import build_url
 from vsodpipe.service.jobs import requests
 from vsodpipe.service.server.settings import Settings
 
@@ -29,7 +29,7 @@ FORMS = {
 def list_videos(job: dict[str, Any], settings: Settings) -> list[dict[str, Any]]:
     """Return the videos of a prediction, each with name, URL, form and label of its files."""
     videos = []
-    for row in _rows(job):
+    for row in _get_video_rows(job):
         files = [_describe_file(path, settings.runs) for path in _find_files(row, settings.runs)]
         videos.append({"video": row["video"], "files": files})
     return videos
@@ -40,18 +40,18 @@ def delete_files(job: dict[str, Any], settings: Settings) -> None:
 
     In a folder that the user chose with `out`, other files stay. Raises OSError.
     """
-    for row in _rows(job):
+    for row in _get_video_rows(job):
         for path in _find_files(row, settings.runs):
             if Path(os.path.realpath(path.parent)).is_relative_to(os.path.realpath(settings.runs)):
                 remove(path)
     remove(requests.default_folder(job, settings))
     for name in job["arguments"]["names"]:
         folder = Path(name).parent
-        if folder.parent == settings.state / "uploads" and _job_of_upload(folder) == job["id"]:
+        if folder.parent == settings.state / "uploads" and _read_upload_job(folder) == job["id"]:
             remove(folder)
 
 
-def _job_of_upload(folder: Path) -> Any:
+def _read_upload_job(folder: Path) -> Any:
     """Return the latest job of an upload, None if it is gone."""
     try:
         return read_json(folder / upload.RECORD)["job"]
@@ -59,7 +59,7 @@ def _job_of_upload(folder: Path) -> Any:
         return None
 
 
-def _rows(job: dict[str, Any]) -> list[dict[str, Any]]:
+def _get_video_rows(job: dict[str, Any]) -> list[dict[str, Any]]:
     return job["summary"]["videos"] if job["kind"] == "predict" and job["summary"] else []
 
 
@@ -77,5 +77,9 @@ def _describe_file(path: Path, runs: Path) -> dict[str, str]:
     about = {"form": form, "label": FORMS[form][1] if form else path.name}
     inside = path.relative_to(runs).as_posix()
     if path.is_dir():
-        return {"name": f"{path.name}.zip", "url": f"{url('api/folders', inside)}.zip", **about}
-    return {"name": path.name, "url": url("runs", inside), **about}
+        return {
+            "name": f"{path.name}.zip",
+            "url": f"{build_url('api/folders', inside)}.zip",
+            **about,
+        }
+    return {"name": path.name, "url": build_url("runs", inside), **about}

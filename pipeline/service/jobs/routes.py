@@ -20,10 +20,11 @@ from vsodpipe.service.jobs.runner import Runner
 from vsodpipe.service.server import guard
 from vsodpipe.service.server.settings import Settings
 
-_PAGE = 500
+_MAX_PAGE_SIZE = 500
 """Maximum number of jobs per response."""
 _NUMBER = re.compile("[0-9]{1,15}")
-_WEEKS = 4 * 7 * 24 * 3600
+_SESSION_SECONDS = 4 * 7 * 24 * 3600
+"""Lifetime of the session cookie."""
 
 
 class Submission(BaseModel):
@@ -62,27 +63,27 @@ class JobView(BaseModel):
 def routes() -> list[BaseRoute]:
     """Return the routes for jobs, events and the session."""
     return [
-        Route("/api/jobs", submit, methods=["POST"]),
-        Route("/api/jobs", listed, methods=["GET"]),
-        Route("/api/jobs/{job}", job, methods=["GET"]),
+        Route("/api/jobs", submit_job, methods=["POST"]),
+        Route("/api/jobs", list_jobs, methods=["GET"]),
+        Route("/api/jobs/{job}", get_job, methods=["GET"]),
         Route("/api/jobs/{job}", delete_prediction, methods=["DELETE"]),
-        Route("/api/jobs/{job}/cancel", cancel, methods=["POST"]),
-        Route("/api/jobs/{job}/log", log, methods=["GET"]),
-        Route("/api/jobs/{job}/output", output, methods=["GET"]),
-        Route("/api/jobs/{job}/results", results, methods=["GET"]),
-        Route("/api/events", follow, methods=["GET"]),
-        Route("/api/kinds", kinds, methods=["GET"]),
-        Route("/api/me", me, methods=["GET"]),
-        Route("/login", login, methods=["POST"]),
+        Route("/api/jobs/{job}/cancel", cancel_job, methods=["POST"]),
+        Route("/api/jobs/{job}/log", get_job_log, methods=["GET"]),
+        Route("/api/jobs/{job}/output", get_job_output, methods=["GET"]),
+        Route("/api/jobs/{job}/results", list_job_results, methods=["GET"]),
+        Route("/api/events", stream_events, methods=["GET"]),
+        Route("/api/kinds", list_job_kinds, methods=["GET"]),
+        Route("/api/me", get_auth_status, methods=["GET"]),
+        Route("/login", log_in, methods=["POST"]),
     ]
 
 
-def _runner(request: Request) -> Runner:
+def _get_runner(request: Request) -> Runner:
     runner: Runner = request.app.state.jobs
     return runner
 
 
-def _number(request: Request, name: str, most: int, default: int | None) -> int | None:
+def _parse_query_integer(request: Request, name: str, most: int, default: int | None) -> int | None:
     text = request.query_params.get(name)
     if text is None:
         return default
@@ -91,71 +92,71 @@ def _number(request: Request, name: str, most: int, default: int | None) -> int 
     return int(text)
 
 
-async def submit(request: Request) -> Response:
+async def submit_job(request: Request) -> Response:
     """Submit a job (201); a request that equals an open job returns that job (200)."""
     asked = requests.parsed(Submission, await request.body())
-    job, new = _runner(request).submitted(asked.kind, asked.arguments)
+    job, new = _get_runner(request).submitted(asked.kind, asked.arguments)
     return JSONResponse(job, 201 if new else 200)
 
 
-async def listed(request: Request) -> Response:
+async def list_jobs(request: Request) -> Response:
     """List jobs, newest first; `next` is the value of `before` for the next page."""
     state = request.query_params.get("state")
     if state is not None and state not in STATES:
         raise unknown("state", state[:40], STATES)
-    limit = _number(request, "limit", _PAGE, 100) or 100
-    runner = _runner(request)
-    jobs = runner.queue.page(state, limit, _number(request, "before", 2**53, None))
+    limit = _parse_query_integer(request, "limit", _MAX_PAGE_SIZE, 100) or 100
+    runner = _get_runner(request)
+    jobs = runner.queue.page(state, limit, _parse_query_integer(request, "before", 2**53, None))
     following = jobs[-1]["id"] if len(jobs) == limit else None
     return JSONResponse({"jobs": [runner.shown(row) for row in jobs], "next": following})
 
 
-def _known(request: Request) -> dict[str, Any]:
+def _get_requested_job(request: Request) -> dict[str, Any]:
     number = str(request.path_params["job"])
     try:
         if _NUMBER.fullmatch(number):
-            return _runner(request).get(int(number))
+            return _get_runner(request).get(int(number))
     except KeyError:
         pass
     raise HTTPException(404, f"no such job: {number[:40]}.")
 
 
-async def job(request: Request) -> Response:
+async def get_job(request: Request) -> Response:
     """Return a job."""
-    return JSONResponse(_known(request))
+    return JSONResponse(_get_requested_job(request))
 
 
-async def cancel(request: Request) -> Response:
+async def cancel_job(request: Request) -> Response:
     """Cancel a job; if it is running, interrupt it."""
     try:
-        return JSONResponse(_runner(request).cancel(_known(request)["id"]))
+        return JSONResponse(_get_runner(request).cancel(_get_requested_job(request)["id"]))
     except UsageError as ended:
         raise HTTPException(409, str(ended)) from None
 
 
-async def log(request: Request) -> Response:
+async def get_job_log(request: Request) -> Response:
     """Return the log of a job as text."""
-    return _text(_runner(request).log(_known(request)["id"]))
+    return _send_text_file(_get_runner(request).log(_get_requested_job(request)["id"]))
 
 
-async def output(request: Request) -> Response:
+async def get_job_output(request: Request) -> Response:
     """Return the output of a job: its result with --json, or a table."""
-    return _text(_runner(request).output(_known(request)["id"]))
+    return _send_text_file(_get_runner(request).output(_get_requested_job(request)["id"]))
 
 
-def _text(file: Path) -> Response:
+def _send_text_file(file: Path) -> Response:
     return FileResponse(file, media_type="text/plain") if file.is_file() else Response(b"")
 
 
-async def results(request: Request) -> Response:
+async def list_job_results(request: Request) -> Response:
     """List the videos of a finished prediction, with the URLs of overlay, maps and others."""
-    videos = job_results.list_videos(_known(request), request.app.state.settings)
+    videos = job_results.list_videos(_get_requested_job(request), request.app.state.settings)
     return JSONResponse({"videos": videos})
 
 
 async def delete_prediction(request: Request) -> Response:
     """Delete a prediction that has ended: its results, its upload, its log and the job."""
-    job = _known(request)
+    job = _get_requested_job(request)
     if job["kind"] != "predict":
         raise HTTPException(409, f"job {job['id']}: only predictions can be deleted.")
     if job["state"] in OPEN:
@@ -166,36 +167,37 @@ async def delete_prediction(request: Request) -> Response:
         raise HTTPException(409, f"job {job['id']}: is being deleted already.") from None
     except OSError as error:
         raise HTTPException(500, f"job {job['id']}: cannot be deleted: {error.strerror}.") from None
-    _runner(request).delete(job["id"])
+    _get_runner(request).delete(job["id"])
     return Response(status_code=204)
 
 
-async def follow(request: Request) -> Response:
+async def stream_events(request: Request) -> Response:
     """Stream server-sent events of one job (`job=ID`) or all jobs: job, progress, line, deleted."""
-    number, runner = _number(request, "job", 2**53, None), _runner(request)
+    number = _parse_query_integer(request, "job", 2**53, None)
+    runner = _get_runner(request)
     if number is None:
         stream = events.of_all(runner)
     else:
         request.path_params["job"] = number
-        _known(request)
+        _get_requested_job(request)
         place = request.headers.get("last-event-id", "0")
         stream = events.of_job(runner, number, int(place) if _NUMBER.fullmatch(place) else 0)
     headers = {"cache-control": "no-store", "x-accel-buffering": "no"}
     return StreamingResponse(stream, media_type="text/event-stream", headers=headers)
 
 
-async def kinds(request: Request) -> Response:
+async def list_job_kinds(request: Request) -> Response:
     """Return the JSON Schema of the arguments for each kind of job."""
     return JSONResponse({kind: requests.model(kind).model_json_schema() for kind in KINDS})
 
 
-async def me(request: Request) -> Response:
+async def get_auth_status(request: Request) -> Response:
     """Return whether a token is required, and whether this request has it."""
     settings: Settings = request.app.state.settings
     return JSONResponse({"token": settings.token is not None, "ok": guard.known(request, settings)})
 
 
-async def login(request: Request) -> Response:
+async def log_in(request: Request) -> Response:
     """Exchange the token for a session cookie."""
     settings: Settings = request.app.state.settings
     token = requests.parsed(Login, await request.body()).token
@@ -206,7 +208,7 @@ async def login(request: Request) -> Response:
     response.set_cookie(
         guard.COOKIE,
         guard.session(settings.token),
-        max_age=_WEEKS,
+        max_age=_SESSION_SECONDS,
         httponly=True,
         samesite="strict",
         secure=request.url.scheme == "https",

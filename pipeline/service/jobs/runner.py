@@ -20,9 +20,9 @@ TRIES = 3
 """Attempts to run a job whose process is killed."""
 LOG_BYTES = 8 * 2**20
 """Size limit of a job's log; later lines are dropped."""
-REMEMBERED = 100
+MAX_REMEMBERED_JOBS = 100
 """Number of ended jobs whose finished tasks are kept."""
-AGAIN_SECONDS = 2.0
+RETRY_SECONDS = 2.0
 """Pause before trying again to write to the queue."""
 SUMMARY_BYTES = 256 * 2**10
 """Size limit of results in job records; /output returns any."""
@@ -32,7 +32,8 @@ class Runner:
     """Submits, starts, follows and stops jobs, all in the server's event loop."""
 
     def __init__(self, settings: Settings, hub: Hub) -> None:
-        self.settings, self.hub = settings, hub
+        self.settings = settings
+        self.hub = hub
         self.progress: dict[int, dict[str, Any]] = {}
         """Latest progress of each running job."""
         self.finished: dict[int, list[dict[str, Any]]] = {}
@@ -60,13 +61,14 @@ class Runner:
         """Return the job for a request, and whether it is new."""
         job, new = self.queue.submit(requests.check(kind, arguments, self.settings))
         if new:
-            self._tell(job["id"], "queued", kind=kind)
+            self._report_state(job["id"], "queued", kind=kind)
             self._due.set()
         return self.shown(job), new
 
     def shown(self, job: dict[str, Any]) -> dict[str, Any]:
         """Return a job with its latest progress."""
-        return job | ({"progress": p} if (p := self.progress.get(job["id"])) else {})
+        progress = self.progress.get(job["id"])
+        return job | ({"progress": progress} if progress else {})
 
     def get(self, job: int) -> dict[str, Any]:
         """Return a job with its latest progress. Raises KeyError."""
@@ -81,10 +83,10 @@ class Runner:
             self.queue.cancel(job)
             process = self._active[job]
             if process is not None and job not in self._cancelled:
-                self._background(processes.stop(process))
+                self._start_task(processes.stop(process))
             self._cancelled.add(job)
         else:
-            self._end(job, "cancelled", 130, "cancelled before it started")
+            self._end_job(job, "cancelled", 130, "cancelled before it started")
         return self.get(job)
 
     def delete(self, job: int) -> None:
@@ -93,7 +95,7 @@ class Runner:
         self.finished.pop(job, None)
         self.log(job).unlink(missing_ok=True)
         self.output(job).unlink(missing_ok=True)
-        self._tell(job, "deleted")
+        self._report_state(job, "deleted")
 
     def log(self, job: int) -> Path:
         """Return the log file of a job."""
@@ -109,23 +111,23 @@ class Runner:
         """Start queued jobs until cancelled; then stop them so that they can continue later."""
         orphans = await asyncio.to_thread(processes.end_orphans, self.settings.state)
         try:
-            await self._written(lambda: self._take_up(orphans))
+            await self._retry_write(lambda: self._recover_jobs(orphans))
             while True:
                 self._due.clear()
-                await self._written(self._start_due)
+                await self._retry_write(self._start_due)
                 await self._due.wait()
         finally:
-            await self._stop()
+            await self._stop_jobs()
 
-    def _take_up(self, orphans: int) -> None:
+    def _recover_jobs(self, orphans: int) -> None:
         for job, cancelled in self.queue.unfinished().items():
             if cancelled:
-                self._end(job, "cancelled", 130, "cancelled")
+                self._end_job(job, "cancelled", 130, "cancelled")
             else:
                 self.queue.requeue(job, "continues after a restart of the server", counts=False)
-                self._tell(job, "queued", orphans=orphans)
+                self._report_state(job, "queued", orphans=orphans)
 
-    async def _written(self, work: Callable[[], None]) -> None:
+    async def _retry_write(self, work: Callable[[], None]) -> None:
         """Run `work`, which writes to the queue, again and again until the disk has space."""
         while True:
             try:
@@ -134,7 +136,7 @@ class Runner:
                 LOG.error("queue", extra={"problem": str(error)})
                 if self._stopping:  # the next server treats the job like after a crash
                     return
-                await asyncio.sleep(AGAIN_SECONDS)
+                await asyncio.sleep(RETRY_SECONDS)
 
     def _start_due(self) -> None:
         free = self.settings.jobs - len(self._active)
@@ -146,14 +148,14 @@ class Runner:
         for job in start:
             self.queue.begin(job)
             self._active[job] = None
-            self._background(self._run(job))
+            self._start_task(self._run_job(job))
 
-    def _background(self, work: Any) -> None:
+    def _start_task(self, work: Any) -> None:
         task = asyncio.get_running_loop().create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _stop(self) -> None:
+    async def _stop_jobs(self) -> None:
         self._stopping = True
         running = [process for process in self._active.values() if process is not None]
         await asyncio.gather(*(processes.stop(process) for process in running))
@@ -162,17 +164,17 @@ class Runner:
 
     # a single job
 
-    async def _run(self, job: int) -> None:
+    async def _run_job(self, job: int) -> None:
         """Run a job and store its result."""
         code = last_line = process = None
         try:
             words = requests.words(self.queue.get(job), self.settings)
             process = await processes.start(words, self.output(job), self.settings)
             self._active[job] = process
-            self._tell(job, "running", pid=process.pid)
+            self._report_state(job, "running", pid=process.pid)
             if self._stopping or job in self._cancelled:  # requested while it was starting
-                self._background(processes.stop(process))
-            async for line in self._lines(job, process):
+                self._start_task(processes.stop(process))
+            async for line in self._read_stderr(job, process):
                 last_line = line
             code = await process.wait()
         except (VsodpipeError, OSError) as error:
@@ -183,12 +185,12 @@ class Runner:
         if process is not None:
             # its remaining workers, or the job itself if following it failed
             processes.kill_group(process.pid)
-        await self._written(lambda: self._ended(job, code, last_line))
+        await self._retry_write(lambda: self._handle_exit(job, code, last_line))
         self._active.pop(job, None)
         self._cancelled.discard(job)
         self._due.set()
 
-    async def _lines(self, job: int, process: processes.Process) -> AsyncIterator[str]:
+    async def _read_stderr(self, job: int, process: processes.Process) -> AsyncIterator[str]:
         """Read progress from the process; write its other output to the log, and yield it."""
         assert process.stderr is not None
         with open(self.log(job), "ab", buffering=0) as log:
@@ -200,7 +202,7 @@ class Runner:
                 if not line:
                     return
                 if line.startswith(b'{"progress":'):
-                    self._moved(job, line)
+                    self._update_progress(job, line)
                     continue
                 text = line.decode(errors="replace").rstrip().rpartition("\r")[2]
                 if text:
@@ -211,7 +213,7 @@ class Runner:
                             log.write(text.encode() + b"\n")
                     self.hub.tell("progress", job)
 
-    def _moved(self, job: int, line: bytes) -> None:
+    def _update_progress(self, job: int, line: bytes) -> None:
         previous = self.progress.get(job)
         try:
             progress = self.progress[job] = {"job": job, **json.loads(line)["progress"]}
@@ -221,37 +223,41 @@ class Runner:
             self.finished.setdefault(job, []).append(previous)
         self.hub.tell("progress", job)
 
-    def _ended(self, job: int, code: int | None, said: str | None) -> None:
+    def _handle_exit(self, job: int, code: int | None, last_line: str | None) -> None:
         cancelled = job in self._cancelled
         if self._stopping and code not in (0, 2) and not cancelled:
             self.queue.requeue(job, "continues when the server starts again", counts=False)
         elif code is not None and code < 0 and not cancelled and self.queue.tries(job) < TRIES:
             self.queue.requeue(job, f"was killed (signal {-code}), trying again", counts=True)
-            self._tell(job, "queued", signal=-code)
+            self._report_state(job, "queued", signal=-code)
         elif code == 0:
-            self._end(job, "done", 0, said)
+            self._end_job(job, "done", 0, last_line)
         elif cancelled:
-            self._end(job, "cancelled", 130, "cancelled")
+            self._end_job(job, "cancelled", 130, "cancelled")
         else:
-            number = 1 if code is None else code if code > 0 else 128 - code
-            self._end(job, "failed", number, (said or "").removeprefix("error: "))
+            exit_code = 1 if code is None else code
+            if exit_code < 0:  # killed by a signal, reported as a shell does
+                exit_code = 128 - exit_code
+            self._end_job(job, "failed", exit_code, (last_line or "").removeprefix("error: "))
         self.progress.pop(job, None)
 
-    def _end(self, job: int, state: str, code: int | None, message: str | None) -> None:
-        self.queue.end(job, state, code, message, self.progress.get(job), self._summary(job))
+    def _end_job(self, job: int, state: str, code: int | None, message: str | None) -> None:
+        self.queue.end(job, state, code, message, self.progress.get(job), self._read_summary(job))
         self.progress.pop(job, None)
-        for old in [number for number in self.finished if number not in self._active][:-REMEMBERED]:
+        for old in [number for number in self.finished if number not in self._active][
+            :-MAX_REMEMBERED_JOBS
+        ]:
             del self.finished[old]
-        self._tell(job, state, code=code)
+        self._report_state(job, state, code=code)
         self._due.set()
 
-    def _tell(self, job: int, state: str, **facts: Any) -> None:
+    def _report_state(self, job: int, state: str, **facts: Any) -> None:
         """Report a change of state to the log and to followers."""
         level = logging.WARNING if "signal" in facts else logging.INFO  # killed from outside
         LOG.log(level, "job", extra={"job": job, "state": state, **facts})
         self.hub.tell("job", job)
 
-    def _summary(self, job: int) -> Any:
+    def _read_summary(self, job: int) -> Any:
         """Return the result printed with --json, None if there is none."""
         try:
             if self.output(job).stat().st_size > SUMMARY_BYTES:

@@ -1,4 +1,4 @@
-// Data sets, the viewer of their videos, and runs.
+// Datasets, the viewer of their videos, and runs.
 import { ask, at, bytes, count, h, name, redraw, table, when } from "./page_dom.js";
 import { fillIn, suggest } from "./page_forms.js";
 
@@ -8,7 +8,7 @@ const by = (text, key, onclick, more = {}) => h("button", { type: "button", "dat
 const link = (href, text) => h("a", { href, target: "_blank", rel: "noopener" }, text);
 const last = (url) => decodeURIComponent(url.split("/").pop());
 
-// ---- data sets ------------------------------------------------------------------------------------
+// ---- datasets ------------------------------------------------------------------------------------
 
 const flowCell = (set) => {
   if (!set.flow.length) return "-";
@@ -16,7 +16,7 @@ const flowCell = (set) => {
   return set.flow.map((each) => {
     const mixed = forms.indexOf(each.form) !== forms.lastIndexOf(each.form);
     return h("div", { class: mixed ? "fault" : null, title: `fingerprint ${each.fingerprint}` },
-      `${each.form.replace(/^(JPEG)?FLOWS?_?/i, "").toLowerCase() || "picture"} `, h("code", {}, each.fingerprint.slice(0, 6)),
+      `${each.form.replace(/^(JPEG)?FLOWS?_?/i, "").toLowerCase() || "image"} `, h("code", {}, each.fingerprint.slice(0, 6)),
       each.videos < set.videos && ` ${each.videos} of ${set.videos} videos`, mixed && " (two kinds)");
   });
 };
@@ -31,7 +31,7 @@ const propose = async (kind, values) => {
   }
 };
 
-// The next step for a data set, as a button that fills in the form.
+// The next step for a dataset, as a button that fills in the form.
 const next = (set) => {
   const step = set.problem || !set.frames ? null
     : !set.flow.length ? ["flow", { names: [set.name] }]
@@ -42,7 +42,7 @@ const next = (set) => {
 
 const drawSets = () => {
   const columns = [
-    ["data set", (set) => (set.frames ? by(name(set.name), `set-${set.name}`, () => choose(set.name, true), { class: "link", title: "show its videos" }) : name(set.name))],
+    ["dataset", (set) => (set.frames ? by(name(set.name), `set-${set.name}`, () => choose(set.name, true), { class: "link", title: "show its videos" }) : name(set.name))],
     ["videos", (set) => (set.videos ? count(set.videos) : "-")],
     ["frames", (set) => count(set.frames)],
     ["masks", (set) => count(set.masks)],
@@ -53,7 +53,7 @@ const drawSets = () => {
     ["next", (set) => (set.problem ? h("span", { class: "fault words", title: set.problem }, set.problem) : next(set))],
   ];
   const none = h("p", { class: "soft" }, "The data root is empty. Upload a video, or start an import.");
-  redraw(at("datasets"), sets.length ? table("Data sets", columns, sets) : none);
+  redraw(at("datasets"), sets.length ? table("Datasets", columns, sets) : none);
 };
 
 // ---- the viewer -------------------------------------------------------------------------------------
@@ -61,12 +61,12 @@ const drawSets = () => {
 const shown = { set: null, video: null, frames: [], maps: [], at: 0, asked: 0 };
 const KEYS = [["img", "frame"], ["gt", "mask"], ["flow", "flow"]];
 
-const picture = (title) => h("figure", {}, h("img", { alt: title, decoding: "async" }), h("figcaption", {}, title));
+const makeFigure = (title) => h("figure", {}, h("img", { alt: title, decoding: "async" }), h("figcaption", {}, title));
 
 const panes = () => {
   const made = KEYS.filter(([key]) => shown.frames.some((frame) => frame[key]))
-    .map(([key, title]) => [picture(title), (place) => shown.frames[place]?.[key]]);
-  return [...made, ...shown.maps.map((map) => [picture(`map of ${map.run}`), (place) => map.files[place]])];
+    .map(([key, title]) => [makeFigure(title), (place) => shown.frames[place]?.[key]]);
+  return [...made, ...shown.maps.map((map) => [makeFigure(`map of ${map.run}`), (place) => map.files[place]])];
 };
 
 const choose = async (set, jump = false) => {
@@ -127,7 +127,7 @@ const drawViewer = () => {
   redraw(at("view"),
     h("div", { class: "strip", onkeydown: keys, tabindex: "0", role: "region", "aria-label": "viewer: arrow keys change the frame" },
       h("div", { class: "tools" },
-        pick("Data set", "view-set", sets_, shown.set, (value) => choose(value)),
+        pick("Dataset", "view-set", sets_, shown.set, (value) => choose(value)),
         shown.videos.length > 1 && pick("Video", "view-video", shown.videos.map((each) => [each.name, `${each.name} (${count(each.frames)})`]), shown.video, open)),
       h("div", { class: "panes" }, all.map(([figure]) => figure)),
       h("div", { class: "slider" },

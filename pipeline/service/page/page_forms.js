@@ -173,7 +173,7 @@ const drawUpload = () => {
   form.replaceChildren(
     h("div", { class: "fields" },
       h("div", { class: "field" }, h("label", { for: "file" }, "video file or archive"), file),
-      h("div", { class: "field" }, h("label", { for: "dataset" }, "data set"), dataset,
+      h("div", { class: "field" }, h("label", { for: "dataset" }, "dataset"), dataset,
         h("span", { class: "soft said", id: "dataset-said" }, "A new name; for an official archive, the name of its card, such as davis."))),
     bar,
     h("div", { class: "tools" }, start, stop, words, fault));

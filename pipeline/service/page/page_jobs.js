@@ -4,7 +4,7 @@ import { again } from "./page_forms.js";
 
 const OPEN = ["queued", "waiting", "running"];
 const jobs = new Map();
-const CARDS = 8; // show at most this many, to keep the data sets in reach
+const CARDS = 8; // show at most this many, to keep the datasets in reach
 let all = false;
 let older = null; // start of the next page of ended jobs
 let ended = () => {};

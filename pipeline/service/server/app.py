@@ -31,32 +31,32 @@ def create(settings: Settings, hub: Hub) -> guard.Guard:
     """
     meters = telemetry.Meters()
 
-    async def metrics(request: Request) -> Response:
+    async def get_metrics(request: Request) -> Response:
         """Return the metrics in the text format of Prometheus."""
         text = await telemetry.text(request.app.state.jobs, meters)
         return PlainTextResponse(text, media_type="text/plain; version=0.0.4")
 
-    async def healthz(request: Request) -> Response:
+    async def check_health(request: Request) -> Response:
         """Check that the server responds, can read its queue, and starts jobs."""
         request.app.state.jobs.queue.counts()
         if any(task.done() for task in request.app.state.work):
             raise HTTPException(503, "jobs are no longer started; see the server's log.")
         return JSONResponse({"ok": True})
 
-    async def document(request: Request) -> Response:
+    async def get_openapi(request: Request) -> Response:
         """Return the OpenAPI document."""
         return JSONResponse(openapi.describe(routes, settings.token is not None))
 
-    async def docs(request: Request) -> Response:
+    async def get_docs(request: Request) -> Response:
         """Return the API description as a web page."""
         return HTMLResponse(openapi.page(openapi.describe(routes, settings.token is not None)))
 
     routes: list[BaseRoute] = [
         *jobs_routes.routes(),
-        Route("/metrics", metrics),
-        Route("/healthz", healthz),
-        Route("/openapi.json", document),
-        Route("/docs", docs),
+        Route("/metrics", get_metrics),
+        Route("/healthz", check_health),
+        Route("/openapi.json", get_openapi),
+        Route("/docs", get_docs),
         *state.routes(settings),
         *upload.routes(settings),
         *files.routes(settings),  # last, as it matches all remaining paths
@@ -64,9 +64,10 @@ def create(settings: Settings, hub: Hub) -> guard.Guard:
     app = Starlette(
         routes=routes,
         exception_handlers=dict.fromkeys(
-            (VsodpipeError, HTTPException, sqlite3.Error, ClientDisconnect, Exception), _failed
+            (VsodpipeError, HTTPException, sqlite3.Error, ClientDisconnect, Exception),
+            _handle_error,
         ),
-        lifespan=_lifespan,
+        lifespan=_run_background_tasks,
     )
     app.state.settings = settings
     app.state.jobs = Runner(settings, hub)
@@ -74,7 +75,7 @@ def create(settings: Settings, hub: Hub) -> guard.Guard:
 
 
 @asynccontextmanager
-async def _lifespan(app: Starlette) -> AsyncIterator[None]:
+async def _run_background_tasks(app: Starlette) -> AsyncIterator[None]:
     settings: Settings = app.state.settings
     runner: Runner = app.state.jobs
     app.state.closing = runner.hub.closing
@@ -96,15 +97,15 @@ def _log_failure(task: asyncio.Task[None]) -> None:
         LOG.critical("stopped", exc_info=error)
 
 
-async def _failed(request: Request, error: Exception) -> Response:
-    """Return the answer for an error."""
+async def _handle_error(request: Request, error: Exception) -> Response:
+    """Return the response for an error."""
     match error:
         case HTTPException():
             unknown = error.detail == "Not Found"  # Starlette's default message
             reason = f"{request.url.path}: not found. See /docs." if unknown else error.detail
-            answer = guard.error(error.status_code, reason)
-            answer.headers.update(error.headers or {})
-            return answer
+            response = guard.error(error.status_code, reason)
+            response.headers.update(error.headers or {})
+            return response
         case VsodpipeError():
             return guard.error(400, str(error))
         case ClientDisconnect():

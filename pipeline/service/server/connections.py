@@ -24,7 +24,7 @@ class Patient(AutoHTTPProtocol):  # type: ignore[misc, valid-type]
         super().connection_made(transport)
         self._head = self._body = 0
         self._seen: Any = self  # differs from any request and from None
-        self._look()
+        self._close_if_idle()
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Stop checking."""
@@ -48,9 +48,9 @@ class Patient(AutoHTTPProtocol):  # type: ignore[misc, valid-type]
         if self._head > (WASTE_BYTES if waste else HEAD_BYTES + self._body):
             self.transport.close()
 
-    def _look(self) -> None:
+    def _close_if_idle(self) -> None:
         waits = self.cycle is None or self.cycle.response_complete
         if waits and self.cycle is self._seen:
             self.transport.close()
         self._seen = self.cycle if waits else self
-        self._timer = self.loop.call_later(HEAD_SECONDS, self._look)
+        self._timer = self.loop.call_later(HEAD_SECONDS, self._close_if_idle)

@@ -59,78 +59,85 @@ class Guard:
     """The outermost layer of the application."""
 
     def __init__(self, app: ASGIApp, settings: Settings, meters: Meters) -> None:
-        self._app, self._settings, self._meters = app, settings, meters
+        self._app = app
+        self._settings = settings
+        self._meters = meters
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http":
             await self._app(scope, receive, send)
             return
         request = HTTPConnection(scope)
-        who = FOLLOWER if scope["path"] == "/api/events" else REQUEST
+        category = FOLLOWER if scope["path"] == "/api/events" else REQUEST
         if not known(request, self._settings):
-            who = GUEST  # counted separately, as these must not block others
-        answer = _Answer(scope, receive, send, self._settings)
-        refused = self._refused(request, who, answer.limit)
-        self._meters.there[who] += 1
+            category = GUEST  # counted separately, as these must not block others
+        exchange = _Exchange(scope, receive, send, self._settings)
+        refusal = self._find_refusal(request, category, exchange.limit)
+        self._meters.in_flight[category] += 1
         try:
-            if refused is not None:
-                await error(*refused)(scope, receive, answer.send)
+            if refusal is not None:
+                await error(*refusal)(scope, receive, exchange.send)
             else:
-                await self._app(scope, answer.receive, answer.send)
+                await self._app(scope, exchange.receive, exchange.send)
         finally:
-            self._meters.there[who] -= 1
-            self._meters.answers[answer.status] += 1
-            self._meters.sent += answer.sent
-            self._meters.taken += answer.taken
-            answer.log()
+            self._meters.in_flight[category] -= 1
+            self._meters.responses[exchange.status] += 1
+            self._meters.sent += exchange.sent
+            self._meters.received += exchange.received
+            exchange.log()
 
-    def _refused(self, request: HTTPConnection, who: str, limit: int) -> tuple[int, str] | None:
-        settings, host = self._settings, request.headers.get("host", "")
+    def _find_refusal(
+        self, request: HTTPConnection, category: str, limit: int
+    ) -> tuple[int, str] | None:
+        settings = self._settings
+        host = request.headers.get("host", "")
         path = request.scope["path"]  # not that of request.url, which depends on the Host header
         if settings.token is None and not _LOOPBACK.fullmatch(host):
             return 403, "the Host header does not match this server."
         reads = request.scope["method"] in ("GET", "HEAD", "OPTIONS")
-        if not reads and not _same_origin(request, host):
+        if not reads and not _is_same_origin(request, host):
             return 403, "requests from pages of other sites are refused."
-        if path not in PUBLIC and not path.startswith("/static/") and who == GUEST:
+        if path not in PUBLIC and not path.startswith("/static/") and category == GUEST:
             return 401, "a token is required: Authorization: Bearer TOKEN (VSODPIPE_TOKEN)."
         length = request.headers.get("content-length", "0")
         if not length.isdecimal() or int(length) > limit:
             return 413, f"expected at most {limit} bytes."
-        most = settings.followers if who == FOLLOWER else settings.in_flight
-        if self._meters.there[who] >= most:
+        most = settings.followers if category == FOLLOWER else settings.in_flight
+        if self._meters.in_flight[category] >= most:
             return 429, "too many requests. Try again in a moment."
         return None
 
 
-def _same_origin(request: HTTPConnection, host: str) -> bool:
+def _is_same_origin(request: HTTPConnection, host: str) -> bool:
     origin = request.headers.get("origin")
     if origin is None:
         return request.headers.get("sec-fetch-site", "none") in ("same-origin", "none")
     return origin.partition("://")[2] == host
 
 
-class _Answer:
+class _Exchange:
     """Handles one request: limits its size and time, adds headers, and writes a log line."""
 
     def __init__(self, scope: Scope, receive: Receive, send: Send, settings: Settings) -> None:
-        self._scope, self._receive, self._send = scope, receive, send
-        self._uploads = scope["method"] == "PATCH" and scope["path"].startswith("/api/uploads/")
-        self.limit = settings.upload_bytes if self._uploads else settings.body_bytes
-        self.status = self.taken = self.sent = 0
-        self._whole = False
+        self._scope = scope
+        self._receive = receive
+        self._send = send
+        self._is_upload = scope["method"] == "PATCH" and scope["path"].startswith("/api/uploads/")
+        self.limit = settings.upload_bytes if self._is_upload else settings.body_bytes
+        self.status = self.received = self.sent = 0
+        self._is_body_complete = False
         self._started = time.monotonic()
 
     async def receive(self) -> Message:
-        patience = BODY_SECONDS - (0 if self._uploads else time.monotonic() - self._started)
+        seconds_left = BODY_SECONDS - (0 if self._is_upload else time.monotonic() - self._started)
         try:
-            async with asyncio.timeout(None if self._whole else patience):
+            async with asyncio.timeout(None if self._is_body_complete else seconds_left):
                 message = await self._receive()
         except TimeoutError:
             raise HTTPException(408, "timeout while receiving the request.") from None
-        self._whole = not message.get("more_body", False)
-        self.taken += len(message.get("body", b""))
-        if self.taken > self.limit:
+        self._is_body_complete = not message.get("more_body", False)
+        self.received += len(message.get("body", b""))
+        if self.received > self.limit:
             raise HTTPException(413, f"expected at most {self.limit} bytes.")
         return message
 

@@ -30,15 +30,17 @@ def describe(routes: Sequence[BaseRoute], token: bool) -> dict[str, Any]:
         if isinstance(route, Route) and route.include_in_schema:
             path = re.sub(r":\w+}", "}", route.path)
             for method in sorted((route.methods or set()) - {"HEAD"}):
-                paths.setdefault(path, {})[method.lower()] = _operation(route, path, method)
+                paths.setdefault(path, {})[method.lower()] = _describe_operation(
+                    route, path, method
+                )
     schemas = {
         "Job": JobView.model_json_schema(ref_template=_REF),
-        "Error": _object({"error": {"type": "string"}}, ["error"]),
+        "Error": _build_object_schema({"error": {"type": "string"}}, ["error"]),
     }
     for kind in KINDS:
-        schemas[_name(kind)] = requests.model(kind).model_json_schema(ref_template=_REF)
-        submission = {"kind": {"const": kind}, "arguments": _ref(_name(kind))}
-        schemas[f"{_name(kind)}Job"] = _object(submission, ["kind"])
+        schemas[_get_schema_name(kind)] = requests.model(kind).model_json_schema(ref_template=_REF)
+        submission = {"kind": {"const": kind}, "arguments": _build_ref(_get_schema_name(kind))}
+        schemas[f"{_get_schema_name(kind)}Job"] = _build_object_schema(submission, ["kind"])
     document: dict[str, Any] = {
         "openapi": "3.1.0",
         "info": {"title": "vsodpipe", "version": __version__},
@@ -51,48 +53,50 @@ def describe(routes: Sequence[BaseRoute], token: bool) -> dict[str, Any]:
     return document
 
 
-def _name(kind: str) -> str:
+def _get_schema_name(kind: str) -> str:
     return f"{kind.capitalize()}Arguments"
 
 
-def _ref(model: str) -> dict[str, Any]:
+def _build_ref(model: str) -> dict[str, Any]:
     return {"$ref": _REF.format(model=model)}
 
 
-def _object(properties: dict[str, Any], required: list[str]) -> dict[str, Any]:
+def _build_object_schema(properties: dict[str, Any], required: list[str]) -> dict[str, Any]:
     return {"type": "object", "properties": properties, "required": required}
 
 
-def _json(schema: dict[str, Any]) -> dict[str, Any]:
+def _build_json_content(schema: dict[str, Any]) -> dict[str, Any]:
     return {"content": {"application/json": {"schema": schema}}}
 
 
-def _operation(route: Route, path: str, method: str) -> dict[str, Any]:
-    number = re.sub(r"\W+", "_", path).strip("_")
+def _describe_operation(route: Route, path: str, method: str) -> dict[str, Any]:
+    path_id = re.sub(r"\W+", "_", path).strip("_")
     places = [(name, "path", "string") for name in re.findall(r"{(\w+)}", path)]
     if method == "GET":
         places += [(name, "query", kind) for name, kind in _QUERIES.get(path, {}).items()]
-    fine: dict[str, Any] = {"description": "Done."}
+    success: dict[str, Any] = {"description": "Done."}
     is_job = path.startswith("/api/jobs") and path.rpartition("/")[2] in ("jobs", "{job}", "cancel")
     if is_job and method != "DELETE":
-        many = {"jobs": {"type": "array", "items": _ref("Job")}, "next": {}}
+        many = {"jobs": {"type": "array", "items": _build_ref("Job")}, "next": {}}
         listed = (method, path) == ("GET", "/api/jobs")
-        fine |= _json(_object(many, ["jobs", "next"]) if listed else _ref("Job"))
+        success |= _build_json_content(
+            _build_object_schema(many, ["jobs", "next"]) if listed else _build_ref("Job")
+        )
     operation = {
         "summary": (route.endpoint.__doc__ or "").strip().partition("\n")[0],
-        "operationId": f"{method.lower()}_{number}",
+        "operationId": f"{method.lower()}_{path_id}",
         "parameters": [
             {"name": name, "in": place, "required": place == "path", "schema": {"type": kind}}
             for name, place, kind in places
         ],
         "responses": {
-            "2XX": fine,
-            "4XX": {"description": "An error message.", **_json(_ref("Error"))},
+            "2XX": success,
+            "4XX": {"description": "An error message.", **_build_json_content(_build_ref("Error"))},
         },
     }
     if (method, path) == ("POST", "/api/jobs"):
-        choices = [_ref(f"{_name(kind)}Job") for kind in KINDS]
-        operation["requestBody"] = {"required": True, **_json({"oneOf": choices})}
+        choices = [_build_ref(f"{_get_schema_name(kind)}Job") for kind in KINDS]
+        operation["requestBody"] = {"required": True, **_build_json_content({"oneOf": choices})}
     return operation
 
 
@@ -105,11 +109,11 @@ def page(document: dict[str, Any]) -> str:
     ]
     parts = [f"<h2>Requests</h2><table>{''.join(rows)}</table>"]
     for kind in KINDS:
-        schema = document["components"]["schemas"][_name(kind)]
-        must = schema.get("required", ())
+        schema = document["components"]["schemas"][_get_schema_name(kind)]
+        required_names = schema.get("required", ())
         fields = [
-            f"<tr><td><code>{escape(name)}</code>{' *' if name in must else ''}"
-            f"<td>{escape(_type(field))}<td>{escape(field.get('description', ''))}"
+            f"<tr><td><code>{escape(name)}</code>{' *' if name in required_names else ''}"
+            f"<td>{escape(_format_type(field))}<td>{escape(field.get('description', ''))}"
             for name, field in schema["properties"].items()
         ]
         parts.append(f"<h2>Job: {kind}</h2><table>{''.join(fields)}</table>")
@@ -124,11 +128,11 @@ def page(document: dict[str, Any]) -> str:
     )
 
 
-def _type(field: dict[str, Any]) -> str:
+def _format_type(field: dict[str, Any]) -> str:
     if "anyOf" in field:
-        return " or ".join(_type(choice) for choice in field["anyOf"])
+        return " or ".join(_format_type(choice) for choice in field["anyOf"])
     if "enum" in field:
         return ", ".join(field["enum"])
     if field.get("type") == "array":
-        return f"list of {_type(field['items'])}"
+        return f"list of {_format_type(field['items'])}"
     return str(field.get("type", ""))

@@ -20,7 +20,7 @@ LOG = logging.getLogger("vsodpipe.service")
 TOKEN_LENGTH = 16
 """Minimum length of a token."""
 
-_FILES = 65536
+_OPEN_FILES = 65536
 """Open files, enough for all limits in Settings."""
 
 
@@ -28,7 +28,7 @@ def check(settings: Settings) -> None:
     """Raise UsageError for invalid or insecure settings."""
     if not settings.data.is_dir():
         raise UsageError(f"{settings.data}: no such data root. Choose one with --data.")
-    if settings.token is None and not _loopback(settings.host):
+    if settings.token is None and not _is_loopback(settings.host):
         raise UsageError(
             f"--host {settings.host}: other machines could connect, so a token is required: "
             "export VSODPIPE_TOKEN=$(openssl rand -hex 16)"
@@ -39,7 +39,7 @@ def check(settings: Settings) -> None:
         raise UsageError(f"--watch {settings.watch}: no such folder.")
 
 
-def _loopback(host: str) -> bool:
+def _is_loopback(host: str) -> bool:
     try:
         return ipaddress.ip_address(host).is_loopback
     except ValueError:
@@ -49,12 +49,12 @@ def _loopback(host: str) -> bool:
 def run(settings: Settings) -> None:
     """Serve until SIGTERM or Ctrl-C; running jobs continue at the next start."""
     check(settings)
-    _allow_connections()
+    _raise_open_file_limit()
     settings.state.mkdir(mode=0o700, exist_ok=True)
     lock = settings.state / "lock"
     lock.touch()
     busy = UsageError(f"{settings.data}: in use by another vsodpipe serve. Use that or stop it.")
-    with locks.exclusive_or(lock, lambda _: busy), _listener(settings) as listener:
+    with locks.exclusive_or(lock, lambda _: busy), _open_listener(settings) as listener:
         handler = logging.StreamHandler()
         is_terminal = sys.stderr.isatty()
         handler.setFormatter(telemetry.PlainLines() if is_terminal else telemetry.JsonLines())
@@ -114,19 +114,19 @@ def _format_url(host: str, port: int) -> str:
     return f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}"
 
 
-def _allow_connections() -> None:
+def _raise_open_file_limit() -> None:
     """Raise the limit of open files, usually 1024, as each connection needs one."""
     try:
         import resource
     except ImportError:  # Windows, which has no such limit
         return
     current, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    target = _FILES if most == resource.RLIM_INFINITY else min(_FILES, most)
+    target = _OPEN_FILES if most == resource.RLIM_INFINITY else min(_OPEN_FILES, most)
     if current != resource.RLIM_INFINITY and current < target:
         resource.setrlimit(resource.RLIMIT_NOFILE, (target, most))
 
 
-def _listener(settings: Settings) -> socket.socket:
+def _open_listener(settings: Settings) -> socket.socket:
     family = socket.AF_INET6 if ":" in settings.host else socket.AF_INET
     try:
         return socket.create_server((settings.host, settings.port), family=family, backlog=1024)

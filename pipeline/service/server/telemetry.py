@@ -18,8 +18,12 @@ _RECORD = vars(logging.makeLogRecord({})).keys()
 """Fields that every log record has."""
 _DEVICES_SECONDS = 10.0
 """Time for which the output of nvidia-smi is reused."""
-REQUEST, FOLLOWER, GUEST = "request", "follower", "guest"
-"""Categories of requests; a guest has not given the token."""
+REQUEST = "request"
+"""Category of ordinary requests."""
+FOLLOWER = "follower"
+"""Category of event streams."""
+GUEST = "guest"
+"""Category of requests without the token."""
 
 
 class JsonLines(logging.Formatter):
@@ -55,19 +59,21 @@ class PlainLines(logging.Formatter):
 class Meters:
     """Counts requests and responses."""
 
-    there: Counter[str] = field(default_factory=Counter)
+    in_flight: Counter[str] = field(default_factory=Counter)
     """Requests in progress, by category."""
-    answers: Counter[int] = field(default_factory=Counter)
+    responses: Counter[int] = field(default_factory=Counter)
     """Responses by status."""
     sent: int = 0
-    taken: int = 0
-    """Bytes."""
+    """Bytes sent in responses."""
+    received: int = 0
+    """Bytes received in requests."""
 
 
 @lru_cache(maxsize=1)
-def _gpus(moment: int) -> list[tuple[str, int, int]]:
+def _query_gpu_memory(moment: int) -> list[tuple[str, int, int]]:
     """Return (number, used bytes, total bytes) for each GPU, as nvidia-smi says at a `moment`."""
-    if (tool := shutil.which("nvidia-smi")) is None:
+    tool = shutil.which("nvidia-smi")
+    if tool is None:
         return []
     call = [tool, "--query-gpu=index,memory.used,memory.total", "--format=csv,noheader,nounits"]
     try:
@@ -83,18 +89,18 @@ async def text(runner: Runner, meters: Meters) -> str:
     counts = runner.queue.counts()
     disk = shutil.disk_usage(runner.settings.data)
     frames = sum(p["rate"] for p in runner.progress.values() if p["unit"] == "frame")
-    gpus = await asyncio.to_thread(_gpus, int(time.monotonic() / _DEVICES_SECONDS))
+    gpus = await asyncio.to_thread(_query_gpu_memory, int(time.monotonic() / _DEVICES_SECONDS))
     tables = [
         ("jobs", "gauge", "Jobs by state.", {f'state="{k}"': v for k, v in counts.items()}),
         ("queue_length", "gauge", "Jobs not started yet.", counts["queued"] + counts["waiting"]),
         ("frames_per_second", "gauge", "Frames per second of all running jobs.", round(frames, 3)),
         ("requests_in_flight", "gauge", "Requests in progress.",
-         meters.there[REQUEST] + meters.there[GUEST]),
-        ("followers", "gauge", "Open event streams.", meters.there[FOLLOWER]),
+         meters.in_flight[REQUEST] + meters.in_flight[GUEST]),
+        ("followers", "gauge", "Open event streams.", meters.in_flight[FOLLOWER]),
         ("responses_total", "counter", "Responses by status.",
-         {f'status="{k}"': v for k, v in sorted(meters.answers.items())}),
+         {f'status="{k}"': v for k, v in sorted(meters.responses.items())}),
         ("sent_bytes_total", "counter", "Bytes sent in responses.", meters.sent),
-        ("received_bytes_total", "counter", "Bytes received in requests.", meters.taken),
+        ("received_bytes_total", "counter", "Bytes received in requests.", meters.received),
         ("disk_free_bytes", "gauge", "Free bytes on the disk of the data root.", disk.free),
         ("disk_total_bytes", "gauge", "Bytes of the disk of the data root.", disk.total),
         ("device_memory_used_bytes", "gauge", "Memory in use by device.",

@@ -1,0 +1,216 @@
+"""The commands that reproduce the results in a report, from import to evaluation."""
+
+import shlex
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from vsodpipe import models
+from vsodpipe.datasets import card, catalogue, flow_hints
+from vsodpipe.datasets.folders import run_of
+from vsodpipe.errors import VsodpipeError, few, shell
+from vsodpipe.io.files import near
+from vsodpipe.manifest.open import open_manifest
+from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.report.runs import locate_manifest, record
+from vsodpipe.runtime.progress import printable
+from vsodpipe.score import saved
+from vsodpipe.score.match_maps import Folder
+
+Row = tuple[str, list[object]]
+"""Description and words of a command."""
+
+
+def list_commands(
+    folders: Sequence[Folder],
+    sources: Sequence[Source],
+    runs: Sequence[Path],
+    scoring: Sequence[str],
+) -> list[dict[str, str]]:
+    """Return (description, command) for each step that leads to the scores on the page, in order.
+
+    It begins with the import of the data. Runs and maps go into new folders, RUN-again, which the
+    later steps use. `scoring` are the command line options that affect the scores.
+    """
+    rows: list[Row] = []
+    checkpoints = (_read_recorded_path(folder, "checkpoint") for folder in folders)
+    checkpoint_runs = filter(None, map(_find_run_of_checkpoint, checkpoints))
+    runs = list(dict.fromkeys([*runs, *checkpoint_runs]))
+    complete = {str(locate_manifest(source)): source for source in sources}
+    for name in map(str, (*map(_find_training_manifest, runs), *map(_find_test_manifest, folders))):
+        if name not in complete:
+            with suppress(VsodpipeError):  # it may be gone
+                complete[name] = open_manifest(name)
+    for source in complete.values():
+        if "://" not in source.root:
+            rows += _build_import_commands(source)
+        for split in source.manifest.datasets:
+            if split.flow and "engine" in split.flow:
+                rows.append(
+                    (
+                        f"flow of {split.dataset}",
+                        [*_build_flow_command(split), *_build_data_option(source)],
+                    )
+                )
+        file = locate_manifest(source)
+        if isinstance(file, Path) and file.suffix == ".json":
+            rows.append((f"manifest {file}", _build_manifest_command(source, file)))
+    rows += map(_build_train_command, runs)
+    maps = {}
+    for root in dict.fromkeys(folder.root for folder in folders):
+        tests = [*_build_test_commands([folder for folder in folders if folder.root == root])]
+        run = run_of(near(root))
+        again = _name_rerun_folder(run) / "maps" if run else _name_rerun_folder(near(root))
+        maps[root] = again if tests else near(root)
+        rows += tests
+    if maps:
+        options = [word for source in sources for word in ("--manifest", locate_manifest(source))]
+        rows.append(("scores", ["vsodpipe", "eval", *maps.values(), *options, *scoring]))
+    return [{"what": printable(what), "command": shell(*words)} for what, words in rows]
+
+
+def _name_rerun_folder(folder: Path) -> Path:
+    whole = folder.absolute()  # as `.` has no name
+    return near(whole.with_name(f"{whole.name}-again"))
+
+
+def _read_recorded_path(folder: Folder, key: str) -> Path | str | None:
+    """Return `checkpoint` or `manifest` of the maps from their record, None if it has none."""
+    for video, note in saved.records(folder).items():
+        if name := note.made.get(key):
+            return str(name) if "://" in str(name) else near(folder.path / video / str(name))
+    return None
+
+
+def _find_run_of_checkpoint(weights: Path | str | None) -> Path | None:
+    """Return the run that has this checkpoint, None if it is from elsewhere."""
+    folder = Path(weights or "").parent
+    in_run = folder.name == "checkpoints" and (folder.parent / "run.json").is_file()
+    return folder.parent if in_run else None
+
+
+def _find_test_manifest(folder: Folder) -> Path | str:
+    """Return the manifest that the maps were made with, else the one they are evaluated with."""
+    return _read_recorded_path(folder, "manifest") or locate_manifest(folder.source)
+
+
+def _find_training_manifest(run: Path) -> Path | str:
+    """Return the manifest of a run, relative to the working directory."""
+    name = str(record(run).get("manifest"))
+    return name if "://" in name else near(saved.located(name, run / "run.json"))
+
+
+def _build_import_commands(source: Source) -> Iterator[Row]:
+    """Yield the import of each dataset: of a download, or of the user's own videos."""
+    cards: dict[str, list[str]] = {}
+    for dataset in source.names():
+        described = card.card_of(dataset, catalogue.cards_root(source.root))
+        cards.setdefault(described[0].key if described else f"--own {dataset}", []).append(dataset)
+    for key, datasets in cards.items():
+        place = "VIDEOS" if key.startswith("--own") else "DOWNLOAD"
+        command: list[object] = [
+            "vsodpipe",
+            "import",
+            *key.split(" "),
+            place,
+            *_build_data_option(source),
+        ]
+        yield f"import of {few(datasets)}", command
+
+
+def _build_train_command(run: Path) -> Row:
+    """Return the command that trains a run again."""
+    init = record(run).get("initial_weights")
+    train = [
+        "vsodpipe",
+        "train",
+        _read_network_argument(run),
+        "--manifest",
+        _find_training_manifest(run),
+    ]
+    train += ["--recipe", run / "recipe.toml", "--run", _name_rerun_folder(run)]
+    for weights in init if isinstance(init, list) else [init]:
+        if isinstance(weights, dict) and "file" in weights:
+            train += ["--init", weights["file"]]
+    return f"training of {run}", train
+
+
+def _read_network_argument(run: Path) -> object:
+    """Return the name of a run's network, or the user's own file."""
+    note = record(run)
+    own = note.get("network")
+    file = own.get("file") if isinstance(own, dict) else None
+    return near(Path(file)) if file else note.get("model")
+
+
+def _build_test_commands(folders: Sequence[Folder]) -> Iterator[Row]:
+    """Yield the tests that made the maps of a method, none if some are from elsewhere."""
+    tests: dict[tuple[object, ...], list[str]] = {}
+    for folder in folders:
+        words = _build_test_command(folder)
+        if not words:
+            return
+        words += ["--manifest", _find_test_manifest(folder)]
+        tests.setdefault(tuple(words), []).extend(["--dataset", folder.split.dataset])
+    root = near(folders[0].root)
+    for test, datasets in tests.items():
+        yield f"maps of {run_of(root) or root}", [*test, *datasets]
+
+
+def _build_test_command(folder: Folder) -> list[object]:
+    """Return the test that made these maps, without its data; empty if it is unknown."""
+    root = near(folder.root)
+    if run := run_of(root):
+        return [
+            "vsodpipe",
+            "test",
+            _read_network_argument(run),
+            "--checkpoint",
+            _name_rerun_folder(run),
+        ]
+    file = _read_recorded_path(folder, "checkpoint")
+    if file is None:
+        return []
+    settings = next(iter(saved.records(folder).values())).settings
+    weights = Path(file)
+    model = "NETWORK.py" if "code_sha256" in settings else settings.get("model")
+    if run := _find_run_of_checkpoint(weights):
+        model = _read_network_argument(run)
+        weights = _name_rerun_folder(run) / weights.relative_to(run)
+    elif weights.parent == Path(models.networks.__path__[0]):  # comes with vsodpipe
+        weights = Path(weights.stem)
+    crf = ["--crf", settings["crf"]] if settings.get("crf") else []
+    return [
+        "vsodpipe",
+        "test",
+        model,
+        "--checkpoint",
+        weights,
+        *crf,
+        "--out",
+        _name_rerun_folder(root),
+    ]
+
+
+def _build_flow_command(split: Split) -> list[str]:
+    about = split.flow or {}
+    settings = {**about, **about["engine"]}
+    words = ["vsodpipe", "flow", split.dataset]
+    for key in flow_hints.OPTIONS:
+        if settings.get(key) is not None:
+            words += [f"--{key.replace('_', '-')}", str(settings[key])]
+    return words
+
+
+def _build_manifest_command(source: Source, file: Path) -> list[object]:
+    words = ["vsodpipe", "manifest", source.manifest.name]
+    with suppress(ValueError):
+        noted = shlex.split(source.manifest.made_by or "")
+        words = noted if noted[:2] == words[:2] else words  # do not trust the file
+    return [*words, "--out", str(file.parent), *_build_data_option(source)]
+
+
+def _build_data_option(source: Source) -> list[str]:
+    """Return the option for the data root, empty for the default and for URLs."""
+    usual = source.root == str(Path("datasets").resolve())
+    return [] if usual or "://" in source.root else ["--data", str(near(Path(source.root)))]
