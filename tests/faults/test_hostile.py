@@ -51,6 +51,7 @@ from vsodpipe.manifest.schema import read_manifest
 from vsodpipe.models import checkpoint, identify, recipe
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.networks import _hub
+from vsodpipe.report import reproduce
 from vsodpipe.report import runs as report_runs
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import attributes as score_attributes
@@ -244,7 +245,7 @@ def test_a_run_with_malformed_values(tmp_path: Path) -> None:
         note = {"stages": stages_, "initial_weights": {"fle": 1}}
         (tmp_path / "run.json").write_text(json.dumps(note))
         assert checkpoint.locate(tmp_path).name == "last.pt"
-        assert report_runs.commands([], [], [tmp_path], [])[0]["command"].startswith("vsodpipe")
+        assert reproduce.list_commands([], [], [tmp_path], [])[0]["command"].startswith("vsodpipe")
 
 
 def test_yaml_aliases_cannot_grow_to_billions(tmp_path: Path) -> None:

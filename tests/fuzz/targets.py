@@ -45,6 +45,7 @@ from vsodpipe.manifest.schema import read_manifest
 from vsodpipe.models import checkpoint, identify, recipe
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.networks import _hub
+from vsodpipe.report import reproduce
 from vsodpipe.report import runs as report_runs
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import attributes
@@ -221,7 +222,7 @@ def run_json(folder: Path) -> Made:
         checkpoint.locate(folder)
         report_runs.described(folder)
         report_runs.fingerprints([], [], [folder])
-        report_runs.commands([], [], [folder], [])
+        reproduce.list_commands([], [], [folder], [])
 
     return [json.dumps(one).encode() for one in both], through(folder / "run.json", read)
 
