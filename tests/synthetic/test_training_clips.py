@@ -87,7 +87,7 @@ def test_of_an_object_at_rest_a_part_swings() -> None:
         rng = np.random.default_rng(seed)
         camera = scenery.sample_camera(rng, is_travelling=True)
         scene = scenery.Scene(rng, np.zeros((1, *BANK[1:]), np.uint8), camera, 0, 10)
-        ground = camera.poses((0, 0, 1), 10)
+        ground = camera.project_plane((0, 0, 1), 10)
         rest, part, *_ = photographs._sample_body(scene, still, np.zeros(2), [still], ground)
         assert np.array_equal(rest.poses, ground) and rest.is_object and part.is_object
         first, last = (
