@@ -25,14 +25,14 @@ SHA256 = {
 }
 
 
-def pin(hub_id: str) -> _hub.Pin:
+def get_pin(hub_id: str) -> _hub.Pin:
     """Return the version of a network that vsodpipe's weights were trained with."""
     return _hub.Pin(COMMITS[hub_id], SHA256[hub_id])
 
 
-def missing(hub_ids: Iterable[str] = ALL) -> str:
+def describe_missing(hub_ids: Iterable[str] = ALL) -> str:
     """Return names and sizes of the networks that are not intact here; empty if all are."""
-    absent = (hub_id for hub_id in hub_ids if _hub.cached(hub_id, pin(hub_id)) is None)
+    absent = (hub_id for hub_id in hub_ids if _hub.find_cached(hub_id, get_pin(hub_id)) is None)
     return " and ".join(f"{hub_id} ({MEGABYTES[hub_id]} MB)" for hub_id in absent)
 
 
@@ -43,10 +43,10 @@ def weights(*hub_ids: str) -> list[Path]:
     """
     # without a handler of the program, Python shows warnings on stderr
     text = "Downloading %s from %s, once (Apache-2.0)"
-    announce_once = cache(partial(log.warning, text, missing(hub_ids), _hub.endpoint()))
+    announce_once = cache(partial(log.warning, text, describe_missing(hub_ids), _hub.endpoint()))
     try:
-        return [_hub.fetch(hub_id, announce_once, pin(hub_id)) for hub_id in hub_ids]
+        return [_hub.fetch(hub_id, announce_once, get_pin(hub_id)) for hub_id in hub_ids]
     except DownloadError as error:
         raise WeightsError(
-            f"cannot download {missing(hub_ids)}: {error}. {error.remedy}"
+            f"cannot download {describe_missing(hub_ids)}: {error}. {error.remedy}"
         ) from error

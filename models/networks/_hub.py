@@ -77,7 +77,7 @@ def endpoint() -> str:
     return str(huggingface_hub.constants.ENDPOINT)
 
 
-def cached(hub_id: str, pin: Pin | None = None) -> Path | None:
+def find_cached(hub_id: str, pin: Pin | None = None) -> Path | None:
     """Return the weights of a model on the hub if they are on this machine, and intact."""
     return next((file for file in _list_cached_files(hub_id, pin) if _is_intact(file, pin)), None)
 
@@ -88,7 +88,7 @@ def fetch(hub_id: str, announce: Callable[[], None] | None = None, pin: Pin | No
     A corrupt file in the cache is downloaded again. With `announce`, which is called before a
     download, a progress bar is shown. Raises DownloadError.
     """
-    file = cached(hub_id, pin)
+    file = find_cached(hub_id, pin)
     if file is not None:  # works offline
         return file
     corrupt = _list_cached_files(hub_id, pin)

@@ -131,14 +131,12 @@ def marginal(img: NDArray[np.uint8], energy: Floats, options: Parameters) -> Flo
     height, width = energy.shape
     position = np.indices((height, width), np.float32)[::-1].reshape(2, -1)  # (2, N): x, y
     colour = img.reshape(-1, 3).T.astype(np.float32)  # (3, N)
-    near, weight = options.gaussian
-    far, levels, strength = options.bilateral
+    gaussian_std, gaussian_weight = options.gaussian
+    position_std, colour_std, bilateral_weight = options.bilateral
+    bilateral = [position / np.float32(position_std), colour / np.float32(colour_std)]
     kernels = [
-        (Kernel(position / np.float32(near)), weight),
-        (
-            Kernel(np.concatenate([position / np.float32(far), colour / np.float32(levels)])),
-            strength,
-        ),
+        (Kernel(position / np.float32(gaussian_std)), gaussian_weight),
+        (Kernel(np.concatenate(bilateral)), bilateral_weight),
     ]
     unary = energy.ravel()
     logit = unary
@@ -159,7 +157,7 @@ class Kernel:
     """
 
     def __init__(self, features: Floats) -> None:
-        self._vertex, self._share, self._neighbours = _lattice(features)
+        self._vertex, self._weights, self._neighbours = _build_lattice(features)
         # one additional, empty vertex stands for missing neighbours
         self._count = self._neighbours[0][0].size + 1
         ones = np.ones(features.shape[1], np.float32)
@@ -170,14 +168,14 @@ class Kernel:
 
     def __call__(self, values: Floats) -> Floats:
         """Return the filtered `values` (N,)."""
-        spread = (self._share * (values * self._scale)).ravel()
+        spread = (self._weights * (values * self._scale)).ravel()
         lattice = np.bincount(self._vertex.ravel(), spread, self._count).astype(np.float32)
         for previous, after in self._neighbours:
             lattice[:-1] += 0.5 * (lattice[previous] + lattice[after])
-        return (lattice[self._vertex] * self._share).sum(0) * self._scale
+        return (lattice[self._vertex] * self._weights).sum(0) * self._scale
 
 
-def _lattice(
+def _build_lattice(
     features: Floats,
 ) -> tuple[NDArray[np.intp], Floats, list[tuple[NDArray[np.intp], NDArray[np.intp]]]]:
     """Return the simplex around each pixel in the d-dimensional lattice.
@@ -187,7 +185,7 @@ def _lattice(
     """
     d, count = features.shape
     corners = d + 1
-    lifted = _lift(features)
+    lifted = _lift_features(features)
     # the nearest point whose coordinates are multiples of d+1 ...
     whole = np.rint(lifted / corners).astype(np.int32)
     rest = lifted - corners * whole
@@ -200,11 +198,12 @@ def _lattice(
             rank[i] += less
             rank[j] += ~less
     rank += surplus
-    low, high = rank < 0, rank > d
+    low = rank < 0
+    high = rank > d
     whole += low
     whole -= high
     rank += corners * (low.astype(np.int32) - high)
-    share = _shares((lifted - corners * whole) / corners, rank)
+    weights = _compute_barycentric_weights((lifted - corners * whole) / corners, rank)
 
     # encode a vertex as one integer: its coordinates as digits, with room for a step both ways
     digits = corners * whole[:d].astype(np.int64)
@@ -222,11 +221,11 @@ def _lattice(
     neighbours = []
     for direction in range(corners):
         offset = int(-place.sum() + (corners * place[direction] if direction < d else 0))
-        neighbours.append(_step(vertices, offset))
-    return index.reshape(corners, count), share, neighbours
+        neighbours.append(_find_neighbours(vertices, offset))
+    return index.reshape(corners, count), weights, neighbours
 
 
-def _lift(features: Floats) -> Floats:
+def _lift_features(features: Floats) -> Floats:
     """Map (d, N) to (d+1, N) with sum 0, scaled so that the lattice blurs by one deviation."""
     d = len(features)
     deviation = np.sqrt(2.0 / 3.0) * (d + 1)
@@ -240,17 +239,19 @@ def _lift(features: Floats) -> Floats:
     return lifted
 
 
-def _shares(rest: Floats, rank: NDArray[np.int32]) -> Floats:
+def _compute_barycentric_weights(rest: Floats, rank: NDArray[np.int32]) -> Floats:
     """Return the barycentric coordinates (d+1, N) of `rest` in its simplex."""
     corners, count = rest.shape
     ordered = np.empty_like(rest)
     np.put_along_axis(ordered, corners - 1 - rank, rest, 0)
-    share = ordered - np.concatenate([np.zeros((1, count), np.float32), ordered[:-1]])
-    share[0] += 1 - ordered[-1]
-    return share
+    weights = ordered - np.concatenate([np.zeros((1, count), np.float32), ordered[:-1]])
+    weights[0] += 1 - ordered[-1]
+    return weights
 
 
-def _step(vertices: NDArray[np.int64], offset: int) -> tuple[NDArray[np.intp], NDArray[np.intp]]:
+def _find_neighbours(
+    vertices: NDArray[np.int64], offset: int
+) -> tuple[NDArray[np.intp], NDArray[np.intp]]:
     """Return the neighbours of each vertex at `offset` and at -`offset`."""
     none = len(vertices)
     place = np.searchsorted(vertices, vertices + offset)

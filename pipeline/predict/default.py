@@ -5,16 +5,18 @@ from collections.abc import Callable
 from vsodpipe.errors import WeightsError
 from vsodpipe.models.networks import _downloads
 
-BEST, SMALL = "objects", "motion"
-"""The default, and the network that takes its place where `objects` lacks its downloads."""
+BEST = "objects"
+"""The default network."""
+FALLBACK = "motion"
+"""Takes its place where its pretrained weights cannot be downloaded."""
 
 
 def is_at_hand(network: str) -> bool:
-    """Return whether a network that comes with vsodpipe works without a download."""
-    return network != BEST or not _downloads.missing()
+    """Return whether a `network` that comes with vsodpipe works offline."""
+    return network != BEST or not _downloads.describe_missing()
 
 
-def choose(warn: Callable[[str], None]) -> str:
+def choose_network(warn: Callable[[str], None]) -> str:
     """Return the name of the default network; `warn` tells why if it is not the best one.
 
     What `objects` needs is downloaded on first use.
@@ -22,6 +24,6 @@ def choose(warn: Callable[[str], None]) -> str:
     try:
         _downloads.weights(*_downloads.ALL)
     except WeightsError as error:
-        warn(f"using {SMALL}, which segments only what moves, instead of {BEST}: {error}")
-        return SMALL
+        warn(f"using {FALLBACK}, which segments only what moves, instead of {BEST}: {error}")
+        return FALLBACK
     return BEST

@@ -1,6 +1,6 @@
 """What `vsodpipe download` does: fetch pretrained weights ahead of use, also for another machine.
 
-With `out`, the files are copied to a folder that is laid out like `~/.cache`:
+With `out`, the files are copied, for working offline, to a folder that is laid out like `~/.cache`:
 
     huggingface/hub/models--facebook--dinov2-small/snapshots/COMMIT/model.safetensors
     torch/hub/checkpoints/raft_large_C_T_SKHT_V2-ff5fadd5.pth
@@ -85,7 +85,7 @@ def _fetch(item: str, reporter: Reporter) -> Path:
     """Return the verified file in this machine's cache. Raises DownloadError."""
     if item in raft_weights.RECORDS:
         return raft_weights.download(raft_weights.RECORDS[item])
-    pin = _downloads.pin(item) if item in _downloads.ALL else None
+    pin = _downloads.get_pin(item) if item in _downloads.ALL else None
     return _hub.fetch(item, lambda: reporter.say(f"downloading {item} from {_hub.endpoint()}"), pin)
 
 

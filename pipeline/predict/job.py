@@ -16,7 +16,7 @@ from vsodpipe.models import checkpoint as checkpoints
 from vsodpipe.models import own_file
 from vsodpipe.predict import default, manifest_maps, networks, video_maps
 from vsodpipe.predict.options import PredictOptions
-from vsodpipe.predict.outputs.exports import ENDINGS, WITH_SOUND
+from vsodpipe.predict.outputs.exports import FORMS_WITH_AUDIO, SUFFIXES
 from vsodpipe.predict.predictor import Predictor
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.outcome import Outcome
@@ -26,17 +26,17 @@ from vsodpipe.runtime.progress import Reporter
 def run(options: PredictOptions, reporter: Reporter) -> Outcome:
     """Write saliency maps, and an overlay video, for any videos."""
     device = devices.resolve(options.device)
-    dataset = _videos(options, reporter)
+    dataset = _find_videos(options, reporter)
     for file in options.network:
         own_file.find(file)
-    names = options.checkpoint or [default.choose(reporter.warn)]
-    columns = networks.columns(names, device, reporter, options)
-    jobs = video_maps.jobs(dataset.videos, columns, _forms(options), options)
+    names = options.checkpoint or [default.choose_network(reporter.warn)]
+    predictors = networks.load_predictors(names, device, reporter, options)
+    jobs = video_maps.make_jobs(dataset.videos, predictors, _parse_forms(options), options)
     for job in jobs:
         job.check()  # before hours of work
     if options.keep_flow:
-        _keep_flow(dataset, columns.values(), options, reporter)
-    elif any(network.flow for network in columns.values()):
+        _keep_flow(dataset, predictors.values(), options, reporter)
+    elif any(predictor.flow for predictor in predictors.values()):
         flow_job.warn_of_gaps(dataset.videos, reporter)
     lines = []
     results = [job.run(reporter) for job in jobs]
@@ -45,28 +45,29 @@ def run(options: PredictOptions, reporter: Reporter) -> Outcome:
         frames = counted(result["frames"], "frame")
         lines += [f"maps: {path}, {frames}{ending}" for path in result["maps"].values()]
         lines += [f"{export.form}: {export.path}" for export in job.exports]
-    following = "run it without --no-overlay for a side-by-side video"
-    if films := [e.path for e in jobs[0].exports if e.path.suffix in (".mp4", ".webm", ".mov")]:
-        following = f"play {films[0]}"
-    return Outcome({"videos": results}, tuple(lines), following)
+    next_step = "run it without --no-overlay for a side-by-side video"
+    videos = [e.path for e in jobs[0].exports if e.path.suffix in (".mp4", ".webm", ".mov")]
+    if videos:
+        next_step = f"play {videos[0]}"
+    return Outcome({"videos": results}, tuple(lines), next_step)
 
 
-def _forms(options: PredictOptions) -> list[str]:
+def _parse_forms(options: PredictOptions) -> list[str]:
     """Return what to write besides the maps. Raises UsageError for an unknown word."""
     words = dict.fromkeys(filter(None, map(str.strip, options.write.split(","))))
     for word in words:
-        if word not in ("maps", *ENDINGS):
-            raise unknown("result of --write:", word, ("maps", *ENDINGS))
+        if word not in ("maps", *SUFFIXES):
+            raise unknown("result of --write:", word, ("maps", *SUFFIXES))
     unwanted = ("maps", "overlay") if options.no_overlay else ("maps",)
     forms = [word for word in words if word not in unwanted]
-    if any(ENDINGS[form].endswith(".mp4") for form in forms):
+    if any(SUFFIXES[form].endswith(".mp4") for form in forms):
         video_writer.codec()
-    if options.audio and not set(forms) & set(WITH_SOUND):
+    if options.audio and not set(forms) & set(FORMS_WITH_AUDIO):
         raise UsageError("--audio is only for overlay and tint. Add one to --write.")
     return forms
 
 
-def _videos(options: PredictOptions, reporter: Reporter) -> Dataset:
+def _find_videos(options: PredictOptions, reporter: Reporter) -> Dataset:
     """Return the videos to predict. Raises UsageError for options that do not fit them."""
     root = catalogue.data_root(options.data)
     dataset = select.find(options.names, root, reporter)
@@ -124,13 +125,15 @@ class TestOptions:
 
 
 def test(options: TestOptions, reporter: Reporter) -> Outcome:
-    """Write the saliency maps of a network for the data sets of a manifest."""
+    """Write the saliency maps of a network for the datasets of a manifest."""
     device = ",".join(devices.resolve(name.strip()) for name in options.device.split(","))
     for file in options.network:
         own_file.find(file)
-    saved, out = options.checkpoint, options.out
+    saved = options.checkpoint
+    out = options.out
     if not isinstance(saved, checkpoints.Checkpoint):
-        path, names = saved, own_file.find(options.model) if options.model else ()
+        path = saved
+        names = own_file.find(options.model) if options.model else ()
         saved = checkpoints.read(path, names[0] if names else None, names[1:])
         if out is None and path.is_dir():
             out = path / (f"maps-{options.crf}" if options.crf else "maps")
@@ -158,5 +161,5 @@ def test(options: TestOptions, reporter: Reporter) -> Outcome:
     if all(frame.gt is None for frame in frames):
         return Outcome(value, (*lines, "These videos have no masks to evaluate the maps with."))
     report = shell("vsodpipe", "report", run_of(out) or out, "--manifest", source.file)
-    following = shell("vsodpipe", "eval", out, "--manifest", source.file)
-    return Outcome(value, (*lines, f"After eval, for a page of results: {report}"), following)
+    next_step = shell("vsodpipe", "eval", out, "--manifest", source.file)
+    return Outcome(value, (*lines, f"After eval, for a page of results: {report}"), next_step)

@@ -1,7 +1,7 @@
 """Predict saliency maps for a manifest: `maps/DATASET/VIDEO/FRAME.png`, 8-bit, at frame size.
 
-The folder of a video appears only when complete, with a record of weights, settings and source
-files. Maps that match their record are kept, so an interrupted run continues, and changed frames
+The folder of a video appears only when complete, with metadata of weights, settings and source
+files. Maps that match their metadata are kept, so an interrupted run continues, and changed frames
 get new maps. Several devices share the videos.
 """
 
@@ -31,10 +31,9 @@ from vsodpipe.manifest.schema import Source, Split, require_flow
 from vsodpipe.models import checkpoint, trained
 from vsodpipe.models.networks import _a2s_tasks as a2s_tasks
 from vsodpipe.predict.flow import settings as flow_settings
-from vsodpipe.predict.inference import frame_predictor as predict_predictor
-from vsodpipe.predict.inference import video_pass as one_pass
-from vsodpipe.predict.inputs import scene
-from vsodpipe.predict.inputs import video_source as film
+from vsodpipe.predict.inference import frame_predictor, video_pass
+from vsodpipe.predict.inference.frame_pass import NetworkTask
+from vsodpipe.predict.inputs import scene, video_source
 from vsodpipe.predict.inputs.scene_check import SceneLog
 from vsodpipe.predict.predictor import Predictor
 from vsodpipe.runtime import devices, locks
@@ -43,14 +42,14 @@ from vsodpipe.runtime.progress import Counter, Reporter
 from vsodpipe.stream import loader
 from vsodpipe.stream.readers import Files
 
-TOLD = 5
+MAX_NAMED_VIDEOS = 5
 """Maximum number of recreated videos that are reported by name."""
 
 
 def choose_datasets(source: Source, names: list[str]) -> list[str]:
-    """Return the data sets to predict: the `names`, else all of the manifest except training sets.
+    """Return the datasets to predict: the `names`, else all of the manifest except training sets.
 
-    Names may also be two-letter codes of A2S-v2 (`de`), which stand for several data sets.
+    Names may also be two-letter codes of A2S-v2 (`de`), which stand for several datasets.
     """
     chosen = []
     for name in names:
@@ -58,7 +57,7 @@ def choose_datasets(source: Source, names: list[str]) -> list[str]:
         chosen += [n for n in coded if n in source.names()] or [source.split(name).dataset]
     chosen = chosen or [s.dataset for s in source.manifest.datasets if s.split != "train"]
     if not chosen:
-        raise UsageError(f"{source.file}: has no test data. Choose a data set with --dataset.")
+        raise UsageError(f"{source.file}: has no test data. Choose a dataset with --dataset.")
     return chosen
 
 
@@ -83,49 +82,55 @@ def predict(
     Raises DataError if the manifest is outdated, if a folder has other files or, unless `force`,
     maps of other weights, and for frames that cannot be decoded.
     """
-    _check(saved, source, datasets)
+    _check_manifest(saved, source, datasets)
     names = device.split(",")
     if sum(not devices.is_thread_safe(name) for name in names) > 1:
         raise UsageError(f"--device {device}: Apple's GPU cannot be shared. Name it once.")
     predictors = [Predictor(saved, device=name, crf=crf, batch_size=batch) for name in names]
     for predictor in predictors:
-        predictor.stop, predictor.say = predictors[0].stop, reporter.warn
+        predictor.stop = predictors[0].stop
+        predictor.say = reporter.warn
         predictor.stretches = True
-    frames = predictors[0].batch * predict_predictor.group_length(saved.stage.data)
+    frames = predictors[0].batch * frame_predictor.group_length(saved.stage.data)
     devices.use_threads(frames * math.prod(saved.stage.data.size))
     settings = dict(predictors[0].settings)
     if _computes_flow(saved) and predictors[0].engine is not None:
         settings["engine"] = dict(predictors[0].engine.fingerprint)
+    pretrained = predictors[0].pretrained_weights
     out.mkdir(parents=True, exist_ok=True)
     with locks.exclusive(out, reporter.say):
         todo = {}
         for name in datasets:
-            records = _records(saved, settings, source, source.split(name), out / name, reporter)
-            if pretrained := predictors[0].pretrained_weights:
+            records = _make_records(
+                saved, settings, source, source.split(name), out / name, reporter
+            )
+            if pretrained:
                 for record in records.values():
                     record.made["pretrained_weights"] = pretrained
-            todo[name] = _missing(records, source.split(name), out / name, force, reporter.say)
+            todo[name] = _find_missing(records, source.split(name), out / name, force, reporter.say)
             if _computes_flow(saved):
                 files = Files(source, source.split(name))
                 existing = {video: r for video, r in records.items() if video not in todo[name]}
-                todo[name] |= _outdated(existing, files, out / name, reporter.say)
+                todo[name] |= _find_outdated(existing, files, out / name, reporter.say)
         for name, missing in todo.items():
             split = source.split(name)
             files = Files(source, split)
             with reporter.task(f"test {saved.model} on {name}", split.frames, "frame") as counter:
-                _dataset(predictors, files, out / name, missing, counter)
+                _predict_dataset(predictors, files, out / name, missing, counter)
             if saved.stage.data.takes_flow and not _computes_flow(saved) and not split.is_still:
                 _warn_of_misleading_flow(files, missing, reporter)
     return [out / name for name in datasets]
 
 
-def _check(saved: checkpoint.Checkpoint, source: Source, datasets: Sequence[str]) -> None:
+def _check_manifest(saved: checkpoint.Checkpoint, source: Source, datasets: Sequence[str]) -> None:
     """Raise DataError if required flow is missing, or the manifest is outdated."""
     splits = []
     for split in map(source.split, datasets):
         if loader.needs_flow(saved.stage, split):
-            if split.flow is None and (remedy := _flow_remedy(saved, source, split.dataset)):
-                raise DataError(f"{split.dataset} has no flow in its manifest. {remedy}")
+            if split.flow is None:
+                remedy = _suggest_flow_commands(saved, source, split.dataset)
+                if remedy:
+                    raise DataError(f"{split.dataset} has no flow in its manifest. {remedy}")
             require_flow(split, source.root)
             splits.append(split)
         else:
@@ -134,9 +139,9 @@ def _check(saved: checkpoint.Checkpoint, source: Source, datasets: Sequence[str]
     current.check(replace(source, manifest=read))
 
 
-def _flow_remedy(saved: checkpoint.Checkpoint, source: Source, dataset: str) -> str:
+def _suggest_flow_commands(saved: checkpoint.Checkpoint, source: Source, dataset: str) -> str:
     """Return the commands that give a dataset the flow of the training; empty if unknown."""
-    options = flow_settings.command_options(saved)
+    options = flow_settings.format_flow_options(saved)
     roots = (Path(source.root), data_root(None))
     root = next((folder for folder in roots if (folder / dataset).is_dir()), None)
     if not options or root is None:
@@ -146,7 +151,7 @@ def _flow_remedy(saved: checkpoint.Checkpoint, source: Source, dataset: str) -> 
     return f"Run: {flow}{options}, then {shell('vsodpipe', 'manifest', *data)}"
 
 
-def _records(
+def _make_records(
     saved: checkpoint.Checkpoint,
     settings: Mapping[str, Any],
     source: Source,
@@ -163,37 +168,46 @@ def _records(
         inputs -= {"flow"}
     frames = current.frames(source, split)
     contents = current.contents(source, split, sorted(inputs))
-    about = {"checkpoint_digest": digests([saved.file])[0]}
+    provenance = {"checkpoint_digest": digests([saved.file])[0]}
     if split.flow and "flow" in inputs:
-        about["flow"] = split.flow["fingerprint"]
-        if not flow_settings.is_trained_on(saved, about["flow"]):
+        provenance["flow"] = split.flow["fingerprint"]
+        if not flow_settings.is_trained_on(saved, provenance["flow"]):
             reporter.warn(
                 f"{split.dataset}: its flow was computed with other settings than in training."
             )
-    if unfinished := trained.unfinished(saved):
-        about["unfinished"] = unfinished
+    unfinished = trained.unfinished(saved)
+    if unfinished:
+        provenance["unfinished"] = unfinished
         reporter.warn(f"{saved.file}: unfinished training: {unfinished}.")
-    if seen := trained.seen(saved, source, split):
+    seen = trained.seen(saved, source, split)
+    if seen:
         reporter.warn(
             f"{split.dataset}: the network was trained on {len(seen)} of these {len(split.videos)} "
             f"videos ({few(seen)}), so their scores mean little."
         )
     records = {}
     for video in split.videos:
-        beside = {f"{key} pictures": value for key, value in contents[video.name].items()}
+        other_inputs = {f"{key} pictures": value for key, value in contents[video.name].items()}
         # relative to the maps, so that the whole project can be moved
-        at = os.path.relpath(saved.file, folder / video.name)
+        checkpoint_path = os.path.relpath(saved.file, folder / video.name)
         manifest = str(source.file)
         if isinstance(source.file, Path):
             manifest = os.path.relpath(source.file, folder / video.name)
-        origin = {"frames": len(video.frames), "checkpoint": at, "manifest": manifest, **about}
+        origin = {
+            "frames": len(video.frames),
+            "checkpoint": checkpoint_path,
+            "manifest": manifest,
+            **provenance,
+        }
         if video.name in seen:
             origin["trained_on"] = True
-        records[video.name] = Record("vsodpipe test", settings, frames[video.name] | beside, origin)
+        records[video.name] = Record(
+            "vsodpipe test", settings, frames[video.name] | other_inputs, origin
+        )
     return records
 
 
-def _missing(
+def _find_missing(
     records: Mapping[str, Record],
     split: Split,
     folder: Path,
@@ -204,24 +218,28 @@ def _missing(
     if any(path.is_file() for path in folders.entries(folder)):
         raise DataError(f"{folder}: has files that vsodpipe test did not write. Use --out FOLDER.")
     missing: dict[str, Record] = {}
-    heard: list[str] = []
+    messages: list[str] = []
     for video in split.videos:
-        place, names = folder / video.name, {frame.name for frame in video.frames}
+        place = folder / video.name
+        names = {frame.name for frame in video.frames}
 
         def is_whole(_: Record, place: Path = place, names: set[str] = names) -> bool:
             return {file.stem for file in place.glob("*.png")} == names
 
-        record, note = records[video.name], place / folders.MAPS_RECORD
-        if not derived.keeps(note, record, force=force, is_whole=is_whole, say=heard.append):
+        record = records[video.name]
+        metadata_file = place / folders.MAPS_RECORD
+        if not derived.keeps(
+            metadata_file, record, force=force, is_whole=is_whole, say=messages.append
+        ):
             missing[video.name] = record
-    for line in heard[:TOLD]:
+    for line in messages[:MAX_NAMED_VIDEOS]:
         say(line)
-    if len(heard) > TOLD:
-        say(f"{folder}: recreating the maps of {len(heard) - TOLD} more videos.")
+    if len(messages) > MAX_NAMED_VIDEOS:
+        say(f"{folder}: recreating the maps of {len(messages) - MAX_NAMED_VIDEOS} more videos.")
     return missing
 
 
-def _outdated(
+def _find_outdated(
     records: Mapping[str, Record], files: Files, folder: Path, say: Callable[[str], None]
 ) -> dict[str, Record]:
     """Return the `records` of the videos whose existing maps were misled by bars or repeats."""
@@ -230,7 +248,7 @@ def _outdated(
         for video, name in enumerate(files.videos)
         if name in records
         and scene.is_unchecked(folder / name / folders.MAPS_RECORD)
-        and scene.has_bars_or_repeats(partial(_images, files, video))
+        and scene.has_bars_or_repeats(partial(_read_images, files, video))
     }
     if outdated:
         say(f"{folder}: recreating the maps of {few(list(outdated))}, {scene.OUTDATED}.")
@@ -242,7 +260,7 @@ def _warn_of_misleading_flow(files: Files, names: Container[str], reporter: Repo
     misleading = [
         name
         for video, name in enumerate(files.videos)
-        if name in names and scene.has_bars_or_repeats(partial(_images, files, video))
+        if name in names and scene.has_bars_or_repeats(partial(_read_images, files, video))
     ]
     if misleading:
         reporter.warn(
@@ -251,11 +269,11 @@ def _warn_of_misleading_flow(files: Files, names: Container[str], reporter: Repo
         )
 
 
-def _images(files: Files, video: int) -> Iterator[Image]:
+def _read_images(files: Files, video: int) -> Iterator[Image]:
     return (files.read(video, frame, "img") for frame in range(len(files.frames(video))))
 
 
-def _dataset(
+def _predict_dataset(
     predictors: Sequence[Predictor],
     files: Files,
     folder: Path,
@@ -266,11 +284,13 @@ def _dataset(
     missing = [number for number, title in enumerate(files.videos) if title in records]
     complete = set(range(len(files.videos))) - set(missing)
     counter.advance(sum(len(files.frames(video)) for video in complete))
-    if missing and (run := folders.run_of(folder.parent)):
+    run = folders.run_of(folder.parent) if missing else None
+    if run:
         remove(run / "scores.json")  # these scores are from the old maps
-    videos, lock = iter(missing), threading.Lock()
+    videos = iter(missing)
+    lock = threading.Lock()
 
-    def counted() -> None:
+    def count_frame() -> None:
         with lock:
             counter.advance()
 
@@ -281,7 +301,7 @@ def _dataset(
             if predictor.stop.is_set():
                 return
             title = files.videos[video]
-            _video(predictor, files, video, folder / title, records[title], counted)
+            _video(predictor, files, video, folder / title, records[title], count_frame)
 
     if len(predictors) == 1:
         work(predictors[0])
@@ -293,9 +313,9 @@ def _dataset(
         finally:  # after an error or Ctrl-C, the other devices stop after their batch
             if not all(future.done() and not future.exception() for future in running):
                 predictors[0].stop.set()
-    errors = [error for future in running if (error := future.exception())]
+    errors = filter(None, (future.exception() for future in running))
     # raise the original error, not that of a stopped device
-    for error in sorted(errors, key=lambda error: isinstance(error, predict_predictor.Stopped)):
+    for error in sorted(errors, key=lambda error: isinstance(error, frame_predictor.Stopped)):
         raise error
 
 
@@ -305,27 +325,27 @@ def _video(
     video: int,
     folder: Path,
     record: Record,
-    counted: Callable[[], None],
+    count_frame: Callable[[], None],
 ) -> None:
     """Write the maps of one video; refining, encoding and writing run in threads."""
     names = files.frames(video)
     threads = min(4, os.cpu_count() or 1) if predictor.crf else 1
-    note = folder / folders.MAPS_RECORD
-    with derived.draft(note, record, lambda: record.inputs, anew=True) as draft:
+    metadata_file = folder / folders.MAPS_RECORD
+    with derived.draft(metadata_file, record, lambda: record.inputs, anew=True) as draft:
         assert draft is not None
 
         def write(
-            images_of: predict_predictor.Images, frame: int, saliency: predict_predictor.Saliency
+            reader: frame_predictor.ImageReader, frame: int, saliency: frame_predictor.Saliency
         ) -> None:
-            image = predictor.finished(images_of, video, frame, saliency)
+            image = predictor.finished(reader, video, frame, saliency)
             (draft / f"{names[frame]}.png").write_bytes(images.encode_png(image))
-            counted()
+            count_frame()
 
         with run_behind(threads, 2 * threads) as run:
             if _computes_flow(predictor.saved):
-                quiet = Reporter(quiet=True)
-                logs = [SceneLog(metadata=record.made)]
-                frames = one_pass.predict(_film(files, video), [predictor], quiet, logs=logs)
+                task = NetworkTask(predictor, predictor.flow, log=SceneLog(metadata=record.made))
+                source = _open_video(files, video)
+                frames = video_pass.predict_video(source, [task], Reporter(quiet=True))
                 with closing(frames):
                     for frame in frames:
                         run(partial(write, frame, frame.number, frame.maps[0]))
@@ -340,8 +360,10 @@ def _computes_flow(saved: checkpoint.Checkpoint) -> bool:
     return saved.stage.data.flow == "vectors"
 
 
-def _film(files: Files, video: int) -> film.Film:
+def _open_video(files: Files, video: int) -> video_source.VideoSource:
     """Return a video of a manifest."""
     frames = files.split.videos[video].frames
     images = tuple(FrameFiles(frame.name, Path(files.source.path(frame.img))) for frame in frames)
-    return film.of_files(VideoFiles(files.videos[video], Path(files.videos[video]), frames=images))
+    return video_source.open_video(
+        VideoFiles(files.videos[video], Path(files.videos[video]), frames=images)
+    )

@@ -13,7 +13,7 @@ from vsodpipe.predict.predictor import Predictor, check_inputs
 from vsodpipe.runtime.progress import Reporter
 
 
-def columns(
+def load_predictors(
     names: Sequence[str], device: str, reporter: Reporter, options: PredictOptions
 ) -> dict[str, Predictor]:
     """Return the networks in `names` by the titles of their panels.
@@ -22,50 +22,50 @@ def columns(
     checkpoint, and UsageError for a network with other inputs than frames and flow, for invalid or
     repeated names, and for options of flow that no network uses.
     """
-    labelled = _labelled(names)
-    for saved in labelled.values():
+    checkpoints = _read_checkpoints(names)
+    for saved in checkpoints.values():
         check_inputs(saved)
-    moving = sum(saved.stage.data.takes_flow for saved in labelled.values())
-    if not moving and (options.engine is not None or options.of_engine):
+    with_flow = sum(saved.stage.data.takes_flow for saved in checkpoints.values())
+    if not with_flow and (options.engine is not None or options.engine_options):
         raise UsageError("none of these networks uses flow. Remove the flow options.")
     engines: dict[str, Engine] = {}
     predictors = {}
-    for label, saved in labelled.items():
-        predictor = predictors[label] = Predictor(
-            saved, device=device, crf=options.crf, batch_size=options.batch
-        )
+    for label, saved in checkpoints.items():
+        predictor = Predictor(saved, device=device, crf=options.crf, batch_size=options.batch)
+        predictors[label] = predictor
         predictor.say = reporter.warn
         if predictor.takes_flow:
-            predictor.look = flow_settings.options(saved, options.colour, options.tail)
+            predictor.look = flow_settings.choose_options(saved, options.colour, options.tail)
             engine = flow_settings.create_engine(
-                saved, options.engine, options.of_engine, device, moving
+                saved, options.engine, options.engine_options, device, with_flow
             )
             # networks with the same flow share it
             engine = engines.setdefault(repr(sorted(engine.fingerprint.items())), engine)
-            engine.say, predictor.engine = reporter.say, engine
+            engine.say = reporter.say
+            predictor.engine = engine
             assert predictor.flow is not None
             if not flow_settings.is_trained_on(saved, predictor.flow.fingerprint):
                 reporter.warn(f"{label}: the flow has other settings than in training.")
     return predictors
 
 
-def _labelled(names: Sequence[str]) -> dict[str, checkpoint.Checkpoint]:
+def _read_checkpoints(names: Sequence[str]) -> dict[str, checkpoint.Checkpoint]:
     """Return the checkpoints by the titles of their panels."""
-    labelled: dict[str, checkpoint.Checkpoint] = {}
-    for label, path in map(_label, names):
+    checkpoints: dict[str, checkpoint.Checkpoint] = {}
+    for label, path in map(_split_label, names):
         saved = checkpoint.read(path, None)
         title = label or saved.model
-        if not label and title in labelled:
+        if not label and title in checkpoints:
             title = saved.file.parent.parent.name if path.is_dir() else saved.file.stem
-        if title in labelled:
+        if title in checkpoints:
             raise UsageError(
                 f"two checkpoints are called {title}. Add a name: --checkpoint NAME={path}."
             )
-        labelled[title] = saved
-    return labelled
+        checkpoints[title] = saved
+    return checkpoints
 
 
-def _label(text: str) -> tuple[str, Path]:
+def _split_label(text: str) -> tuple[str, Path]:
     """Split NAME=PATH into name and path; the name is empty if there is none."""
     name, sign, path = text.partition("=")
     if not sign or Path(text).exists():

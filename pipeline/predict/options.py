@@ -35,7 +35,7 @@ class PredictOptions:
     tail: str | None = None
 
     @property
-    def of_engine(self) -> dict[str, Any]:
+    def engine_options(self) -> dict[str, Any]:
         """The chosen options of the flow engine."""
         names = ("weights", "updates", "preset", "precision", "max_side")
-        return {name: value for name in names if (value := getattr(self, name)) is not None}
+        return {name: getattr(self, name) for name in names if getattr(self, name) is not None}

@@ -18,13 +18,14 @@ from vsodpipe.errors import UsageError, check_path, check_whole
 from vsodpipe.flows.function import Function
 from vsodpipe.flows.video import FlowOptions
 from vsodpipe.models import checkpoint, contract, own_file, recipe, trained
-from vsodpipe.predict import crf as predict_crf
+from vsodpipe.predict import crf as dense_crf
 from vsodpipe.predict import default
 from vsodpipe.predict.flow import settings as flow_settings
 from vsodpipe.predict.flow.live import LiveFlow
-from vsodpipe.predict.inference import video_pass as one_pass
+from vsodpipe.predict.inference import video_pass
+from vsodpipe.predict.inference.frame_pass import NetworkTask
 from vsodpipe.predict.inference.frame_predictor import FramePredictor, Saliency, group_length
-from vsodpipe.predict.inputs import video_source as film
+from vsodpipe.predict.inputs import video_source
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.progress import Reporter
 
@@ -32,7 +33,7 @@ from vsodpipe.runtime.progress import Reporter
 class Predictor(FramePredictor):
     """Predicts saliency maps for videos with a trained network.
 
-        predict = Predictor()  # marks whole objects that move
+        predict = Predictor()  # segments whole objects that move
         for saliency in predict("surf.mp4"):  # float32 (H, W) in 0..1, at the size of the video
             ...
 
@@ -72,22 +73,30 @@ class Predictor(FramePredictor):
             raise UsageError(f"size: expected (height, width) in pixels, got {size!r}.")
         check_whole("batch_size", batch_size, 0)
         if crf is not None:
-            predict_crf.find(crf)
-        where = devices.resolve(device)
-        saved, built = _opened(default.choose(Reporter().warn) if model is None else model, network)
+            dense_crf.find(crf)
+        resolved_device = devices.resolve(device)
+        if model is None:
+            model = default.choose_network(Reporter().warn)
+        saved, built = _load_model(model, network)
         if isinstance(model, nn.Module) and device == "auto":  # leave it on its device
-            where = str(next((p.device for p in model.parameters()), where))
+            resolved_device = str(next((p.device for p in model.parameters()), resolved_device))
         if size is not None:
             data = replace(saved.stage.data, size=size)
             saved = replace(saved, stage=replace(saved.stage, data=data))
         super().__init__(
-            *(saved.model, built.to(where), saved.stage, where, batch_size, crf),
+            model=saved.model,
+            network=built.to(resolved_device),
+            stage=saved.stage,
+            device=resolved_device,
+            batch=batch_size,
+            crf=crf,
             stop=threading.Event(),
             say=Reporter().warn,
             stretches=False,
         )
         self.saved = saved
-        self._engine, self._engine_options = engine, engine_options
+        self._engine = engine
+        self._engine_options = engine_options
         if engine is not None or engine_options:
             if not self.takes_flow:
                 raise UsageError(
@@ -103,7 +112,7 @@ class Predictor(FramePredictor):
     @cached_property
     def look(self) -> FlowOptions | None:
         """Flow options, as in training if known; None if the network does not use flow."""
-        return flow_settings.options(self.saved, None, None) if self.takes_flow else None
+        return flow_settings.choose_options(self.saved, None, None) if self.takes_flow else None
 
     @cached_property
     def engine(self) -> flows.Engine | None:
@@ -111,8 +120,9 @@ class Predictor(FramePredictor):
         if not self.takes_flow:
             return None
         if self._engine is None or isinstance(self._engine, str):
-            name, chosen = self._engine, self._engine_options
-            return flow_settings.create_engine(self.saved, name, chosen, self.device)
+            return flow_settings.create_engine(
+                self.saved, self._engine, self._engine_options, self.device
+            )
         if isinstance(self._engine, flows.Engine):
             return self._engine
         return flows.create(self._engine, **self._engine_options)
@@ -127,7 +137,8 @@ class Predictor(FramePredictor):
         """Everything except the video and its flow that affects the maps, as plain JSON."""
         data = recipe.to_dict(self.stage.data)
         keys = ("size", "resize", "inputs", "references", "flow", "normalise_flow", "mean", "std")
-        code, revision = models.code(self.model), getattr(models.load(self.model), "REVISION", None)
+        code = models.code(self.model)
+        revision = getattr(models.load(self.model), "REVISION", None)
         return {
             "model": self.model,
             "weights_sha256": trained.weights_sha256(self.saved.state_dict),
@@ -153,20 +164,23 @@ class Predictor(FramePredictor):
         """Yield the saliency map of each frame: float32 (H, W) in 0..1, at the size of the frame.
 
         `video` is a file, a folder of frames, or frames in memory, as `read_frames` takes them.
-        A fixed camera is only recognised if these can be read twice, so not from a generator.
+        A static camera is only recognised if these can be read twice, so not from a generator.
         Raises DataError for frames that cannot be decoded, and for videos too short for flow.
         """
         check_inputs(self.saved)
         if isinstance(video, (str, os.PathLike)):
-            return self.of_video(film.of_files(video_frames.find_one(video)))
-        return self.of_video(film.of_pictures(video))
+            return self.of_video(video_source.open_video(video_frames.find_one(video)))
+        return self.of_video(video_source.wrap_frames(video))
 
-    def of_video(self, shown: film.Film, *, refined: bool = True) -> Generator[Saliency]:
-        """Yield the map of each frame, computing the flow on the fly.
+    def of_video(
+        self, shown: video_source.VideoSource, *, refined: bool = True
+    ) -> Generator[Saliency]:
+        """Yield the saliency map of each frame of the video `shown`, computing the flow on the fly.
 
         With `refined`, the CRF is applied if there is one.
         """
-        with closing(one_pass.predict(shown, [self], Reporter(quiet=True))) as frames:
+        tasks = [NetworkTask(self, self.flow)]
+        with closing(video_pass.predict_video(shown, tasks, Reporter(quiet=True))) as frames:
             for frame in frames:
                 (saliency,) = frame.maps
                 if refined and self.crf is not None:
@@ -178,21 +192,22 @@ class Predictor(FramePredictor):
 def check_inputs(saved: checkpoint.Checkpoint) -> None:
     """Raise UsageError for a network with other inputs than frames and flow."""
     data = saved.stage.data
-    if missing := [k for k in data.inputs if k.removeprefix("ref_") not in ("img", "flow")]:
+    missing = [key for key in data.inputs if key.removeprefix("ref_") not in ("img", "flow")]
+    if missing:
         raise UsageError(
             f"{saved.file}: {saved.model} also needs {missing[0]}, which videos do not have. "
             "Use vsodpipe test."
         )
 
 
-def _opened(model: Any, network: Any) -> tuple[checkpoint.Checkpoint, nn.Module]:
+def _load_model(model: Any, network: Any) -> tuple[checkpoint.Checkpoint, nn.Module]:
     """Return a trained network and its recipe, from any value of the argument `model`."""
     if isinstance(model, nn.Module):
         if network is not None:
             raise UsageError(
                 "network: only needed for a run. Remove it, as model is already a network."
             )
-        return _of_module(model), model
+        return _describe_module(model), model
     if isinstance(model, type):
         raise UsageError(
             f"model: expected a network, got a class. Pass an instance: {model.__name__}()."
@@ -211,7 +226,7 @@ def _opened(model: Any, network: Any) -> tuple[checkpoint.Checkpoint, nn.Module]
     return saved, checkpoint.build(saved)
 
 
-def _of_module(network: nn.Module) -> checkpoint.Checkpoint:
+def _describe_module(network: nn.Module) -> checkpoint.Checkpoint:
     """Return the recipe of a network in memory: that of its file, or defaults for its class."""
     kind = type(network)
     name = kind.__module__.rpartition(".")[2]

@@ -1,4 +1,4 @@
-"""Saliency maps of any video, computing the flow on the fly, and what is drawn from them.
+"""Saliency maps of any video, computing the flow on the fly, and what is rendered from them.
 
     NAME_maps/00000.png ...      the maps; with several networks, NAME_maps-LABEL for each
     NAME.vsod.mp4                overlay: frame, flow and maps side by side
@@ -26,26 +26,28 @@ from vsodpipe.io import derived
 from vsodpipe.io import images as io_images
 from vsodpipe.io.files import near, remove
 from vsodpipe.io.memory import Image
-from vsodpipe.predict.inference import video_pass as one_pass
-from vsodpipe.predict.inference.tracking_state import Relay
-from vsodpipe.predict.inputs import scene, scene_check
-from vsodpipe.predict.inputs import video_source as film
+from vsodpipe.predict.inference import video_pass
+from vsodpipe.predict.inference.frame_pass import NetworkTask, PredictedFrame
+from vsodpipe.predict.inference.tracking_state import StateRelay
+from vsodpipe.predict.inputs import scene, scene_check, video_source
 from vsodpipe.predict.options import PredictOptions
 from vsodpipe.predict.outputs import overlay
-from vsodpipe.predict.outputs.exports import ENDINGS, MARK, Draw, Export
+from vsodpipe.predict.outputs.exports import SIGNATURE_PREFIX, SUFFIXES, Export, WriteFrame
 from vsodpipe.predict.predictor import Predictor
 from vsodpipe.runtime.background import run_behind
 from vsodpipe.runtime.progress import Reporter
 
-IN_FLIGHT, IN_FLIGHT_BYTES = 4, 2**28
-"""What may wait to be written while the network goes on: so many frames, more if they are small."""
-FLOW = ".flow"
-"""Folder in unfinished maps: flow pictures for the overlay, should the run be interrupted."""
-HANDOVERS = ".handovers"
-"""Likewise: what the latest clips handed over."""
+MIN_QUEUED_FRAMES = 4
+"""Frames that may wait to be written while inference goes on, however large they are."""
+MAX_QUEUED_BYTES = 2**28
+"""Memory up to which more frames may wait."""
+FLOW_FOLDER = ".flow"
+"""Folder in unfinished maps: flow images for the overlay, should the run be interrupted."""
+STATE_FOLDER = ".handovers"
+"""Likewise: the tracking states of the latest clips."""
 
 
-def jobs(
+def make_jobs(
     videos: Sequence[VideoFiles],
     networks: Mapping[str, Predictor],
     forms: Sequence[str],
@@ -53,12 +55,12 @@ def jobs(
 ) -> list["VideoJob"]:
     """Return the job of each video; its results go next to it, or to the folder `options.out`.
 
-    `forms` are keys of `exports.ENDINGS`. Raises UsageError for a video of a data set without
+    `forms` are keys of `exports.SUFFIXES`. Raises UsageError for a video of a dataset without
     `out`, and if two videos get the same paths.
     """
     by_path: dict[Path, VideoFiles] = {}
     for video in videos:
-        base = near(options.out / video.name if options.out is not None else _beside(video))
+        base = near(options.out / video.name if options.out is not None else _path_beside(video))
         if base in by_path:
             first = by_path[base]
             raise UsageError(
@@ -69,14 +71,14 @@ def jobs(
     return [VideoJob(video, base, networks, forms, options) for base, video in by_path.items()]
 
 
-def _beside(video: VideoFiles) -> Path:
+def _path_beside(video: VideoFiles) -> Path:
     """Return the path of a video's results without their suffix."""
     if video.file is not None:
         return video.file.with_name(video.file.stem)
     folder = video.frames[0].img.parent
     if video.flow_base != folder.with_name(f"{folder.name}_FLOW"):
         raise UsageError(
-            f"{video.name}: is part of a data set. Choose a folder for its maps with --out."
+            f"{video.name}: is part of a dataset. Choose a folder for its maps with --out."
         )
     return folder
 
@@ -92,98 +94,116 @@ class VideoJob:
         forms: Sequence[str],
         options: PredictOptions,
     ) -> None:
-        self.video, self.networks, self.options = video, networks, options
-        endings = {label: f"-{label}" if len(networks) > 1 else "" for label in networks}
+        self.video = video
+        self.networks = networks
+        self.options = options
+        suffixes = {label: f"-{label}" if len(networks) > 1 else "" for label in networks}
         self.folders = {
-            label: base.with_name(f"{base.name}_maps{ending}") for label, ending in endings.items()
+            label: base.with_name(f"{base.name}_maps{suffix}") for label, suffix in suffixes.items()
         }
         source = flow_video.source(video)
         self.records = {
-            label: derived.Record("vsodpipe predict", _settings(network), source)
+            label: derived.Record("vsodpipe predict", _collect_settings(network), source)
             for label, network in networks.items()
         }
         for label, network in networks.items():
-            if pretrained := network.pretrained_weights:
-                self.records[label].made["pretrained_weights"] = pretrained
+            if network.pretrained_weights:
+                self.records[label].made["pretrained_weights"] = network.pretrained_weights
         self.exports: list[Export] = []
         for form in forms:
             groups = {"": tuple(networks)}
             if form != "overlay":  # which shows all networks
-                groups = {endings[label]: (label,) for label in networks}
-            for ending, labels in groups.items():
-                path = base.with_name(f"{base.name}{ending}{ENDINGS[form]}")
-                self.exports.append(Export(form, path, labels, self._mark(labels)))
+                groups = {suffixes[label]: (label,) for label in networks}
+            for suffix, labels in groups.items():
+                path = base.with_name(f"{base.name}{suffix}{SUFFIXES[form]}")
+                self.exports.append(Export(form, path, labels, self._sign(labels)))
 
-    def _mark(self, labels: Sequence[str]) -> str:
+    def _sign(self, labels: Sequence[str]) -> str:
         records = [self.records[label] for label in labels]
         made_from = [[record.settings, record.inputs] for record in records]
-        about = [list(labels), made_from, self.options.audio, self.options.fps]
-        return MARK + hashlib.sha256(json.dumps(about, sort_keys=True).encode()).hexdigest()[:16]
+        provenance = [list(labels), made_from, self.options.audio, self.options.fps]
+        return (
+            SIGNATURE_PREFIX
+            + hashlib.sha256(json.dumps(provenance, sort_keys=True).encode()).hexdigest()[:16]
+        )
 
     def check(self) -> None:
         """Raise DataError if other files are in the way, or results of other networks."""
         for label, record in self.records.items():
-            derived.keeps(self._note(label), record, **self._rules(label))
-        self._missing_exports()
+            derived.keeps(self._metadata_file(label), record, **self._reuse_rules(label))
+        self._list_missing_exports()
 
     def run(self, reporter: Reporter) -> dict[str, Any]:
         """Write what is missing; return the result as plain JSON.
 
         Raises DataError for videos that cannot be decoded or are too short for flow.
         """
-        video = self.video
-        inputs = partial(flow_video.source, video)
         with ExitStack() as stack:
-            drafts = {}
-            for label in sorted(self.folders):  # two processes lock them in the same order
-                rules = {**self._rules(label), "say": reporter.say, "resume": True}
-                if label in self._outdated:
-                    rules["anew"] = True
-                    reporter.say(f"{self.folders[label]}: recreating it, {scene.OUTDATED}.")
-                draft = derived.draft(self._note(label), self.records[label], inputs, **rules)
-                drafts[label] = stack.enter_context(draft)
-            exports = self._missing_exports()
-            if not exports and not any(drafts.values()):
-                return self._result(_count(next(iter(self.folders.values()))), computed=False)
-            source = film.of_files(video, self.options.fps)
-            draws = {
-                export: stack.enter_context(export.writer(source, self.options.audio, reporter))
+            drafts = self._open_drafts(stack, reporter)
+            exports = self._list_missing_exports()
+            if not exports and not drafts:
+                return self._summarise(
+                    _count_maps(next(iter(self.folders.values()))), computed=False
+                )
+            source = video_source.open_video(self.video, self.options.fps)
+            writers = {
+                export: stack.enter_context(
+                    export.open_writer(source, self.options.audio, reporter)
+                )
                 for export in exports
             }
-            count = self._write(source, drafts, draws, reporter)
+            count = self._write_frames(source, drafts, writers, reporter)
             for record in self.records.values():
                 record.made["frames"] = count
-        return self._result(count, computed=True)
+        return self._summarise(count, computed=True)
 
-    def _result(self, frames: int, *, computed: bool) -> dict[str, Any]:
+    def _open_drafts(self, stack: ExitStack, reporter: Reporter) -> dict[str, Path]:
+        """Return a folder to fill for each network whose saliency maps are missing.
+
+        The folders are locked until `stack` closes, and then get their final names.
+        """
+        inputs = partial(flow_video.source, self.video)
+        drafts = {}
+        for label in sorted(self.folders):  # two processes lock them in the same order
+            rules = {**self._reuse_rules(label), "say": reporter.say, "resume": True}
+            if label in self._outdated:
+                rules["anew"] = True
+                reporter.say(f"{self.folders[label]}: recreating it, {scene.OUTDATED}.")
+            draft = derived.draft(self._metadata_file(label), self.records[label], inputs, **rules)
+            folder = stack.enter_context(draft)
+            if folder is not None:
+                drafts[label] = folder
+        return {label: drafts[label] for label in self.networks if label in drafts}
+
+    def _summarise(self, frames: int, *, computed: bool) -> dict[str, Any]:
         files = {export.form: str(export.path) for export in self.exports}
         return {
             "video": self.video.name,
             "frames": frames,
             "computed": computed,
             "maps": {label: str(folder) for label, folder in self.folders.items()},
-            "guessed_frames": {label: self._guessed_frames(label) for label in self.folders},
+            "guessed_frames": {label: self._read_guessed_frames(label) for label in self.folders},
             "overlay": files.get("overlay"),
             "files": [str(export.path) for export in self.exports],
         }
 
-    def _note(self, label: str) -> Path:
+    def _metadata_file(self, label: str) -> Path:
         return self.folders[label] / MAPS_RECORD
 
-    def _rules(self, label: str) -> dict[str, Any]:
+    def _reuse_rules(self, label: str) -> dict[str, Any]:
         """Return the rules of `derived.keeps` for the maps of a network."""
         folder = self.folders[label]
         return {
             "force": self.options.force,
             "chosen": self.options.out is not None,
-            "is_whole": lambda record: _count(folder) == record.made.get("frames"),
+            "is_whole": lambda record: _count_maps(folder) == record.made.get("frames"),
         }
 
-    def _missing_exports(self) -> list[Export]:
+    def _list_missing_exports(self) -> list[Export]:
         return [
             export
             for export in self.exports
-            if not export.is_there(self.options.force) or self._outdated & set(export.labels)
+            if not export.is_up_to_date(self.options.force) or self._outdated & set(export.labels)
         ]
 
     @cached_property
@@ -192,106 +212,119 @@ class VideoJob:
         labels = {
             label
             for label, network in self.networks.items()
-            if network.flow and scene.is_unchecked(self._note(label))
+            if network.flow and scene.is_unchecked(self._metadata_file(label))
         }
 
-        def images() -> Iterator[Image]:
-            return (frame.img for frame in film.of_files(self.video).frames())
+        def read_images() -> Iterator[Image]:
+            return (frame.img for frame in video_source.open_video(self.video).frames())
 
-        return labels if labels and scene.has_bars_or_repeats(images) else set()
+        return labels if labels and scene.has_bars_or_repeats(read_images) else set()
 
-    def _guessed_frames(self, label: str) -> list[list[str]]:
+    def _read_guessed_frames(self, label: str) -> list[list[str]]:
         """Return first and last frame of each range in which the finished maps are guesses."""
-        record = derived.read(self._note(label))
-        findings = record.made.get(scene_check.METADATA) if record else None
+        record = derived.read(self._metadata_file(label))
+        findings = record.made.get(scene_check.METADATA_KEY) if record else None
         return list(findings.get("guessed_frames", [])) if isinstance(findings, dict) else []
 
-    def _write(
+    def _write_frames(
         self,
-        source: film.Film,
-        drafts: Mapping[str, Path | None],
-        draws: Mapping[Export, Draw],
+        source: video_source.VideoSource,
+        drafts: Mapping[str, Path],
+        writers: Mapping[Export, WriteFrame],
         reporter: Reporter,
     ) -> int:
-        """Write the frames of all results; return their number."""
-        missing = {n: draft for n in self.networks if (draft := drafts[n]) is not None}
-        flows = [network.flow for network in self.networks.values() if network.flow]
-        has_panel = bool(flows) and any(export.form == "overlay" for export in draws)
-        store = next(iter(missing.values())) / FLOW if missing and has_panel else None
-        finished = min((_finished(draft, source) for draft in missing.values()), default=0)
-        if store is not None:
-            store.mkdir(exist_ok=True)
-            finished = min(finished, _finished(store, source, "jpg"))
+        """Write the frames of all results; return their number.
 
-        def put(frame: one_pass.PredictedFrame) -> None:
-            name, maps = source.name(frame.number), {}
-            predicted = dict(zip(missing, frame.maps, strict=False))
-            for label, network in self.networks.items():
-                file = missing.get(label, self.folders[label]) / f"{name}.png"
-                if label in predicted:
-                    maps[label] = network.finished(frame, 0, frame.number, predicted[label])
-                    file.write_bytes(io_images.encode_png(maps[label]))
-                elif draws:
-                    maps[label] = io_images.read_map(file)
-            if store is not None:
-                file = store / f"{name}.jpg"
-                if frame.flow is not None:
-                    picture = overlay.flow_panel(frame.flow)
-                    file.write_bytes(io_images.encode_jpeg(picture, JPEG_QUALITY))
-                frame = replace(frame, flow=io_images.read_image(file))
-            for export, draw in draws.items():
-                draw(frame, [maps[label] for label in export.labels])
+        `drafts` has the unfinished folder of each network whose saliency maps are missing.
+        """
+        overlay_flow = None
+        if any(export.form == "overlay" for export in writers):
+            overlay_flow = next((each.flow for each in self.networks.values() if each.flow), None)
+        flow_folder = None
+        finished = min((_count_finished(draft, source) for draft in drafts.values()), default=0)
+        if drafts and overlay_flow:
+            flow_folder = next(iter(drafts.values())) / FLOW_FOLDER
+            flow_folder.mkdir(exist_ok=True)
+            finished = min(finished, _count_finished(flow_folder, source, "jpg"))
+        finished = max(0, finished - 1)  # the last file of a killed run may be incomplete
+
+        def write(frame: PredictedFrame) -> None:
+            name = source.frame_name(frame.number)
+            maps = self._save_maps(frame, name, drafts, reads_others=bool(writers))
+            if flow_folder is not None:
+                frame = _save_flow(frame, flow_folder / f"{name}.jpg")
+            for export, write_frame in writers.items():
+                write_frame(frame, [maps[label] for label in export.labels])
             counter.advance()
 
-        count = 0
-        networks = [network for label, network in self.networks.items() if label in missing]
-        panel = flows[0] if has_panel else None
-        relays = [Relay(draft / HANDOVERS) for draft in missing.values()]
-        logs = [
-            scene_check.SceneLog(
-                label if len(self.networks) > 1 else "",
-                self.records[label].made,
-                partial(_read_map, draft, source),
-            )
-            for label, draft in missing.items()
-        ]
-        finished = max(0, finished - 1)  # the last file of a killed run may be incomplete
-        frames = one_pass.predict(source, networks, reporter, panel, finished, relays, logs)
+        tasks = [self._make_task(label, draft, source) for label, draft in drafts.items()]
+        frames = video_pass.predict_video(source, tasks, reporter, overlay_flow, finished)
         title = f"predict {source.video.name}"
-        with ExitStack() as stack:
-            stack.enter_context(closing(frames))
-            counter = stack.enter_context(reporter.task(title, source.length, "frame"))
+        with closing(frames), reporter.task(title, source.length, "frame") as counter:
             first = next(frames)
-            waiting = max(IN_FLIGHT, IN_FLIGHT_BYTES // (3 * first.img.nbytes))
-            run = stack.enter_context(run_behind(1, waiting))
-            for frame in chain((first,), frames):
-                if not count and frame.number:
-                    reporter.say(f"{source.video.name}: continuing at frame {frame.number}")
-                    for number, (time, img) in enumerate(islice(source.frames(), frame.number)):
-                        run(partial(put, one_pass.PredictedFrame(number, time, img, (), None)))
-                run(partial(put, frame))
-                count = frame.number + 1
-        for draft in missing.values():
-            remove(draft / FLOW)
-            remove(draft / HANDOVERS)
-        return count
+            queued = max(MIN_QUEUED_FRAMES, MAX_QUEUED_BYTES // (3 * first.img.nbytes))
+            with run_behind(1, queued) as submit:
+                if first.number:
+                    reporter.say(f"{source.video.name}: continuing at frame {first.number}")
+                    for number, (time, img) in enumerate(islice(source.frames(), first.number)):
+                        submit(partial(write, PredictedFrame(number, time, img, (), None)))
+                for frame in chain((first,), frames):
+                    submit(partial(write, frame))
+        for draft in drafts.values():
+            remove(draft / FLOW_FOLDER)
+            remove(draft / STATE_FOLDER)
+        return frame.number + 1
+
+    def _make_task(self, label: str, draft: Path, source: video_source.VideoSource) -> NetworkTask:
+        log = scene_check.SceneLog(
+            label=label if len(self.networks) > 1 else "",
+            metadata=self.records[label].made,
+            read_map=partial(_read_map, draft, source),
+        )
+        network = self.networks[label]
+        return NetworkTask(network, network.flow, StateRelay(draft / STATE_FOLDER), log)
+
+    def _save_maps(
+        self, frame: PredictedFrame, name: str, drafts: Mapping[str, Path], reads_others: bool
+    ) -> dict[str, Image]:
+        """Write the new saliency maps of a `frame`, and return them in 8 bits, by network.
+
+        With `reads_others`, also return those that an earlier run has written.
+        """
+        predicted = dict(zip(drafts, frame.maps, strict=False))  # none in a skipped frame
+        maps = {}
+        for label, network in self.networks.items():
+            file = drafts.get(label, self.folders[label]) / f"{name}.png"
+            if label in predicted:
+                maps[label] = network.finished(frame, 0, frame.number, predicted[label])
+                file.write_bytes(io_images.encode_png(maps[label]))
+            elif reads_others:
+                maps[label] = io_images.read_map(file)
+        return maps
 
 
-def _settings(network: Predictor) -> dict[str, Any]:
+def _save_flow(frame: PredictedFrame, file: Path) -> PredictedFrame:
+    """Write the flow image of a `frame`, unless an earlier run has; return it as in the `file`."""
+    if frame.flow is not None:
+        file.write_bytes(io_images.encode_jpeg(overlay.to_flow_image(frame.flow), JPEG_QUALITY))
+    return replace(frame, flow=io_images.read_image(file))
+
+
+def _collect_settings(network: Predictor) -> dict[str, Any]:
     """Return everything but the video that affects the maps."""
     kind = network.flow.fingerprint if network.flow else None
     return {**network.settings, "flow_kind": kind}
 
 
-def _read_map(folder: Path, source: film.Film, frame: int) -> Image:
-    return io_images.read_map(folder / f"{source.name(frame)}.png")
+def _read_map(folder: Path, source: video_source.VideoSource, frame: int) -> Image:
+    return io_images.read_map(folder / f"{source.frame_name(frame)}.png")
 
 
-def _count(folder: Path) -> int:
+def _count_maps(folder: Path) -> int:
     return sum(1 for _ in folder.glob("*.png"))
 
 
-def _finished(folder: Path, source: film.Film, suffix: str = "png") -> int:
+def _count_finished(folder: Path, source: video_source.VideoSource, suffix: str = "png") -> int:
     """Return how many of the first frames have a file in `folder`, without a gap."""
     names = {file.stem for file in folder.glob(f"*.{suffix}")}
-    return next((n for n in range(len(names)) if source.name(n) not in names), len(names))
+    return next((n for n in range(len(names)) if source.frame_name(n) not in names), len(names))

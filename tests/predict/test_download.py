@@ -117,7 +117,7 @@ def test_the_pinned_commit_is_asked_for_once(hub):
 def test_a_mirror_with_only_main(hub, status):
     hub.only_main = status
     assert FETCH["pinned"]().parent.name == MAIN
-    assert not _downloads.missing([DINO])
+    assert not _downloads.describe_missing([DINO])
 
 
 @pytest.mark.parametrize("announced", [True, False])
@@ -129,7 +129,7 @@ def test_other_weights_are_refused(hub, announced):
     with pytest.raises(WeightsError, match=f"{hub.url} sends a file with the wrong SHA-256"):
         FETCH["pinned"]()
     assert any(request.startswith("GET") for request in hub.requests) != announced
-    assert _downloads.missing([DINO])
+    assert _downloads.describe_missing([DINO])
 
 
 @every_source
@@ -187,7 +187,7 @@ def test_faults_of_the_disk_name_the_cache(hub, monkeypatch, error, words):
 
     monkeypatch.setattr(huggingface_hub, "hf_hub_download", fail)
     warnings = []
-    assert default.choose(warnings.append) == "motion"
+    assert default.choose_network(warnings.append) == "motion"
     with pytest.raises(WeightsError, match=words) as caught:
         _downloads.weights(*_downloads.ALL)
     assert warnings[0].endswith(str(caught.value)) and constants.HF_HUB_CACHE in warnings[0]

@@ -17,11 +17,11 @@ from vsodpipe.flows.video import FlowOptions
 from vsodpipe.io import images as io_images
 from vsodpipe.io import video_writer
 from vsodpipe.models.networks import _dinov2, _hub, objects
-from vsodpipe.predict.flow import live as live_flow
-from vsodpipe.predict.inference import frame_pass
-from vsodpipe.predict.inference import video_pass as one_pass
-from vsodpipe.predict.inference.tracking_state import Relay
-from vsodpipe.predict.inputs import video_source as film
+from vsodpipe.predict.flow import live
+from vsodpipe.predict.inference import frame_pass, video_pass
+from vsodpipe.predict.inference.frame_pass import NetworkTask
+from vsodpipe.predict.inference.tracking_state import StateRelay
+from vsodpipe.predict.inputs import video_source
 from vsodpipe.runtime.downloads import DownloadError
 from vsodpipe.runtime.progress import Reporter
 
@@ -58,7 +58,7 @@ def offline(monkeypatch: pytest.MonkeyPatch) -> None:
         raise DownloadError("no connection", "Connect.")
 
     monkeypatch.setattr(_hub, "fetch", fetch)
-    monkeypatch.setattr(_hub, "cached", lambda *_: None)
+    monkeypatch.setattr(_hub, "find_cached", lambda *_: None)
     _dinov2.backbone.cache_clear()  # of tests before
 
 
@@ -111,14 +111,18 @@ def test_maps_of_another_network_are_not_mixed(
 @pytest.mark.parametrize("network", ["motion", "objects"])
 def test_a_video_that_was_interrupted_in_its_last_frames(network, monkeypatch, tmp_path) -> None:
     backbone.use(monkeypatch)
-    source = film.of_pictures([np.roll(textured(0), 2 * n, 1) for n in range(19)])
+    source = video_source.wrap_frames([np.roll(textured(0), 2 * n, 1) for n in range(19)])
     predictor = vp.Predictor(network, size=(64, 96))
     predictor.stage = replace(predictor.stage, data=replace(predictor.stage.data, predict_frames=8))
     whole, rest = (
         [
             frame.maps
-            for frame in one_pass.predict(
-                source, [predictor], Reporter(), None, finished, [Relay(tmp_path)]
+            for frame in video_pass.predict_video(
+                source,
+                [NetworkTask(predictor, predictor.flow, StateRelay(tmp_path))],
+                Reporter(),
+                None,
+                finished,
             )
         ]
         for finished in (0, 18)
@@ -201,9 +205,9 @@ def test_slow_motion_is_compared_over_a_larger_gap() -> None:
     engine, look = flows.create("dis"), FlowOptions(formats=("raw",), tail="zero")
 
     def gap(pixels: int) -> int:
-        source = film.of_pictures([wide[:, n * pixels // 8 :][:, :160] for n in range(40)])
-        head, length, _ = frame_pass._head(source, source.frames())
-        return live_flow.LiveFlow(engine, look).fitted(head, length).options.gap
+        source = video_source.wrap_frames([wide[:, n * pixels // 8 :][:, :160] for n in range(40)])
+        head, length, _ = frame_pass._read_probe_frames(source, source.frames())
+        return live.LiveFlow(engine, look).adapt_gap(head, length).options.gap
 
     assert gap(16) == 1
     assert gap(1) > 2

@@ -136,7 +136,7 @@ def write_maps(source: Source, maps: Path, change: str = "") -> None:
 
 
 def scored(maps: Path, source: Source, reporter: Reporter, **options: Any) -> dict[str, Any]:
-    """Return data set -> scores of the only method below `maps`."""
+    """Return dataset -> scores of the only method below `maps`."""
     result = evaluate.evaluate(finding.find([maps], [source]), EvalOptions(**options), reporter)
     (method,) = result["methods"].values()
     datasets: dict[str, Any] = method["datasets"]

@@ -16,10 +16,10 @@ from vsodpipe.datasets.catalogue import VideoFiles
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.io.files import partial_of
-from vsodpipe.predict.inference.video_pass import PredictedFrame
-from vsodpipe.predict.inputs import video_source as film
+from vsodpipe.predict.inference.frame_pass import PredictedFrame
+from vsodpipe.predict.inputs import video_source
 from vsodpipe.predict.outputs import exports, regions
-from vsodpipe.predict.outputs.exports import ENDINGS, MARK, Export
+from vsodpipe.predict.outputs.exports import SIGNATURE_PREFIX, SUFFIXES, Export
 from vsodpipe.runtime.progress import Reporter
 
 HEIGHT, WIDTH, COUNT = 41, 63, 5
@@ -36,15 +36,17 @@ def frame(number: int) -> tuple[NDArray[np.uint8], NDArray[np.uint8]]:
 
 
 def write(folder: Path, form: str) -> Path:
-    export = Export(form, folder / f"clip{ENDINGS[form]}", ("net",), f"{MARK}0a1b")
-    source = film.of_pictures([frame(n)[0] for n in range(COUNT)])
-    with export.writer(source, False, Reporter(quiet=True)) as draw:
+    export = Export(form, folder / f"clip{SUFFIXES[form]}", ("net",), f"{SIGNATURE_PREFIX}0a1b")
+    source = video_source.wrap_frames([frame(n)[0] for n in range(COUNT)])
+    with export.open_writer(source, False, Reporter(quiet=True)) as draw:
         for number in range(COUNT):
             img, saliency = frame(number)
             draw(PredictedFrame(number, number / 10, img, (), None), [saliency])
         assert not export.path.exists(), "it appeared before it was complete"
-    assert export.is_there(force=False)
-    assert not Export(form, export.path, ("net",), f"{MARK}ffff").is_there(force=False)
+    assert export.is_up_to_date(force=False)
+    assert not Export(form, export.path, ("net",), f"{SIGNATURE_PREFIX}ffff").is_up_to_date(
+        force=False
+    )
     return export.path
 
 
@@ -97,9 +99,9 @@ def test_films_with_wide_pixels_keep_their_shape(tmp_path: Path, form: str) -> N
         stream.height, stream.width, stream.pix_fmt = 32, 48, "yuv420p"
         stream.codec_context.sample_aspect_ratio = Fraction(4, 3)
         out.mux([*stream.encode(av.VideoFrame(48, 32, "yuv420p")), *stream.encode()])
-    source = film.of_files(VideoFiles("dvd", tmp_path, file=tmp_path / "dvd.mp4"))
-    export = Export(form, tmp_path / f"dvd{ENDINGS[form]}", ("net",), MARK)
-    with export.writer(source, False, Reporter(quiet=True)) as draw:
+    source = video_source.open_video(VideoFiles("dvd", tmp_path, file=tmp_path / "dvd.mp4"))
+    export = Export(form, tmp_path / f"dvd{SUFFIXES[form]}", ("net",), SIGNATURE_PREFIX)
+    with export.open_writer(source, False, Reporter(quiet=True)) as draw:
         (shown,) = source.frames()
         draw(PredictedFrame(0, 0, shown.img, (), None), [shown.img[..., 0]])
     with av.open(str(export.path)) as container:
@@ -110,7 +112,7 @@ def test_films_with_wide_pixels_keep_their_shape(tmp_path: Path, form: str) -> N
 
 
 def test_a_draft_of_a_killed_run_is_replaced(tmp_path: Path) -> None:
-    partial_of(tmp_path / f"clip{ENDINGS['matte']}").write_bytes(b"half a video")
+    partial_of(tmp_path / f"clip{SUFFIXES['matte']}").write_bytes(b"half a video")
     path = write(tmp_path, "matte")
     assert list(tmp_path.iterdir()) == [path]
 
@@ -127,13 +129,16 @@ def test_boxes_are_a_coco_file(tmp_path: Path) -> None:
 def test_run_lengths_are_those_of_pycocotools() -> None:
     mask = np.zeros((5, 7), bool)
     mask[1:4, 2:5] = True
-    assert regions._run_lengths(mask) == ";320009"
+    assert regions._encode_rle(mask) == ";320009"
 
 
 def test_regions_are_objects_without_noise() -> None:
     saliency = np.zeros((100, 100), np.uint8)
     saliency[10:20, 10:20], saliency[50:80, 50:80], saliency[0, 0] = 200, 255, 255
-    assert [part.box for part in regions.regions(saliency)] == [(50, 50, 30, 30), (10, 10, 10, 10)]
+    assert [part.box for part in regions.find_regions(saliency)] == [
+        (50, 50, 30, 30),
+        (10, 10, 10, 10),
+    ]
 
 
 def test_detections_of_supervision(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -154,11 +159,11 @@ def test_detections_of_supervision(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_files_of_others_are_kept(tmp_path: Path) -> None:
-    for form, ending in exports.ENDINGS.items():
+    for form, ending in exports.SUFFIXES.items():
         path = tmp_path / f"clip{ending}"
         path.write_bytes(b"mine")
         with pytest.raises(DataError, match="is not from vsodpipe predict"):
-            Export(form, path, ("net",), MARK).is_there(force=False)
+            Export(form, path, ("net",), SIGNATURE_PREFIX).is_up_to_date(force=False)
 
 
 @pytest.mark.parametrize("form", ["prores", "webm", "cutout"])

@@ -14,7 +14,7 @@ from helpers.batches import debug_sample
 from helpers.fake_gpu import GPU, place, present, watched
 from vsodpipe import models
 from vsodpipe.models.recipe import Stage
-from vsodpipe.predict.inference.frame_predictor import FramePredictor, Remembering, evaluating
+from vsodpipe.predict.inference.frame_predictor import FramePredictor, ReferenceEncoder, evaluating
 
 
 class Read(Exception):
@@ -38,13 +38,13 @@ def test_maps_have_one_device_and_no_waiting(name: str, monkeypatch: pytest.Monk
         samples = [{key: clips[key][n] for key in ("img", "flow") if key in clips} for n in (0, 1)]
         references = [clips[key].to(GPU) for key in stage.data.inputs if key.startswith("ref_")]
         with watched(), pytest.raises(Read):
-            predictor._forward(samples, asked(network, stage, references), (50, 70))
+            predictor._predict_samples(samples, asked(network, stage, references), (50, 70))
 
 
 def asked(network: nn.Module, stage: Stage, references: list[Tensor]) -> Callable[..., Any]:
     """Return how a network is asked for maps, as `FramePredictor` does for its videos."""
     own = [key for key in stage.data.inputs if not key.startswith("ref_")]
-    if not isinstance(network, Remembering):
+    if not isinstance(network, ReferenceEncoder):
         return lambda batch: network(*(batch[key] for key in own), *references)
     with evaluating(network):
         kept = network.remember(*(x[:1] for x in references))

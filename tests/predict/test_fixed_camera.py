@@ -10,8 +10,8 @@ from torch import nn
 import vsodpipe as vp
 from vsodpipe.errors import DataError
 from vsodpipe.models import contract
-from vsodpipe.predict.inference import background_subtraction as fixed_camera
-from vsodpipe.predict.inputs import video_source as film
+from vsodpipe.predict.inference import background_subtraction
+from vsodpipe.predict.inputs import video_source
 
 SIZE, COUNT = (270, 480), 64
 STARTS, SPEEDS = ((40, 20), (100, 90), (160, 150), (225, 30)), (4, 3, 2, 1)
@@ -71,54 +71,62 @@ def test_frames_of_several_sizes_are_refused_as_ever(monkeypatch):
 
 def test_changes_nothing_if_the_camera_moves():
     moving, _ = scene(pan=2)
-    assert next(fixed_camera.backgrounds(film.of_pictures(moving))) is None
+    assert (
+        next(background_subtraction.estimate_backgrounds(video_source.wrap_frames(moving))) is None
+    )
     frames, _ = scene()
-    assert next(fixed_camera.backgrounds(film.of_pictures(frames[:15]))) is None
+    assert (
+        next(background_subtraction.estimate_backgrounds(video_source.wrap_frames(frames[:15])))
+        is None
+    )
 
 
 def test_leaves_large_things_and_specks_to_the_network():
     frames, masks = scene()
-    background = next(fixed_camera.backgrounds(film.of_pictures(frames)))
+    background = next(background_subtraction.estimate_backgrounds(video_source.wrap_frames(frames)))
     empty, changed = np.zeros(SIZE, np.float32), frames[0].copy()
     changed[20:160, 100:300] = 255  # much longer than four tenths of the frame
     changed[5:8, 5:8] = 255
-    assert not background.corrected(empty, changed)[:, 90:].any()
-    assert not background.corrected(empty, changed)[:12, :12].any()
+    assert not background.refine(empty, changed)[:, 90:].any()
+    assert not background.refine(empty, changed)[:12, :12].any()
     # what the network has marked stays as it is
     known = masks[0].astype(np.float32)
-    assert (background.corrected(known, frames[0]) > 0.5).sum() <= 1.3 * masks[0].sum()
+    assert (background.refine(known, frames[0]) > 0.5).sum() <= 1.3 * masks[0].sum()
 
 
 def test_does_not_add_the_shadow_of_what_the_network_marks():
     frames, _ = scene()
-    background = next(fixed_camera.backgrounds(film.of_pictures(frames)))
+    background = next(background_subtraction.estimate_backgrounds(video_source.wrap_frames(frames)))
     known, changed = np.zeros(SIZE, np.float32), background_of(frames)
     cv2.circle(changed, (150, 90), 20, (250, 240, 0), -1)
     cv2.circle(known, (150, 90), 20, 1, -1)
     changed[95:125, 165:200] //= 2
-    assert (background.corrected(known, changed) == known).all()
-    assert (background.corrected(0 * known, changed)[70:110, 130:170] > 0.5).mean() > 0.7
+    assert (background.refine(known, changed) == known).all()
+    assert (background.refine(0 * known, changed)[70:110, 130:170] > 0.5).mean() > 0.7
 
 
 def test_the_place_that_a_thing_has_left_is_not_marked():
     frames, masks = scene()
     for frame in frames[:40]:  # it stands there for most of the film
         cv2.rectangle(frame, (380, 60), (420, 90), (20, 30, 40), -1)
-    background = next(fixed_camera.backgrounds(film.of_pictures(frames)))
+    background = next(background_subtraction.estimate_backgrounds(video_source.wrap_frames(frames)))
     for t in (10, 60):
-        corrected = background.corrected(np.zeros(SIZE, np.float32), frames[t])
+        corrected = background.refine(np.zeros(SIZE, np.float32), frames[t])
         assert not (corrected[50:100, 370:430] > 0.5).any()
         assert overlap(corrected, masks[t]) > 0.7
 
 
 def test_a_long_film_has_several_backgrounds(monkeypatch):
-    monkeypatch.setattr(fixed_camera, "APART", 2)
+    monkeypatch.setattr(background_subtraction, "MAX_FRAME_STRIDE", 2)
     frames, _ = scene()
     frames[32:] = [255 - frame for frame in frames[32:]]  # the light changes
-    pictures = film.of_pictures(frames)
-    whole = [background.picture for background in islice(fixed_camera.backgrounds(pictures), 70)]
+    pictures = video_source.wrap_frames(frames)
+    whole = [
+        background.image
+        for background in islice(background_subtraction.estimate_backgrounds(pictures), 70)
+    ]
     assert all((picture == whole[0]).all() for picture in whole[:32])
     assert np.abs(whole[32] - whole[31]).mean() > 30 and (whole[69] == whole[32]).all()
     for start in (0, 20, 32, 50):
-        late = next(fixed_camera.backgrounds(pictures, start))
+        late = next(background_subtraction.estimate_backgrounds(pictures, start))
         assert (late.picture == whole[start]).all()

@@ -28,7 +28,7 @@ from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.recipe import Maps
 from vsodpipe.predict import crf, manifest_maps
-from vsodpipe.predict.inference import frame_predictor as predictor
+from vsodpipe.predict.inference import frame_predictor
 from vsodpipe.predict.inference.frame_predictor import FramePredictor
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stream import sampling as stream_sampling
@@ -229,13 +229,13 @@ def test_maps_are_made_in_the_order_of_the_paper() -> None:
         ("sigmoid", "resize", "min-max"): stretched(resized(logits.sigmoid())),  # DPA
     }
     for steps, maps in expected.items():
-        found = predictor.to_maps(logits, Maps(steps=steps), size)  # type: ignore[arg-type]
+        found = frame_predictor.to_maps(logits, Maps(steps=steps), size)  # type: ignore[arg-type]
         assert torch.allclose(found, maps, atol=1e-6), steps
     smcf = Maps(steps=("resize", "sigmoid", "min-max"), aligned=True)
     maps = stretched(resized(logits, aligned=True).sigmoid())
-    assert torch.allclose(predictor.to_maps(logits, smcf, size), maps, atol=1e-6)
+    assert torch.allclose(frame_predictor.to_maps(logits, smcf, size), maps, atol=1e-6)
     two = torch.stack([logits[0], 0 * logits[0]])
-    found = predictor.to_maps(two, smcf, size)
+    found = frame_predictor.to_maps(two, smcf, size)
     assert found[0].max() == 1 and not found[1].any(), (
         "expected maps stretched to their own range, and 0 for constant ones"
     )

@@ -11,13 +11,11 @@ import vsodpipe as vp
 from helpers import backbone
 from vsodpipe.io import images
 from vsodpipe.models.networks import objects
-from vsodpipe.predict.flow import live as live_flow
-from vsodpipe.predict.inference import batches as inputs
-from vsodpipe.predict.inference import frame_predictor as predictor
-from vsodpipe.predict.inference import tracking_state as relay
-from vsodpipe.predict.inference import video_pass as one_pass
-from vsodpipe.predict.inference.tracking_state import Relay
-from vsodpipe.predict.inputs import video_source as film
+from vsodpipe.predict.flow import live
+from vsodpipe.predict.inference import batches, frame_predictor, tracking_state, video_pass
+from vsodpipe.predict.inference.frame_pass import NetworkTask
+from vsodpipe.predict.inference.tracking_state import StateRelay
+from vsodpipe.predict.inputs import video_source
 from vsodpipe.runtime.progress import Reporter
 
 
@@ -45,8 +43,9 @@ def frames(count):
 def counts(count, folder=None, finished=0):
     network = vp.Predictor("objects", size=(64, 96))
     network.stage = replace(network.stage, data=replace(network.stage.data, predict_frames=6))
-    source, relays = film.of_pictures(frames(count)), [Relay(folder)]
-    maps = one_pass.predict(source, [network], Reporter(), None, finished, relays)
+    source = video_source.wrap_frames(frames(count))
+    task = NetworkTask(network, network.flow, StateRelay(folder))
+    maps = video_pass.predict_video(source, [task], Reporter(), finished=finished)
     return {frame.number: round(255 * float(frame.maps[0].mean())) for frame in maps}
 
 
@@ -57,8 +56,10 @@ def test_each_clip_goes_on_from_the_last(count, gap, threads, monkeypatch, tmp_p
     def fitted(flow, *_):
         return replace(flow, options=replace(flow.options, gap=gap))
 
-    monkeypatch.setattr(live_flow.LiveFlow, "fitted", fitted)
-    monkeypatch.setattr(predictor.FramePredictor, "_at_once", lambda self: threads)
+    monkeypatch.setattr(live.LiveFlow, "adapt_gap", fitted)
+    monkeypatch.setattr(
+        frame_predictor.FramePredictor, "_count_parallel_batches", lambda self: threads
+    )
     monkeypatch.setattr(torch, "get_num_threads", lambda: threads)
     assert counts(count, tmp_path) == {n: n // gap for n in range(count)}
     rest = counts(count, tmp_path, finished=count - 1)
@@ -96,22 +97,22 @@ def test_a_batch_of_clips_gets_a_warning(capsys):
 
 
 def test_only_the_latest_handovers_stay(tmp_path, monkeypatch):
-    monkeypatch.setattr(relay, "RECENT", 6)
+    monkeypatch.setattr(tracking_state, "KEPT_FRAMES", 6)
     monkeypatch.setattr(objects, "AT_ONCE", 1)
     counts(30, tmp_path)
     assert {file.name for file in tmp_path.iterdir()} == {"24.pt", "30.pt"}
 
 
 def test_a_clip_that_fails_does_not_keep_the_next_one_waiting():
-    handovers, errors = Relay(), []
+    handovers, errors = StateRelay(), []
 
     def second():
-        with handovers.clip(range(6, 12)) as (before, after):
+        with handovers.exchange(range(6, 12)) as (before, after):
             errors.append(before.exception(10))
 
     thread = threading.Thread(target=second)
     thread.start()
-    with pytest.raises(ZeroDivisionError), handovers.clip(range(6)):
+    with pytest.raises(ZeroDivisionError), handovers.exchange(range(6)):
         raise ZeroDivisionError
     thread.join()
     assert isinstance(errors[0], ZeroDivisionError)
@@ -121,11 +122,14 @@ def test_predict_continues_and_leaves_only_maps(vsodpipe, tmp_path, monkeypatch)
     (tmp_path / "film").mkdir()
     for number, frame in enumerate(frames(70)):
         (tmp_path / f"film/{number:05d}.png").write_bytes(images.encode_png(frame))
-    monkeypatch.setattr(inputs, "input_size", lambda data, native: native)
-    call, real = ("predict", "film", "--checkpoint", "objects"), predictor.FramePredictor.finished
+    monkeypatch.setattr(batches, "choose_input_size", lambda data, native: native)
+    call, real = (
+        ("predict", "film", "--checkpoint", "objects"),
+        frame_predictor.FramePredictor.finished,
+    )
     with monkeypatch.context() as patch:
         patch.setattr(
-            predictor.FramePredictor,
+            frame_predictor.FramePredictor,
             "finished",
             lambda *args: real(*args) if args[3] < 50 else 1 / 0,
         )

@@ -11,10 +11,9 @@ from torch import nn
 import vsodpipe as vp
 from vsodpipe.datasets.folders import MAPS_RECORD
 from vsodpipe.io import images, video, video_writer
-from vsodpipe.predict.inference import frame_predictor as predictor
-from vsodpipe.predict.inference import video_pass as one_pass
-from vsodpipe.predict.inputs import bars, repeats
-from vsodpipe.predict.inputs import video_source as film
+from vsodpipe.predict.inference import frame_predictor, video_pass
+from vsodpipe.predict.inference.frame_pass import NetworkTask
+from vsodpipe.predict.inputs import bars, repeats, video_source
 from vsodpipe.predict.inputs.scene_check import SceneCheck, SceneLog
 from vsodpipe.runtime.progress import Reporter
 
@@ -65,12 +64,12 @@ def write_frames(folder, frames):
 
 
 def find_bars(frames):
-    colour = bars.bar_colour(frames[0])
+    colour = bars.find_bar_colour(frames[0])
     return None if colour is None else bars.find_bars(frames, colour)
 
 
 def run_lengths(frames):
-    return [run.length for run in repeats.find_runs((film.Frame(0, f) for f in frames), 2)]
+    return [run.length for run in repeats.find_runs((video_source.Frame(0, f) for f in frames), 2)]
 
 
 @pytest.mark.parametrize(
@@ -155,7 +154,9 @@ def test_maps_are_those_of_the_scene_alone(kind):
 def test_a_network_without_flow_gets_the_whole_frames_beside_one_with_flow():
     frames = framed(list(np.repeat(clip(3)[0], 2, axis=0)), 16, 16)
     networks = [vp.Predictor(ImagesOnly(), size=(32, 32)), network_of("flow images")]
-    together = list(one_pass.predict(film.of_pictures(frames), networks, Reporter(quiet=True)))
+    tasks = [NetworkTask(network, network.flow) for network in networks]
+    source = video_source.wrap_frames(frames)
+    together = list(video_pass.predict_video(source, tasks, Reporter(quiet=True)))
     np.testing.assert_array_equal([frame.img for frame in together], frames)
     for number, network in enumerate(networks):
         np.testing.assert_array_equal([f.maps[number] for f in together], list(network(frames)))
@@ -170,10 +171,10 @@ def test_bars_that_stay_are_named(capsys):
 
 def guesses(frames, masks, lengths=None):
     log = SceneLog()
-    check = SceneCheck(film.of_pictures(frames), [log])
+    check = SceneCheck(video_source.wrap_frames(frames), [log])
     start = 0
     for frame, mask, length in zip(frames, masks, lengths or [1] * len(frames), strict=True):
-        check.see(range(start, start + length), frame, [mask])
+        check.add_frame(range(start, start + length), frame, [mask])
         start += length
     check.report(Reporter(quiet=True))
     return [tuple(map(int, pair)) for pair in log.metadata["scene"]["guessed_frames"]]
@@ -203,7 +204,7 @@ def test_a_frozen_frame_is_a_guess():
 def test_an_interrupted_run_gives_the_same_maps_and_metadata(vsodpipe, tmp_path, monkeypatch):
     frames = framed(list(np.repeat(clip(16, speed=0)[0], 2, axis=0)), 0, 0, 20, 20)
     write_frames(tmp_path / "clip", frames)
-    init, finished = vp.Predictor.__init__, predictor.FramePredictor.finished
+    init, finished = vp.Predictor.__init__, frame_predictor.FramePredictor.finished
 
     def small(self, *args, **kwargs):
         init(self, *args, **kwargs, size=(64, 96))
@@ -215,7 +216,7 @@ def test_an_interrupted_run_gives_the_same_maps_and_metadata(vsodpipe, tmp_path,
     assert code == 0 and "left 20 px, right 20 px" in err and "16 repeated frames" in err
     with monkeypatch.context() as patch:
         failing = lambda *args: finished(*args) if args[3] < 25 else 1 / 0  # noqa: E731
-        patch.setattr(predictor.FramePredictor, "finished", failing)
+        patch.setattr(frame_predictor.FramePredictor, "finished", failing)
         assert vsodpipe(*call, "resumed")[0] == 1
     code, _, err = vsodpipe(*call, "resumed")
     assert code == 0 and "continuing at frame 16" in err

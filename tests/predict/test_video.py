@@ -35,11 +35,10 @@ from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint, networks, recipe
 from vsodpipe.predict import job as predict_job
 from vsodpipe.predict import manifest_maps, video_maps
-from vsodpipe.predict.flow import live as live_flow
+from vsodpipe.predict.flow import live
 from vsodpipe.predict.flow import settings as flow_settings
-from vsodpipe.predict.inference import frame_pass
-from vsodpipe.predict.inference import frame_predictor as predictor
-from vsodpipe.predict.inputs import video_source as film
+from vsodpipe.predict.inference import frame_predictor, frame_window
+from vsodpipe.predict.inputs import video_source
 from vsodpipe.predict.outputs import overlay
 from vsodpipe.runtime.progress import Reporter
 
@@ -216,12 +215,12 @@ def test_a_video_with_variable_frame_rate_and_audio(tmp_path: Path, vsodpipe: Ru
             sound.append([bytes(packet) for packet in opened.demux(audio=0) if packet.size])
     assert sound[0] == sound[1] and len(sound[0]) > 30, "the audio was encoded again"
     # the first panel shows the frame
-    panel = overlay.grid(["frame", "flow", "plainnet"], (48, 64))
+    panel = overlay.make_grid(["frame", "flow", "plainnet"], (48, 64))
     for image, frame in zip(images, shown, strict=True):
         picture = frame.reformat(format="rgb24", src_colorspace="ITU709").to_ndarray()
         assert picture.shape[:2] == panel.size
         cut = picture[panel.bar : panel.bar + panel.panel[0], : panel.panel[1]].astype(int)
-        assert np.abs(cut - overlay.scaled(image, panel.panel)).mean() < 8
+        assert np.abs(cut - overlay.resize(image, panel.panel)).mean() < 8
     assert vsodpipe("predict", "h.mkv", "--checkpoint", run, "--audio")[2].count("done before") == 1
 
 
@@ -245,8 +244,8 @@ def test_checkpoints_side_by_side(
     """Flow is computed once for all networks, and existing maps are reused."""
     runs = [write_run(tmp_path / m, m, {"A_train": record()}) for m in ("plainnet", "dpa")]
     pairs = []
-    real = live_flow.FilmFlow.of
-    monkeypatch.setattr(live_flow.FilmFlow, "of", lambda *given: pairs.append(1) or real(*given))
+    real = live.VideoFlow.stream
+    monkeypatch.setattr(live.VideoFlow, "stream", lambda *given: pairs.append(1) or real(*given))
     call = ["predict", clip, "--checkpoint", runs[0], "--checkpoint", f"refs={runs[1]}"]
     code, out, err = vsodpipe(*call, "--json")
     assert code == 0 and len(pairs) == 1, err
@@ -258,7 +257,7 @@ def test_checkpoints_side_by_side(
     assert any((both[0][name] != both[1][name]).any() for name in both[0])
     with av.open(str(tmp_path / "clip.vsod.mp4")) as made:
         size = (made.streams.video[0].height, made.streams.video[0].width)
-    assert size == overlay.grid(["frame", "flow", "plainnet", "refs"], (48, 64)).size
+    assert size == overlay.make_grid(["frame", "flow", "plainnet", "refs"], (48, 64)).size
 
     # alone, each gives the same maps
     code, _, err = vsodpipe(
@@ -270,7 +269,7 @@ def test_checkpoints_side_by_side(
 
     # a deleted overlay is drawn again from the maps
     (tmp_path / "clip.vsod.mp4").unlink()
-    monkeypatch.setattr(predictor.FramePredictor, "video", None)
+    monkeypatch.setattr(frame_predictor.FramePredictor, "video", None)
     assert vsodpipe(*call)[0] == 0
     assert (tmp_path / "clip.vsod.mp4").is_file()
     assert [(f / "00000.png").stat().st_mtime_ns for f in folders] == stamps
@@ -287,7 +286,7 @@ def test_an_interrupted_run_continues_where_it_was(
     assert vsodpipe("predict", "whole.mp4", "--checkpoint", run)[0] == 0
     done: list[int] = []
     most = 14 + 11
-    real = predictor.FramePredictor.finished
+    real = frame_predictor.FramePredictor.finished
 
     def finished(*given: Any) -> NDArray[np.uint8]:
         done.append(1)
@@ -295,7 +294,7 @@ def test_an_interrupted_run_continues_where_it_was(
             os.kill(os.getpid(), signal.SIGINT)  # as Ctrl-C does
         return real(*given)
 
-    monkeypatch.setattr(predictor.FramePredictor, "finished", finished)
+    monkeypatch.setattr(frame_predictor.FramePredictor, "finished", finished)
     call = ("predict", "a.mp4", "b.mp4", "--checkpoint", run)
     code, _, err = vsodpipe(*call)
     assert code == 130 and "Run the same command again" in err
@@ -323,7 +322,7 @@ def test_an_interrupted_run_continues_without_its_overlay(
     write_film(tmp_path / "a.mp4", [i / 25 for i in range(6)])
     run = write_run(tmp_path / "run", "plainnet", {"A_train": record()})
     with monkeypatch.context() as patch:
-        patch.setattr(predictor.FramePredictor, "finished", lambda *_: 1 / 0)
+        patch.setattr(frame_predictor.FramePredictor, "finished", lambda *_: 1 / 0)
         assert vsodpipe("predict", "a.mp4", "--checkpoint", run)[0] == 1
     assert vsodpipe("predict", "a.mp4", "--checkpoint", run, "--no-overlay")[0] == 0
     names = {*(f"{number:05d}.png" for number in range(6)), folders.MAPS_RECORD}
@@ -358,13 +357,13 @@ def test_memory_does_not_depend_on_the_length_of_the_video(
     for length in (20, 30):
         write_film(tmp_path / f"{length}.mp4", [i / 25 for i in range(length)])
         held = []
-        real = frame_pass.FlowWindow.forget
+        real = frame_window.FrameWindow.release
         with monkeypatch.context() as patch:
             forget = lambda self, frame, real=real, held=held: (  # noqa: E731
                 held.append(len(self._window)),
                 real(self, frame),
             )
-            patch.setattr(frame_pass.FlowWindow, "forget", forget)
+            patch.setattr(frame_window.FrameWindow, "release", forget)
             options = predict_job.PredictOptions(
                 names=[str(tmp_path / f"{length}.mp4")],
                 checkpoint=named,
@@ -376,7 +375,7 @@ def test_memory_does_not_depend_on_the_length_of_the_video(
         assert len(held) == length
         most[length] = max(held)
     # groups that were read ahead or are in the network, and frames that wait to be written
-    assert most[30] <= 3 * 4 + video_maps.IN_FLIGHT + 2
+    assert most[30] <= 3 * 4 + video_maps.MIN_QUEUED_FRAMES + 2
     assert most[30] <= most[20] + 2
 
 
@@ -392,17 +391,17 @@ def test_pictures_are_those_of_the_flow_command(
         for record_options in (FlowOptions(gap=2), FlowOptions(gap=2, tail="repeat"))
         for form in ("jpg", "png")
     ]
-    clip_film = film.of_files(dataset.videos[0])
+    clip_source = video_source.open_video(dataset.videos[0])
     for look in looks:
         flow_job.compute(dataset, engine, look, quiet, force=True)
         folder = dataset.videos[0].flow_folder
         expected = [io_images.read_image(f) for f in sorted(folder.glob(f"*.{look.formats[0]}"))]
         for is_stored in (True, False):
-            pictures = live_flow.FilmFlow(clip_film, live_flow.LiveFlow(engine, look), quiet)
+            pictures = live.VideoFlow(clip_source, live.LiveFlow(engine, look), quiet)
             assert (pictures._folder is not None) == is_stored
-            found = list(pictures.of(frame.img for frame in clip_film.frames()))
+            found = list(pictures.stream(frame.img for frame in clip_source.frames()))
             np.testing.assert_array_equal(np.stack(found), np.stack(expected))
-            single = pictures.single(range(6))
+            single = pictures.read_by_number(range(6))
             np.testing.assert_array_equal([single[i][1] for i in range(6)], expected)
             remove(folder)
 
@@ -415,7 +414,7 @@ def test_kept_flow_is_that_of_the_flow_command(
     assert vsodpipe(*call, "--out", "o")[0] == 0
     assert not list(tmp_path.rglob("*FLOW*"))
     monkeypatch.setattr(
-        live_flow.FilmFlow, "_vectors", None
+        live.VideoFlow, "_compute_vectors", None
     )  # saved flow is read, not computed again
     code, _, err = vsodpipe(*call, "--keep-flow")
     assert code == 0, err
@@ -430,15 +429,15 @@ def test_flow_is_computed_as_in_training(tmp_path: Path) -> None:
     known = {"A_train": record("radius:4", tail="repeat", gap=2, formats=("png",))}
     saved = checkpoint.read(write_run(tmp_path / "a", "dbsnet", known), None)
     wanted = FlowOptions(tail="repeat", colour="radius:4", formats=("png",), gap=2)
-    assert flow_settings.options(saved, None, None) == wanted
-    assert flow_settings.options(saved, "video", "zero") == replace(
+    assert flow_settings.choose_options(saved, None, None) == wanted
+    assert flow_settings.choose_options(saved, "video", "zero") == replace(
         wanted, colour="video", tail="zero"
     )
     assert flow_settings.engine(saved, None, {}) == ("dis", {"preset": "ultrafast"})
     assert flow_settings.engine(saved, None, {"preset": "fast"}) == ("dis", {"preset": "fast"})
     assert flow_settings.engine(saved, "raft_small", {}) == ("raft_small", {})
     old = replace(saved, provenance={})
-    assert flow_settings.options(old, None, None) == FlowOptions()
+    assert flow_settings.choose_options(old, None, None) == FlowOptions()
     assert flow_settings.engine(old, None, {}) == ("raft_large", {})
     raft = {"engine": "raft_large", "weights": "C_T_V1", "weights_sha256": "0", "updates": 7}
     for weights, expected in (("C_T_V1", "C_T_V1"), ("raft-things.pth", None)):
@@ -455,11 +454,13 @@ def test_flow_is_computed_as_in_training(tmp_path: Path) -> None:
     assert found["precision"] == "fp32", "wrong precision on a machine without a GPU"
     backward = {"flow_records": {"A": {"engine": {}, "direction": "backward"}}}
     with pytest.raises(UsageError, match="backward flow"):
-        flow_settings.options(replace(saved, provenance=backward), None, None)
+        flow_settings.choose_options(replace(saved, provenance=backward), None, None)
     damaged: Any
     for damaged in (["A"], {"A": 3}, {"A": {"gap": "2"}}, {"A": {"colour": 3}}):
         with pytest.raises(WeightsError, match="corrupt record of its flow"):
-            flow_settings.options(replace(saved, provenance={"flow_records": damaged}), None, None)
+            flow_settings.choose_options(
+                replace(saved, provenance={"flow_records": damaged}), None, None
+            )
 
 
 def refused(result: tuple[int, str, str], *words: str) -> None:
@@ -488,7 +489,7 @@ def test_bad_input_gives_one_line(tmp_path: Path, vsodpipe: Run, clip: Path) -> 
     (tmp_path / "file").write_text("")
     refused(vsodpipe("predict", "clip.mp4", *call, "--out", "file/x"), "cannot be written")
     write_bytes(tmp_path / "A_test/dog/RGB/0.png", io_images.encode_png(np.zeros((8, 8))))
-    refused(vsodpipe("predict", "A_test", *call), "is part of a data set", "--out")
+    refused(vsodpipe("predict", "A_test", *call), "is part of a dataset", "--out")
     write_film(tmp_path / "one.mp4", [0])
     refused(vsodpipe("predict", "one.mp4", *call), "at least 2 frames for flow, got 1")
     for number, height in enumerate((48, 48, 50)):
@@ -542,7 +543,7 @@ def test_the_shortest_videos(tmp_path: Path, vsodpipe: Run, frames: int) -> None
 def test_the_overlay_has_even_sides_and_a_maximum_size(
     count: int, size: tuple[int, int], columns: int
 ) -> None:
-    made = overlay.grid([str(i) for i in range(count)], size)
+    made = overlay.make_grid([str(i) for i in range(count)], size)
     assert made.columns == columns
     height, width = made.size
     assert height % 2 == width % 2 == 0 and height <= 1440 and width <= 2576
@@ -551,7 +552,7 @@ def test_the_overlay_has_even_sides_and_a_maximum_size(
     images = [np.full((*made.panel, 3), 40 * (i + 1), np.uint8) for i in range(count)]
     picture = overlay.Canvas(made).draw(images, "00042")
     for number in range(count):
-        top, left = made.corner(number)
+        top, left = made.locate_panel(number)
         below = picture[top + made.bar :, left:][: made.panel[0], : made.panel[1]]
         assert (below == 40 * (number + 1)).all()
         strip = picture[top : top + made.bar, left : left + made.panel[1]]
@@ -569,14 +570,14 @@ def test_the_object_is_tinted_and_outlined() -> None:
 
 
 def test_a_waiting_thread_gets_the_error(clip: Path, tmp_path: Path) -> None:
-    source = film.of_files(catalogue.find(str(clip), tmp_path).videos[0])
+    source = video_source.open_video(catalogue.find(str(clip), tmp_path).videos[0])
 
     def failing() -> Any:
         for frame in islice(source.frames(), 2):
-            yield frame_pass.FrameWithFlow(frame.time, frame.img, {})
+            yield frame_window.FrameWithFlow(frame.time, frame.img, {})
         raise DataError("broken")
 
-    window = frame_pass.FlowWindow(source, failing(), {})
+    window = frame_window.FrameWindow(source, failing(), {})
     errors: list[BaseException] = []
 
     def ask() -> None:

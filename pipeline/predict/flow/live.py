@@ -1,6 +1,6 @@
 """The flow that a network needs, computed while a video is read.
 
-The flow pictures that `vsodpipe flow` has written for the video are read instead.
+The flow images that `vsodpipe flow` has written for the video are read instead.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -23,14 +23,20 @@ from vsodpipe.flows.engines.resized import Resized
 from vsodpipe.flows.formats import JPEG_QUALITY
 from vsodpipe.io import images as io_images
 from vsodpipe.io.memory import Image
-from vsodpipe.predict.inputs.video_source import Film
+from vsodpipe.predict.inputs.video_source import VideoSource
 from vsodpipe.runtime.background import read_ahead
 from vsodpipe.runtime.progress import Reporter
 
-DECODED = 4
+PREFETCH_FRAMES = 4
 """Frames decoded in advance."""
-LEAST_MOTION = 1 / 448
+MIN_MOTION = 1 / 448
 """Motion per frame below which it counts as slow, as a fraction of the frame width."""
+MAX_GAP = 8
+"""Largest distance between the frames that are compared in slow motion."""
+MIN_PROBED_FRAMES = 8
+"""Shorter videos keep their gap."""
+PROBE_PAIRS = 5
+"""Pairs of frames whose flow tells whether the motion is slow."""
 
 
 @dataclass(frozen=True)
@@ -40,95 +46,99 @@ class LiveFlow:
     engine: Engine = field(hash=False)
     options: flow_video.FlowOptions
 
-    def output(self, video: VideoFiles) -> flow_video.Output:
+    def describe_output(self, video: VideoFiles) -> flow_video.Output:
         """Return the folder and record of the flow that `vsodpipe flow` would write."""
         return flow_video.outputs(video, self.engine.fingerprint, self.options)[0]
 
     @property
     def fingerprint(self) -> Any:
         """What identifies this kind of flow in records."""
-        return self.output(VideoFiles("any", Path("FLOW"))).record["fingerprint"]
+        return self.describe_output(VideoFiles("any", Path("FLOW"))).record["fingerprint"]
 
     @property
     def step(self) -> int:
         """Distance between the frames that a network compares: the gap of vectors, else 1."""
         return 1 if self.options.is_picture else self.options.gap
 
-    def fitted(self, head: Mapping[int, Image], length: int) -> Self:
+    def adapt_gap(self, probes: Mapping[int, Image], length: int) -> Self:
         """Return this flow, with a larger gap if the motion in a video is slow.
 
-        `head` has pairs of frames from its first `length`. Motion below `LEAST_MOTION` per frame
-        would be hidden by noise. Flow pictures always have the gap of the training.
+        `probes` has pairs of frames from its first `length`. Motion below `MIN_MOTION` per frame
+        would be hidden by noise. Flow images always have the gap of the training.
         """
-        if self.options.is_picture or length < 8:
+        if self.options.is_picture or length < MIN_PROBED_FRAMES:
             return self
         fastest = 0.0
-        for number in head:
-            if number + 1 in head:
-                (flow,) = self.engine.clip([head[number], head[number + 1]])
+        for number in probes:
+            if number + 1 in probes:
+                (flow,) = self.engine.clip([probes[number], probes[number + 1]])
                 motion = np.hypot(flow[..., 0], flow[..., 1]) / flow.shape[1]
                 fastest = max(fastest, float(np.percentile(motion, 98)))
-                if fastest >= LEAST_MOTION:
+                if fastest >= MIN_MOTION:
                     return self
-        gap = min(8, length // 4, round(2 * LEAST_MOTION / max(fastest, 1e-6)))
+        gap = min(MAX_GAP, length // 4, round(2 * MIN_MOTION / max(fastest, 1e-6)))
         return replace(self, options=replace(self.options, gap=max(self.options.gap, gap)))
 
 
-class FilmFlow:
-    """The flow of one film: pictures as uint8 (H, W, 3), or vectors, (h, w, 2), in pixels.
+class VideoFlow:
+    """The flow of one video: flow images as uint8 (H, W, 3), or vectors, (h, w, 2), in pixels.
 
     Vectors are smaller than the frames if the engine shrinks these.
     """
 
-    def __init__(self, film: Film, flow: LiveFlow, reporter: Reporter) -> None:
-        self._film, self._engine, self._options = film, flow.engine, flow.options
+    def __init__(self, source: VideoSource, flow: LiveFlow, reporter: Reporter) -> None:
+        self._source = source
+        self._engine = flow.engine
+        self._options = flow.options
         self._folder: Path | None = None
-        video = film.video
+        video = source.video
         if flow.options.is_picture and (video.file or video.frames):
-            output = flow.output(video)
+            output = flow.describe_output(video)
             record = flow_record.read(output.folder)
             if record is not None and record["fingerprint"] == output.record["fingerprint"]:
                 is_whole = flow_video.is_done(video, output, force=True)
-                self._folder = output.folder if is_whole and film.is_original() else None
-        self._longest = 0.0
-        """The largest motion of the film in pixels, for the colour rule `video`."""
+                self._folder = output.folder if is_whole and source.is_original() else None
+        self._max_motion = 0.0
+        """The largest motion of the video in pixels, for the colour rule `video`."""
         if flow.options.colour == "video" and self._folder is None:
             with (
-                reporter.task(f"measure {video.name}", film.length, "frame") as counter,
-                read_ahead(film.frames(), DECODED) as frames,
+                reporter.task(f"measure {video.name}", source.length, "frame") as counter,
+                read_ahead(source.frames(), PREFETCH_FRAMES) as frames,
             ):
-                for vectors in self._vectors(frame.img for frame in frames):
-                    self._longest = max(self._longest, longest_motion(vectors))
+                for vectors in self._compute_vectors(frame.img for frame in frames):
+                    self._max_motion = max(self._max_motion, longest_motion(vectors))
                     counter.advance()
 
-    def of(self, images: Iterable[Image], start: int = 0) -> Iterator[Image | Flow]:
+    def stream(self, images: Iterable[Image], start: int = 0) -> Iterator[Image | Flow]:
         """Yield the flow of the frames from number `start` on; `images` are read as needed."""
         if self._folder is None:
-            return map(self._drawn, self._vectors(images))
-        return (self._stored(number, image) for number, image in enumerate(images, start))
+            return map(self._to_network_input, self._compute_vectors(images))
+        return (self._read_stored(number, image) for number, image in enumerate(images, start))
 
-    def single(self, numbers: Collection[int]) -> dict[int, tuple[Image, Image | Flow]]:
-        """Return some frames of a film of known length, each with its flow."""
-        count, gap = self._film.length, self._options.gap
+    def read_by_number(self, numbers: Collection[int]) -> dict[int, tuple[Image, Image | Flow]]:
+        """Return some frames of a video of known length, each with its flow."""
+        count = self._source.length
+        gap = self._options.gap
         if self._folder is not None:
-            images = self._film.pick(numbers)
-            return {n: (images[n], self._stored(n, images[n])) for n in numbers}
-        # the flow of the last frames follows the tail rule, so include the end of the film
+            images = self._source.read_by_number(numbers)
+            return {n: (images[n], self._read_stored(n, images[n])) for n in numbers}
+        # the flow of the last frames follows the tail rule, so include the end of the video
         parts = {
             n: range(n, n + gap + 1) if n + gap < count else range(max(0, count - 2 * gap), count)
             for n in numbers
         }
-        images = self._film.pick({number for part in parts.values() for number in part})
+        images = self._source.read_by_number({number for part in parts.values() for number in part})
         pairs = {}
         for number, part in parts.items():
-            flows = self._vectors(images[n] for n in part)
+            flows = self._compute_vectors(images[n] for n in part)
             (vectors,) = islice(flows, number - part.start, number - part.start + 1)
-            pairs[number] = images[number], self._drawn(vectors)
+            pairs[number] = images[number], self._to_network_input(vectors)
         return pairs
 
-    def _vectors(self, images: Iterable[Image]) -> Iterator[Flow]:
-        options, engine = self._options, self._engine
-        check = partial(flow_video.check_length, self._film.video, options=options)
+    def _compute_vectors(self, images: Iterable[Image]) -> Iterator[Flow]:
+        options = self._options
+        engine = self._engine
+        check = partial(flow_video.check_length, self._source.video, options=options)
         if isinstance(engine, Resized) and not options.is_picture:
             # a network resizes vectors anyway, so leave them as small as they are computed
             images = engine.shrunk(images)
@@ -136,31 +146,31 @@ class FilmFlow:
         flows = flow_pairs.flows(engine, images, ("forward",), options.gap, options.tail, check)
         return (vectors for _, _, vectors in flows)
 
-    def _drawn(self, vectors: Flow) -> Image | Flow:
+    def _to_network_input(self, vectors: Flow) -> Image | Flow:
         """Return the form that the network takes.
 
-        JPEG pictures are encoded and decoded, because networks are trained on such pictures.
+        JPEG images are encoded and decoded, because networks are trained on such images.
         """
         options = self._options
         if not options.is_picture:
             return vectors
         # without motion, any radius gives white
-        radius = (self._longest or 1.0) if options.colour == "video" else options.radius()
-        picture = flow_to_picture(vectors, radius, longest_motion(vectors))
+        radius = (self._max_motion or 1.0) if options.colour == "video" else options.radius()
+        flow_image = flow_to_picture(vectors, radius, longest_motion(vectors))
         if options.formats[0] == "png":
-            return picture
-        return io_images.decode_image("flow", io_images.encode_jpeg(picture, JPEG_QUALITY))
+            return flow_image
+        return io_images.decode_image("flow", io_images.encode_jpeg(flow_image, JPEG_QUALITY))
 
-    def _stored(self, number: int, image: Image) -> Image:
+    def _read_stored(self, number: int, image: Image) -> Image:
         assert self._folder is not None
-        path = self._folder / f"{self._film.name(number)}.{self._options.formats[0]}"
-        picture = io_images.read_image(path)
-        if picture.shape != image.shape:
+        path = self._folder / f"{self._source.frame_name(number)}.{self._options.formats[0]}"
+        flow_image = io_images.read_image(path)
+        if flow_image.shape != image.shape:
             raise DataError(f"{path}: differs in size from its frame. Delete {self._folder}.")
-        return picture
+        return flow_image
 
 
-def pairs_to_compare(length: int) -> Sequence[int]:
-    """Return the frames of `LiveFlow.fitted`: five pairs from a video of this `length`."""
-    starts = {int(number) for number in np.linspace(0, max(0, length - 2), 5)}
+def choose_probe_frames(length: int) -> Sequence[int]:
+    """Return the frames of `LiveFlow.adapt_gap`: pairs from a video of this `length`."""
+    starts = {int(number) for number in np.linspace(0, max(0, length - 2), PROBE_PAIRS)}
     return sorted(starts | {number + 1 for number in starts})

@@ -1,6 +1,6 @@
 """Choose the same kind of flow for a network as in its training.
 
-Checkpoints of `vsodpipe train` have a record of the flow that they were trained on. For others,
+Checkpoints of `vsodpipe train` have metadata of the flow that they were trained on. For others,
 such as published weights, the defaults of `vsodpipe flow` are used.
 """
 
@@ -16,31 +16,31 @@ from vsodpipe.flows.video import FlowOptions
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.runtime import own_code
 
-ENGINE = "raft_large"
+DEFAULT_ENGINE = "raft_large"
 """Default engine, as in `vsodpipe flow`."""
-SETTINGS = ("preset", "updates", "precision", "max_side")
-"""Engine options that records contain under the same name."""
+ENGINE_OPTIONS = ("preset", "updates", "precision", "max_side")
+"""Engine options that the metadata contains under the same name."""
 
 
-def record(saved: Checkpoint) -> dict[str, Any]:
-    """Return the record of the first flow that `saved` was trained on.
+def read_trained_flow(saved: Checkpoint) -> dict[str, Any]:
+    """Return the metadata of the first flow that `saved` was trained on.
 
-    Without one, it is that of its network, or empty. Raises WeightsError for an invalid record.
+    Without one, it is that of its network, or empty. Raises WeightsError if it is invalid.
     """
     own = getattr(models.load(saved.model), "FLOW", None)
     records = saved.provenance.get("flow_records") or ({"": {"engine": own}} if own else {})
     first: Any = next(iter(records.values()), {}) if isinstance(records, dict) else None
     if not isinstance(first, dict) or not isinstance(first.get("engine", {}), dict):
-        raise _damaged(saved)
+        raise _make_metadata_error(saved)
     return first
 
 
-def command_options(saved: Checkpoint) -> str:
+def format_flow_options(saved: Checkpoint) -> str:
     """Return the options of `vsodpipe flow` for the flow that `saved` was trained on.
 
     They are empty if that is not known, as for published weights and imported flow.
     """
-    trained = record(saved)
+    trained = read_trained_flow(saved)
     settings = dict(trained.get("engine", {}))
     name = str(settings.get("engine"))
     if "source" in settings or own_code.parse(name):
@@ -63,12 +63,13 @@ def is_trained_on(saved: Checkpoint, fingerprint: object) -> bool:
     return not trained or fingerprint in trained.values()
 
 
-def options(saved: Checkpoint, colour: str | None, tail: str | None) -> FlowOptions:
+def choose_options(saved: Checkpoint, colour: str | None, tail: str | None) -> FlowOptions:
     """Return the flow options of the training; `colour` and `tail` replace its values.
 
     Raises UsageError for flow that cannot be computed during prediction.
     """
-    trained, default = record(saved), FlowOptions()
+    trained = read_trained_flow(saved)
+    default = FlowOptions()
     direction = trained.get("direction", default.direction)
     if direction != default.direction:
         raise UsageError(
@@ -90,7 +91,7 @@ def options(saved: Checkpoint, colour: str | None, tail: str | None) -> FlowOpti
             gap=trained.get("gap", default.gap),
         )
     except (TypeError, AttributeError) as error:
-        raise _damaged(saved) from error
+        raise _make_metadata_error(saved) from error
 
 
 def engine(
@@ -102,7 +103,7 @@ def engine(
     whose options `chosen` replaces; a file of RAFT's weights selects its network. Raises UsageError
     if that engine needs a file from the user.
     """
-    trained = record(saved).get("engine")
+    trained = read_trained_flow(saved).get("engine")
     file = chosen.get("weights")
     if name is None and isinstance(file, str | Path) and Path(file).is_file():
         from vsodpipe.flows.engines.raft.weights import engine_of
@@ -111,27 +112,28 @@ def engine(
         if trained and trained.get("engine") == name:
             name = None  # with the options of the training
     if name is not None or not trained:
-        return name or ENGINE, dict(chosen)
-    engine = str(trained.get("engine", ENGINE))
-    if "source" in trained or own_code.parse(engine):  # never run code because of a checkpoint
+        return name or DEFAULT_ENGINE, dict(chosen)
+    name = str(trained.get("engine", DEFAULT_ENGINE))
+    if "source" in trained or own_code.parse(name):  # never run code because of a checkpoint
         raise UsageError(
-            f"{saved.file}: was trained with flow from your own engine {engine}. Add its file: "
+            f"{saved.file}: was trained with flow from your own engine {name}. Add its file: "
             "--engine FILE.py."
         )
-    own = {key: trained[key] for key in SETTINGS if key in trained}
+    own = {key: trained[key] for key in ENGINE_OPTIONS if key in trained}
     if own.get("precision") == "tf32":
         own["precision"] = "fp32"  # which every device supports
-    if (weights := trained.get("weights")) is not None and "weights" not in chosen:
+    weights = trained.get("weights")
+    if weights is not None and "weights" not in chosen:
         from vsodpipe.flows.engines.raft.weights import RECORDS
 
-        records = type(RECORDS[engine]).__members__ if engine in RECORDS else ()
+        records = type(RECORDS[name]).__members__ if name in RECORDS else ()
         if str(weights) not in records:
             raise UsageError(
-                f"{saved.file}: was trained with flow from {engine} with the weights {weights}. "
+                f"{saved.file}: was trained with flow from {name} with the weights {weights}. "
                 "Add that file with --weights, or choose another --engine."
             )
         own["weights"] = weights
-    return engine, {**own, **chosen}
+    return name, {**own, **chosen}
 
 
 def create_engine(
@@ -155,5 +157,5 @@ def create_engine(
     return flows.create(engine_name, **settings)
 
 
-def _damaged(saved: Checkpoint) -> WeightsError:
+def _make_metadata_error(saved: Checkpoint) -> WeightsError:
     return WeightsError(f"{saved.file}: corrupt record of its flow. Use another checkpoint.")

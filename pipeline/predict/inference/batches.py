@@ -1,24 +1,65 @@
-"""Frames and their flow as a network gets them in a prediction."""
+"""Frames and their flow as tensors at the input size of a network, and batches of them."""
 
 import math
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
 
 import torch
 from torch import Tensor
 
 from vsodpipe.models.recipe import Data
+from vsodpipe.predict.inference.groups import Group
 from vsodpipe.stream import transforms
 from vsodpipe.stream.readers import Reader, is_zero, load_clip
 
 Sample = dict[str, Tensor]
 
+MIN_RESIZE = 0.05
+"""With `keep_shape`, a smaller change of scale is skipped: it would only blur, and takes time."""
 
-def input_size(data: Data, native: tuple[int, int]) -> tuple[int, int]:
+
+@dataclass
+class Batch:
+    """Groups of one length, each with its sample."""
+
+    groups: list[Group] = field(default_factory=list)
+    samples: list[Sample] = field(default_factory=list)
+
+    @property
+    def first(self) -> int:
+        """The first frame of this and all later batches."""
+        return self.groups[0].first
+
+    @property
+    def frames(self) -> list[int]:
+        """The frame of each saliency map that the batch gives."""
+        return [frame for group in self.groups for frame in group.frames]
+
+
+def make_batches(
+    samples: Iterable[tuple[Group, Sample]], batch_size: Callable[[], int]
+) -> Iterator[Batch]:
+    """Yield `samples` in batches of up to `batch_size()`, which may change over time."""
+    batch = Batch()
+    for group, sample in samples:
+        if batch.groups and len(group.frames) != len(batch.groups[0].frames):
+            yield batch
+            batch = Batch()
+        batch.groups.append(group)
+        batch.samples.append(sample)
+        if len(batch.groups) >= batch_size():
+            yield batch
+            batch = Batch()
+    if batch.groups:
+        yield batch
+
+
+def choose_input_size(data: Data, native: tuple[int, int]) -> tuple[int, int]:
     """Return the height and width at which the network sees a video of a `native` size."""
     if not data.keep_shape:
         return data.size
     scale = math.sqrt(math.prod(data.size) / math.prod(native))
-    if abs(scale - 1) < 0.05:  # resizing would only blur, and takes time
+    if abs(scale - 1) < MIN_RESIZE:
         scale = 1
     height, width = (max(2, round(side * scale / 2)) * 2 for side in native)
     return height, width
@@ -27,14 +68,14 @@ def input_size(data: Data, native: tuple[int, int]) -> tuple[int, int]:
 def load_sample(
     files: Reader, video: int, frames: Sequence[int], data: Data, any_flow_size: bool = False
 ) -> Sample:
-    """Return float32 tensors (T, 3, h, w) of some frames, at the input size of the network.
+    """Return float32 tensors (T, 3, h, w) of some `frames`, at the input size of the network.
 
-    With `any_flow_size`, flow that is smaller than that is not enlarged.
+    With `any_flow_size`, flow that is smaller than that is not upsampled.
     """
     keys = dict.fromkeys(("img", *(key.removeprefix("ref_") for key in data.inputs)))
     read = tuple(key for key in keys if not is_zero(key, files, data))
     clip = load_clip(files, video, frames, read, data.flow)
-    size = input_size(data, files.size(video))
+    size = choose_input_size(data, files.size(video))
     is_small = any_flow_size and "flow" in clip and clip["flow"].shape[-1] < size[1]
     small_flow = {"flow": clip.pop("flow")} if is_small else {}
     sample = transforms.to_float(transforms.resize(clip, size, data.resize) | small_flow, data)

@@ -16,7 +16,7 @@ from concurrent.futures import Future
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any, Protocol, TypeVar, runtime_checkable
+from typing import Any, Protocol, runtime_checkable
 
 import numpy as np
 import torch
@@ -29,17 +29,16 @@ from vsodpipe.errors import VsodpipeError
 from vsodpipe.io.memory import Image
 from vsodpipe.models import outputs
 from vsodpipe.models.recipe import Data, Maps, Stage
-from vsodpipe.predict import crf as predict_crf
-from vsodpipe.predict.inference.batches import Sample, load_sample
+from vsodpipe.predict import crf as dense_crf
+from vsodpipe.predict.inference.batches import Batch, Sample, load_sample, make_batches
 from vsodpipe.predict.inference.groups import (
     Group,
     Reach,
-    batches,
-    full_groups,
-    uneven_groups,
-    with_next,
+    append_next_frame,
+    split_into_full_groups,
+    split_into_uneven_groups,
 )
-from vsodpipe.predict.inference.tracking_state import Relay
+from vsodpipe.predict.inference.tracking_state import StateRelay
 from vsodpipe.runtime.background import read_ahead
 from vsodpipe.runtime.devices import (
     convolution_precision,
@@ -51,10 +50,10 @@ from vsodpipe.runtime.devices import (
 from vsodpipe.stream import sampling, transforms
 from vsodpipe.stream.readers import Reader
 
-T = TypeVar("T")
-R = TypeVar("R")
 Saliency = NDArray[np.float32]
-Ask = Callable[[Sample], outputs.Output]
+BatchMaps = NDArray[np.float32]
+"""The saliency maps of a batch, (frames, H, W)."""
+Forward = Callable[[Sample], outputs.Output]
 """Maps a batch on the device to logits."""
 
 FRAMES_ON_GPU = 8
@@ -62,29 +61,51 @@ FRAMES_ON_GPU = 8
 
 
 @runtime_checkable
-class Remembering(Protocol):
+class ReferenceEncoder(Protocol):
     """A network that encodes references (1, N, 3, H, W) once for all frames of a video."""
 
     def remember(self, *references: Tensor) -> Any: ...
     def segment(self, *given: Any) -> outputs.Output: ...
 
 
-class Images(Protocol):
-    """What has the images of videos, such as a `Reader`."""
+class ImageReader(Protocol):
+    """Anything that reads the images of videos, such as a `Reader`."""
 
     def read(self, video: int, frame: int, key: str) -> NDArray[Any]: ...
-
-
-Batch = list[tuple[Group, Sample]]
 
 
 class Stopped(VsodpipeError):
     """Prediction was stopped, because another device failed or on Ctrl-C."""
 
 
+@dataclass(frozen=True)
+class _RunningBatch:
+    batch: Batch
+    maps: Future[BatchMaps]
+
+
+class _MapCollector:
+    """Holds saliency maps until their frame cannot come again: groups may overlap or interleave."""
+
+    def __init__(self, keeps_first: bool) -> None:
+        self._keeps_first = keeps_first
+        self._maps: dict[int, list[Saliency]] = {}
+
+    def add(self, running: _RunningBatch) -> None:
+        """Wait for a batch, and keep its saliency maps."""
+        for frame, saliency in zip(running.batch.frames, running.maps.result(), strict=True):
+            self._maps.setdefault(frame, []).append(saliency)
+
+    def release(self, before: float) -> Iterator[tuple[int, Saliency]]:
+        """Yield the frames `before` this one in order, each with its first map or their mean."""
+        for frame in sorted(frame for frame in self._maps if frame < before):
+            maps = self._maps.pop(frame)
+            yield frame, maps[0] if self._keeps_first else np.mean(maps, axis=0)
+
+
 @dataclass
 class FramePredictor:
-    """A network on its device, with the settings for prediction."""
+    """A network on its device, with the settings for inference."""
 
     model: str
     network: nn.Module
@@ -101,10 +122,10 @@ class FramePredictor:
     stretches: bool = True
     """Stretch maps to 0..1 if the paper does so. In videos without an object, this would create one
     from noise."""
-    _probabilities: bool | None = field(default=None, init=False)
-    """Whether the network returns these instead of logits; None before the first batch."""
+    _returns_probabilities: bool | None = field(default=None, init=False)
+    """Whether the network returns probabilities instead of logits; None before the first batch."""
     rates: list[float] = field(default_factory=list, init=False)
-    """Frames per second of the network in each batch but the first, which prepares the device."""
+    """Frames per second of the network in each batch but the first, which is a warm-up."""
 
     def __post_init__(self) -> None:
         if self.follows:
@@ -112,24 +133,25 @@ class FramePredictor:
                 self.say(f"{self.model} takes one clip after the other, not {self.batch} at once.")
             self.batch = 1
         elif self.batch == 0:
-            most = FRAMES_ON_GPU if self.device != "cpu" else 1
-            self.batch = max(1, most // group_length(self.stage.data))
+            frames = FRAMES_ON_GPU if self.device != "cpu" else 1
+            self.batch = max(1, frames // group_length(self.stage.data))
 
     @property
     def maps(self) -> Maps:
         """How logits are converted to maps."""
         steps = self.stage.maps.steps
-        plain = steps if self.stretches else tuple(step for step in steps if step != "min-max")
-        return replace(self.stage.maps, steps=plain)
+        if not self.stretches:
+            steps = tuple(step for step in steps if step != "min-max")
+        return replace(self.stage.maps, steps=steps)
 
     @property
     def fixed_camera(self) -> bool:
-        """Whether maps are corrected where the camera stands still."""
+        """Whether background subtraction refines the saliency maps if the camera is static."""
         return self._has("FIXED_CAMERA")
 
     @property
     def follows(self) -> bool:
-        """Whether each clip goes on from the one before it."""
+        """Whether the network tracks: each clip continues from the state of the previous one."""
         return self._has("FOLLOWS")
 
     def _has(self, trait: str) -> bool:
@@ -138,23 +160,23 @@ class FramePredictor:
     def cost(self) -> dict[str, Any]:
         """Return parameters, device and, if measured, frames per second since the last call."""
         cuda = self.device.startswith("cuda")
-        weights = (weight for part in self._parts() for weight in part.parameters())
-        about = {
+        weights = (weight for part in self._load_networks() for weight in part.parameters())
+        figures = {
             "parameters": sum(weight.numel() for weight in weights),
             "device": torch.cuda.get_device_name(self.device) if cuda else self.device,
         }
         if self.rates:
-            about["frames_per_second"] = round(statistics.median(self.rates), 2)
+            figures["frames_per_second"] = round(statistics.median(self.rates), 2)
             self.rates.clear()
-        return about
+        return figures
 
-    def _parts(self) -> tuple[nn.Module, ...]:
-        """Return the network, and those whose results it gets."""
+    def _load_networks(self) -> tuple[nn.Module, ...]:
+        """Return the network, and the frozen networks that it uses."""
         # of the class, as a layer of the user's own network may have this name
-        fixed = getattr(type(self.network), "fixed_networks", lambda _: ())
-        return self.network, *fixed(self.network)
+        frozen = getattr(type(self.network), "fixed_networks", lambda _: ())
+        return self.network, *frozen(self.network)
 
-    def _at_once(self) -> int:
+    def _count_parallel_batches(self) -> int:
         """Return how many batches a CPU predicts at once, each in a thread of its own.
 
         That is faster than sharing every operation, but takes memory.
@@ -174,193 +196,216 @@ class FramePredictor:
         step: int = 1,
         reach: Reach | None = None,
         start: int = 0,
-        relay: Relay | None = None,
+        relay: StateRelay | None = None,
         reads_ahead: bool = True,
     ) -> Generator[tuple[int, Saliency]]:
-        """Yield (frame, map) for each frame of a video in order; pass the maps to `finished`.
+        """Yield (frame, saliency map) for each frame of a video in order, for `finished`.
 
-        The frames of a group are `step` apart, like the gap of their flow. `reach` is needed for a
-        video of unknown length. `start`, a multiple of `span`, skips the frames before; a network
-        that `follows` then needs a restored `relay`. With `reads_ahead`, a thread reads `files`. A
-        few batches are in memory. Raises DataError for a frame that cannot be decoded, and Stopped.
+        Only a few batches are in memory.
+
+        Args:
+            files: Reads the frames and their flow.
+            video: Index of the video in `files`.
+            step: Distance between the frames of a group, like the gap of their flow.
+            reach: Needed for a video of unknown length.
+            start: First frame, a multiple of `span`.
+            relay: The tracking states. A network that `follows` needs them restored at `start`.
+            reads_ahead: Whether a thread reads `files`.
+
+        Raises DataError for a frame that cannot be decoded, and Stopped.
         """
         assert relay or not (start and self.follows), "it would wait for the clip before forever"
-        data = self.stage.data
         if reach is None:
-            count = len(files.frames(video))
-            reach = partial(min, count)
-        split = uneven_groups if self._has("ANY_LENGTH") else full_groups
-        groups = split(reach, self.span(step) // step, step, start)
-        refined = predict_crf.find(self.crf) if self.crf else None
-        size = files.size(video)
-        target = size if refined is None or refined.native else data.size
-        ask, relay = self._asker(files, video), relay or Relay()
-        waiting: dict[int, list[NDArray[np.float32]]] = {}
-
-        def ready(first: float) -> Iterator[tuple[int, Saliency]]:
-            for frame in sorted(frame for frame in waiting if frame < first):
-                maps = waiting.pop(frame)
-                once = self.stage.maps.twice == "first"
-                yield frame, maps[0] if once else np.mean(maps, axis=0)
-
-        at_once = self._at_once()
-
-        def predicted(batch: Batch) -> NDArray[np.float32]:
-            is_first, begun = self._probabilities is None, time.perf_counter()
-            if self.follows:
-                maps = self._followed(*batch[0], relay, target)
-            else:
-                maps = self._maps([sample for _, sample in batch], ask, target)
-            if not is_first:
-                self.rates.append(at_once * len(maps) / (time.perf_counter() - begun))
-            return maps
-
-        def collect() -> None:
-            batch, maps = running.popleft()
-            frames = [frame for group, _ in batch for frame in group.frames]
-            for frame, saliency in zip(frames, maps.result(), strict=True):
-                waiting.setdefault(frame, []).append(saliency)
-
-        def sample(group: Group) -> tuple[Group, Sample]:
-            frames = with_next(group.frames, reach) if self.follows else group.frames
-            return group, load_sample(files, video, frames, data, self._has("ANY_FLOW_SIZE"))
-
-        samples = map(sample, groups)
-        running: deque[tuple[Batch, Future[NDArray[np.float32]]]] = deque()
+            reach = partial(min, len(files.frames(video)))
+        parallel = self._count_parallel_batches()
+        predict = partial(
+            self._predict_batch,
+            forward=self._bind_forward(files, video),
+            relay=relay or StateRelay(),
+            size=self._choose_map_size(files.size(video)),
+            parallel=parallel,
+        )
+        self._load_networks()  # the frozen ones together, and before several threads do
+        samples = self._load_groups(files, video, step, reach, start)
         reader = read_ahead(samples, self.batch) if reads_ahead else nullcontext(samples)
-        with self._starter(predicted, at_once) as begin, reader as ahead:
-            for batch in batches(ahead, lambda: self.batch):
-                yield from ready((running[0][0] if running else batch)[0][0].first)
+        collector = _MapCollector(keeps_first=self.stage.maps.twice == "first")
+        running: deque[_RunningBatch] = deque()
+        with _open_executor(predict, parallel) as submit, reader as loaded:
+            for batch in make_batches(loaded, lambda: self.batch):
+                first_pending = running[0].batch.first if running else batch.first
+                yield from collector.release(before=first_pending)
                 if self.stop.is_set():
                     raise Stopped("stopped.")
-                running.append((batch, begin(batch)))
-                if len(running) >= at_once:
-                    collect()
+                running.append(_RunningBatch(batch, submit(batch)))
+                if len(running) >= parallel:
+                    collector.add(running.popleft())
             while running:
-                collect()
-                if running:
-                    yield from ready(running[0][0][0][0].first)
-        yield from ready(math.inf)
+                yield from collector.release(before=running[0].batch.first)
+                collector.add(running.popleft())
+        yield from collector.release(before=math.inf)
 
-    @contextmanager
-    def _starter(self, work: Callable[[T], R], at_once: int) -> Iterator[Callable[[T], Future[R]]]:
-        """Yield a function that starts `work`, in one of `at_once` threads if there are several."""
-        self._parts()  # loads the fixed ones together, and before several threads do
-        if at_once == 1:
+    def _load_groups(
+        self, files: Reader, video: int, step: int, reach: Reach, start: int
+    ) -> Iterator[tuple[Group, Sample]]:
+        """Yield the groups of a video with their samples; the arguments are those of `video`."""
+        split = split_into_uneven_groups if self._has("ANY_LENGTH") else split_into_full_groups
+        for group in split(reach, self.span(step) // step, step, start):
+            frames = append_next_frame(group.frames, reach) if self.follows else group.frames
+            yield (
+                group,
+                load_sample(files, video, frames, self.stage.data, self._has("ANY_FLOW_SIZE")),
+            )
 
-            def start(item: T) -> Future[R]:
-                done: Future[R] = Future()
-                done.set_result(work(item))
-                return done
+    def _choose_map_size(self, native: tuple[int, int]) -> tuple[int, int]:
+        """Return the `native` size of the frames, unless the CRF works at the input size."""
+        if self.crf and not dense_crf.find(self.crf).native:
+            return self.stage.data.size
+        return native
 
-            yield start
-            return
-        threads = torch.get_num_threads() // at_once
-        with torch_thread_pool(at_once, "clips", threads) as pool:
-            yield lambda item: pool.submit(work, item)
-
-    def _asker(self, files: Reader, video: int) -> Ask:
+    def _bind_forward(self, files: Reader, video: int) -> Forward:
         """Return a function that runs the network on a batch of this video.
 
-        All frames have the same references. Networks with the methods `remember` and `segment`
-        encode them only once, here; others get them again with each batch.
+        All frames have the same references. A `ReferenceEncoder` encodes them only once, here;
+        other networks get them again with each batch.
         """
-        data, network = self.stage.data, self.network
-        own = [key for key in data.inputs if not key.startswith("ref_")]
-        beside = [key for key in data.inputs if key.startswith("ref_")]
-        if not beside:
-            return lambda batch: network(*(batch[key] for key in own))
+        data = self.stage.data
+        network = self.network
+        frame_keys = [key for key in data.inputs if not key.startswith("ref_")]
+        reference_keys = [key for key in data.inputs if key.startswith("ref_")]
+        if not reference_keys:
+            return lambda batch: network(*(batch[key] for key in frame_keys))
         frames = sampling.even_references(len(files.frames(video)), data.references)
         sample = load_sample(files, video, frames, data)
-        references = {k: sample[k.removeprefix("ref_")].to(self.device)[None] for k in beside}
-        if isinstance(network, Remembering):
+        references = {
+            key: sample[key.removeprefix("ref_")].to(self.device)[None] for key in reference_keys
+        }
+        if isinstance(network, ReferenceEncoder):
             try:
                 with evaluating(network), convolution_precision(self.device):
                     memory = network.remember(*references.values())
             except RuntimeError as error:
                 if not is_out_of_memory(error):
                     raise
-                raise self._too_small() from error
-            return lambda batch: network.segment(*(batch[key] for key in own), memory)
+                raise self._make_memory_error() from error
+            return lambda batch: network.segment(*(batch[key] for key in frame_keys), memory)
 
-        def ask(batch: Sample) -> outputs.Output:
+        def forward(batch: Sample) -> outputs.Output:
             count = len(batch["img"])
             expanded = {k: v.expand(count, -1, -1, -1, -1) for k, v in references.items()}
             return network(*({**batch, **expanded}[key] for key in data.inputs))
 
-        return ask
+        return forward
 
-    def _maps(
-        self, samples: Sequence[Sample], ask: Ask, target: tuple[int, int]
-    ) -> NDArray[np.float32]:
-        """Return the maps (frames, H, W) of some groups; tries half of them if memory runs out."""
+    def _predict_batch(
+        self,
+        batch: Batch,
+        forward: Forward,
+        relay: StateRelay,
+        size: tuple[int, int],
+        parallel: int,
+    ) -> BatchMaps:
+        """Return the saliency maps of a `batch`, and note the throughput of `parallel` of them."""
+        is_warm_up = self._returns_probabilities is None
+        started = time.perf_counter()
+        if self.follows:
+            frames = batch.groups[0].frames
+            with relay.exchange(frames) as (before, after):
+                network = partial(self.network, before=before, after=after)
+                maps = self._predict_or_split(batch.samples, lambda inputs: network(**inputs), size)
+            maps = maps[: len(frames)]  # the last frame belongs to the next clip
+        else:
+            maps = self._predict_or_split(batch.samples, forward, size)
+        if not is_warm_up:
+            self.rates.append(parallel * len(maps) / (time.perf_counter() - started))
+        return maps
+
+    def _predict_or_split(
+        self, samples: Sequence[Sample], forward: Forward, size: tuple[int, int]
+    ) -> BatchMaps:
+        """Return the saliency maps of some `samples`; halves the batch size if memory runs out."""
         try:
-            return self._forward(samples, ask, target)
+            return self._predict_samples(samples, forward, size)
         except RuntimeError as error:
             if not is_out_of_memory(error):
                 raise
             if len(samples) == 1:
-                raise self._too_small() from error
+                raise self._make_memory_error() from error
         free_cache(self.device)
         half = len(samples) // 2
         if half < self.batch:
             self.batch = half
             self.say(f"{self.device}: out of memory; continuing with --batch {self.batch}")
-        return np.concatenate(
-            [self._maps(part, ask, target) for part in (samples[:half], samples[half:])]
-        )
+        halves = (samples[:half], samples[half:])
+        return np.concatenate([self._predict_or_split(part, forward, size) for part in halves])
 
-    def _followed(
-        self, group: Group, sample: Sample, relay: Relay, target: tuple[int, int]
-    ) -> NDArray[np.float32]:
-        """Return the maps (frames, H, W) of a group that goes on from the one before it."""
-        with relay.clip(group.frames) as (before, after):
-            network = partial(self.network, before=before, after=after)
-            maps = self._maps([sample], lambda batch: network(**batch), target)
-        return maps[: len(group.frames)]
-
-    def _too_small(self) -> VsodpipeError:
+    def _make_memory_error(self) -> VsodpipeError:
         height, width = self.stage.data.size
-        remedy = "Use a larger device, or --device cpu."
+        remedy = "Use a device with more VRAM, or --device cpu."
         if self.device == "cpu":
             remedy = "Free some memory."
         problem = f"not enough memory for one group of frames at {width}x{height}"
         return VsodpipeError(f"{self.device}: {problem}. {remedy}")
 
-    def _forward(
-        self, samples: Sequence[Sample], ask: Ask, target: tuple[int, int]
-    ) -> NDArray[np.float32]:
+    def _predict_samples(
+        self, samples: Sequence[Sample], forward: Forward, size: tuple[int, int]
+    ) -> BatchMaps:
         batch = {
-            key: send(_stacked([sample[key] for sample in samples]), self.device)
+            key: send(_stack([sample[key] for sample in samples]), self.device)
             for key in samples[0]
         }
         if models.load(self.model).SAMPLING != "clip":
             batch = {key: value.flatten(0, 1) for key, value in batch.items()}
         with evaluating(self.network), convolution_precision(self.device):
-            if self._probabilities is None:
-                own, first = models.is_own(self.model), {k: v[:1] for k, v in batch.items()}
-                self._probabilities = own and outputs.are_probabilities(
-                    self.network, ask, first, self.say
-                )
+            if self._returns_probabilities is None:
+                self._returns_probabilities = self._gives_probabilities(forward, batch)
             frames = len(batch["img"].flatten(0, -4))
-            logits = outputs.saliency(ask(batch), frames, self._probabilities)
-            maps = to_maps(logits, self.maps, target)
+            logits = outputs.saliency(forward(batch), frames, self._returns_probabilities)
+            maps = to_maps(logits, self.maps, size)
         return maps[:, 0].cpu().numpy()
 
-    def finished(self, files: Images, video: int, frame: int, saliency: Saliency) -> Image:
-        """Return a map as uint8 (H, W), refined by the CRF if there is one."""
+    def _gives_probabilities(self, forward: Forward, batch: Sample) -> bool:
+        """Return whether the network ends with a sigmoid, as only those of users may."""
+        if not models.is_own(self.model):
+            return False
+        first = {key: value[:1] for key, value in batch.items()}
+        return outputs.are_probabilities(self.network, forward, first, self.say)
+
+    def finished(self, files: ImageReader, video: int, frame: int, saliency: Saliency) -> Image:
+        """Return the `saliency` of a `frame` as uint8 (H, W), refined by the CRF if there is one.
+
+        The CRF reads the image from this `video` in `files`.
+        """
         if self.crf is None:
             return np.rint(saliency * 255).astype(np.uint8)
-        data, img = self.stage.data, files.read(video, frame, "img")
-        if predict_crf.find(self.crf).native:
-            return (predict_crf.refine(img, saliency, self.crf) * 255).astype(np.uint8)
+        data = self.stage.data
+        img = files.read(video, frame, "img")
+        if dense_crf.find(self.crf).native:
+            return (dense_crf.refine(img, saliency, self.crf) * 255).astype(np.uint8)
         clip = {"img": torch.from_numpy(img).permute(2, 0, 1)[None]}
         small = transforms.resize(clip, data.size, data.resize)["img"][0].permute(1, 2, 0).numpy()
-        pixels = predict_crf.restored(small, data.mean, data.std)
-        return predict_crf.mask(predict_crf.refine(pixels, saliency, self.crf), img.shape[:2])
+        pixels = dense_crf.restored(small, data.mean, data.std)
+        return dense_crf.mask(dense_crf.refine(pixels, saliency, self.crf), img.shape[:2])
 
 
-def _stacked(tensors: list[Tensor]) -> Tensor:
+@contextmanager
+def _open_executor(
+    predict: Callable[[Batch], BatchMaps], parallel: int
+) -> Iterator[Callable[[Batch], Future[BatchMaps]]]:
+    """Yield a function that starts `predict`, in one of `parallel` threads if there are several."""
+    if parallel > 1:
+        with torch_thread_pool(parallel, "clips", torch.get_num_threads() // parallel) as pool:
+            yield lambda batch: pool.submit(predict, batch)
+        return
+
+    def run_now(batch: Batch) -> Future[BatchMaps]:
+        done: Future[BatchMaps] = Future()
+        done.set_result(predict(batch))
+        return done
+
+    yield run_now
+
+
+def _stack(tensors: list[Tensor]) -> Tensor:
     """Return tensors as one batch; a single one is not copied."""
     return torch.stack(tensors) if len(tensors) > 1 else tensors[0][None]
 
@@ -384,7 +429,7 @@ def group_length(data: Data) -> int:
 
 
 def to_maps(logits: Tensor, options: Maps, size: tuple[int, int]) -> Tensor:
-    """Convert logits (frames, 1, h, w) to maps (frames, 1, H, W) in 0..1."""
+    """Convert `logits` (frames, 1, h, w) to saliency maps in 0..1 of this `size`."""
     maps = logits
     for step in options.steps:
         if step == "sigmoid":
@@ -393,6 +438,7 @@ def to_maps(logits: Tensor, options: Maps, size: tuple[int, int]) -> Tensor:
             if maps.shape[-2:] != size:
                 maps = F.interpolate(maps, size, mode="bilinear", align_corners=options.aligned)
         else:
-            low, high = maps.amin((-1, -2), keepdim=True), maps.amax((-1, -2), keepdim=True)
+            low = maps.amin((-1, -2), keepdim=True)
+            high = maps.amax((-1, -2), keepdim=True)
             maps = (maps - low) / (high - low + 1e-8)
     return maps

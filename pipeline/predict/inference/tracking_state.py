@@ -1,7 +1,7 @@
-"""What each clip of a video hands over to the next one, for networks that follow an object.
+"""The tracking state that each clip of a video hands over to the next one.
 
 A handover is named by the frame that both clips share. With a folder, the latest ones are also
-written there, so that an interrupted run continues with the same maps.
+written there, so that an interrupted run continues with the same saliency maps.
 """
 
 from collections.abc import Iterator
@@ -18,11 +18,11 @@ from vsodpipe.io.files import remove, replacing
 Handover = Future[Any]
 """Its result holds only tensors and plain values."""
 
-RECENT = 512
-"""Frames for which the files stay: maps are written later than they are computed."""
+KEPT_FRAMES = 512
+"""Frames for which the files are kept: saliency maps are written later than they are computed."""
 
 
-class Relay:
+class StateRelay:
     """The handovers of one network in one video; may be used by several threads."""
 
     def __init__(self, folder: Path | None = None) -> None:
@@ -43,14 +43,14 @@ class Relay:
         return True
 
     @contextmanager
-    def clip(self, frames: range) -> Iterator[tuple[Handover | None, Handover]]:
+    def exchange(self, frames: range) -> Iterator[tuple[Handover | None, Handover]]:
         """Yield what a clip gets, None at the start of the video, and what it has to hand over.
 
         `frames` are its own, without the first one of the next clip.
         """
         shared = frames[-1] + frames.step
-        before = self._at(frames[0]) if frames[0] >= frames.step else None
-        after = self._at(shared)
+        before = self._get_handover(frames[0]) if frames[0] >= frames.step else None
+        after = self._get_handover(shared)
         try:
             yield before, after
         except BaseException as error:
@@ -63,7 +63,7 @@ class Relay:
             with replacing(self._folder / f"{shared}.pt") as partial:
                 torch.save(after.result(), partial)
             for frame in frames:
-                remove(self._folder / f"{frame - RECENT}.pt")
+                remove(self._folder / f"{frame - KEPT_FRAMES}.pt")
 
-    def _at(self, frame: int) -> Handover:
+    def _get_handover(self, frame: int) -> Handover:
         return self._handovers.setdefault(frame, Future())

@@ -1,179 +1,197 @@
-"""One pass over a video: each frame with its flow and the maps of one or more networks.
+"""One pass over a video: each frame with its flow and the saliency maps of one or more networks.
 
-Networks that take flow get the `scene`, without bars and repeated frames; their maps are then put
-back into the frames of the video. An ordinary file is decoded once. Only networks with references,
-and flow coloured by the largest motion of the video, need a look at all frames before. Memory use
-does not depend on the length.
+Networks that take flow get the `scene`, without bars and repeated frames; their saliency maps are
+then put back into the frames of the video. An ordinary file is decoded once. Only networks with
+references, and flow images normalised by the largest motion of the video, need another pass first.
+Memory use does not depend on the length.
 """
-
-from __future__ import annotations
 
 import bisect
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import ExitStack, closing
 from dataclasses import replace
 from itertools import accumulate, chain, dropwhile
-from typing import TYPE_CHECKING
 
 import numpy as np
 
 from vsodpipe.predict.flow.live import LiveFlow
-from vsodpipe.predict.inference import background_subtraction as fixed_camera
-from vsodpipe.predict.inference.frame_pass import Member, needed_flows, predict_frames
-from vsodpipe.predict.inference.frame_pass import PredictedFrame as PredictedFrame
-from vsodpipe.predict.inference.tracking_state import Relay
+from vsodpipe.predict.inference.background_subtraction import Background, estimate_backgrounds
+from vsodpipe.predict.inference.frame_pass import (
+    NetworkTask,
+    PredictedFrame,
+    list_flows,
+    predict_frames,
+)
 from vsodpipe.predict.inputs import scene
 from vsodpipe.predict.inputs.bars import Bars
-from vsodpipe.predict.inputs.repeats import DistinctFilm
-from vsodpipe.predict.inputs.scene_check import SceneCheck, SceneLog
-from vsodpipe.predict.inputs.video_source import Film, Frame
+from vsodpipe.predict.inputs.repeats import DeduplicatedSource
+from vsodpipe.predict.inputs.scene_check import SceneCheck
+from vsodpipe.predict.inputs.video_source import Frame, VideoSource
 from vsodpipe.runtime.progress import Reporter
 
-if TYPE_CHECKING:  # which imports this module
-    from vsodpipe.predict.predictor import Predictor
 
-
-def predict(
-    film: Film,
-    networks: Sequence[Predictor],
+def predict_video(
+    source: VideoSource,
+    tasks: Sequence[NetworkTask],
     reporter: Reporter,
-    panel: LiveFlow | None = None,
+    overlay_flow: LiveFlow | None = None,
     finished: int = 0,
-    relays: Sequence[Relay] = (),
-    logs: Sequence[SceneLog] = (),
 ) -> Generator[PredictedFrame]:
-    """Yield the frames of `film` in order with the maps of all `networks`.
+    """Yield the frames of a video in order, with the saliency maps of all networks.
 
-    Of the first `finished` frames, those are skipped that no other map depends on; `relays`, one
-    per network, have what these frames handed over. Warns of a video that misleads networks with
-    flow, and fills in their `logs`. Raises DataError for frames that cannot be decoded, and for a
-    film too short for flow.
+    Args:
+        source: The video.
+        tasks: The networks. Their logs are filled in at the end of the video.
+        reporter: Gets warnings about a video that misleads networks with flow.
+        overlay_flow: The kind of flow that the frames carry along, for an overlay.
+        finished: Frames that an interrupted run has written. They are skipped, except those that
+            later saliency maps depend on.
+
+    Raises DataError for frames that cannot be decoded, and for a video too short for flow.
     """
-    relays = relays or [Relay() for _ in networks]
-    logs = logs or [SceneLog() for _ in networks]
-    members = list(map(Member, networks, relays, logs))
-    with_flow = [member for member in members if member.network.flow is not None]
-    without_flow = [member for member in members if member.network.flow is None]
-    if film.is_stream and _needs_all_frames(networks, panel):
-        film = film.counted()
-    if not with_flow and panel is None:
-        yield from _predict_video(film, members, reporter, None, finished)
+    with_flow = [task for task in tasks if task.flow is not None]
+    without_flow = [task for task in tasks if task.flow is None]
+    # a network must get the same frames as if it were alone
+    needs_two_passes = bool(without_flow) and (bool(with_flow) or overlay_flow is not None)
+    if source.is_stream and (needs_two_passes or _needs_whole_video(tasks, overlay_flow)):
+        source = source.with_exact_length()
+    if not needs_two_passes:
+        yield from _run_pass(source, tasks, reporter, overlay_flow, finished)
         return
-    if not without_flow:
-        yield from _predict_video(film, members, reporter, panel, finished)
-        return
-    # two passes, since a network must get the same frames as if it were alone
-    film = film.counted() if film.is_stream else film
     with (
-        closing(_predict_video(film, with_flow, reporter, panel, finished)) as scene_pass,
-        closing(_predict_video(film, without_flow, reporter, None, finished)) as plain_pass,
+        closing(_run_pass(source, with_flow, reporter, overlay_flow, finished)) as scene_pass,
+        closing(_run_pass(source, without_flow, reporter, None, finished)) as raw_pass,
     ):
-        firsts = next(scene_pass), next(plain_pass)
-        start = max(frame.number for frame in firsts)
-        passes = (
-            dropwhile(lambda frame: frame.number < start, chain([first], rest))
-            for first, rest in zip(firsts, (scene_pass, plain_pass), strict=True)
-        )
-        for frame, plain in zip(*passes, strict=True):
-            scene_maps, plain_maps = iter(frame.maps), iter(plain.maps)
-            maps = tuple(next(scene_maps if n.flow else plain_maps) for n in networks)
-            yield replace(frame, maps=maps)
+        for scene_frame, raw_frame in _align_passes(scene_pass, raw_pass):
+            scene_maps = iter(scene_frame.maps)
+            raw_maps = iter(raw_frame.maps)
+            maps = tuple(next(scene_maps if task.flow else raw_maps) for task in tasks)
+            yield replace(scene_frame, maps=maps)
 
 
-def _needs_all_frames(networks: Sequence[Predictor], panel: LiveFlow | None) -> bool:
-    """Return whether the frames are read more than once."""
-    has_references = any(network.stage.data.references for network in networks)
-    return has_references or any(
-        flow.options.colour == "video" for flow in needed_flows(networks, panel)
+def _align_passes(*passes: Iterator[PredictedFrame]) -> Iterator[tuple[PredictedFrame, ...]]:
+    """Zip `passes` by frame number: after an interruption, they may resume at different frames."""
+    firsts = [next(frames) for frames in passes]
+    start = max(frame.number for frame in firsts)
+    aligned = (
+        dropwhile(lambda frame: frame.number < start, chain([first], rest))
+        for first, rest in zip(firsts, passes, strict=True)
     )
+    return zip(*aligned, strict=True)
 
 
-def _predict_video(
-    film: Film, members: Sequence[Member], reporter: Reporter, panel: LiveFlow | None, finished: int
+def _has_references(tasks: Sequence[NetworkTask]) -> bool:
+    return any(task.predictor.stage.data.references for task in tasks)
+
+
+def _needs_whole_video(tasks: Sequence[NetworkTask], overlay_flow: LiveFlow | None) -> bool:
+    """Return whether the first saliency map depends on all frames."""
+    flows = list_flows(tasks, overlay_flow)
+    return _has_references(tasks) or any(flow.options.colour == "video" for flow in flows)
+
+
+def _run_pass(
+    source: VideoSource,
+    tasks: Sequence[NetworkTask],
+    reporter: Reporter,
+    overlay_flow: LiveFlow | None,
+    finished: int,
 ) -> Generator[PredictedFrame]:
-    """Yield the frames of a video with the maps of networks that all take flow, or none."""
-    networks = [member.network for member in members]
-    flows = needed_flows(networks, panel)
+    """Like `predict_video`, for networks that all take flow, or none."""
+    flows = list_flows(tasks, overlay_flow)
     run_lengths: list[int] = []
+    distinct: VideoSource
     if flows:
-        cropped, frames = scene.crop_bars(film, reporter)
-        source: Film
-        source, frames, finished = _drop_repeats(cropped, frames, flows, finished, run_lengths)
+        cropped, frames = scene.crop_bars(source, reporter)
+        distinct, frames, finished = _drop_repeats(cropped, frames, flows, finished, run_lengths)
+        check = SceneCheck(cropped, [task.log for task in tasks])
     else:
-        source = cropped = film
-        frames = film.frames(reporter.warn)
-    if any(network.stage.data.references for network in networks):
-        source = source.counted()
-    check = SceneCheck(cropped, [member.log for member in members]) if flows else None
-    corrects = [network.fixed_camera for network in networks]
-    originals = scene.Originals(film)
+        cropped = source
+        distinct = source
+        frames = source.frames(reporter.warn)
+        check = None
+    if _has_references(tasks):
+        distinct = distinct.with_exact_length()
+    subtracts_background = any(task.predictor.fixed_camera for task in tasks)
+    originals = scene.OriginalFrames(source)
     with ExitStack() as stack:
-        predictions = predict_frames(source, frames, members, reporter, panel, finished)
+        predictions = predict_frames(distinct, frames, tasks, reporter, overlay_flow, finished)
         first = next(stack.enter_context(closing(predictions)))
         number = sum(run_lengths[: first.number]) if flows else first.number
         if check and first.number:
-            _check_skipped(check, source, run_lengths[: first.number], members)
-        backgrounds = stack.enter_context(closing(fixed_camera.backgrounds(cropped, number)))
+            _check_skipped_frames(check, distinct, run_lengths[: first.number], tasks)
+        backgrounds = stack.enter_context(closing(estimate_backgrounds(cropped, number)))
         for frame in chain([first], predictions):
+            # the frames of the video that show this frame of the scene
             run = range(number, number + (run_lengths[frame.number] if flows else 1))
-            if any(corrects) and (background := next(backgrounds)):
-                corrected = (
-                    background.corrected(saliency, frame.img) if is_wanted else saliency
-                    for saliency, is_wanted in zip(frame.maps, corrects, strict=True)
-                )
-                frame = replace(frame, maps=tuple(corrected))
-            for _ in run[1:] if any(corrects) else ():
-                next(backgrounds)
+            if subtracts_background:
+                frame = _subtract_background(frame, next(backgrounds), tasks)
+                for _ in run[1:]:
+                    next(backgrounds)
             if check:
-                check.see(run, frame.img, [saliency > 0.5 for saliency in frame.maps])
-            yield from _restore(frame, run, cropped.bars, originals)
+                check.add_frame(run, frame.img, [saliency > 0.5 for saliency in frame.maps])
+            yield from _restore_frames(frame, run, cropped.bars, originals)
             number = run.stop
     if check:
         check.report(reporter)
 
 
 def _drop_repeats(
-    film: Film,
+    source: VideoSource,
     frames: Iterator[Frame],
     flows: Sequence[LiveFlow],
     finished: int,
     run_lengths: list[int],
-) -> tuple[Film, Iterator[Frame], int]:
-    """Return the film of the distinct `frames`, these frames, and how many of them are finished.
+) -> tuple[VideoSource, Iterator[Frame], int]:
+    """Return the source of the distinct `frames`, these frames, and how many are `finished`.
 
     As they are read, `run_lengths` gets how often the video shows each.
     """
-    distinct = DistinctFilm(**vars(film), least=2 * max(flow.options.gap for flow in flows))
+    min_frames = 2 * max(flow.options.gap for flow in flows)
+    distinct = DeduplicatedSource(**vars(source), min_frames=min_frames)
     if finished:
-        distinct = distinct.counted()
+        distinct = distinct.with_exact_length()
         finished = bisect.bisect_right(list(accumulate(distinct.run_lengths)), finished)
 
-    def distinct_frames() -> Iterator[Frame]:
-        for run in distinct.runs(frames):
+    def read_distinct() -> Iterator[Frame]:
+        for run in distinct.split_into_runs(frames):
             run_lengths.append(run.length)
             yield run.frame
 
-    return distinct, distinct_frames(), finished
+    return distinct, read_distinct(), finished
 
 
-def _check_skipped(
-    check: SceneCheck, source: Film, run_lengths: Sequence[int], members: Sequence[Member]
+def _check_skipped_frames(
+    check: SceneCheck, source: VideoSource, run_lengths: Sequence[int], tasks: Sequence[NetworkTask]
 ) -> None:
-    """Let `check` see the frames that an interrupted run has finished, with their saved maps."""
-    readers = [member.log.read_map for member in members if member.log.read_map]
-    if len(readers) < len(members):
+    """Give `check` the frames that an interrupted run has finished, with their saved maps."""
+    readers = [task.log.read_map for task in tasks if task.log.read_map]
+    if len(readers) < len(tasks):
         return
     number = 0
     for length, frame in zip(run_lengths, source.frames(), strict=False):
         masks = [source.crop(read_map(number)) > 127 for read_map in readers]
-        check.see(range(number, number + length), frame.img, masks)
+        check.add_frame(range(number, number + length), frame.img, masks)
         number += length
 
 
-def _restore(
-    frame: PredictedFrame, run: range, bars: Bars | None, originals: scene.Originals
+def _subtract_background(
+    frame: PredictedFrame, background: Background | None, tasks: Sequence[NetworkTask]
+) -> PredictedFrame:
+    """Refine the saliency maps of the networks that ask for it, if the camera is static."""
+    if background is None:
+        return frame
+    maps = (
+        background.refine(saliency, frame.img) if task.predictor.fixed_camera else saliency
+        for saliency, task in zip(frame.maps, tasks, strict=True)
+    )
+    return replace(frame, maps=tuple(maps))
+
+
+def _restore_frames(
+    frame: PredictedFrame, run: range, bars: Bars | None, originals: scene.OriginalFrames
 ) -> Iterator[PredictedFrame]:
-    """Yield the frames of the video that show one frame of its scene."""
+    """Yield the frames `run` of the video, which all show this `frame` of its scene."""
     maps = frame.maps
     flow = frame.flow
     if bars is not None:
@@ -183,9 +201,9 @@ def _restore(
         flow = bars.pad(flow, no_motion, flow.shape[1] / frame.img.shape[1])
     for number in run:
         if bars is None and number == run.start:
-            time, img = frame.time, frame.img
+            original = Frame(frame.time, frame.img)
         else:
-            time, img = originals.frame(number, frame.img)
-        # callers in Python own their maps, and may change them
+            original = originals.read_frame(number, frame.img)
+        # callers in Python own their saliency maps, and may change them
         copies = maps if number == run[-1] else tuple(saliency.copy() for saliency in maps)
-        yield PredictedFrame(number, time, img, copies, flow)
+        yield PredictedFrame(number, original.time, original.img, copies, flow)

@@ -16,25 +16,25 @@ from numpy.typing import NDArray
 from vsodpipe.flows.engines.dis import LEAST_SIDE
 from vsodpipe.io.memory import Image
 
-SIDE = 432
+WORKING_SIDE = 432
 """Longer side at which frames are compared, at most; the distances below are in its pixels."""
-HISTORY = 8
+MAX_FRAME_GAP = 8
 """Longest distance between two frames that are compared."""
-MOST_PAN = 0.1
+MAX_PAN = 0.1
 """How far the camera may have moved between them, as a share of the shorter side."""
-LEAST_MOTION = 0.7
+MIN_RESIDUAL_FLOW = 0.7
 """Difference between the flow of a moving pixel and the camera's."""
-LEAST_GAIN = 2.0
+MIN_PHOTOMETRIC_GAIN = 2.0
 """Grey levels by which its flow explains the other frame better."""
-LEAST_SHARE = 0.01
+MIN_MOVING_SHARE = 0.01
 """Share of the object that has to move."""
-LEAST_PIXELS = 4
+MIN_MOVING_PIXELS = 4
 """The same for tiny objects."""
-INTERVAL = 4
+CHECK_INTERVAL = 4
 """Distance between the checks of an object that moves, as long as its mask stays alike."""
-GRID = 8
+GRID_SPACING = 8
 """Spacing of the points that the camera's motion is fitted to."""
-INLIER = 1.0
+MAX_INLIER_RESIDUAL = 1.0
 """Largest residual of a point of the background."""
 
 Mask = NDArray[np.bool_]
@@ -53,53 +53,57 @@ class ObjectMotion:
     def __init__(self) -> None:
         self._dis: Any = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_FAST)
         self._dis.setFinestScale(1)
-        self._history: deque[NDArray[Any]] = deque(maxlen=HISTORY)
+        self._history: deque[NDArray[Any]] = deque(maxlen=MAX_FRAME_GAP)
         self._moving_objects: list[Mask] = []
         self._unchecked = 0
 
-    def rests(self, img: Image, masks: Sequence[Mask]) -> list[bool]:
+    def find_static_objects(self, img: Image, masks: Sequence[Mask]) -> list[bool]:
         """Return for each mask of the next frame whether it has an object that does not move."""
-        grey = _small_grey(img)
+        grey = _to_small_grey(img)
         size = grey.shape[::-1]
         objects = [cv2.resize(mask.view(np.uint8) * 255, size) > 0 for mask in masks]
         is_alike = self._moving_objects and all(map(_is_alike, objects, self._moving_objects))
-        if is_alike and self._unchecked < INTERVAL - 1:
-            rests = [False] * len(objects)
+        if is_alike and self._unchecked < CHECK_INTERVAL - 1:
+            is_static = [False] * len(objects)
             self._unchecked += 1
         else:
-            rests = self._check(grey, objects)
-            self._moving_objects = [] if any(rests) else objects
+            is_static = self._check_objects(grey, objects)
+            self._moving_objects = [] if any(is_static) else objects
             self._unchecked = 0
         self._history.append(grey)
-        return rests
+        return is_static
 
-    def _check(self, grey: NDArray[Any], objects: Sequence[Mask]) -> list[bool]:
-        """Compare a frame with the one before it and, if an object rests, with an earlier one."""
-        rests = [bool(mask.any()) for mask in objects]
+    def _check_objects(self, grey: NDArray[Any], objects: Sequence[Mask]) -> list[bool]:
+        """Compare a frame with the previous one and, if an object is static, with an earlier one."""
+        is_static = [bool(mask.any()) for mask in objects]
         gap = 1
-        while any(rests) and self._history:
+        while any(is_static) and self._history:
             background = ~np.any(objects, axis=0)
-            moving, pan = self._compare(grey, self._history[-gap], background)
+            moving, pan = self._compare_frames(grey, self._history[-gap], background)
             for number, mask in enumerate(objects):
-                rests[number] &= not _moves(mask, moving)
-            longer = min(len(self._history), int(MOST_PAN * min(grey.shape) / max(pan, 1)))
+                is_static[number] &= not _is_moving(mask, moving)
+            longer = min(len(self._history), int(MAX_PAN * min(grey.shape) / max(pan, 1)))
             if gap > 1 or longer <= 1:
                 break
             gap = longer
-        return rests
+        return is_static
 
-    def _compare(self, now: NDArray[Any], earlier: NDArray[Any], background: Mask) -> Comparison:
+    def _compare_frames(
+        self, now: NDArray[Any], earlier: NDArray[Any], background: Mask
+    ) -> Comparison:
         height, width = now.shape
         grid = np.dstack(np.meshgrid(np.arange(width), np.arange(height))).astype(np.float32)
         by_flow = grid + self._dis.calc(now, earlier, None)
         points = np.zeros_like(background)
-        points[GRID // 2 :: GRID, GRID // 2 :: GRID] = True
+        points[GRID_SPACING // 2 :: GRID_SPACING, GRID_SPACING // 2 :: GRID_SPACING] = True
         if (points & background).sum() >= 0.1 * points.sum():
             points &= background
-        homography = cv2.findHomography(grid[points], by_flow[points], cv2.RANSAC, INLIER)[0]
+        homography = cv2.findHomography(
+            grid[points], by_flow[points], cv2.RANSAC, MAX_INLIER_RESIDUAL
+        )[0]
         by_camera = grid if homography is None else cv2.perspectiveTransform(grid, homography)
 
-        def error(positions: NDArray[Any]) -> NDArray[Any]:
+        def measure_error(positions: NDArray[Any]) -> NDArray[Any]:
             warped = cv2.remap(
                 earlier, positions, None, cv2.INTER_LINEAR, None, cv2.BORDER_REPLICATE
             )
@@ -107,8 +111,12 @@ class ObjectMotion:
 
         x, y = cv2.split(by_camera)
         is_inside = (x >= 1) & (x <= width - 2) & (y >= 1) & (y <= height - 2)
-        differs = cv2.magnitude(*cv2.split(by_flow - by_camera)) > LEAST_MOTION
-        moving = is_inside & differs & (error(by_camera) - error(by_flow) > LEAST_GAIN)
+        differs = cv2.magnitude(*cv2.split(by_flow - by_camera)) > MIN_RESIDUAL_FLOW
+        moving = (
+            is_inside
+            & differs
+            & (measure_error(by_camera) - measure_error(by_flow) > MIN_PHOTOMETRIC_GAIN)
+        )
         pan = float(np.linalg.norm((by_camera - grid)[points], axis=1).mean())
         return Comparison(moving, pan)
 
@@ -117,14 +125,14 @@ def _is_alike(mask: Mask, earlier: Mask) -> bool:
     return bool(2 * (mask & earlier).sum() >= (mask | earlier).sum())
 
 
-def _moves(mask: Mask, moving: Mask) -> bool:
-    return bool((mask & moving).sum() >= max(LEAST_PIXELS, LEAST_SHARE * mask.sum()))
+def _is_moving(mask: Mask, moving: Mask) -> bool:
+    return bool((mask & moving).sum() >= max(MIN_MOVING_PIXELS, MIN_MOVING_SHARE * mask.sum()))
 
 
-def _small_grey(img: Image) -> NDArray[Any]:
+def _to_small_grey(img: Image) -> NDArray[Any]:
     """Return a frame in grey, smoothed against noise, at a size that DIS can take."""
     height, width = img.shape[:2]
-    scale = min(1.0, SIDE / max(height, width))
+    scale = min(1.0, WORKING_SIDE / max(height, width))
     size = [max(LEAST_SIDE, round(side * scale)) for side in (width, height)]
     grey = cv2.resize(cv2.cvtColor(img, cv2.COLOR_RGB2GRAY), size, interpolation=cv2.INTER_AREA)
     return cv2.GaussianBlur(grey, (0, 0), 0.8)

@@ -9,30 +9,30 @@ import statistics
 from collections import deque
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, replace
-from itertools import accumulate, chain, islice, pairwise
+from itertools import accumulate, chain, islice
 from typing import NamedTuple, Self
 
 import cv2
 
 from vsodpipe.io import video as video_files
 from vsodpipe.io.memory import Image
-from vsodpipe.predict.inputs.video_source import Film, Frame
+from vsodpipe.predict.inputs.video_source import Frame, VideoSource
 
 THUMBNAIL_SIDE = 216
 """Longer side at which frames are compared."""
-SMALLEST_BLOCK = 4
+MIN_BLOCK_SIDE = 4
 """Pixels along a block that is averaged for it, at least."""
-MOST_NOISE = 20
+MAX_REPEAT_CHANGE = 20
 """Grey levels by which any block of a repeat differs from the frame before, at most."""
-MOST_SHARE = 0.3
+MAX_RELATIVE_CHANGE = 0.3
 """The same limit as a share of the usual change between distinct frames."""
-RECENT = 3
+RECENT_CHANGES = 3
 """The usual change is the median of so many, so that no cut or noisy repeat sets it."""
-DRIFT = 1.5
+DRIFT_FACTOR = 1.5
 """Factor on both for the difference from the original, which an encoder goes on refining."""
-LOOKAHEAD = 8
+LOOKAHEAD_FRAMES = 8
 """Frames whose changes stand in for these at the start of a video."""
-LONGEST_IN_STREAM = 12
+MAX_STREAM_RUN = 12
 """A stream may be live and still for hours, so its runs end after so many frames."""
 
 
@@ -43,11 +43,13 @@ class Run(NamedTuple):
     length: int
 
 
-def find_runs(frames: Iterable[Frame], least: int, longest: int | None = None) -> Iterator[Run]:
-    """Yield the distinct frames of a video. One with fewer than `least` keeps all its frames."""
-    runs = _runs(frames, longest)
-    head = list(islice(runs, least))
-    if len(head) < least:
+def find_runs(
+    frames: Iterable[Frame], min_frames: int, max_length: int | None = None
+) -> Iterator[Run]:
+    """Yield the distinct frames of a video. With fewer than `min_frames` of them, it keeps all."""
+    runs = _detect_runs(frames, max_length)
+    head = list(islice(runs, min_frames))
+    if len(head) < min_frames:
         for run in head:
             yield from [Run(run.frame, 1)] * run.length
         return
@@ -56,22 +58,23 @@ def find_runs(frames: Iterable[Frame], least: int, longest: int | None = None) -
     yield from runs
 
 
-def _runs(frames: Iterable[Frame], longest: int | None) -> Iterator[Run]:
-    pairs = ((frame, _thumbnail(frame.img)) for frame in frames)
-    head = list(islice(pairs, LOOKAHEAD))
+def _detect_runs(frames: Iterable[Frame], max_length: int | None) -> Iterator[Run]:
+    pairs = ((frame, _make_thumbnail(frame.img)) for frame in frames)
+    head = list(islice(pairs, LOOKAHEAD_FRAMES))
     if not head:
         return
-    largest = max((_change(a[1], b[1]) for a, b in pairwise(head)), default=0.0)
-    changes = deque([largest] * RECENT, RECENT)
+    thumbnails = [thumbnail for _, thumbnail in head]
+    largest = max(map(_measure_change, thumbnails, thumbnails[1:]), default=0.0)
+    changes = deque([largest] * RECENT_CHANGES, RECENT_CHANGES)
     original, reference = head[0]
     previous = reference
     length = 1
     for frame, thumbnail in chain((head.pop(1) for _ in range(len(head) - 1)), pairs):
-        change = _change(reference, thumbnail)
-        limit = min(MOST_NOISE, MOST_SHARE * statistics.median(changes))
-        is_repeat = change <= DRIFT * limit and _change(previous, thumbnail) <= limit
+        change = _measure_change(reference, thumbnail)
+        limit = min(MAX_REPEAT_CHANGE, MAX_RELATIVE_CHANGE * statistics.median(changes))
+        is_repeat = change <= DRIFT_FACTOR * limit and _measure_change(previous, thumbnail) <= limit
         previous = thumbnail
-        if is_repeat and length != longest:
+        if is_repeat and length != max_length:
             length += 1
             continue
         yield Run(original, length)
@@ -82,9 +85,9 @@ def _runs(frames: Iterable[Frame], longest: int | None) -> Iterator[Run]:
     yield Run(original, length)
 
 
-def _thumbnail(image: Image) -> Image:
+def _make_thumbnail(image: Image) -> Image:
     height, width = image.shape[:2]
-    block = max(SMALLEST_BLOCK, round(max(height, width) / THUMBNAIL_SIDE))
+    block = max(MIN_BLOCK_SIDE, round(max(height, width) / THUMBNAIL_SIDE))
     size = (max(1, width // block), max(1, height // block))
     # whole blocks are several times faster
     blocks = image[: size[1] * block, : size[0] * block]
@@ -92,42 +95,42 @@ def _thumbnail(image: Image) -> Image:
     return thumbnail
 
 
-def _change(first: Image, second: Image) -> float:
+def _measure_change(first: Image, second: Image) -> float:
     return float(cv2.absdiff(first, second).max())
 
 
 @dataclass(frozen=True)
-class DistinctFilm(Film):
-    """A film without its repeats. Until it is `counted`, its length is an upper bound."""
+class DeduplicatedSource(VideoSource):
+    """A video without its repeats. Before `with_exact_length`, its length is an upper bound."""
 
-    least: int = 2
+    min_frames: int = 2
     """Frames that flow needs."""
     run_lengths: tuple[int, ...] = ()
-    """How often the video shows each frame; empty until it is counted."""
+    """How often the video shows each frame; empty before `with_exact_length`."""
 
-    def runs(self, frames: Iterable[Frame]) -> Iterator[Run]:
+    def split_into_runs(self, frames: Iterable[Frame]) -> Iterator[Run]:
         """Yield the runs in all `frames` of the video."""
-        return find_runs(frames, self.least, LONGEST_IN_STREAM if self.is_stream else None)
+        return find_runs(frames, self.min_frames, MAX_STREAM_RUN if self.is_stream else None)
 
     def frames(self, warn: video_files.Warn = video_files.ignore) -> Iterator[Frame]:
         """Yield the distinct frames."""
-        return (run.frame for run in self.runs(super().frames(warn)))
+        return (run.frame for run in self.split_into_runs(super().frames(warn)))
 
-    def some(self, numbers: Collection[int]) -> Iterator[Image]:
+    def read_selected(self, numbers: Collection[int]) -> Iterator[Image]:
         """Yield single distinct frames in order."""
         if self.run_lengths:
             starts = list(accumulate(self.run_lengths, initial=0))
-            return super().some([starts[number] for number in numbers])
+            return super().read_selected([starts[number] for number in numbers])
         frames = enumerate(islice(self.frames(), max(numbers, default=-1) + 1))
         return (frame.img for number, frame in frames if number in numbers)
 
-    def counted(self) -> Self:
-        """Return the film with its exact length; it is read for that, and must be no stream."""
+    def with_exact_length(self) -> Self:
+        """Return the source with its exact length; it is read for that, and must be no stream."""
         if self.run_lengths:
             return self
-        lengths = tuple(run.length for run in self.runs(super().frames()))
+        lengths = tuple(run.length for run in self.split_into_runs(super().frames()))
         return replace(self, length=len(lengths), run_lengths=lengths)
 
     def is_original(self) -> bool:
         """Return whether it has neither bars nor repeats; it is read for that."""
-        return super().is_original() and max(self.counted().run_lengths) == 1
+        return super().is_original() and max(self.with_exact_length().run_lengths) == 1

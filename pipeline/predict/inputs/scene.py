@@ -8,56 +8,58 @@ from pathlib import Path
 from vsodpipe.io import derived
 from vsodpipe.io.memory import Image
 from vsodpipe.predict.inputs import bars, repeats, scene_check
-from vsodpipe.predict.inputs.video_source import Film, Frame
+from vsodpipe.predict.inputs.video_source import Frame, VideoSource
 from vsodpipe.runtime.progress import Reporter
 
 OUTDATED = "because an earlier version was misled by the video's bars or repeated frames"
 
 
-def crop_bars(film: Film, reporter: Reporter) -> tuple[Film, Iterator[Frame]]:
-    """Return the film without the bars that all its frames have, and these frames.
+def crop_bars(source: VideoSource, reporter: Reporter) -> tuple[VideoSource, Iterator[Frame]]:
+    """Return the `source` without the bars that all its frames have, and these frames.
 
     It is only read twice if its first frame may have bars. A stream is never cropped.
     """
-    frames = film.frames(reporter.warn)
+    frames = source.frames(reporter.warn)
     first = next(frames)
-    colour = None if film.is_stream else bars.bar_colour(first.img)
+    colour = None if source.is_stream else bars.find_bar_colour(first.img)
     if colour is not None:
-        with reporter.task(f"look for bars in {film.video.name}", film.length, "frame") as counter:
+        with reporter.task(
+            f"look for bars in {source.video.name}", source.length, "frame"
+        ) as counter:
 
             def images() -> Iterator[Image]:
-                for frame in film.frames():
+                for frame in source.frames():
                     yield frame.img
                     counter.advance()
 
-            film = replace(film, bars=bars.find_bars(images(), colour))
-    return film, (Frame(time, film.crop(img)) for time, img in chain([first], frames))
+            source = replace(source, bars=bars.find_bars(images(), colour))
+    return source, (Frame(time, source.crop(img)) for time, img in chain([first], frames))
 
 
 def has_bars_or_repeats(read_images: Callable[[], Iterable[Image]]) -> bool:
     """Return whether a video, which the function reads from its start, is more than its scene."""
-    colour = bars.bar_colour(next(iter(read_images())))
+    colour = bars.find_bar_colour(next(iter(read_images())))
     if colour is not None and bars.find_bars(read_images(), colour):
         return True
     runs = repeats.find_runs((Frame(0.0, image) for image in read_images()), 2)
     return any(run.length > 1 for run in runs)
 
 
-def is_unchecked(note: Path) -> bool:
-    """Return whether the metadata in `note` are of maps made without a look at the scene."""
-    record = derived.read(note)
-    return record is not None and scene_check.METADATA not in record.made
+def is_unchecked(metadata_file: Path) -> bool:
+    """Return whether the metadata in `metadata_file` predate the check of the scene."""
+    record = derived.read(metadata_file)
+    return record is not None and scene_check.METADATA_KEY not in record.made
 
 
-class Originals:
-    """The frames of a video in rising order, as they are in the file; read only if asked for."""
+class OriginalFrames:
+    """The frames of a video in ascending order, as they are in the file; read only if asked for."""
 
-    def __init__(self, film: Film) -> None:
-        self._film = film
-        self._frames = enumerate(film.frames())
+    def __init__(self, source: VideoSource) -> None:
+        self._source = source
+        self._frames = enumerate(source.frames())
 
-    def frame(self, number: int, stand_in: Image) -> Frame:
-        """Return a frame; a stream cannot be read again, so its repeats get `stand_in`."""
-        if self._film.is_stream:
-            return Frame(number / self._film.fps, stand_in)
+    def read_frame(self, number: int, fallback: Image) -> Frame:
+        """Return a frame; a stream cannot be read again, so its repeats get `fallback`."""
+        if self._source.is_stream:
+            return Frame(number / self._source.fps, fallback)
         return next(frame for at, frame in self._frames if at == number)

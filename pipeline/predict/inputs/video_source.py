@@ -1,4 +1,4 @@
-"""The frames of any video with their times: a file, a folder of pictures, or pictures in memory."""
+"""The frames of any video with their times: a file, a folder of images, or images in memory."""
 
 from collections.abc import Collection, Iterable, Iterator, Sized
 from dataclasses import dataclass, replace
@@ -15,8 +15,8 @@ from vsodpipe.io import video as video_files
 from vsodpipe.io.memory import Image
 from vsodpipe.predict.inputs.bars import Bars
 
-FPS = 24.0
-"""Default frames per second, for pictures and for files without a frame rate."""
+DEFAULT_FPS = 24.0
+"""Default frames per second, for images and for files without a frame rate."""
 
 
 class Frame(NamedTuple):
@@ -27,7 +27,7 @@ class Frame(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Film:
+class VideoSource:
     """A video that is read frame by frame."""
 
     video: VideoFiles
@@ -35,9 +35,9 @@ class Film:
     """Number of frames: an estimate for a file, and 0 for a stream."""
     fps: float
     """Frames per second, where the frames have no times."""
-    pictures: Iterable[Any] = ()
+    images: Iterable[Any] = ()
     """Frames in memory; a stream if they can only be read once."""
-    pixel: Fraction = Fraction(1)
+    pixel_aspect_ratio: Fraction = Fraction(1)
     """Width of a pixel when played, relative to its height."""
     bars: Bars | None = None
     """What is cropped from every frame."""
@@ -45,9 +45,9 @@ class Film:
     @property
     def is_stream(self) -> bool:
         """Whether the frames can only be read once."""
-        return isinstance(self.pictures, Iterator)
+        return isinstance(self.images, Iterator)
 
-    def name(self, frame: int) -> str:
+    def frame_name(self, frame: int) -> str:
         """Return the name of a frame: its file name, or its number."""
         return self.video.frames[frame].name if self.video.frames else f"{frame:05d}"
 
@@ -58,10 +58,10 @@ class Film:
         """
         timed: Iterator[tuple[float, Image]]
         if self.video.file is not None:
-            timed = _rising(video_files.timed_frames(self.video.file, warn), self.fps)
+            timed = _normalise_times(video_files.timed_frames(self.video.file, warn), self.fps)
         else:
-            pictures = self.video.images() if self.video.frames else read_frames(self.pictures)
-            timed = ((number / self.fps, image) for number, image in enumerate(pictures))
+            images = self.video.images() if self.video.frames else read_frames(self.images)
+            timed = ((number / self.fps, image) for number, image in enumerate(images))
         size: tuple[int, ...] = ()
         for number, (time, image) in enumerate(timed):
             size = size or image.shape
@@ -70,16 +70,16 @@ class Film:
         if not size:
             raise DataError("video: expected at least one frame, got none.")
 
-    def pick(self, numbers: Collection[int]) -> dict[int, Image]:
-        """Return single frames by number, reading no further than needed."""
-        chosen = dict(zip(sorted(numbers), self.some(numbers), strict=False))
+    def read_by_number(self, numbers: Collection[int]) -> dict[int, Image]:
+        """Return the frames with these `numbers`, reading no further than needed."""
+        chosen = dict(zip(sorted(numbers), self.read_selected(numbers), strict=False))
         for number, image in chosen.items():
             self._check_size(number, image, next(iter(chosen.values())).shape)
         return chosen
 
-    def some(self, numbers: Collection[int]) -> Iterator[Image]:
-        """Yield single frames in order."""
-        return map(self.crop, self._some(numbers))
+    def read_selected(self, numbers: Collection[int]) -> Iterator[Image]:
+        """Yield the frames with these `numbers` in order."""
+        return map(self.crop, self._decode_selected(numbers))
 
     def crop(self, image: Image) -> Image:
         """Return a frame of the video without the `bars`."""
@@ -89,53 +89,58 @@ class Film:
         """Return whether the frames are those of the video, so that its stored flow fits."""
         return self.bars is None
 
-    def _some(self, numbers: Collection[int]) -> Iterator[Image]:
+    def _decode_selected(self, numbers: Collection[int]) -> Iterator[Image]:
         if self.video.file is not None:
             return video_files.frames(self.video.file, numbers, video_files.ignore)
-        if files := self.video.frames:
+        files = self.video.frames
+        if files:
             return (io_images.read_image(files[number].img) for number in sorted(numbers))
-        frames = enumerate(read_frames(self.pictures))
+        frames = enumerate(read_frames(self.images))
         return (image for number, image in frames if number in numbers)
 
-    def counted(self) -> Self:
-        """Return the film with its exact length; a file is decoded for that, a stream is kept."""
+    def with_exact_length(self) -> Self:
+        """Return the source with its exact length; a file is decoded for that, a stream is kept."""
         if self.video.file is not None:
             times = video_files.times(self.video.file, video_files.ignore)
             return replace(self, length=sum(1 for _ in times))
         if self.is_stream:
-            pictures = tuple(self.pictures)
-            return replace(self, length=len(pictures), pictures=pictures)
+            images = tuple(self.images)
+            return replace(self, length=len(images), images=images)
         return self
 
     def _check_size(self, number: int, image: Image, expected: tuple[int, ...]) -> None:
         files = self.video.frames
         place = self.video.file or (files[0].img.parent if files else "video")
-        like, remedy = "like the first frame", "Resize the frames to one size."
-        where = f"{place}, frame {self.name(number)}"
-        io_images.check_size(where, image.shape[:2], expected[:2], like, remedy)
+        remedy = "Resize the frames to one size."
+        where = f"{place}, frame {self.frame_name(number)}"
+        io_images.check_size(where, image.shape[:2], expected[:2], "like the first frame", remedy)
 
 
-def of_files(video: VideoFiles, fps: float | None = None) -> Film:
+def open_video(video: VideoFiles, fps: float | None = None) -> VideoSource:
     """Return a video file or a folder of frames, which has `fps` frames per second.
 
     Raises DataError for a file that ends too early.
     """
     if video.file is None:
-        return Film(video, len(video.frames), fps or FPS)
-    length, rate = video_files.check_end(video.file), video_files.rate(video.file)
-    return Film(video, length, rate, pixel=video_files.pixel(video.file))
+        return VideoSource(video, len(video.frames), fps or DEFAULT_FPS)
+    length = video_files.check_end(video.file)
+    rate = video_files.rate(video.file)
+    return VideoSource(video, length, rate, pixel_aspect_ratio=video_files.pixel(video.file))
 
 
-def of_pictures(pictures: Iterable[Any]) -> Film:
-    """Return a film of frames in memory, in any form that `read_frames` takes."""
-    read_frames(pictures)  # checks what it is
-    length = len(pictures) if isinstance(pictures, Sized) else 0
-    return Film(VideoFiles("frames in memory", Path()), length, FPS, pictures)
+def wrap_frames(images: Iterable[Any]) -> VideoSource:
+    """Return a source of frames in memory, in any form that `read_frames` takes."""
+    read_frames(images)  # checks what it is
+    length = len(images) if isinstance(images, Sized) else 0
+    return VideoSource(VideoFiles("frames in memory", Path()), length, DEFAULT_FPS, images)
 
 
-def _rising(frames: Iterator[tuple[float, Image]], fps: float) -> Iterator[tuple[float, Image]]:
+def _normalise_times(
+    frames: Iterator[tuple[float, Image]], fps: float
+) -> Iterator[tuple[float, Image]]:
     """Yield the frames of a file with times from 0; a time that does not increase is replaced."""
-    start, last = None, -1 / fps
+    start = None
+    last = -1 / fps
     for stamp, image in frames:
         if start is None and isfinite(stamp):
             start = stamp - last - 1 / fps

@@ -1,4 +1,4 @@
-"""Draw a frame with its flow and masks as one picture, for notebooks and quick looks."""
+"""Draw a frame with its flow and masks as one image, for notebooks and quick checks."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -15,7 +15,7 @@ from vsodpipe.predict.outputs import overlay
 
 
 def draw(img: Any, flow: Any = None, **masks: Any) -> Image.Image:
-    """Return a picture of a frame, its flow and its masks side by side, with the masks' names.
+    """Return an image of a frame, its flow and its masks side by side, with the masks' names.
 
         draw(frame, flow, prediction=saliency, gt=mask).save("frame.png")
         draw(data[0], prediction=saliency)  # a sample of a VideoDataset
@@ -23,29 +23,30 @@ def draw(img: Any, flow: Any = None, **masks: Any) -> Image.Image:
     Args:
         img: An image, (H, W, 3) or a tensor (3, H, W), uint8 or floats in 0..1; or a sample, whose
             flow and mask are drawn too. The frames of a clip are drawn one below the other.
-        flow: Vectors (H, W, 2) in pixels or a colour picture, channels first or last.
-        masks: Maps or masks (H, W) or (1, H, W): bool, floats in 0..1, or uint8 levels.
+        flow: Vectors (H, W, 2) in pixels or a flow image, channels first or last.
+        masks: Saliency maps or masks (H, W) or (1, H, W): bool, floats in 0..1, or uint8 levels.
 
     Raises DataError for logits, and if a mask or the flow differs in size from the frame.
     """
     if isinstance(img, Mapping):
-        return _of_sample(img, flow, masks)
+        return _draw_sample(img, flow, masks)
     frame = to_rgb(img)
-    titles, panels = ["frame"], [frame]
+    titles = ["frame"]
+    panels = [frame]
     if flow is not None:
         vectors = channels_last(flow, (2, 3))
-        picture = flow_to_picture(vectors) if vectors.shape[-1:] == (2,) else to_rgb(flow)
+        image = flow_to_picture(vectors) if vectors.shape[-1:] == (2,) else to_rgb(flow)
         titles.append("flow")
-        panels.append(_checked("flow", picture, frame))
+        panels.append(_check_size("flow", image, frame))
     for name, mask in masks.items():
         titles.append(name)
-        panels.append(overlay.painted(frame, _checked(name, _plane(name, mask), frame)))
-    grid = overlay.grid(titles, frame.shape[:2])
-    scaled = [overlay.scaled(panel, grid.panel) for panel in panels]
-    return Image.fromarray(overlay.Canvas(grid).draw(scaled, ""))
+        panels.append(overlay.painted(frame, _check_size(name, _to_grey_levels(name, mask), frame)))
+    grid = overlay.make_grid(titles, frame.shape[:2])
+    resized = [overlay.resize(panel, grid.panel) for panel in panels]
+    return Image.fromarray(overlay.Canvas(grid).draw(resized, ""))
 
 
-def _of_sample(sample: Mapping[str, Any], flow: Any, masks: dict[str, Any]) -> Image.Image:
+def _draw_sample(sample: Mapping[str, Any], flow: Any, masks: dict[str, Any]) -> Image.Image:
     if not hasattr(sample.get("img"), "ndim"):
         raise DataError("img: expected an image, or a sample with an image under the key img.")
     flow = sample.get("flow") if flow is None else flow
@@ -67,7 +68,7 @@ def _of_sample(sample: Mapping[str, Any], flow: Any, masks: dict[str, Any]) -> I
     return Image.fromarray(np.concatenate([np.asarray(row) for row in rows]))
 
 
-def _plane(name: str, mask: Any) -> NDArray[np.uint8]:
+def _to_grey_levels(name: str, mask: Any) -> NDArray[np.uint8]:
     """Return a mask as levels (H, W)."""
     array = to_array(mask)
     if array.ndim == 3 and 1 in (array.shape[0], array.shape[2]):
@@ -79,6 +80,6 @@ def _plane(name: str, mask: Any) -> NDArray[np.uint8]:
     return to_levels(name, array)
 
 
-def _checked(name: str, picture: NDArray[np.uint8], frame: NDArray[np.uint8]) -> NDArray[np.uint8]:
-    check_size(name, picture.shape[:2], frame.shape[:2], "like the frame", "Resize it.")
-    return picture
+def _check_size(name: str, image: NDArray[np.uint8], frame: NDArray[np.uint8]) -> NDArray[np.uint8]:
+    check_size(name, image.shape[:2], frame.shape[:2], "like the frame", "Resize it.")
+    return image

@@ -1,6 +1,6 @@
-"""What `vsodpipe predict --write` draws from the frames and maps of a video.
+"""What `vsodpipe predict --write` renders from the frames and saliency maps of a video.
 
-Each file carries a mark, a hash of everything that it was made from, and appears when complete.
+Each file carries a signature, a hash of all that it was made from, and appears when complete.
 """
 
 import json
@@ -20,13 +20,13 @@ from vsodpipe.io import derived, video_writer
 from vsodpipe.io import images as io_images
 from vsodpipe.io.files import locked, remove, replacing
 from vsodpipe.io.memory import Image
-from vsodpipe.predict.inference.video_pass import PredictedFrame
-from vsodpipe.predict.inputs.video_source import Film
+from vsodpipe.predict.inference.frame_pass import PredictedFrame
+from vsodpipe.predict.inputs.video_source import VideoSource
 from vsodpipe.predict.outputs import overlay
-from vsodpipe.predict.outputs.regions import regions
+from vsodpipe.predict.outputs.regions import find_regions
 from vsodpipe.runtime.progress import Reporter
 
-ENDINGS = {
+SUFFIXES = {
     "overlay": OVERLAY,
     "tint": f".tint{OVERLAY}",
     "matte": f".matte{OVERLAY}",
@@ -35,14 +35,14 @@ ENDINGS = {
     "webm": ".cutout.vsod.webm",
     "boxes": ".boxes.json",
 }
-"""Word of `--write` -> how the file, or folder, is called after the video."""
-WITH_SOUND = ("overlay", "tint")
-MARK = "vsodpipe predict "
-"""Start of every mark."""
-FAINT = 16
+"""Word of `--write` -> what is appended to the name of the video, for a file or folder."""
+FORMS_WITH_AUDIO = ("overlay", "tint")
+SIGNATURE_PREFIX = "vsodpipe predict "
+"""Start of every signature."""
+FADE_ALPHA = 16
 """In WebM, colours fade to black below this alpha, as Safari ignores the alpha channel."""
 
-Draw = Callable[[PredictedFrame, Sequence[Image]], None]
+WriteFrame = Callable[[PredictedFrame, Sequence[Image]], None]
 """Adds a frame with the map of each network."""
 
 
@@ -54,32 +54,36 @@ class Export:
     path: Path
     labels: tuple[str, ...]
     """The networks whose maps it shows."""
-    mark: str
+    signature: str
 
-    def is_there(self, force: bool) -> bool:
+    def is_up_to_date(self, force: bool) -> bool:
         """Return whether it exists, made from the same. Raises DataError for files of others."""
         if not self.path.exists():
             return False
-        mark = self._read_mark()
-        if not mark.startswith(MARK) and not force:
+        signature = self._read_signature()
+        if not signature.startswith(SIGNATURE_PREFIX) and not force:
             raise DataError(
                 f"{self.path}: already exists, and is not from vsodpipe predict. Move it away, "
                 "choose another folder with --out, or replace it with --force."
             )
-        return mark == self.mark
+        return signature == self.signature
 
-    def _read_mark(self) -> str:
+    def _read_signature(self) -> str:
         if self.path.is_dir():
             record = derived.read(self.path / MAPS_RECORD)
             return str(record.settings.get("mark", "")) if record else ""
         if self.form == "boxes":
             with open(self.path, "rb") as file:
-                head = re.search(rf'"description": "({MARK}\w+)"'.encode(), file.read(200))
+                head = re.search(
+                    rf'"description": "({SIGNATURE_PREFIX}\w+)"'.encode(), file.read(200)
+                )
             return head[1].decode() if head else ""
         return video_writer.comment(self.path)
 
     @contextmanager
-    def writer(self, film: Film, audio: bool, reporter: Reporter) -> Iterator[Draw]:
+    def open_writer(
+        self, source: VideoSource, audio: bool, reporter: Reporter
+    ) -> Iterator[WriteFrame]:
         """Yield a function that adds frames; the result appears at the end of the block."""
         # with a name of its own: a killed run may leave a file with that of the draft
         lock = self.path.with_name(f"{self.path.name}.lock")
@@ -90,61 +94,67 @@ class Export:
                 draft.mkdir()
 
                 def cut_out(frame: PredictedFrame, maps: Sequence[Image]) -> None:
-                    data = io_images.encode_png(_picture(self.form, frame.img, maps[0]))
-                    (draft / f"{film.name(frame.number)}.png").write_bytes(data)
+                    data = io_images.encode_png(_render_frame(self.form, frame.img, maps[0]))
+                    (draft / f"{source.frame_name(frame.number)}.png").write_bytes(data)
 
                 yield cut_out
-                record = derived.Record("vsodpipe predict", {"mark": self.mark}, {})
+                record = derived.Record("vsodpipe predict", {"mark": self.signature}, {})
                 (draft / MAPS_RECORD).write_bytes(record.dump())
+            elif self.form == "boxes":
+                yield stack.enter_context(_open_coco_writer(draft, source, self.signature))
             else:
-                video = self._video(draft, film, audio, reporter)
-                with _coco(draft, film, self.mark) if self.form == "boxes" else video as draw:
-                    yield draw
+                yield stack.enter_context(self._open_video_writer(draft, source, audio, reporter))
 
     @contextmanager
-    def _video(self, draft: Path, film: Film, audio: bool, reporter: Reporter) -> Iterator[Draw]:
+    def _open_video_writer(
+        self, draft: Path, source: VideoSource, audio: bool, reporter: Reporter
+    ) -> Iterator[WriteFrame]:
         canvas: overlay.Canvas | None = None
         writer: video_writer.VideoWriter | None = None
-        form = self.path.suffix[1:]
+        container = self.path.suffix[1:]
 
-        def draw(frame: PredictedFrame, maps: Sequence[Image]) -> None:
+        def write_frame(frame: PredictedFrame, maps: Sequence[Image]) -> None:
             nonlocal canvas, writer
             height, width = frame.img.shape[:2]
-            played = height, round(width * film.pixel)
+            display_size = height, round(width * source.pixel_aspect_ratio)
             if self.form == "overlay":
                 if canvas is None:
                     titles = ["frame", *(["flow"] if frame.flow is not None else []), *self.labels]
-                    canvas = overlay.Canvas(overlay.grid(titles, played))
-                picture = canvas.compare(frame.img, frame.flow, maps, film.name(frame.number))
+                    canvas = overlay.Canvas(overlay.make_grid(titles, display_size))
+                image = canvas.draw_comparison(
+                    frame.img, frame.flow, maps, source.frame_name(frame.number)
+                )
             else:
-                picture = _picture(self.form, frame.img, maps[0])
-                if form == "webm":  # where PyAV cannot note the shape of the pixels
-                    picture = overlay.scaled(picture, played)
+                image = _render_frame(self.form, frame.img, maps[0])
+                if container == "webm":  # where PyAV cannot note the shape of the pixels
+                    image = overlay.resize(image, display_size)
             if writer is None:
-                height, width = picture.shape[:2]
-                pixel = Fraction(1) if self.form in ("overlay", "webm") else film.pixel
+                height, width = image.shape[:2]
+                pixel = (
+                    Fraction(1) if self.form in ("overlay", "webm") else source.pixel_aspect_ratio
+                )
                 writer = video_writer.VideoWriter(
-                    draft, (height, width), film.fps, self.mark, sound, form, pixel
+                    draft, (height, width), source.fps, self.signature, sound, container, pixel
                 )
                 stack.callback(writer.close)
-            writer.write(picture, frame.time)
+            writer.write(image, frame.time)
 
         with ExitStack() as stack:
             remedy = "Remove --audio, or write only the maps with --no-overlay."
             stack.enter_context(video_writer.explained(self.path, remedy))
             sound = None
-            if audio and self.form in WITH_SOUND:
-                sound = video_writer.sound(film.video.file)
+            if audio and self.form in FORMS_WITH_AUDIO:
+                sound = video_writer.sound(source.video.file)
                 if sound is None:
-                    reporter.warn(f"video {film.video.name}: has no audio to copy.")
+                    reporter.warn(f"video {source.video.name}: has no audio to copy.")
                 else:
                     stack.callback(sound.close)
-            yield draw
+            yield write_frame
             if writer is not None:
                 writer.finish()
 
 
-def _picture(form: str, img: Image, saliency: Image) -> Image:
+def _render_frame(form: str, img: Image, saliency: Image) -> Image:
     """Return what a frame becomes: tinted, its map, or with its map as transparency."""
     if form == "tint":
         return overlay.painted(img, saliency)
@@ -152,29 +162,33 @@ def _picture(form: str, img: Image, saliency: Image) -> Image:
         return np.repeat(saliency[..., None], 3, 2)
     # a cut-out must not carry the background along, where it is only hidden
     if form == "webm":
-        weights = np.minimum(saliency, FAINT).astype(np.uint16)[..., None]
-        return np.dstack(((img * weights // FAINT).astype(np.uint8), saliency))
+        weights = np.minimum(saliency, FADE_ALPHA).astype(np.uint16)[..., None]
+        return np.dstack(((img * weights // FADE_ALPHA).astype(np.uint8), saliency))
     return np.dstack((img * (saliency > 0)[..., None], saliency))
 
 
 @contextmanager
-def _coco(draft: Path, film: Film, mark: str) -> Iterator[Draw]:
+def _open_coco_writer(draft: Path, source: VideoSource, signature: str) -> Iterator[WriteFrame]:
     """Yield a function that writes the regions of each map to a JSON file in the form of COCO."""
-    count = frames = height = width = 0
+    count = 0
+    frames = 0
+    height = 0
+    width = 0
 
-    def draw(frame: PredictedFrame, maps: Sequence[Image]) -> None:
+    def write_frame(frame: PredictedFrame, maps: Sequence[Image]) -> None:
         nonlocal count, frames, height, width
-        frames, (height, width) = frames + 1, maps[0].shape
-        for region in regions(maps[0]):
+        frames += 1
+        height, width = maps[0].shape
+        for region in find_regions(maps[0]):
             count += 1
             row: dict[str, Any] = {"id": count, "image_id": frames}
-            file.write(",\n " * (count > 1) + json.dumps({**row, **region.annotation()}))
+            file.write(",\n " * (count > 1) + json.dumps({**row, **region.to_coco()}))
 
     with open(draft, "w", encoding="utf-8") as file:
-        file.write(f'{{"info": {json.dumps({"description": mark})}, "annotations": [\n ')
-        yield draw
-        files = [frame.img.name for frame in film.video.frames]
-        names = files or [f"{film.name(number)}.png" for number in range(frames)]
+        file.write(f'{{"info": {json.dumps({"description": signature})}, "annotations": [\n ')
+        yield write_frame
+        files = [frame.img.name for frame in source.video.frames]
+        names = files or [f"{source.frame_name(number)}.png" for number in range(frames)]
         images = (
             {"id": number, "file_name": name, "height": height, "width": width}
             for number, name in enumerate(names, 1)

@@ -10,13 +10,13 @@ from numpy.typing import NDArray
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io.memory import to_array, to_levels
 
-SMALLEST = 1 / 2000
+MIN_AREA = 1 / 2000
 """Share of the frame below which a region is noise."""
 
 
 @dataclass(frozen=True)
 class Region:
-    """A connected part of a map above one half."""
+    """A connected component of a saliency map above 0.5."""
 
     box: tuple[int, int, int, int]
     """Left, top, width and height in pixels."""
@@ -25,20 +25,20 @@ class Region:
     score: float
     """Mean saliency."""
 
-    def annotation(self) -> dict[str, Any]:
-        """Return the region as in COCO, with a compressed run-length encoding."""
-        rle = {"size": list(self.mask.shape), "counts": _run_lengths(self.mask)}
-        about = {"segmentation": rle, "area": int(self.mask.sum()), "bbox": list(self.box)}
-        return {**about, "category_id": 1, "iscrowd": 0, "score": round(self.score, 4)}
+    def to_coco(self) -> dict[str, Any]:
+        """Return the region as in COCO, with compressed RLE."""
+        rle = {"size": list(self.mask.shape), "counts": _encode_rle(self.mask)}
+        geometry = {"segmentation": rle, "area": int(self.mask.sum()), "bbox": list(self.box)}
+        return {**geometry, "category_id": 1, "iscrowd": 0, "score": round(self.score, 4)}
 
 
-def regions(saliency: NDArray[np.uint8]) -> list[Region]:
+def find_regions(saliency: NDArray[np.uint8]) -> list[Region]:
     """Return the regions of a map, uint8 (H, W), largest first."""
     count, labels, boxes, _ = cv2.connectedComponentsWithStats((saliency >= 128).astype(np.uint8))
     order = sorted(range(1, count), key=lambda label: -boxes[label][cv2.CC_STAT_AREA])
     parts = []
     for label in order:
-        if boxes[label][cv2.CC_STAT_AREA] >= SMALLEST * saliency.size:
+        if boxes[label][cv2.CC_STAT_AREA] >= MIN_AREA * saliency.size:
             left, top, width, height, _ = boxes[label].tolist()
             mask = labels == label
             score = float(saliency[mask].mean()) / 255
@@ -50,7 +50,7 @@ def detections(saliency: Any) -> Any:
     """Return the objects in a saliency map as `supervision.Detections`: boxes, masks, confidence.
 
         for frame, saliency in zip(vp.read_frames("surf.mp4"), vp.Predictor()("surf.mp4")):
-            picture = sv.MaskAnnotator().annotate(frame, vp.detections(saliency))
+            image = sv.MaskAnnotator().annotate(frame, vp.detections(saliency))
 
     `saliency` is (H, W), floats in 0..1 or uint8 levels. Needs the package supervision.
     """
@@ -61,7 +61,7 @@ def detections(saliency: Any) -> Any:
     array = to_array(saliency)
     if array.ndim != 2:
         raise DataError(f"saliency: expected one map (H, W), got {array.shape}.")
-    parts = regions(to_levels("saliency", array))
+    parts = find_regions(to_levels("saliency", array))
     if not parts:
         return supervision.Detections.empty()
     corners = [(x, y, x + width, y + height) for x, y, width, height in (p.box for p in parts)]
@@ -73,8 +73,8 @@ def detections(saliency: Any) -> Any:
     )
 
 
-def _run_lengths(mask: NDArray[np.bool_]) -> str:
-    """Return the run lengths of a mask, column by column, as the text that COCO's tools read.
+def _encode_rle(mask: NDArray[np.bool_]) -> str:
+    """Return the compressed RLE of a `mask`, column by column, as COCO's tools read it.
 
     Each number is the difference to the last but one, in digits of 5 bits, the lowest first.
     """
@@ -85,7 +85,7 @@ def _run_lengths(mask: NDArray[np.bool_]) -> str:
     for place, count in enumerate(counts):
         number = count - counts[place - 2] if place > 2 else count
         while True:
-            digit, number = number & 31, number >> 5
+            number, digit = divmod(number, 32)
             is_last = number == (-1 if digit & 16 else 0)
             text.append(chr(48 + digit + (0 if is_last else 32)))
             if is_last:

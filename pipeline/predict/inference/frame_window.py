@@ -1,0 +1,132 @@
+"""A sliding window over the frames of a video and their flow, from which the networks read."""
+
+import threading
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from functools import cached_property
+
+from vsodpipe.errors import DataError
+from vsodpipe.flows import Flow
+from vsodpipe.io.memory import Image
+from vsodpipe.predict.flow.live import LiveFlow
+from vsodpipe.predict.inputs.video_source import VideoSource
+
+
+@dataclass(frozen=True)
+class FrameWithFlow:
+    """A frame with each kind of flow that the networks need."""
+
+    time: float
+    img: Image
+    flow: Mapping[LiveFlow, Image | Flow]
+
+
+class FrameWindow:
+    """A window that moves over the frames of a video; may be used by several threads."""
+
+    def __init__(
+        self,
+        source: VideoSource,
+        frames: Iterator[FrameWithFlow],
+        references: Mapping[int, FrameWithFlow],
+        start: int = 0,
+    ) -> None:
+        self.source = source
+        self._frames = frames
+        self._references = references
+        self._window: dict[int, FrameWithFlow] = {}
+        self.start = start
+        self._next = start
+        self._first = start
+        self._lock = threading.RLock()
+        self._error: BaseException | None = None
+
+    def reach(self, count: int) -> int:
+        """Return the number of frames, or `count` if there are more; reads them up to there."""
+        with self._lock:
+            if self._error is not None and not isinstance(self._error, StopIteration):
+                raise self._error
+            try:
+                while self._next < count and self._error is None:
+                    frame = next(self._frames)
+                    if self._next >= self._first:
+                        self._window[self._next] = frame
+                    self._next += 1
+            except StopIteration as end:
+                self._error = end
+            except BaseException as error:  # raised again in every thread that needs it
+                self._error = error
+                raise
+            return min(count, self._next)
+
+    def has_frame(self, number: int) -> bool:
+        """Return whether the video has this frame; reads up to there."""
+        return self.reach(number + 1) > number
+
+    def get_frame(self, number: int, flow: LiveFlow | None = None) -> FrameWithFlow:
+        """Return a frame that is not yet released, or a reference with this `flow`."""
+        with self._lock:
+            reference = self._references.get(number)
+            if reference is not None and number not in self._window:
+                if flow is None or flow in reference.flow:
+                    return reference
+            self.reach(number + 1)
+            return self._window[number]
+
+    def release(self, number: int) -> None:
+        """Release a frame that is no longer needed; call this in the order of the frames."""
+        with self._lock:
+            self._window.pop(number, None)
+            self._first = number + 1
+
+
+@dataclass(frozen=True)
+class WindowReader:
+    """The frames of a window with one kind of flow, as a `Reader` for a network."""
+
+    window: FrameWindow
+    flow: LiveFlow | None
+
+    @property
+    def dataset(self) -> str:
+        return self.videos[0]
+
+    @property
+    def videos(self) -> list[str]:
+        return [self.window.source.video.name]
+
+    @property
+    def is_still(self) -> bool:
+        return not self.window.has_frame(1)
+
+    def holds(self, key: str) -> bool:
+        """Return whether frames have `flow`; they have no other input."""
+        return key == "flow" and self.flow is not None
+
+    def frames(self, video: int) -> list[str]:
+        """Return the names of the frames, if their number is known."""
+        return [
+            self.window.source.frame_name(number) for number in range(self.window.source.length)
+        ]
+
+    def annotated(self, video: int) -> list[bool]:
+        """Return False for every frame."""
+        return [False] * self.window.source.length
+
+    def size(self, video: int) -> tuple[int, int]:
+        """Return the native (height, width)."""
+        return self._size
+
+    @cached_property
+    def _size(self) -> tuple[int, int]:  # read once, because the first frame is released later
+        height, width = self.window.get_frame(self.window.start).img.shape[:2]
+        return height, width
+
+    def read(self, video: int, frame: int, key: str) -> Image | Flow:
+        """Return `img` or `flow` of a frame."""
+        content = self.window.get_frame(frame, self.flow)
+        if key == "img":
+            return content.img
+        if key != "flow" or self.flow is None:
+            raise DataError(f"video {self.videos[0]}: has no {key}.")
+        return content.flow[self.flow]
