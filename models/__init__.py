@@ -35,8 +35,7 @@ and optionally:
     FIXED_CAMERA  True corrects its maps where the camera stands still (default: False)
     ANY_LENGTH  True lets the last clip of a video be shorter or longer, instead of overlapping
     ANY_FLOW_SIZE  True leaves flow vectors as small as they are computed, in their own pixels
-    FOLLOWS     True lets each clip go on from the one before: they share a frame, and forward gets
-                the futures `before` (None at the start) to wait for, and `after` to set
+    FOLLOWS     True lets each clip continue from the one before. The network is then a `Tracker`
     REVISION    a number that rises when the same weights give other maps, so that none are mixed
     FLOW        the flow engine to predict with if training used no flow: its name and options
     PUBLISHED   (pattern, replacement) rules that turn our state dict keys into those of the
@@ -59,7 +58,7 @@ from collections.abc import Iterable, Mapping
 from importlib.metadata import EntryPoint
 from pathlib import Path
 from types import ModuleType
-from typing import TYPE_CHECKING, Any, Literal, Protocol
+from typing import TYPE_CHECKING, Any, Literal, Protocol, runtime_checkable
 
 from vsodpipe.errors import UsageError, check_path, unknown
 from vsodpipe.models import networks
@@ -96,6 +95,37 @@ class Model(Protocol):
         weights: Mapping[str, float] = {},
     ) -> Tensor:
         """Return the loss, a float32 scalar."""
+
+
+class TrackingState(Protocol):
+    """What a `Tracker` knows of a video at the end of a clip."""
+
+    def serialise(self) -> Any:
+        """Return the state as tensors and plain values; an interrupted run continues from them."""
+
+
+@runtime_checkable
+class Tracker(Protocol):
+    """A network that tracks objects from clip to clip. Consecutive clips share one frame.
+
+    Inference on a clip has three steps. Only `track` waits for the previous clip, so the other two
+    can run in parallel threads. The network itself must keep no state.
+    """
+
+    def init_state(self, serialised: Any = ()) -> TrackingState:
+        """Return the state at the start of a video, or restore a `serialised` one."""
+
+    def detect(self, img: Tensor, flow: Tensor, is_continued: bool = False) -> Any:
+        """Return what one clip shows on its own; `is_continued` is False for the first clip.
+
+        The tensors are the inputs of `forward`, without the batch dimension.
+        """
+
+    def track(self, detections: Any, state: Any, /) -> tuple[Any, TrackingState]:
+        """Return the tracks of the `detections`, and the `state` at the end of their clip."""
+
+    def propagate(self, tracks: Any, /) -> Tensor:
+        """Return the logits (T, 1, h, w) of all frames of the clip with these `tracks`."""
 
 
 def names() -> tuple[str, ...]:

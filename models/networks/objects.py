@@ -6,11 +6,9 @@ segments the object in keyframes and tracks it. The package `_objects` explains 
 Legend: B clips, T frames, H W their rows and columns.
 """
 
-from __future__ import annotations
-
-from concurrent.futures import Future
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 import torch
 from torch import Tensor, nn
@@ -19,7 +17,7 @@ from vsodpipe.errors import WeightsError
 from vsodpipe.models.networks import _dinov2, _downloads
 from vsodpipe.models.networks._motion.resizing import resize
 from vsodpipe.models.networks._motion.synthetic_clips import TRAINS_ON as TRAINS_ON
-from vsodpipe.models.networks._motion.temporal import split_into_shots
+from vsodpipe.models.networks._motion.temporal import Shot, split_into_shots
 from vsodpipe.models.networks._objects import sam2
 from vsodpipe.models.networks._objects.coarse_mask import predict_coarse_masks, run_head
 from vsodpipe.models.networks._objects.head import Head
@@ -28,9 +26,9 @@ from vsodpipe.models.networks._objects.motion_prior import (
     make_shot,
     predict_raw_motion,
 )
-from vsodpipe.models.networks._objects.prompting import segment_keyframe
+from vsodpipe.models.networks._objects.prompting import Segmentation, segment_keyframe
 from vsodpipe.models.networks._objects.propagation import propagate_masks
-from vsodpipe.models.networks._objects.tracking import Keyframe, refine_keyframes
+from vsodpipe.models.networks._objects.tracking import Keyframe, TrackingState, refine_keyframes
 from vsodpipe.models.networks._objects.training import loss as loss
 from vsodpipe.models.networks._objects.training import objective as objective
 from vsodpipe.models.recipe import positive, read_stages
@@ -52,57 +50,97 @@ class Options:
         positive(self, "width")
 
 
+class DetectedShot(NamedTuple):
+    """A shot after `Objects.detect`, with the segmentation of each keyframe."""
+
+    shot: Shot
+    segmentations: dict[int, Segmentation]
+
+
+class TrackedShot(NamedTuple):
+    """A shot after `Objects.track`, whose keyframes agree on one object."""
+
+    shot: Shot
+    keyframes: dict[int, Keyframe]
+
+
 class Objects(nn.Module):
-    """Frames and their flow to saliency logits; only the head is trained and saved."""
+    """Frames and their flow to saliency logits; only the head is trained and saved.
+
+    It is a `vsodpipe.models.Tracker`, and keeps no state of a video itself.
+    """
 
     def __init__(self, options: Options) -> None:
         super().__init__()
         self.head = Head(options.width)
 
-    def forward(
-        self,
-        img: Tensor,
-        flow: Tensor,
-        tokens: Tensor | None = None,
-        *,
-        before: Future[Any] | None = None,
-        after: Future[Any] | None = None,
-    ) -> dict[str, Tensor]:
+    def forward(self, img: Tensor, flow: Tensor, tokens: Tensor | None = None) -> dict[str, Tensor]:
         """Map `img` (B, T, 3, H, W) in 0..1 and `flow` (B, T, 2, *, *) to logits.
 
         The flow leads to the next frame, in pixels of its own size; that of the last frame is not
-        used. The result `saliency` is (B, T, 1, H, W). With `tokens`, the arguments are those of
-        the head, as training needs it: `flow` is then the motion prior.
+        used. The result `saliency` is (B, T, 1, H, W). Each clip stands alone: to track through a
+        longer video, call `detect`, `track` and `propagate`.
 
-        A single clip can go on from one that ended with its first frame: `before` is the `after` of
-        that one, which may still be at work in another thread.
+        With `tokens`, only the head runs, as training needs it: `flow` is then the motion prior.
         """
         if tokens is not None:
             return {"saliency": self.head(tokens, img, flow)}
-        clips = [self._clip(*clip, before, after) for clip in zip(img, flow, strict=True)]
-        return {"saliency": torch.stack(clips)}
+        predict = self._predict_coarsely if self.training else self._predict_clip
+        return {"saliency": torch.stack([predict(*clip) for clip in zip(img, flow, strict=True)])}
 
-    def _clip(
-        self, img: Tensor, flow: Tensor, before: Future[Any] | None, after: Future[Any] | None
-    ) -> Tensor:
-        """Return the logits (T, 1, H, W) of one clip."""
-        if self.training:  # tracking has no gradient: the logits of the head alone
-            pairs = zip(img, predict_raw_motion(img, flow), strict=True)
-            logits = [run_head(self.head, frame, prior) for frame, prior in pairs]
-            return resize(torch.cat(logits), img.shape[-2:])
+    def _predict_clip(self, img: Tensor, flow: Tensor) -> Tensor:
+        shots, _ = self.track(self.detect(img, flow), self.init_state())
+        return self.propagate(shots)
+
+    def _predict_coarsely(self, img: Tensor, flow: Tensor) -> Tensor:
+        """Return the logits of the head alone for one clip, since tracking has no gradient."""
+        pairs = zip(img, predict_raw_motion(img, flow), strict=True)
+        logits = [run_head(self.head, frame, prior) for frame, prior in pairs]
+        return resize(torch.cat(logits), img.shape[-2:])
+
+    def init_state(self, serialised: Sequence[Any] = ()) -> TrackingState:
+        """Return the state at the start of a video, or restore a `serialised` one."""
+        return TrackingState.deserialise(serialised, self._device)
+
+    def detect(self, img: Tensor, flow: Tensor, is_continued: bool = False) -> list[DetectedShot]:
+        """Segment the keyframes of one clip, `img` (T, 3, H, W), each on its own.
+
+        `is_continued` says that the previous clip has segmented the first frame already.
+        """
         sam = sam2.load_pretrained(img.device)
-        logits = []
+        shots = []
         for frames in split_into_shots(img):
             shot = make_shot(img[frames], flow[frames])
-            coarse = predict_coarse_masks(self.head, shot, skip_first=before is not None)
+            skip_first = is_continued and frames.start == 0
+            coarse = predict_coarse_masks(self.head, shot, skip_first)
             segmentations = {t: segment_keyframe(sam, shot, t, coarse[t]) for t in coarse}
-            past = [Keyframe.deserialise(k, img.device) for k in before.result()] if before else []
-            keyframes, past = refine_keyframes(sam, shot, segmentations, past)
-            if after and frames.stop == len(img):
-                after.set_result([keyframe.serialise() for keyframe in past])
-            logits.append(propagate_masks(sam, shot, keyframes))
-            before = None  # a cut follows
+            shots.append(DetectedShot(shot, segmentations))
+        return shots
+
+    def track(
+        self, shots: Sequence[DetectedShot], state: TrackingState
+    ) -> tuple[list[TrackedShot], TrackingState]:
+        """Correct the keyframes of the `shots` of a clip; also return the `state` after them."""
+        tracked: list[TrackedShot] = []
+        for shot, segmentations in shots:
+            if tracked:  # nothing is tracked across a cut
+                state = TrackingState()
+            sam = sam2.load_pretrained(shot.img.device)
+            keyframes, state = refine_keyframes(sam, shot, segmentations, state)
+            tracked.append(TrackedShot(shot, keyframes))
+        return tracked, state
+
+    def propagate(self, shots: Sequence[TrackedShot]) -> Tensor:
+        """Return the logits (T, 1, H, W) of all frames of the `shots` of a clip."""
+        logits = [
+            propagate_masks(sam2.load_pretrained(shot.img.device), shot, keyframes)
+            for shot, keyframes in shots
+        ]
         return torch.cat(logits)[:, None].add_(LOGIT_BIAS).mul_(LOGIT_SCALE)
+
+    @property
+    def _device(self) -> torch.device:
+        return self.head.out.weight.device
 
     def fixed_networks(self) -> tuple[nn.Module, ...]:
         """Return the frozen networks that work with the head; they are no part of a checkpoint."""
@@ -112,7 +150,7 @@ class Objects(nn.Module):
             raise WeightsError(
                 f"{error} Or use --checkpoint motion, which needs no download."
             ) from error
-        device = self.head.out.weight.device
+        device = self._device
         return load_motion_network(device), _dinov2.backbone(device), sam2.load_pretrained(device)
 
     def pretrained_weights(self) -> dict[str, str]:

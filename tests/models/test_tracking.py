@@ -4,13 +4,14 @@ import pytest
 import torch
 
 from helpers import backbone
+from vsodpipe.io import torch_file
 from vsodpipe.models.networks._motion.temporal import Shot, split_into_shots
 from vsodpipe.models.networks._objects.coarse_mask import CoarsePrediction
 from vsodpipe.models.networks._objects.interpolation import interpolate_mask
 from vsodpipe.models.networks._objects.masks import iou
 from vsodpipe.models.networks._objects.prompting import segment_keyframe
 from vsodpipe.models.networks._objects.propagation import propagate_masks
-from vsodpipe.models.networks._objects.tracking import refine_keyframes
+from vsodpipe.models.networks._objects.tracking import TrackingState, refine_keyframes
 
 COUNT, SIZE = 9, (96, 160)
 SAM = backbone.ColourTracker()
@@ -44,14 +45,14 @@ def coarse_masks(whole, moving, frames=(0, 4, 8)):
     }
 
 
-def refine(shot, coarse_masks, past=()):
+def refine(shot, coarse_masks, past=None):
     segmentations = {
         t: segment_keyframe(SAM, shot, t, coarse) for t, coarse in coarse_masks.items()
     }
-    return refine_keyframes(SAM, shot, segmentations, past)
+    return refine_keyframes(SAM, shot, segmentations, past or TrackingState())
 
 
-def track(shot, coarse_masks, past=()):
+def track(shot, coarse_masks, past=None):
     return propagate_masks(SAM, shot, refine(shot, coarse_masks, past)[0])
 
 
@@ -120,6 +121,19 @@ def test_a_guess_at_the_end_of_a_clip_is_corrected_in_the_next():
     _, past = refine(render(square(30, 34, 30), 0, green), coarse_masks(green, NOTHING))
     maps = track(render(red, 3, green), coarse_masks(red, red, (4, 8)), past) > 0
     assert iou(maps, red).min() > 0.85
+
+
+def test_a_state_is_restored_from_a_file(tmp_path):
+    state = past_of(square(30, 10, 30, 3))
+    state.references[0] = state.last
+    torch.save(state.serialise(), tmp_path / "state.pt")
+    values = torch_file.load(tmp_path / "state.pt")
+    restored = TrackingState.deserialise(values, torch.device("cpu"))
+    for keyframe, original in zip(restored.keyframes, state.keyframes, strict=True):
+        assert (keyframe.crop, keyframe.score) == (original.crop, original.score)
+        assert keyframe.logits.equal(original.logits) and keyframe.memory.equal(original.memory)
+    moved = TrackingState.deserialise(values, torch.device("meta"))
+    assert moved.last.memory is moved.references[0].memory, "SAM 2 would attend to it twice"
 
 
 def test_an_empty_mask_stays_empty():

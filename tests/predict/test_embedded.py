@@ -136,9 +136,9 @@ def test_nothing_is_handed_over_across_a_cut(cut, monkeypatch) -> None:
     backbone.use(monkeypatch)
     starts, refine_keyframes = [], objects.refine_keyframes
 
-    def watched(sam, shot, segmentations, past):
-        starts.append((len(shot.img), bool(past)))
-        return refine_keyframes(sam, shot, segmentations, past)
+    def watched(sam, shot, segmentations, state):
+        starts.append((len(shot.img), state.last is not None))
+        return refine_keyframes(sam, shot, segmentations, state)
 
     monkeypatch.setattr(objects, "refine_keyframes", watched)
     monkeypatch.setattr(objects, "AT_ONCE", 1)

@@ -2,36 +2,74 @@
 
 import threading
 from dataclasses import replace
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
 import torch
+from torch import nn
 
 import vsodpipe as vp
 from helpers import backbone
+from vsodpipe import flows, models
+from vsodpipe.flows.video import FlowOptions
 from vsodpipe.io import images
 from vsodpipe.models.networks import objects
 from vsodpipe.predict.flow import live
-from vsodpipe.predict.inference import batches, frame_predictor, tracking_state, video_pass
+from vsodpipe.predict.inference import batches, tracking_state, video_pass
 from vsodpipe.predict.inference.frame_pass import NetworkTask
+from vsodpipe.predict.inference.frame_predictor import FramePredictor
 from vsodpipe.predict.inference.tracking_state import StateRelay
 from vsodpipe.predict.inputs import video_source
 from vsodpipe.runtime.progress import Reporter
 
 
+class Count(tuple):
+    """A tracking state: the number of a frame, and the frame."""
+
+    def serialise(self):
+        return tuple(self)
+
+
+def count_frames(img, state):
+    """Return logits whose saliency is the number of each frame over 255, and the next state."""
+    count, shared = state or (0, img[0])
+    assert shared.equal(img[0])
+    levels = (count + torch.arange(len(img))) / 255
+    return levels.logit(1e-6).view(-1, 1, 1, 1), Count((count + len(img) - 1, img[-1].clone()))
+
+
+class Counter(nn.Module):
+    """A `Tracker` that counts the frames."""
+
+    def init_state(self, serialised=()):
+        return Count(serialised)
+
+    def detect(self, img, flow, is_continued=False):
+        return img
+
+    def track(self, img, state):
+        return count_frames(img, state)
+
+    def propagate(self, logits):
+        return logits
+
+
+class CounterWithFutures(nn.Module):
+    """The same for a network whose forward takes the futures."""
+
+    def forward(self, img, flow, before=None, after=None):
+        logits, state = count_frames(img[0], before.result(10) if before else ())
+        after.set_result(state.serialise())
+        return logits[None]
+
+
 @pytest.fixture(autouse=True)
 def counting(monkeypatch):
-    """Let `objects` count the frames before each one; its maps are that number over 255."""
-
-    def clip(self, img, flow, before, after):
-        count, shared = before.result(10) if before else (0, img[0])
-        assert shared.equal(img[0])
-        after.set_result((count + len(img) - 1, img[-1].clone()))
-        levels = (count + torch.arange(len(img))) / 255
-        return levels.logit(1e-6).view(-1, 1, 1, 1)
-
+    """Let `objects` be a `Counter`."""
     backbone.use(monkeypatch)
-    monkeypatch.setattr(objects.Objects, "_clip", clip)
+    for name in ("init_state", "detect", "track", "propagate"):
+        monkeypatch.setattr(objects.Objects, name, getattr(Counter, name))
     monkeypatch.setattr(objects, "FIXED_CAMERA", False)
 
 
@@ -57,9 +95,7 @@ def test_each_clip_goes_on_from_the_last(count, gap, threads, monkeypatch, tmp_p
         return replace(flow, options=replace(flow.options, gap=gap))
 
     monkeypatch.setattr(live.LiveFlow, "adapt_gap", fitted)
-    monkeypatch.setattr(
-        frame_predictor.FramePredictor, "_count_parallel_batches", lambda self: threads
-    )
+    monkeypatch.setattr(FramePredictor, "_count_parallel_batches", lambda self: threads)
     monkeypatch.setattr(torch, "get_num_threads", lambda: threads)
     assert counts(count, tmp_path) == {n: n // gap for n in range(count)}
     rest = counts(count, tmp_path, finished=count - 1)
@@ -80,15 +116,28 @@ def test_it_continues_before_a_handover_that_is_missing_or_damaged(tmp_path):
 def test_small_flow_is_only_enlarged_for_networks_that_need_it(any_size, expected, monkeypatch):
     shapes = []
 
-    def clip(self, img, flow, before, after):
+    def detect(self, img, flow, is_continued):
         shapes.append((img.shape[-2:], flow.shape[-2:]))
-        after.set_result([])
-        return img[:, :1]
+        return img
 
-    monkeypatch.setattr(objects.Objects, "_clip", clip)
+    monkeypatch.setattr(objects.Objects, "detect", detect)
     monkeypatch.setattr(objects, "ANY_FLOW_SIZE", any_size)
     list(vp.Predictor("objects", size=(64, 96), max_side=48)(frames(3)))
     assert shapes == [((64, 96), expected)]
+
+
+@pytest.mark.parametrize("kind", [Counter, CounterWithFutures])
+def test_a_network_of_the_user_can_track(kind, monkeypatch):
+    stage = objects.STAGES[0]
+    data = replace(stage.data, predict_frames=6, size=(64, 96))
+    stage = replace(stage, data=data)
+    module = SimpleNamespace(SAMPLING="clip", FOLLOWS=True, ANY_LENGTH=True)
+    monkeypatch.setattr(models, "_registered", {"counter": module})
+    predictor = FramePredictor("counter", kind(), stage, "cpu", 0, None, threading.Event(), print)
+    flow = live.LiveFlow(flows.create("dis"), FlowOptions(formats=("raw",), tail="zero"))
+    source = video_source.wrap_frames(frames(13))
+    predicted = video_pass.predict_video(source, [NetworkTask(predictor, flow)], Reporter())
+    assert [round(255 * float(frame.maps[0].mean())) for frame in predicted] == list(range(13))
 
 
 def test_a_batch_of_clips_gets_a_warning(capsys):
@@ -125,11 +174,11 @@ def test_predict_continues_and_leaves_only_maps(vsodpipe, tmp_path, monkeypatch)
     monkeypatch.setattr(batches, "choose_input_size", lambda data, native: native)
     call, real = (
         ("predict", "film", "--checkpoint", "objects"),
-        frame_predictor.FramePredictor.finished,
+        FramePredictor.finished,
     )
     with monkeypatch.context() as patch:
         patch.setattr(
-            frame_predictor.FramePredictor,
+            FramePredictor,
             "finished",
             lambda *args: real(*args) if args[3] < 50 else 1 / 0,
         )

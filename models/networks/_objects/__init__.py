@@ -11,9 +11,11 @@ so they run on keyframes only, about every eighth frame. Each shot of a clip pas
 3. `prompting`: SAM 2 (`sam2`) segments each keyframe, prompted with the box and the coarse mask.
    Each segmentation gets a score.
 4. `tracking`: the best keyframes serve as the memory of SAM 2 to correct the others. This is the
-   only step that depends on the previous clip of a video, and that the next clip depends on.
+   only step that depends on the previous clip of a video, through a `TrackingState`.
 5. `propagation`: the frames between keyframes get their masks by `interpolation` along the optical
    flow. Where the flow fails, SAM 2 tracks the object into further keyframes.
+
+`Objects.detect` runs steps 1 to 3, `Objects.track` step 4, and `Objects.propagate` step 5.
 
 Only the head is trained (`training`, `training_cache`), on still images with masks and never on a
 video: `mask_corruption` turns ground-truth masks into imitations of the motion prior.

@@ -8,6 +8,7 @@ Legend: s pixels along a map of SAM 2.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 from itertools import product
 from typing import Any, NamedTuple, Self
 
@@ -67,35 +68,57 @@ class Keyframe(NamedTuple):
         """Return the logits of the whole frame, which has this `size`."""
         return paste_crop(self.logits, self.crop, size)
 
+
+@dataclass
+class TrackingState:
+    """What a clip passes on to the next one, which begins with its last frame. Empty at first."""
+
+    last: Keyframe | None = None
+    """The keyframe of that shared frame."""
+    references: list[Keyframe] = field(default_factory=list)
+    """The best keyframes of the shot so far."""
+
+    @property
+    def keyframes(self) -> list[Keyframe]:
+        return [self.last, *self.references] if self.last else []
+
     def serialise(self) -> list[Any]:
-        """Return the keyframe as tensors and plain values."""
-        crop = [(part.start, part.stop) for part in self.crop]
-        return [crop, self.logits, self.memory, self.score]
+        """Return the state as tensors and plain values."""
+        return [
+            [[(part.start, part.stop) for part in crop], logits, memory, score]
+            for crop, logits, memory, score in self.keyframes
+        ]
 
     @classmethod
     def deserialise(cls, values: Sequence[Any], device: torch.device) -> Self:
-        (rows, cols), logits, memory, score = values
-        return cls((slice(*rows), slice(*cols)), logits.to(device), memory.to(device), score)
+        """Return the state that `serialise` gave these `values`, on a `device`."""
+        # the last keyframe may be a reference, too: `find_object` tells that by the same tensor
+        memories = {memory: memory.to(device) for _, _, memory, _ in values}
+        keyframes = [
+            Keyframe((slice(*rows), slice(*cols)), logits.to(device), memories[memory], score)
+            for (rows, cols), logits, memory, score in values
+        ]
+        return cls(keyframes[0], keyframes[1:]) if keyframes else cls()
 
 
 def refine_keyframes(
-    sam: Sam, shot: Shot, segmentations: Mapping[int, Segmentation], past: Sequence[Keyframe] = ()
-) -> tuple[dict[int, Keyframe], list[Keyframe]]:
-    """Return the keyframes of a `shot` by frame number, and the `past` of the next clip.
+    sam: Sam, shot: Shot, segmentations: Mapping[int, Segmentation], state: TrackingState
+) -> tuple[dict[int, Keyframe], TrackingState]:
+    """Return the keyframes of a `shot` by frame number, and the state at its end.
 
-    That is the last keyframe, which stands for frame 0 there, and then the best ones so far.
+    `state` is that of the previous clip; it is empty if the shot begins here.
     """
-    previous = past[0] if past else None
+    previous = state.last
     scores = {t: segmentation.score for t, segmentation in segmentations.items()}
     ranking = sorted(scores, key=lambda t: -scores[t])
-    min_score = MIN_RELIABLE_SCORE * max([*scores.values(), *(k.score for k in past)])
+    min_score = MIN_RELIABLE_SCORE * max([*scores.values(), *(k.score for k in state.keyframes)])
     keyframes = {0: previous} if previous else {}
     # a segmentation votes as it is until it has been corrected itself
     voters = {t: _to_keyframe(sam, segmentations[t]) for t in ranking[: MAX_REFERENCES + 1]}
 
     def select_references(without: int | None = None) -> list[Keyframe]:
         others = [keyframe for t, keyframe in voters.items() if t != without]
-        return select_best([*others, *past[1:]])
+        return select_best([*others, *state.references])
 
     for t in ranking:
         if scores[t] >= min_score:
@@ -120,7 +143,7 @@ def refine_keyframes(
             keyframes[t] = previous
 
     last = _decay_score(keyframes[max(keyframes)])
-    return keyframes, [last, *map(_decay_score, select_references())]
+    return keyframes, TrackingState(last, list(map(_decay_score, select_references())))
 
 
 def select_best(keyframes: Iterable[Keyframe]) -> list[Keyframe]:

@@ -38,7 +38,7 @@ from vsodpipe.predict.inference.groups import (
     split_into_full_groups,
     split_into_uneven_groups,
 )
-from vsodpipe.predict.inference.tracking_state import StateRelay
+from vsodpipe.predict.inference.tracking_state import StateRelay, track_clip
 from vsodpipe.runtime.background import read_ahead
 from vsodpipe.runtime.devices import (
     convolution_precision,
@@ -310,8 +310,8 @@ class FramePredictor:
         if self.follows:
             frames = batch.groups[0].frames
             with relay.exchange(frames) as (before, after):
-                network = partial(self.network, before=before, after=after)
-                maps = self._predict_or_split(batch.samples, lambda inputs: network(**inputs), size)
+                track = partial(track_clip, self.network, before=before, after=after)
+                maps = self._predict_or_split(batch.samples, track, size)
             maps = maps[: len(frames)]  # the last frame belongs to the next clip
         else:
             maps = self._predict_or_split(batch.samples, forward, size)
@@ -367,8 +367,14 @@ class FramePredictor:
         """Return whether the network ends with a sigmoid, as only those of users may."""
         if not models.is_own(self.model):
             return False
+
+        def probe(inputs: Sample) -> outputs.Output:
+            if self.follows:  # a trial must not hand its state over
+                return track_clip(self.network, inputs, None, Future())
+            return forward(inputs)
+
         first = {key: value[:1] for key, value in batch.items()}
-        return outputs.are_probabilities(self.network, forward, first, self.say)
+        return outputs.are_probabilities(self.network, probe, first, self.say)
 
     def finished(self, files: ImageReader, video: int, frame: int, saliency: Saliency) -> Image:
         """Return the `saliency` of a `frame` as uint8 (H, W), refined by the CRF if there is one.

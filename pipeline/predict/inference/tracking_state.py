@@ -4,19 +4,21 @@ A handover is named by the frame that both clips share. With a folder, the lates
 written there, so that an interrupted run continues with the same saliency maps.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from concurrent.futures import Future
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 import torch
+from torch import Tensor, nn
 
 from vsodpipe.io import torch_file
 from vsodpipe.io.files import remove, replacing
+from vsodpipe.models import Tracker, outputs
 
 Handover = Future[Any]
-"""Its result holds only tensors and plain values."""
+"""A serialised tracking state, which another thread may still be computing."""
 
 KEPT_FRAMES = 512
 """Frames for which the files are kept: saliency maps are written later than they are computed."""
@@ -67,3 +69,18 @@ class StateRelay:
 
     def _get_handover(self, frame: int) -> Handover:
         return self._handovers.setdefault(frame, Future())
+
+
+def track_clip(
+    network: nn.Module, batch: Mapping[str, Tensor], before: Handover | None, after: Handover
+) -> outputs.Output:
+    """Return the logits of a `batch` of one clip; the handovers are from `StateRelay.exchange`."""
+    if not isinstance(network, Tracker):  # its forward deals with the handovers itself
+        output: outputs.Output = network(**batch, before=before, after=after)
+        return output
+    clip = {key: value[0] for key, value in batch.items()}
+    detections = network.detect(**clip, is_continued=before is not None)
+    state = network.init_state(before.result()) if before else network.init_state()
+    tracks, state = network.track(detections, state)
+    after.set_result(state.serialise())
+    return network.propagate(tracks)[None]
