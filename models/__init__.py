@@ -31,11 +31,7 @@ and optionally:
     augment_batch  augment_batch(sample, stage) -> sample, for augmentation on the training device
     TRAINS_ON   inputs that training reads, if they are fewer than `Data.inputs`; or a function of
                 the stage that returns them
-    AT_ONCE     clips that a CPU with as many cores predicts at once (default: 1, to save memory)
-    FIXED_CAMERA  True corrects its maps where the camera stands still (default: False)
-    ANY_LENGTH  True lets the last clip of a video be shorter or longer, instead of overlapping
-    ANY_FLOW_SIZE  True leaves flow vectors as small as they are computed, in their own pixels
-    FOLLOWS     True lets each clip continue from the one before. The network is then a `Tracker`
+    INFERENCE_TRAITS  an `InferenceTraits`: how to run the network on a long video
     REVISION    a number that rises when the same weights give other maps, so that none are mixed
     FLOW        the flow engine to predict with if training used no flow: its name and options
     PUBLISHED   (pattern, replacement) rules that turn our state dict keys into those of the
@@ -55,6 +51,7 @@ import importlib
 import pkgutil
 import re
 from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
 from importlib.metadata import EntryPoint
 from pathlib import Path
 from types import ModuleType
@@ -95,6 +92,38 @@ class Model(Protocol):
         weights: Mapping[str, float] = {},
     ) -> Tensor:
         """Return the loss, a float32 scalar."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class InferenceTraits:
+    """How to run a network on a long video; a network file may define `INFERENCE_TRAITS`.
+
+    The file may also set single fields, with the constants named below.
+    """
+
+    parallel_clips: int = 1
+    """Clips that a CPU with as many cores predicts at once; each takes memory. `AT_ONCE`."""
+    background_subtraction: bool = False
+    """Whether that refines its saliency maps if the camera is static. `FIXED_CAMERA`."""
+    any_clip_length: bool = False
+    """Whether the last clip may be shorter or longer, instead of overlapping. `ANY_LENGTH`."""
+    any_flow_size: bool = False
+    """Whether it takes flow vectors as small as they are computed. `ANY_FLOW_SIZE`."""
+    tracking: bool = False
+    """Whether each clip continues from the previous one. `FOLLOWS`.
+
+    The network is then a `Tracker`. Or its `forward` takes two futures: `before` has the state
+    of the previous clip (None for the first), and `after` must be set to that of this one.
+    """
+
+
+_TRAIT_CONSTANTS = {
+    "AT_ONCE": "parallel_clips",
+    "FIXED_CAMERA": "background_subtraction",
+    "ANY_LENGTH": "any_clip_length",
+    "ANY_FLOW_SIZE": "any_flow_size",
+    "FOLLOWS": "tracking",
+}
 
 
 class TrackingState(Protocol):
@@ -163,6 +192,23 @@ def register(name: str, model: Model) -> None:
     if owner is not None:
         raise UsageError(f"network {name}: {owner} already has this name. Rename your network.")
     _registered[name] = model
+
+
+def get_inference_traits(name: str) -> InferenceTraits:
+    """Return how to run network `name` on a long video. Raises UsageError for invalid traits."""
+    model = load(name)
+    traits = getattr(model, "INFERENCE_TRAITS", InferenceTraits())
+    if not isinstance(traits, InferenceTraits):
+        raise UsageError(
+            f"network {name}: INFERENCE_TRAITS is {traits!r}. Set it to a "
+            "vsodpipe.models.InferenceTraits(...)."
+        )
+    constants = {
+        field: getattr(model, constant)
+        for constant, field in _TRAIT_CONSTANTS.items()
+        if hasattr(model, constant)
+    }
+    return replace(traits, **constants)
 
 
 def is_own(name: str) -> bool:

@@ -13,6 +13,7 @@ import torch
 from torch import Tensor, nn
 
 from vsodpipe.errors import UsageError
+from vsodpipe.models import InferenceTraits
 from vsodpipe.models.networks._motion.camera import backward_flow
 from vsodpipe.models.networks._motion.features import build_features, compare_frames, to_grey
 from vsodpipe.models.networks._motion.refinement import predict_iteratively
@@ -117,8 +118,7 @@ def build(options: Options) -> Motion:
 
 
 SAMPLING = "clip"
-AT_ONCE = 4
-FIXED_CAMERA = True
+INFERENCE_TRAITS = InferenceTraits(parallel_clips=4, background_subtraction=True)
 FLOW = {"engine": "dis", "preset": "medium", "max_side": 448}
 CHAIN = ("train",)
 STAGES = read_stages(__file__, Options)

@@ -14,6 +14,7 @@ import torch
 from torch import Tensor, nn
 
 from vsodpipe.errors import WeightsError
+from vsodpipe.models import InferenceTraits
 from vsodpipe.models.networks import _dinov2, _downloads
 from vsodpipe.models.networks._motion.resizing import resize
 from vsodpipe.models.networks._motion.synthetic_clips import TRAINS_ON as TRAINS_ON
@@ -164,11 +165,13 @@ def build(options: Options) -> Objects:
 
 
 SAMPLING = "clip"
-AT_ONCE = 4
-FIXED_CAMERA = True
-ANY_LENGTH = True
-ANY_FLOW_SIZE = True
-FOLLOWS = True
+INFERENCE_TRAITS = InferenceTraits(
+    parallel_clips=4,
+    background_subtraction=True,
+    any_clip_length=True,
+    any_flow_size=True,
+    tracking=True,
+)
 REVISION = 4
 FLOW = {"engine": "dis", "preset": "medium", "max_side": 640}
 CHAIN = ("train", "crowds")

@@ -1,11 +1,13 @@
 """Stand-ins for the downloads of `objects`: results of the same shape, from colours alone."""
 
+from dataclasses import replace
+
 import pytest
 import torch
 from torch import Tensor, nn
 
 from vsodpipe.errors import WeightsError
-from vsodpipe.models.networks import _dinov2, _downloads
+from vsodpipe.models.networks import _dinov2, _downloads, objects
 from vsodpipe.models.networks._objects import sam2
 
 
@@ -45,6 +47,11 @@ def use(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(_downloads, "weights", lambda *hub_ids: None)
     monkeypatch.setattr(_dinov2, "backbone", lambda device: Colours().to(device))
     monkeypatch.setattr(sam2, "load_pretrained", lambda device: ColourTracker())
+
+
+def set_traits(monkeypatch: pytest.MonkeyPatch, **traits) -> None:
+    """Change some of the inference traits of `objects`."""
+    monkeypatch.setattr(objects, "INFERENCE_TRAITS", replace(objects.INFERENCE_TRAITS, **traits))
 
 
 def download() -> None:

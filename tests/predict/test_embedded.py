@@ -82,7 +82,7 @@ def test_without_the_backbone_the_small_network_answers(
 @pytest.mark.usefixtures("offline")
 @pytest.mark.parametrize("at_once", [1, 2])
 def test_one_line_names_both_downloads(at_once, monkeypatch) -> None:
-    monkeypatch.setattr(objects, "AT_ONCE", at_once)
+    backbone.set_traits(monkeypatch, parallel_clips=at_once)
     with pytest.raises(WeightsError, match="dinov2-small .* and .*sam2.1-hiera-tiny"):
         list(vp.Predictor("objects")([textured(0)] * 2))
 
@@ -141,7 +141,7 @@ def test_nothing_is_handed_over_across_a_cut(cut, monkeypatch) -> None:
         return refine_keyframes(sam, shot, segmentations, state)
 
     monkeypatch.setattr(objects, "refine_keyframes", watched)
-    monkeypatch.setattr(objects, "AT_ONCE", 1)
+    backbone.set_traits(monkeypatch, parallel_clips=1)
     frames = [np.roll(textured(0) // 4, 2 * n, 1) + np.uint8(190 * (n >= cut)) for n in range(22)]
     predictor = vp.Predictor("objects", size=(64, 96))
     predictor.stage = replace(predictor.stage, data=replace(predictor.stage.data, predict_frames=8))

@@ -1,7 +1,7 @@
 """Clips that go on from the one before: in threads, in slow motion, and after an interruption."""
 
 import threading
-from dataclasses import replace
+from dataclasses import astuple, replace
 from types import SimpleNamespace
 
 import numpy as np
@@ -70,7 +70,7 @@ def counting(monkeypatch):
     backbone.use(monkeypatch)
     for name in ("init_state", "detect", "track", "propagate"):
         monkeypatch.setattr(objects.Objects, name, getattr(Counter, name))
-    monkeypatch.setattr(objects, "FIXED_CAMERA", False)
+    backbone.set_traits(monkeypatch, background_subtraction=False)
 
 
 def frames(count):
@@ -121,7 +121,7 @@ def test_small_flow_is_only_enlarged_for_networks_that_need_it(any_size, expecte
         return img
 
     monkeypatch.setattr(objects.Objects, "detect", detect)
-    monkeypatch.setattr(objects, "ANY_FLOW_SIZE", any_size)
+    backbone.set_traits(monkeypatch, any_flow_size=any_size)
     list(vp.Predictor("objects", size=(64, 96), max_side=48)(frames(3)))
     assert shapes == [((64, 96), expected)]
 
@@ -140,6 +140,20 @@ def test_a_network_of_the_user_can_track(kind, monkeypatch):
     assert [round(255 * float(frame.maps[0].mean())) for frame in predicted] == list(range(13))
 
 
+def test_single_constants_set_the_inference_traits(monkeypatch):
+    constants = dict.fromkeys(("FIXED_CAMERA", "ANY_LENGTH", "ANY_FLOW_SIZE", "FOLLOWS"), True)
+    modules = {
+        "all": SimpleNamespace(AT_ONCE=3, **constants),
+        "none": SimpleNamespace(),
+        "wrong": SimpleNamespace(INFERENCE_TRAITS={"tracking": True}),
+    }
+    monkeypatch.setattr(models, "_registered", modules)
+    assert astuple(models.get_inference_traits("all")) == (3, True, True, True, True)
+    assert astuple(models.get_inference_traits("none")) == (1, False, False, False, False)
+    with pytest.raises(vp.VsodpipeError, match="Set it to a vsodpipe.models.InferenceTraits"):
+        models.get_inference_traits("wrong")
+
+
 def test_a_batch_of_clips_gets_a_warning(capsys):
     assert vp.Predictor("objects", batch_size=3).batch == 1
     assert "one clip after the other, not 3 at once" in capsys.readouterr().err
@@ -147,7 +161,7 @@ def test_a_batch_of_clips_gets_a_warning(capsys):
 
 def test_only_the_latest_handovers_stay(tmp_path, monkeypatch):
     monkeypatch.setattr(tracking_state, "KEPT_FRAMES", 6)
-    monkeypatch.setattr(objects, "AT_ONCE", 1)
+    backbone.set_traits(monkeypatch, parallel_clips=1)
     counts(30, tmp_path)
     assert {file.name for file in tmp_path.iterdir()} == {"24.pt", "30.pt"}
 

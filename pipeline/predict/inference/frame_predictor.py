@@ -147,15 +147,16 @@ class FramePredictor:
     @property
     def fixed_camera(self) -> bool:
         """Whether background subtraction refines the saliency maps if the camera is static."""
-        return self._has("FIXED_CAMERA")
+        return self._traits.background_subtraction
 
     @property
     def follows(self) -> bool:
         """Whether the network tracks: each clip continues from the state of the previous one."""
-        return self._has("FOLLOWS")
+        return self._traits.tracking
 
-    def _has(self, trait: str) -> bool:
-        return getattr(models.load(self.model), trait, False)
+    @property
+    def _traits(self) -> models.InferenceTraits:
+        return models.get_inference_traits(self.model)
 
     def cost(self) -> dict[str, Any]:
         """Return parameters, device and, if measured, frames per second since the last call."""
@@ -183,7 +184,7 @@ class FramePredictor:
         """
         if self.device != "cpu" or self.network.training:
             return 1
-        return min(getattr(models.load(self.model), "AT_ONCE", 1), torch.get_num_threads())
+        return min(self._traits.parallel_clips, torch.get_num_threads())
 
     def span(self, step: int) -> int:
         """Return the number of frames that groups with a distance of `step` cover together."""
@@ -248,13 +249,11 @@ class FramePredictor:
         self, files: Reader, video: int, step: int, reach: Reach, start: int
     ) -> Iterator[tuple[Group, Sample]]:
         """Yield the groups of a video with their samples; the arguments are those of `video`."""
-        split = split_into_uneven_groups if self._has("ANY_LENGTH") else split_into_full_groups
+        traits = self._traits
+        split = split_into_uneven_groups if traits.any_clip_length else split_into_full_groups
         for group in split(reach, self.span(step) // step, step, start):
-            frames = append_next_frame(group.frames, reach) if self.follows else group.frames
-            yield (
-                group,
-                load_sample(files, video, frames, self.stage.data, self._has("ANY_FLOW_SIZE")),
-            )
+            frames = append_next_frame(group.frames, reach) if traits.tracking else group.frames
+            yield group, load_sample(files, video, frames, self.stage.data, traits.any_flow_size)
 
     def _choose_map_size(self, native: tuple[int, int]) -> tuple[int, int]:
         """Return the `native` size of the frames, unless the CRF works at the input size."""
