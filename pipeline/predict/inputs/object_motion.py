@@ -74,7 +74,7 @@ class ObjectMotion:
         return is_static
 
     def _check_objects(self, grey: NDArray[Any], objects: Sequence[Mask]) -> list[bool]:
-        """Compare a frame with the previous one and, if an object is static, with an earlier one."""
+        """Compare a frame with the one before and, if an object rests, with an earlier one."""
         is_static = [bool(mask.any()) for mask in objects]
         gap = 1
         while any(is_static) and self._history:

@@ -56,10 +56,8 @@ class SceneCheck:
 
     def add_frame(self, run: range, img: Image, masks: Sequence[object_motion.Mask]) -> None:
         """Examine the next frame, RGB (H, W, 3), which the video shows as the frames in `run`."""
-        grey = cv2.cvtColor(
-            cv2.resize(img, THUMBNAIL_SIZE, interpolation=cv2.INTER_AREA), cv2.COLOR_RGB2GRAY
-        )
-        thumbnail = grey.astype(np.float32)
+        small = cv2.resize(img, THUMBNAIL_SIZE, interpolation=cv2.INTER_AREA)
+        thumbnail = cv2.cvtColor(small, cv2.COLOR_RGB2GRAY).astype(np.float32)
         if self._thumbnail is not None:
             self._changes.append(float(np.abs(thumbnail - self._thumbnail).mean()))
         self._thumbnail = thumbnail
@@ -143,6 +141,7 @@ class SceneCheck:
             )
             warnings.append(
                 f"seems to have bars around frames {name(self._frames_with_bars[0])} to "
-                f"{name(self._frames_with_bars[-1])} that were not cropped, so maps may be wrong. {remedy}"
+                f"{name(self._frames_with_bars[-1])} that were not cropped, so maps may be wrong. "
+                f"{remedy}"
             )
         return warnings
