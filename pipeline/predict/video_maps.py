@@ -122,10 +122,8 @@ class VideoJob:
         records = [self.records[label] for label in labels]
         made_from = [[record.settings, record.inputs] for record in records]
         provenance = [list(labels), made_from, self.options.audio, self.options.fps]
-        return (
-            SIGNATURE_PREFIX
-            + hashlib.sha256(json.dumps(provenance, sort_keys=True).encode()).hexdigest()[:16]
-        )
+        digest = hashlib.sha256(json.dumps(provenance, sort_keys=True).encode()).hexdigest()
+        return SIGNATURE_PREFIX + digest[:16]
 
     def check(self) -> None:
         """Raise DataError if other files are in the way, or results of other networks."""
@@ -142,9 +140,8 @@ class VideoJob:
             drafts = self._open_drafts(stack, reporter)
             exports = self._list_missing_exports()
             if not exports and not drafts:
-                return self._summarise(
-                    _count_maps(next(iter(self.folders.values()))), computed=False
-                )
+                count = _count_maps(next(iter(self.folders.values())))
+                return self._summarise(count, computed=False)
             source = video_source.open_video(self.video, self.options.fps)
             writers = {
                 export: stack.enter_context(

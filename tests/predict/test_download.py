@@ -236,7 +236,7 @@ def test_download_goes_on_after_a_failure(hub, vsodpipe):
     hub.faults = [403]
     code, _, err = vsodpipe("download", "raft_small", "ianet")
     assert code == 2 and "error: cannot download raft_small." in err and "HTTP 403" in err
-    assert _hub.cached(TIMM) is not None
+    assert _hub.find_cached(TIMM) is not None
     code, _, err = vsodpipe("download", "raft")
     assert code == 2 and "Did you mean raft_" in err
 

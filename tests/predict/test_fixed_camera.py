@@ -120,13 +120,13 @@ def test_a_long_film_has_several_backgrounds(monkeypatch):
     monkeypatch.setattr(background_subtraction, "MAX_FRAME_STRIDE", 2)
     frames, _ = scene()
     frames[32:] = [255 - frame for frame in frames[32:]]  # the light changes
-    pictures = video_source.wrap_frames(frames)
+    source = video_source.wrap_frames(frames)
     whole = [
         background.image
-        for background in islice(background_subtraction.estimate_backgrounds(pictures), 70)
+        for background in islice(background_subtraction.estimate_backgrounds(source), 70)
     ]
-    assert all((picture == whole[0]).all() for picture in whole[:32])
+    assert all((image == whole[0]).all() for image in whole[:32])
     assert np.abs(whole[32] - whole[31]).mean() > 30 and (whole[69] == whole[32]).all()
     for start in (0, 20, 32, 50):
-        late = next(background_subtraction.estimate_backgrounds(pictures, start))
-        assert (late.picture == whole[start]).all()
+        late = next(background_subtraction.estimate_backgrounds(source, start))
+        assert (late.image == whole[start]).all()

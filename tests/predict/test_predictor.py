@@ -113,7 +113,7 @@ def test_wrong_calls(run: Path, tmp_path: Path) -> None:
 
 def test_the_size_of_a_video_is_known_after_its_first_frame_was_released() -> None:
     frames = [SimpleNamespace(img=np.zeros((4, 6, 3), np.uint8))]
-    window: Any = SimpleNamespace(start=0, frame=frames.__getitem__)
+    window: Any = SimpleNamespace(start=0, get_frame=frames.__getitem__)
     view = frame_window.WindowReader(window, None)
     assert view.size(0) == (4, 6)
     frames.clear()

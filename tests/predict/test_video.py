@@ -359,11 +359,11 @@ def test_memory_does_not_depend_on_the_length_of_the_video(
         held = []
         real = frame_window.FrameWindow.release
         with monkeypatch.context() as patch:
-            forget = lambda self, frame, real=real, held=held: (  # noqa: E731
+            release = lambda self, frame, real=real, held=held: (  # noqa: E731
                 held.append(len(self._window)),
                 real(self, frame),
             )
-            patch.setattr(frame_window.FrameWindow, "release", forget)
+            patch.setattr(frame_window.FrameWindow, "release", release)
             options = predict_job.PredictOptions(
                 names=[str(tmp_path / f"{length}.mp4")],
                 checkpoint=named,
@@ -582,7 +582,7 @@ def test_a_waiting_thread_gets_the_error(clip: Path, tmp_path: Path) -> None:
 
     def ask() -> None:
         try:
-            window.frame(3)
+            window.get_frame(3)
         except DataError as error:
             errors.append(error)
 

@@ -107,11 +107,8 @@ class Sam(Layers):
         rotations = torch.polar(torch.ones_like(angles), angles)
         x = features.tokens.flatten(1, 2) + 0.1 * _sine_position_encoding(grid, 256)
         values = torch.cat(tuple(memories))
-        keys = (
-            values
-            + _sine_position_encoding(grid, 64)
-            + self.memory_temporal_positional_encoding[-1]
-        )
+        time_encoding = self.memory_temporal_positional_encoding[-1]
+        keys = values + _sine_position_encoding(grid, 64) + time_encoding
         for layer in self.memory_attention.layers:
             own = layer.self_attn
             y = layer.layer_norm1(x, eps=EPS)
@@ -145,9 +142,8 @@ class Sam(Layers):
         prompt = torch.cat((*(output.weight for output in outputs), points, end))[None]
         y = prompt
         x = x.flatten(1, -2)
-        positions = self._encode_points(
-            (_token_grid(features.tokens) + 0.5) / features.tokens.shape[1]
-        )
+        centres = (_token_grid(features.tokens) + 0.5) / features.tokens.shape[1]
+        positions = self._encode_points(centres)
         for number, layer in enumerate(transformer.layers):
             query = y + prompt if number else y
             change = _attend(layer.self_attn, query, query, y)
