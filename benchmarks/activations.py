@@ -22,7 +22,7 @@ from vsodpipe.train import multiscale
 def make_batch(stage: recipe.Stage) -> dict[str, torch.Tensor]:
     """Return a batch of the recipe's shapes, at its largest scale."""
     data = stage.data
-    size = multiscale.scaled(data.size, max(stage.scales))
+    size = multiscale.scale_size(data.size, max(stage.scales))
     frames = (stage.batch,) if data.sample == "frame" else (stage.batch, data.clip)
     batch = {"gt": torch.zeros(*frames, 1, *size), "valid": torch.ones(frames, dtype=torch.bool)}
     for key in data.inputs:

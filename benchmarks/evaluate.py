@@ -27,9 +27,9 @@ from pathlib import Path
 import cv2
 import numpy as np
 
-from timing import timed
+from timing import measure_variants
 from vsodpipe.datasets import card, masks
-from vsodpipe.datasets.masks import PLAIN
+from vsodpipe.datasets.masks import WHITE_ON_BLACK
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest import schema as manifest_schema
@@ -54,7 +54,7 @@ SALIENCY = frozenset(
 DAVIS = frozenset({"j", "f_boundary"})
 
 
-def arguments() -> argparse.Namespace:
+def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
@@ -65,14 +65,14 @@ def arguments() -> argparse.Namespace:
     return parser.parse_args()
 
 
-def made_frames(folder: Path, count: int) -> Iterator[Frame]:
+def make_frames(folder: Path, count: int) -> Iterator[Frame]:
     """Return soft predictions of `count` masks spread over the videos of `folder`."""
     files = sorted(folder.glob("*/*.png"))
     if not files:
         sys.exit(f"{folder}: expected files VIDEO/FRAME.png")
     rng = np.random.default_rng(0)
     for place in np.linspace(0, len(files) - 1, count).astype(int):
-        gt = masks.read(files[place], PLAIN)
+        gt = masks.read_mask(files[place], WHITE_ON_BLACK)
         moved = np.roll(gt, (3, 5), axis=(0, 1)).astype(np.float32)
         coarse = rng.uniform(-20, 20, (gt.shape[0] // 16 + 1, gt.shape[1] // 16 + 1))
         noise = np.kron(coarse, np.ones((16, 16)))[: gt.shape[0], : gt.shape[1]]
@@ -80,7 +80,7 @@ def made_frames(folder: Path, count: int) -> Iterator[Frame]:
         yield np.clip(soft, 0, 255).astype(np.uint8), gt
 
 
-def theirs_saliency(frames: list[Frame]) -> dict[str, float]:
+def evaluate_with_pysodmetrics(frames: list[Frame]) -> dict[str, float]:
     made = [
         py_sod_metrics.MAE(),
         py_sod_metrics.Smeasure(),
@@ -105,7 +105,7 @@ def theirs_saliency(frames: list[Frame]) -> dict[str, float]:
     }
 
 
-def ours_saliency(frames: list[Frame]) -> dict[str, float]:
+def evaluate_saliency(frames: list[Frame]) -> dict[str, float]:
     scores = [frame_scores(*frame, SALIENCY) for frame in frames]
     mean = {name: np.mean([getattr(s, name) for s in scores], axis=0) for name in SALIENCY}
     return {
@@ -117,7 +117,7 @@ def ours_saliency(frames: list[Frame]) -> dict[str, float]:
     }
 
 
-def theirs_davis(frames: list[Frame]) -> dict[str, float]:
+def evaluate_with_vos_benchmark(frames: list[Frame]) -> dict[str, float]:
     evaluator = Evaluator()
     for prediction, gt in frames:
         evaluator.feed_frame((prediction >= CUT).view(np.uint8), gt.view(np.uint8))
@@ -125,12 +125,12 @@ def theirs_davis(frames: list[Frame]) -> dict[str, float]:
     return {"j": j[1] / 100, "f_boundary": f[1] / 100}
 
 
-def ours_davis(frames: list[Frame]) -> dict[str, float]:
+def evaluate_davis(frames: list[Frame]) -> dict[str, float]:
     scores = [frame_scores(*frame, DAVIS) for frame in frames]
     return {name: float(np.mean([getattr(s, name) for s in scores])) for name in DAVIS}
 
 
-def check(ours: dict[str, float], theirs: dict[str, float]) -> None:
+def check_equal_metrics(ours: dict[str, float], theirs: dict[str, float]) -> None:
     for name, expected in theirs.items():
         if abs(ours[name] - expected) > 1e-6:
             sys.exit(
@@ -140,10 +140,10 @@ def check(ours: dict[str, float], theirs: dict[str, float]) -> None:
     print(f"{', '.join(theirs)}: equal, largest difference {largest:.1g}")
 
 
-def whole_set(frames: list[Frame], count: int) -> None:
+def measure_dataset(frames: list[Frame], count: int) -> None:
     """Time `vsodpipe eval` for `count` frames of DAVIS_test, with one and with two processes."""
     with tempfile.TemporaryDirectory() as place:
-        folders = made_set(Path(place), frames, count)
+        folders = write_dataset(Path(place), frames, count)
         cost = {}
         for processes in (2, 1):
             options = evaluate.EvalOptions(workers=processes)
@@ -164,14 +164,14 @@ def whole_set(frames: list[Frame], count: int) -> None:
         print(f"two processes                            x {cost[1] / cost[2]:.2f}")
 
 
-def made_set(root: Path, frames: list[Frame], count: int) -> list[match_maps.Folder]:
+def write_dataset(root: Path, frames: list[Frame], count: int) -> list[match_maps.Folder]:
     """Return maps for `count` frames of DAVIS_test, whose videos repeat the given `frames`."""
     for number, (prediction, gt) in enumerate(frames):
         write_bytes(root / f"{number}_map.png", images.encode_png(prediction))
         write_bytes(root / f"{number}_gt.png", images.encode_png(gt.view(np.uint8) * 255))
     videos = []
     left = count
-    for name, length in dict(card.cards()["davis"].splits["test"].videos).items():
+    for name, length in dict(card.load_cards()["davis"].splits["test"].videos).items():
         made = []
         for t in range(min(length, left)):
             # each video alternates between two frames
@@ -189,13 +189,13 @@ def made_set(root: Path, frames: list[Frame], count: int) -> list[match_maps.Fol
     split = Split(dataset="DAVIS_test", videos=tuple(videos))
     text = Manifest(name="set", root=".", datasets=(split,)).model_dump_json(exclude_none=True)
     write_bytes(root / "set.json", text.encode())
-    return match_maps.find([root / "maps"], [read_manifest(root / "set.json")])
+    return match_maps.find_folders([root / "maps"], [read_manifest(root / "set.json")])
 
 
 def main() -> None:
-    chosen = arguments()
+    chosen = parse_arguments()
     cv2.setNumThreads(1)
-    frames = list(made_frames(chosen.masks, chosen.frames))
+    frames = list(make_frames(chosen.masks, chosen.frames))
     print(f"$ {shlex.join(sys.argv)}")
     print(
         f"{platform.processor() or platform.machine()}, 1 thread, load {os.getloadavg()[0]:.1f}, "
@@ -203,20 +203,20 @@ def main() -> None:
         f"pysodmetrics {version('pysodmetrics')}, vos-benchmark {version('vos-benchmark')}"
     )
     pairs = {
-        "MAE, S, F, E, weighted F": (theirs_saliency, ours_saliency),
-        "J and boundary F": (theirs_davis, ours_davis),
+        "MAE, S, F, E, weighted F": (evaluate_with_pysodmetrics, evaluate_saliency),
+        "J and boundary F": (evaluate_with_vos_benchmark, evaluate_davis),
     }
     for title, (theirs, ours) in pairs.items():
-        check(ours(frames), theirs(frames))
+        check_equal_metrics(ours(frames), theirs(frames))
         variants = {"theirs": lambda run=theirs: run(frames), "ours": lambda run=ours: run(frames)}
-        medians = timed(variants, chosen.rounds)
+        medians = measure_variants(variants, chosen.rounds)
         each = {name: 1000 * value / len(frames) for name, value in medians.items()}
         print(
             f"{title:28}{each['theirs']:8.2f} ms per frame, ours {each['ours']:.2f} ms   "
             f"x {each['theirs'] / each['ours']:.2f}"
         )
     if chosen.set:
-        whole_set(frames, chosen.set)
+        measure_dataset(frames, chosen.set)
 
 
 if __name__ == "__main__":

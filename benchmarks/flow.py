@@ -20,14 +20,14 @@ import torch
 import torchvision
 from torchvision.models import optical_flow
 
-from timing import timed
+from timing import measure_variants
 from vsodpipe import flows
 
 Flows = np.ndarray
 """Flow fields, float32 (N, H, W, 2) in pixels."""
 
 
-def arguments() -> argparse.Namespace:
+def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
@@ -41,7 +41,7 @@ def arguments() -> argparse.Namespace:
     return parser.parse_args()
 
 
-def made_clip(count: int, height: int, width: int) -> list[np.ndarray]:
+def make_frames(count: int, height: int, width: int) -> list[np.ndarray]:
     """Return frames of a smooth texture that moves by (3, 2) pixels per frame, with noise."""
     rng = np.random.default_rng(0)
     cells = rng.uniform(0, 255, (height // 8 + count, width // 8 + count, 3))
@@ -52,7 +52,7 @@ def made_clip(count: int, height: int, width: int) -> list[np.ndarray]:
     return [np.clip(frame, 0, 255).astype(np.uint8) for frame in noisy]
 
 
-def untrained(name: str) -> optical_flow.RAFT:
+def build_untrained_raft(name: str) -> optical_flow.RAFT:
     """Return a network with random weights, whose flow is a few pixels, as after training."""
     torch.manual_seed(0)
     network = getattr(optical_flow, name)(weights=None).eval()
@@ -62,7 +62,9 @@ def untrained(name: str) -> optical_flow.RAFT:
 
 
 @torch.inference_mode()
-def plain(network: optical_flow.RAFT, clip: list[np.ndarray], updates: int) -> Flows:
+def compute_reference_flow(
+    network: optical_flow.RAFT, clip: list[np.ndarray], updates: int
+) -> Flows:
     """Return the forward flow of `clip`, computed as in torchvision's documentation."""
     found = []
     device = next(network.parameters()).device
@@ -74,7 +76,7 @@ def plain(network: optical_flow.RAFT, clip: list[np.ndarray], updates: int) -> F
     return np.stack(found)
 
 
-def equal(found: Flows, expected: Flows, out: TextIO = sys.stdout) -> bool:
+def is_same_flow(found: Flows, expected: Flows, out: TextIO = sys.stdout) -> bool:
     """Print the largest difference; return whether it is no more than rounding."""
     largest = np.abs(expected).max()
     difference = np.abs(found - expected).max()
@@ -83,7 +85,7 @@ def equal(found: Flows, expected: Flows, out: TextIO = sys.stdout) -> bool:
 
 
 def main() -> None:
-    chosen = arguments()
+    chosen = parse_arguments()
     torch.set_num_threads(chosen.threads)
     height, width = (int(side) for side in chosen.size.split("x"))
     if height % 8 or width % 8 or min(height, width) < 128 or chosen.frames < 2:
@@ -94,8 +96,8 @@ def main() -> None:
         f"load {os.getloadavg()[0]:.1f}, python {platform.python_version()}, "
         f"torch {torch.__version__}, torchvision {torchvision.__version__}"
     )
-    network = untrained(chosen.engine)
-    clip = made_clip(chosen.frames, height, width)
+    network = build_untrained_raft(chosen.engine)
+    clip = make_frames(chosen.frames, height, width)
     engine = flows.create(
         chosen.engine,
         weights=network.state_dict(),
@@ -104,12 +106,12 @@ def main() -> None:
     )
 
     def check(results: dict[str, Any]) -> None:
-        if not equal(np.stack(results["engine"]), results["plain"]):
+        if not is_same_flow(np.stack(results["engine"]), results["plain"]):
             sys.exit("the engine's flow is not torchvision's: nothing to compare")
 
-    medians = timed(
+    medians = measure_variants(
         {
-            "plain": lambda: plain(network, clip, chosen.updates),
+            "plain": lambda: compute_reference_flow(network, clip, chosen.updates),
             "engine": lambda: list(engine.clip(clip)),
             "engine, forward and backward": lambda: list(engine.clip(clip, "both")),
         },

@@ -30,7 +30,7 @@ from vsodpipe.io import images as io_images
 from vsodpipe.runtime.progress import Reporter
 
 
-def arguments() -> argparse.Namespace:
+def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
@@ -40,14 +40,14 @@ def arguments() -> argparse.Namespace:
     return parser.parse_args()
 
 
-def seconds(function: Callable[[], object]) -> float:
+def measure_seconds(function: Callable[[], object]) -> float:
     start = time.perf_counter()
     function()
     return time.perf_counter() - start
 
 
 def main() -> None:
-    chosen = arguments()
+    chosen = parse_arguments()
     engine = flows.create("dis", preset=chosen.preset)
     dataset = catalogue.find(str(chosen.frames), Path())
     (video,) = dataset.videos
@@ -59,8 +59,8 @@ def main() -> None:
 
     def run_job() -> None:
         with tempfile.TemporaryDirectory() as out:
-            target = flow_video.with_flow_in(dataset, Path(out) / "flow")
-            flow_job.compute(target, engine, options, quiet)
+            target = flow_video.redirect_flow(dataset, Path(out) / "flow")
+            flow_job.compute_dataset_flow(target, engine, options, quiet)
 
     def run_engine_alone() -> None:
         list(engine.clip(images))
@@ -70,7 +70,7 @@ def main() -> None:
     found: dict[str, list[float]] = {name: [] for name in variants}
     for number in range(chosen.rounds + 1):
         for name in random.sample(list(variants), len(variants)):
-            spent = seconds(variants[name])
+            spent = measure_seconds(variants[name])
             if number:
                 found[name].append(spent)
     height, width = images[0].shape[:2]
@@ -90,7 +90,7 @@ def main() -> None:
         "encode": lambda: io_images.encode_jpeg(flow_image, JPEG_QUALITY),
     }
     for name, step in steps.items():
-        spent = statistics.median(seconds(step) for _ in range(20))
+        spent = statistics.median(measure_seconds(step) for _ in range(20))
         print(f"{name:12}{1e3 * spent:8.1f} ms per frame")
 
 

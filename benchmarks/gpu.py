@@ -26,9 +26,9 @@ from pathlib import Path
 
 import numpy as np
 import torch
-from flow import equal, made_clip, plain, untrained
+from flow import build_untrained_raft, compute_reference_flow, is_same_flow, make_frames
 
-from timing import timed
+from timing import measure_variants
 from vsodpipe import flows, models, synthetic
 from vsodpipe.datasets import catalogue
 from vsodpipe.flows import job as flow_job
@@ -67,22 +67,22 @@ def main() -> None:
     parser.add_argument("--device", default="auto")
     parser.add_argument("--small", action="store_true", help="tiny sizes: does all of it run?")
     chosen = parser.parse_args()
-    device = devices.resolve(chosen.device)
+    device = devices.resolve_device(chosen.device)
     if device == "cpu" and not chosen.small:
         sys.exit("there is no GPU here. Use --device cpu --small to try the benchmark itself.")
     name = torch.cuda.get_device_name(device) if device.startswith("cuda") else device
-    print(f"{name}, {platform.machine()}, {cores.core_count()} cores, torch {torch.__version__}\n")
-    flow_table(device, chosen.small)
-    inference_table(device, chosen.small)
+    print(f"{name}, {platform.machine()}, {cores.count_cores()} cores, torch {torch.__version__}\n")
+    print_flow_table(device, chosen.small)
+    print_inference_table(device, chosen.small)
     with tempfile.TemporaryDirectory() as folder:
-        source = made_data(Path(folder), chosen.small)
-        training_table(source, Path(folder), device, chosen.small)
-        streaming_table(source, device, chosen.small)
+        source = write_dataset(Path(folder), chosen.small)
+        print_training_table(source, Path(folder), device, chosen.small)
+        print_streaming_table(source, device, chosen.small)
     if unequal:
         sys.exit(f"{device} and the CPU differ for {', '.join(unequal)}")
 
 
-def idle(run: Callable[[], object], device: str) -> str:
+def measure_idle_share(run: Callable[[], object], device: str) -> str:
     """Return the share of the time of `run` in which the GPU computed nothing."""
     kind = torch.device(device).type
     activity = getattr(torch.profiler.ProfilerActivity, kind.upper(), None)
@@ -91,7 +91,7 @@ def idle(run: Callable[[], object], device: str) -> str:
     with torch.profiler.profile(activities=[activity]) as profile:
         start = time.perf_counter()
         run()
-        wait(device)
+        synchronize_device(device)
         seconds = time.perf_counter() - start
     spans = sorted(
         (event.time_range.start, event.time_range.end)
@@ -106,41 +106,47 @@ def idle(run: Callable[[], object], device: str) -> str:
     return f"{max(0.0, 1 - busy / 1e6 / seconds):.0%}"
 
 
-def wait(device: str) -> None:
+def synchronize_device(device: str) -> None:
     """Return when the device has done all that it was given."""
     if device != "cpu":
         torch.accelerator.synchronize()
 
 
-def flow_table(device: str, small: bool) -> None:
+def print_flow_table(device: str, small: bool) -> None:
     sizes = {"tiny": (128, 136)} if small else {"480p": (480, 856), "1080p": (1080, 1920)}
     updates, rounds = (2, 1) if small else (20, 5)
     precisions = ("fp32", "tf32") if has_tf32(torch.device(device)) else ("fp32",)
     print("| flow | engine, frames/s | idle | torchvision's loop, frames/s | x |")
     print("| --- | ---: | ---: | ---: | ---: |")
     for name in ENGINES:
-        network = untrained(name)
+        network = build_untrained_raft(name)
         options = {"weights": network.state_dict(), "updates": updates, "device": device}
-        clip = made_clip(3, 128, 136)
+        clip = make_frames(3, 128, 136)
         exact = flows.create(name, **options)
-        if not equal(np.stack(list(exact.clip(clip))), plain(network, clip, updates), sys.stderr):
+        if not is_same_flow(
+            np.stack(list(exact.clip(clip))),
+            compute_reference_flow(network, clip, updates),
+            sys.stderr,
+        ):
             unequal.append(name)
             print(f"| {name} | differs from the CPU's flow | | | |", flush=True)
             continue
         network.to(device)
         for precision, (title, size) in product(precisions, sizes.items()):
             engine = flows.create(name, **options, precision=precision)
-            clip = made_clip(2 if small else 17, *size)
+            clip = make_frames(2 if small else 17, *size)
             variants = {
                 "engine": lambda clip=clip, engine=engine: list(engine.clip(clip)),
-                "plain": lambda clip=clip, network=network: plain(network, clip, updates),
+                "plain": lambda clip=clip, network=network: compute_reference_flow(
+                    network, clip, updates
+                ),
             }
             row = f"| {name}, {title}, {precision} |"
             try:
                 # for torchvision's loop; the engine sets its own
                 with devices.convolution_precision(device, tf32=precision == "tf32"):
-                    seconds = timed(variants, rounds)
-                waited = idle(variants["engine"], device)
+                    seconds = measure_variants(variants, rounds)
+                waited = measure_idle_share(variants["engine"], device)
             except RuntimeError as error:
                 if not devices.is_out_of_memory(error):
                     raise
@@ -151,7 +157,7 @@ def flow_table(device: str, small: bool) -> None:
             print(f"{row} {ours:.3g} | {waited} | {theirs:.3g} | {ours / theirs:.2f} |", flush=True)
 
 
-def inference_table(device: str, small: bool) -> None:
+def print_inference_table(device: str, small: bool) -> None:
     """Run what `vsodpipe predict` runs: from frames to maps, with the flow on the way."""
     print("\n| predict, flow included | IoU with the CPU's masks | frames/s |")
     print("| --- | ---: | ---: |")
@@ -160,7 +166,7 @@ def inference_table(device: str, small: bool) -> None:
     for name, engine in PREDICTORS:
         options = {"engine": engine, "size": (64, 96) if small else None}
         if engine != "dis":
-            options["weights"] = untrained(engine).state_dict()
+            options["weights"] = build_untrained_raft(engine).state_dict()
         on_cpu, on_device = (Predictor(name, device=where, **options) for where in ("cpu", device))
         expected, masks = (np.stack(list(run(frames[:9]))) > 0.5 for run in (on_cpu, on_device))
         iou = ((masks & expected).sum() + 1) / ((masks | expected).sum() + 1)
@@ -169,11 +175,13 @@ def inference_table(device: str, small: bool) -> None:
             unequal.append(f"{name} with {engine}")
             print(f"{row} differs from the CPU |", flush=True)
             continue
-        seconds = timed({name: lambda run=on_device: list(run(frames))}, 1 if small else 3)[name]
+        seconds = measure_variants(
+            {name: lambda run=on_device: list(run(frames))}, 1 if small else 3
+        )[name]
         print(f"{row} {len(frames) / seconds:.3g} |", flush=True)
 
 
-def made_data(folder: Path, small: bool) -> Source:
+def write_dataset(folder: Path, small: bool) -> Source:
     """Write made clips with flow, a manifest and a store; return the manifest."""
     root = folder / "datasets"
     size = (48, 64) if small else (480, 854)
@@ -185,7 +193,7 @@ def made_data(folder: Path, small: bool) -> Source:
             write_bytes(video / "GT" / f"{t:05d}.png", images.encode_png(mask.astype("u1") * 255))
     engine = flows.create("dis", preset="ultrafast")
     both = flow_job.FlowOptions(formats=("jpg", "raw"))
-    flow_job.compute(catalogue.find(SPLIT, root), engine, both, QUIET)
+    flow_job.compute_dataset_flow(catalogue.find(SPLIT, root), engine, both, QUIET)
     made = build_manifests([], root, folder, QUIET)["made"]
     source = read_manifest(write_manifest(made, folder, root)[0])
     options = PackOptions((32, 32) if small else (384, 384), flow="both")
@@ -193,7 +201,7 @@ def made_data(folder: Path, small: bool) -> Source:
     return source
 
 
-def stage_of(name: str, small: bool) -> Stage:
+def choose_stage(name: str, small: bool) -> Stage:
     """Return the first published stage of a network, or its small one, on the made clips."""
     model = models.load(name)
     stage = models.stages(name)["debug" if small else model.CHAIN[0]]
@@ -203,38 +211,38 @@ def stage_of(name: str, small: bool) -> Stage:
     return replace(stage, network=network, data=data, validate=validate, epochs=1)
 
 
-def same_logits(name: str, source: Source, device: str) -> bool:
+def has_same_logits(name: str, source: Source, device: str) -> bool:
     """Return whether a network gives the same logits on the device as on the CPU."""
-    stage = stage_of(name, small=True)
+    stage = choose_stage(name, small=True)
     torch.manual_seed(0)
     network = models.load(name).build(stage.network).eval()
-    found = train_data.stage_data(stage, source)
+    found = train_data.select_data(stage, source)
     there = Job(name, source, (stage,), Path(), device, 0)
-    clips = train_data.clips(stage, found, there, Distributed(), QUIET)
+    clips = train_data.open_clips(stage, found, there, Distributed(), QUIET)
     batch = next(iter(loader(clips, 0, 0, 0)))
     maps = []
     for where in ("cpu", device):
-        sample = train_data.on_device(batch, torch.device(where), name, stage.data)
+        sample = train_data.move_to_device(batch, torch.device(where), name, stage.data)
         inputs = (sample[key] for key in stage.data.inputs)
         with torch.no_grad(), devices.convolution_precision(where):
             logits = network.to(where)(*inputs)
-        maps.append(outputs.saliency(logits, sample["valid"].numel()).cpu())
+        maps.append(outputs.extract_logits(logits, sample["valid"].numel()).cpu())
     difference = float((maps[0] - maps[1]).abs().max())
     print(f"{name}: largest difference of logits {difference:.2g}", file=sys.stderr)
     return difference <= 1e-3 * max(1.0, float(maps[0].abs().max()))
 
 
-def training_table(source: Source, folder: Path, device: str, small: bool) -> None:
+def print_training_table(source: Source, folder: Path, device: str, small: bool) -> None:
     print("\n| training, first stage | batch | steps/s | waiting for data |")
     print("| --- | ---: | ---: | ---: |")
     for name in models.names():
-        stage = stage_of(name, small)
-        if not same_logits(name, source, device):
+        stage = choose_stage(name, small)
+        if not has_same_logits(name, source, device):
             unequal.append(name)
             print(f"| {name}, {stage.name} | {stage.batch} | differs from the CPU | |", flush=True)
             continue
         stage = replace(stage, steps_per_epoch=3 if small else 40, epochs=1 if small else 5)
-        workers = cores.loader_threads(device)
+        workers = cores.choose_loader_threads(device)
         job = Job(name, source, (stage,), folder / "runs" / name, device, workers)
         try:
             train_loop.train(job, QUIET)
@@ -256,29 +264,29 @@ def training_table(source: Source, folder: Path, device: str, small: bool) -> No
         )
 
 
-def streaming_table(source: Source, device: str, small: bool) -> None:
+def print_streaming_table(source: Source, device: str, small: bool) -> None:
     print("\n| streaming to the device, frame, flow and mask | frames/s |")
     print("| --- | ---: |")
     for kind in ("store", "files"):
-        stage = stage_of("ianet", small)
+        stage = choose_stage("ianet", small)
         size = (32, 32) if small else (384, 384)
         stage = replace(stage, batch=4 if small else 16, data=replace(stage.data, source=kind))
         stage = replace(stage, data=replace(stage.data, size=size))
         there = Job("ianet", source, (stage,), Path(), device, 0)
-        found = train_data.stage_data(stage, source)
-        clips = train_data.clips(stage, found, there, Distributed(), QUIET)
+        found = train_data.select_data(stage, source)
+        clips = train_data.open_clips(stage, found, there, Distributed(), QUIET)
 
         def epochs(clips=clips, stage=stage) -> int:
             frames = 0
             for epoch in range(1 if small else 10):
-                for batch in loader(clips, epoch, 0, max(1, cores.loader_threads(device))):
-                    train_data.on_device(batch, torch.device(device), "ianet", stage.data)
+                for batch in loader(clips, epoch, 0, max(1, cores.choose_loader_threads(device))):
+                    train_data.move_to_device(batch, torch.device(device), "ianet", stage.data)
                     frames += len(batch["key"])
-            wait(device)
+            synchronize_device(device)
             return frames
 
         frames = epochs()
-        seconds = timed({kind: epochs}, 1 if small else 5)[kind]
+        seconds = measure_variants({kind: epochs}, 1 if small else 5)[kind]
         print(f"| {kind}, {size[0]} px | {frames / seconds:.4g} |")
 
 

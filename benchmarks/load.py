@@ -40,7 +40,7 @@ from vsodpipe.store.pack import job as pack_job
 from vsodpipe.store.pack.plan import PackOptions
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import loader
-from vsodpipe.stream.readers import Files
+from vsodpipe.stream.readers import FileReader
 from vsodpipe.stream.sample_table import Visit
 
 SIZES: dict[str, list[tuple[int, int, int]]] = {
@@ -56,7 +56,7 @@ DATA = Data(datasets=("BIG_train",), inputs=("img",), size=(48, 64))
 STAGE = Stage(name="load", network=None, data=DATA, batch=8)
 
 
-def arguments() -> argparse.Namespace:
+def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
@@ -67,7 +67,7 @@ def arguments() -> argparse.Namespace:
     return parser.parse_args()
 
 
-def made(videos: int, frames: int, longer: int) -> Manifest:
+def make_manifest(videos: int, frames: int, longer: int) -> Manifest:
     """Return a manifest with this many videos, and frames per video."""
     long = "/".join(["x" * 200] * (longer // 200)) + "/" if longer else ""
     entries = []
@@ -82,9 +82,9 @@ def made(videos: int, frames: int, longer: int) -> Manifest:
     return Manifest(name="big", root=".", datasets=(split,))
 
 
-def sized(videos: int, frames: int, longer: int) -> None:
+def measure_steps(videos: int, frames: int, longer: int) -> None:
     """Measure all steps for one size in this process, and print a row of the table."""
-    base = resident()
+    base = read_resident_bytes()
     taken: dict[str, float] = {}
 
     def step(name: str, do: Callable[[], Any]) -> Any:
@@ -96,7 +96,7 @@ def sized(videos: int, frames: int, longer: int) -> None:
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         total = videos * frames
-        whole: Manifest | None = made(videos, frames, longer)
+        whole: Manifest | None = make_manifest(videos, frames, longer)
         file = step("write", lambda: write_manifest(whole, folder, folder))[0]
         whole = None
         source = step("read", lambda: read_manifest(file))
@@ -104,9 +104,9 @@ def sized(videos: int, frames: int, longer: int) -> None:
         assert split.frames == total
         step(
             "names",
-            lambda: [list(DatasetCheck(source, split, None).of_video(v)) for v in split.videos],
+            lambda: [list(DatasetCheck(source, split, None).check_video(v)) for v in split.videos],
         )
-        clips = step("samples", lambda: loader.Clips([Files(source, split)], STAGE))
+        clips = step("samples", lambda: loader.Clips([FileReader(source, split)], STAGE))
         assert step("order", lambda: len(clips.epoch_order(0))) == total
         items = next(clips.batches(0, 0))
         picks = step(
@@ -118,7 +118,7 @@ def sized(videos: int, frames: int, longer: int) -> None:
                 (folder / "maps" / video.name).mkdir(parents=True)
                 for frame in video.frames:
                     (folder / "maps" / video.name / f"{frame.name}.png").touch()
-            found = step("maps", lambda: match_maps.match(folder / "maps", split))
+            found = step("maps", lambda: match_maps.match_frames(folder / "maps", split))
             assert len(found.files) == total and not found.extra
         size = file.stat().st_size / 1e6
     peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024 - base
@@ -132,13 +132,13 @@ def sized(videos: int, frames: int, longer: int) -> None:
 STEPS = ("write", "read", "names", "samples", "order", "200 picks", "maps")
 
 
-def resident() -> int:
+def read_resident_bytes() -> int:
     """Return the resident memory of this process in bytes."""
     pages = int(Path("/proc/self/statm").read_text().split()[1])
     return pages * resource.getpagesize()
 
 
-def soak(samples: int, workers: int) -> None:
+def run_soak_test(samples: int, workers: int) -> None:
     """Load samples from files and a store for a long time; print memory, open files and threads."""
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
@@ -155,7 +155,7 @@ def soak(samples: int, workers: int) -> None:
         pack_job.pack(
             split, source.root, folder / "big.zarr", PackOptions((48, 64)), Reporter(True)
         )
-        readers = {"files": Files(source, split), "store": Store(str(folder / "big.zarr"))}
+        readers = {"files": FileReader(source, split), "store": Store(str(folder / "big.zarr"))}
         for kind, reader in readers.items():
             clips = loader.Clips([reader], STAGE)
             seen = 0
@@ -170,21 +170,26 @@ def soak(samples: int, workers: int) -> None:
                     if seen >= due:
                         files = len(os.listdir("/proc/self/fd"))
                         took = time.perf_counter() - started
-                        row = (seen, resident() // 2**20, files, threading.active_count())
+                        row = (
+                            seen,
+                            read_resident_bytes() // 2**20,
+                            files,
+                            threading.active_count(),
+                        )
                         print(*row, f"{took:.0f}", sep=", ", flush=True)
                         due += every
                 epoch += 1
 
 
 def main() -> None:
-    options = arguments()
+    options = parse_arguments()
     if options.size:
-        return sized(*options.size)
+        return measure_steps(*options.size)
     print(
         f"python {' '.join(sys.argv)} (Python {platform.python_version()}, {os.cpu_count()} cores)"
     )
     if options.load == "soak":
-        return soak(options.samples, options.workers)
+        return run_soak_test(options.samples, options.workers)
     print(f"| videos x frames | MB | {' | '.join(f'{n} s' for n in STEPS)} | MiB |")
     print("| --- " * (len(STEPS) + 3) + "|", flush=True)
     for size in SIZES[options.load]:

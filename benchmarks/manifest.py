@@ -35,7 +35,7 @@ from vsodpipe.runtime.progress import Reporter
 FOLDERS = {"img": "RGB/{:05d}.jpg", "gt": "GT/{:05d}.png", "flow": "FLOW/{:05d}.jpg"}
 
 
-def arguments() -> argparse.Namespace:
+def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
@@ -48,7 +48,7 @@ def arguments() -> argparse.Namespace:
     return parser.parse_args()
 
 
-def made(rows: int, per_video: int, flow: dict | None = None) -> Manifest:
+def make_manifest(rows: int, per_video: int, flow: dict | None = None) -> Manifest:
     """Return a manifest with this many rows."""
     videos = []
     for v in range(max(1, rows // per_video)):
@@ -63,9 +63,9 @@ def made(rows: int, per_video: int, flow: dict | None = None) -> Manifest:
     return Manifest(name="big", root=".", datasets=(split,))
 
 
-def step(name: str, rows: int, folder: Path) -> None:
+def measure_step(name: str, rows: int, folder: Path) -> None:
     """Run one step of `--rows` in this process, and print its time and peak memory."""
-    whole = made(rows, 100) if name == "write" else None
+    whole = make_manifest(rows, 100) if name == "write" else None
     started = time.perf_counter()
     if whole is not None:
         write_manifest(whole, folder, folder)
@@ -78,7 +78,7 @@ def step(name: str, rows: int, folder: Path) -> None:
     print(f"{name}: {rows} rows, {size:.0f} MB of JSON: {took:.1f} s, peak {peak:.2f} GiB")
 
 
-def pictures(folder: Path, count: int) -> None:
+def write_images(folder: Path, count: int) -> None:
     """Write a video of `count` frames with masks and flow, with the size of DAVIS files."""
     rng = np.random.default_rng(0)
     cells = rng.uniform(0, 255, (12, 20, 3)).astype(np.float32)
@@ -98,10 +98,10 @@ def pictures(folder: Path, count: int) -> None:
             write_bytes(base / FOLDERS[key].format(number), data)
 
 
-def headers(folder: Path, rows: int) -> None:
+def measure_quick_check(folder: Path, rows: int) -> None:
     """Time `--check --quick` for this many rows."""
-    pictures(folder, 100)
-    source = read_manifest(write_manifest(made(rows, 100), folder, folder)[0])
+    write_images(folder, 100)
+    source = read_manifest(write_manifest(make_manifest(rows, 100), folder, folder)[0])
     base = folder / "BIG_train"
     for video in source.manifest.datasets[0].videos[1:]:
         for frame in video.frames:
@@ -110,7 +110,7 @@ def headers(folder: Path, rows: int) -> None:
                 file.parent.mkdir(parents=True, exist_ok=True)
                 os.link(base / "video00000" / file.relative_to(base / video.name), file)
     started = time.perf_counter()
-    found = manifest_check.check([source], Reporter(True), quick=True)
+    found = manifest_check.check_manifests([source], Reporter(True), quick=True)
     took = time.perf_counter() - started
     assert found.ok, list(found.lines())
     peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 2**20
@@ -120,9 +120,9 @@ def headers(folder: Path, rows: int) -> None:
     )
 
 
-def check(folder: Path, count: int, rounds: int) -> None:
+def measure_check(folder: Path, count: int, rounds: int) -> None:
     """Time `--check` for the images in `folder`."""
-    whole = made(count, count)
+    whole = make_manifest(count, count)
     source = read_manifest(write_manifest(whole, folder, folder)[0])
     base = folder / "BIG_train/video00000"
     kilobytes = {key: (base / end.format(0)).stat().st_size // 1000 for key, end in FOLDERS.items()}
@@ -133,7 +133,9 @@ def check(folder: Path, count: int, rounds: int) -> None:
     for round_ in range(rounds + 1):
         for quick, threads in random.sample(variants, len(variants)):
             started = time.perf_counter()
-            found = manifest_check.check([source], Reporter(True), quick=quick, threads=threads)
+            found = manifest_check.check_manifests(
+                [source], Reporter(True), quick=quick, threads=threads
+            )
             took = time.perf_counter() - started
             assert found.ok, list(found.lines())
             if round_:
@@ -149,9 +151,9 @@ def check(folder: Path, count: int, rounds: int) -> None:
 
 
 def main() -> None:
-    options = arguments()
+    options = parse_arguments()
     if options.step:
-        return step(options.step, options.rows, options.folder)
+        return measure_step(options.step, options.rows, options.folder)
     versions = f"Python {platform.python_version()}, OpenCV {cv2.__version__}"
     print(f"python {' '.join(sys.argv)} ({versions}, {platform.machine()}, {os.cpu_count()} cores)")
     cv2.setNumThreads(1)
@@ -161,10 +163,10 @@ def main() -> None:
                 call = [sys.executable, __file__, "--rows", str(options.rows), "--folder", folder]
                 subprocess.run([*call, "--step", name], check=True)
         if options.headers:
-            headers(Path(folder, "headers"), options.headers)
+            measure_quick_check(Path(folder, "headers"), options.headers)
         if options.frames:
-            pictures(Path(folder), options.frames)
-            check(Path(folder), options.frames, options.rounds)
+            write_images(Path(folder), options.frames)
+            measure_check(Path(folder), options.frames, options.rounds)
 
 
 if __name__ == "__main__":

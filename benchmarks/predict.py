@@ -48,22 +48,22 @@ def main() -> None:
     for video in videos:
         files = sorted((options.davis / "Annotations/480p" / video).glob("*.png"))
         truth = [images.read_map(file) > 0 for file in files]
-        rows.append([x for each in predictors for x in measured(each, root / video, truth)])
-        show(video, rows[-1])
-    show("mean", list(np.mean(rows, 0)))
+        rows.append([x for each in predictors for x in evaluate_video(each, root / video, truth)])
+        print_row(video, rows[-1])
+    print_row("mean", list(np.mean(rows, 0)))
 
 
-def measured(predictor: vp.Predictor, video: Path, truth: Masks) -> list[float]:
+def evaluate_video(predictor: vp.Predictor, video: Path, truth: Masks) -> list[float]:
     """Return the `COLUMNS`; as in the protocol davis16, the first and last frame are left out."""
     start = time.process_time()
     masks = [saliency > 0.5 for saliency in predictor(video)]
     seconds = (time.process_time() - start) / len(masks)
     pairs = list(zip(masks, truth, strict=True))[1:-1]
     scores = np.mean([(region_similarity(*pair), boundary_f(*pair)) for pair in pairs], 0)
-    return [*scores, flicker(video, masks), seconds]
+    return [*scores, measure_flicker(video, masks), seconds]
 
 
-def flicker(video: Path, masks: Masks) -> float:
+def measure_flicker(video: Path, masks: Masks) -> float:
     places = np.indices(masks[0].shape, np.float32)[::-1].transpose(1, 2, 0)
     changes = []
     for (mask, later), flow in zip(
@@ -74,7 +74,7 @@ def flicker(video: Path, masks: Masks) -> float:
     return float(np.mean(changes))
 
 
-def show(name: str, numbers: list[float]) -> None:
+def print_row(name: str, numbers: list[float]) -> None:
     print(f"| {name} |", " | ".join(f"{number:.3f}" for number in numbers), "|", flush=True)
 
 

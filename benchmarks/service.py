@@ -44,29 +44,29 @@ def main() -> None:
         file = root / "made.bin"
         file.write_bytes(random.Random(0).randbytes(options.megabytes * 2**20))
         with serving(root, "--jobs", "1", log=Path(folder) / "log") as server:
-            follow(server, options.followers)
-            queue(server, root, options.jobs)
+            measure_followers(server, options.followers)
+            measure_queue(server, root, options.jobs)
         with serving(root, log=Path(folder) / "log") as server:
-            ranges(server, root, file, options.readers)
+            compare_downloads(server, root, file, options.readers)
 
 
-def memory(server: Server) -> float:
+def read_memory_mb(server: Server) -> float:
     """Return the resident memory of the server in MB."""
     status = Path(f"/proc/{server.process.pid}/status").read_text()
     return int(status.partition("VmRSS:")[2].split()[0]) / 1024
 
 
-def processor(server: Server) -> float:
+def read_cpu_seconds(server: Server) -> float:
     """Return the CPU time of the server in seconds."""
     fields = Path(f"/proc/{server.process.pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / 100
 
 
-def queue(server: Server, root: Path, jobs: int) -> None:
+def measure_queue(server: Server, root: Path, jobs: int) -> None:
     """Submit many jobs while another one blocks the queue."""
     held = Stuck(root / "HELD_train" / "one" / "RGB" / "00002.jpg")
     server.submit("flow", names=["HELD_train"], engine="dis")
-    before = memory(server)
+    before = read_memory_mb(server)
     times = []
     for number in range(jobs):
         started = time.perf_counter()
@@ -76,7 +76,7 @@ def queue(server: Server, root: Path, jobs: int) -> None:
     last = statistics.median(times[-500:])
     print(f"{jobs} jobs: {sum(times):.0f} s, {jobs / sum(times):.0f} per second; median request:")
     print(f"  {1e3 * first:.1f} ms (first 500), {1e3 * last:.1f} ms (last 500)")
-    print(f"  memory {before:.0f} -> {memory(server):.0f} MB")
+    print(f"  memory {before:.0f} -> {read_memory_mb(server):.0f} MB")
     started = time.perf_counter()
     server.get("/api/jobs?limit=100")
     listed = time.perf_counter() - started
@@ -86,11 +86,11 @@ def queue(server: Server, root: Path, jobs: int) -> None:
     held.release()
 
 
-def follow(server: Server, clients: int) -> None:
+def measure_followers(server: Server, clients: int) -> None:
     """Let many clients follow one job."""
     job = server.submit("flow", names=["MADE_train"], engine="dis")["id"]
-    used = processor(server)
-    before = memory(server)
+    used = read_cpu_seconds(server)
+    before = read_memory_mb(server)
     started = time.perf_counter()
     heard = asyncio.run(_heard(server.url, job, clients))
     seconds = time.perf_counter() - started
@@ -99,8 +99,10 @@ def follow(server: Server, clients: int) -> None:
     print(f"{clients} followers of a job of {seconds:.1f} s: {wrong} did not see its end;")
     print(f"  the last one saw it {1e3 * (max(ends) - min(ends)):.0f} ms after the first")
     events = sum(len(times) for _, times in heard)
-    print(f"  {events} events, {processor(server) - used:.2f} s of CPU time, memory ", end="")
-    print(f"{before:.0f} -> {memory(server):.0f} MB")
+    print(
+        f"  {events} events, {read_cpu_seconds(server) - used:.2f} s of CPU time, memory ", end=""
+    )
+    print(f"{before:.0f} -> {read_memory_mb(server):.0f} MB")
 
 
 async def _heard(url: str, job: int, clients: int) -> list[tuple[str, list[float]]]:
@@ -124,7 +126,7 @@ async def _heard(url: str, job: int, clients: int) -> list[tuple[str, list[float
     return await asyncio.gather(*(client() for _ in range(clients)))
 
 
-def ranges(server: Server, root: Path, file: Path, readers: int) -> None:
+def compare_downloads(server: Server, root: Path, file: Path, readers: int) -> None:
     """Compare this server, with ranges and whole files, with Python's server for many readers."""
     other = subprocess.Popen(
         [sys.executable, "-u", "-m", "http.server", "0", "--bind", "127.0.0.1"],
@@ -146,7 +148,7 @@ def ranges(server: Server, root: Path, file: Path, readers: int) -> None:
     try:
         for _ in range(3):
             for name, (url, size) in places.items():
-                found[name].append(_rate(url, size, whole, readers))
+                found[name].append(_measure_throughput(url, size, whole, readers))
     finally:
         other.terminate()
         other.wait()
@@ -154,7 +156,7 @@ def ranges(server: Server, root: Path, file: Path, readers: int) -> None:
         print(f"{readers} readers, {name}: {statistics.median(rates):.0f} MB/s")
 
 
-def _rate(url: str, size: int, whole: int, readers: int) -> float:
+def _measure_throughput(url: str, size: int, whole: int, readers: int) -> float:
     """Return the total MB/s of `readers` that each download the whole file."""
 
     def read(_: int) -> None:

@@ -11,7 +11,7 @@ epoch over HTTP and S3, and how long a training step waits for data.
 
 MosaicML Streaming, LitData, WebDataset and h5py are included if they are installed.
 
-`loader(data, cache, ...)` returns the batches of this project, for use in other benchmarks.
+`make_loader(data, cache, ...)` returns the batches of this project, for use in other benchmarks.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ Make = Callable[[bool], Callable[[Places], Batch]]
 """Returns a function that reads batches; the argument selects uint8."""
 
 
-def split_of(data: Path, flow: str) -> Split:
+def build_split(data: Path, flow: str) -> Split:
     """Return the manifest entry of a folder in DAVIS layout, with flow images from any source.
 
     Frames without a mask or a flow image are left out.
@@ -95,7 +95,7 @@ def split_of(data: Path, flow: str) -> Split:
     return Split(dataset="BENCH_train", split="train", flow=record, videos=tuple(videos))
 
 
-def loader(
+def make_loader(
     data: str | Path,
     cache: str | Path,
     flow: str = "FLOW",
@@ -109,8 +109,8 @@ def loader(
     A batch has img and flow (B, 3, H, W), and gt (B, 1, H, W); for clips they are (B, T, ...). They
     are float32, with img normalised, or uint8. Two threads load batches in advance.
     """
-    source = packed(Path(data), Path(cache), flow, size)
-    clips = clips_of(source, size, clip, batch, uint8)
+    source = pack_if_missing(Path(data), Path(cache), flow, size)
+    clips = make_clips(source, size, clip, batch, uint8)
 
     def endless() -> Iterator[Batch]:
         epoch = 0
@@ -122,9 +122,11 @@ def loader(
     return endless()
 
 
-def packed(data: Path, cache: Path, flow: str, size: int, compression: str = "raw") -> Source:
+def pack_if_missing(
+    data: Path, cache: Path, flow: str, size: int, compression: str = "raw"
+) -> Source:
     """Return the manifest of the store in `cache`, packed if there is none."""
-    split = split_of(data, flow)
+    split = build_split(data, flow)
     target = cache / "BENCH_train.zarr"
     if not target.is_dir():
         cache.mkdir(parents=True, exist_ok=True)
@@ -134,7 +136,7 @@ def packed(data: Path, cache: Path, flow: str, size: int, compression: str = "ra
     return Source(manifest=made, file=cache / "bench.json", root=str(cache))
 
 
-def clips_of(
+def make_clips(
     source: Source,
     size: int,
     clip: int,
@@ -160,18 +162,20 @@ def clips_of(
     )
 
 
-def ours(source: Source, size: int, clip: int, uint8: bool) -> Callable[[Places], Batch]:
+def make_store_reader(
+    source: Source, size: int, clip: int, uint8: bool
+) -> Callable[[Places], Batch]:
     """Return a function that reads batches from the store; sample n starts at frame n.
 
     All frames are read once before, because checksums are only verified on first read.
     """
-    clips = clips_of(source, size, clip, 1, uint8)
+    clips = make_clips(source, size, clip, 1, uint8)
     for number in range(len(clips.anchors)):
         clips.batch([(0, 0, number)])
     return lambda places: clips.batch([(0, 0, sample[0]) for sample in places])
 
 
-def draw(source: Source, clip: int, batch: int, seed: int) -> Places:
+def sample_batch(source: Source, clip: int, batch: int, seed: int) -> Places:
     """Return the frames of a random batch: clips of `clip` frames within a video."""
     rng = random.Random(seed)
     videos = source.manifest.datasets[0].videos
@@ -183,7 +187,7 @@ def draw(source: Source, clip: int, batch: int, seed: int) -> Places:
     return [tuple(range(s, s + clip)) for s in rng.sample(starts, batch)]
 
 
-def serve(make: Make, uint8: bool, turns: Connection) -> None:
+def serve_batches(make: Make, uint8: bool, turns: Connection) -> None:
     """Reply to a list of batches with the CPU time to read them, to a single one with its data."""
     torch.set_num_threads(1)
     cv2.setNumThreads(1)
@@ -198,21 +202,25 @@ def serve(make: Make, uint8: bool, turns: Connection) -> None:
         del held
 
 
-def medians(variants: dict[str, Make], uint8: bool, draws: list[list[Places]]) -> dict[str, float]:
+def measure_medians(
+    variants: dict[str, Make], uint8: bool, draws: list[list[Places]]
+) -> dict[str, float]:
     """Return the median CPU time of a round in seconds, after a warm-up."""
     context = get_context("spawn")
     ends = {}
     processes = []
     for name, make in variants.items():
         ends[name], other = context.Pipe()
-        processes.append(context.Process(target=serve, args=(make, uint8, other), daemon=True))
+        processes.append(
+            context.Process(target=serve_batches, args=(make, uint8, other), daemon=True)
+        )
         processes[-1].start()
         other.close()
-    check({name: _asked(end, draws[0][0]) for name, end in ends.items()})
+    check_equal_batches({name: _send_request(end, draws[0][0]) for name, end in ends.items()})
     found: dict[str, list[float]] = {name: [] for name in variants}
     for number, places in enumerate(draws):
         for name in random.sample(list(variants), len(variants)):
-            spent = _asked(ends[name], places)
+            spent = _send_request(ends[name], places)
             if number:
                 found[name].append(spent)
     for end, process in zip(ends.values(), processes, strict=True):
@@ -221,12 +229,12 @@ def medians(variants: dict[str, Make], uint8: bool, draws: list[list[Places]]) -
     return {name: statistics.median(values) for name, values in found.items()}
 
 
-def _asked(end: Any, what: Any) -> Any:
+def _send_request(end: Any, what: Any) -> Any:
     end.send(what)
     return end.recv()
 
 
-def check(found: dict[str, dict[str, Any]]) -> None:
+def check_equal_batches(found: dict[str, dict[str, Any]]) -> None:
     """Raise AssertionError unless all variants return nearly the same images."""
     want = found["ours, raw"]
     for name, batch in found.items():
@@ -240,11 +248,11 @@ def check(found: dict[str, dict[str, Any]]) -> None:
                 assert gap < 0.05, (name, key, gap)
 
 
-def augmented(source: Source, size: int, batch: int) -> dict[str, dict[str, float]]:
+def measure_augmentations(source: Source, size: int, batch: int) -> dict[str, dict[str, float]]:
     """Return CPU time per float32 frame in ms, and frames/s, for the published augmentations."""
     result = {}
     for name, augment in AUGMENTS.items():
-        clips = clips_of(source, size, 1, batch, False, augment)
+        clips = make_clips(source, size, 1, batch, False, augment)
         taken = []
         start = time.process_time()
         for epoch in range(8):
@@ -255,7 +263,9 @@ def augmented(source: Source, size: int, batch: int) -> dict[str, dict[str, floa
         spent = statistics.median(taken[1:])  # the first compares checksums
         result[name] = {
             "ms": round(1e3 * spent / (4 * batch), 2),
-            "frames_per_s_of_2_threads": round(rate(clips, 2, time.monotonic() + 0.5, 4.0)),
+            "frames_per_s_of_2_threads": round(
+                measure_throughput(clips, 2, time.monotonic() + 0.5, 4.0)
+            ),
         }
     return result
 
@@ -268,7 +278,7 @@ def compare_augmentations(source: Source, size: int, clip: int, rounds: int) -> 
     """
     import stream_augment
 
-    clips = clips_of(source, size, clip, max(1, 16 // clip), False, AUGMENTS["all, as DBSNet"])
+    clips = make_clips(source, size, clip, max(1, 16 // clip), False, AUGMENTS["all, as DBSNet"])
     variants = {"ours": stream_batch.augment, "torchvision": stream_augment.augment}
     seconds: dict[str, list[float]] = {name: [] for name in variants}
     differences: dict[str, list[float]] = {"img": [], "flow": [], "gt": []}
@@ -291,7 +301,9 @@ def compare_augmentations(source: Source, size: int, clip: int, rounds: int) -> 
     }
 
 
-def rate(clips: stream_loader.Clips, workers: int, start: float, seconds: float) -> float:
+def measure_throughput(
+    clips: stream_loader.Clips, workers: int, start: float, seconds: float
+) -> float:
     """Return the frames/s of a loader; measuring begins at time `start`, after a warm-up."""
     batches = (b for n in itertools.count() for b in stream_loader.loader(clips, n, 0, workers))
     frames = 0
@@ -304,34 +316,36 @@ def rate(clips: stream_loader.Clips, workers: int, start: float, seconds: float)
     return frames / seconds
 
 
-def threads(source: Source, size: int, batch: int) -> dict[str, int]:
+def compare_threads(source: Source, size: int, batch: int) -> dict[str, int]:
     """Return the median frames/s (uint8) of one thread, two threads, and two processes.
 
     Two independent processes show the limit of the hardware.
     """
-    clips = clips_of(source, size, 1, batch, True)
+    clips = make_clips(source, size, 1, batch, True)
     context = get_context("spawn")
     found: dict[str, list[float]] = {"1 thread": [], "2 threads": [], "2 processes": []}
     with ProcessPoolExecutor(2, context, torch.set_num_threads, (1,)) as pool:
         for _ in range(7):
-            found["1 thread"].append(rate(clips, 1, time.monotonic() + 0.5, 1.0))
-            found["2 threads"].append(rate(clips, 2, time.monotonic() + 0.5, 1.0))
+            found["1 thread"].append(measure_throughput(clips, 1, time.monotonic() + 0.5, 1.0))
+            found["2 threads"].append(measure_throughput(clips, 2, time.monotonic() + 0.5, 1.0))
             asked = (clips, 1, time.monotonic() + 1.5, 1.0)
-            both = [pool.submit(rate, *asked) for _ in range(2)]
+            both = [pool.submit(measure_throughput, *asked) for _ in range(2)]
             found["2 processes"].append(sum(one.result() for one in both))
     return {name: round(statistics.median(values)) for name, values in found.items()}
 
 
-def waiting(source: Source, files: list[dict[str, str]], size: int, batch: int) -> dict[str, Any]:
+def measure_data_wait(
+    source: Source, files: list[dict[str, str]], size: int, batch: int
+) -> dict[str, Any]:
     """Return how long a training step (100 ms of sleep) waits for data, in ms on average."""
     import stream_others
 
     result = {}
-    clips = clips_of(source, size, 1, batch, False)
-    read = stream_others.pil_files(files, size, False)
+    clips = make_clips(source, size, 1, batch, False)
+    read = stream_others.make_pil_reader(files, size, False)
     made: dict[str, Iterator[Any]] = {
         "ours, 2 threads": stream_loader.loader(clips, 0, 0, 2),
-        "files, PIL, in the loop": (read(draw(source, 1, batch, s)) for s in range(99)),
+        "files, PIL, in the loop": (read(sample_batch(source, 1, batch, s)) for s in range(99)),
     }
     for name, found in made.items():
         next(found)
@@ -345,7 +359,7 @@ def waiting(source: Source, files: list[dict[str, str]], size: int, batch: int) 
     return result
 
 
-def sizes(sources: dict[str, Source], files: list[dict[str, str]]) -> str:
+def describe_sizes(sources: dict[str, Source], files: list[dict[str, str]]) -> str:
     """Return the kB per frame of the files and of each store, and the overhead of raw stores."""
     found = {"files": sum(os.path.getsize(path) for paths in files for path in paths.values())}
     for compression, source in sources.items():
@@ -355,7 +369,8 @@ def sizes(sources: dict[str, Source], files: list[dict[str, str]]) -> str:
     store = readers.open_reader(sources["raw"], "BENCH_train", "store")
     assert isinstance(store, Store)
     indices = sum(
-        len(group.bytes) * group.shards * shards.index_bytes(group.shard) for group in store.groups
+        len(group.bytes) * group.shards * shards.count_index_bytes(group.shard)
+        for group in store.groups
     )
     beside = found["raw"] / (store.nbytes - indices) - 1
     kept = ", ".join(
@@ -364,7 +379,7 @@ def sizes(sources: dict[str, Source], files: list[dict[str, str]]) -> str:
     return f"kB per frame: {kept}; overhead {100 * beside:.3f} %"
 
 
-def arguments() -> argparse.Namespace:
+def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
@@ -381,19 +396,19 @@ def arguments() -> argparse.Namespace:
 
 
 def main() -> None:
-    chosen = arguments()
+    chosen = parse_arguments()
     torch.set_num_threads(1)
     cv2.setNumThreads(1)
     os.environ.setdefault("OMP_NUM_THREADS", "1")
     with tempfile.TemporaryDirectory() as scratch:
-        report(chosen, Path(scratch))
+        print_report(chosen, Path(scratch))
 
 
-def report(chosen: argparse.Namespace, scratch: Path) -> None:
+def print_report(chosen: argparse.Namespace, scratch: Path) -> None:
     data = chosen.data
     size = chosen.size
     started = time.process_time()
-    sources = {"raw": packed(data, scratch / "raw", chosen.flow, size)}
+    sources = {"raw": pack_if_missing(data, scratch / "raw", chosen.flow, size)}
     packing = time.process_time() - started
     split = sources["raw"].manifest.datasets[0]
     frames = [frame for video in split.videos for frame in video.frames]
@@ -408,28 +423,28 @@ def report(chosen: argparse.Namespace, scratch: Path) -> None:
         print("augmentations of DBSNet, ms per frame:", json.dumps(times))
     if chosen.only in (None, "batches"):
         for compression in ("jpeg", "small"):
-            sources[compression] = packed(
+            sources[compression] = pack_if_missing(
                 data, scratch / compression, chosen.flow, size, compression
             )
-        compare(chosen, scratch, sources, files)
-        print(sizes(sources, files))
+        compare_readers(chosen, scratch, sources, files)
+        print(describe_sizes(sources, files))
     if chosen.only in (None, "rest"):
         import stream_remote
 
         print(f"packing: {len(frames) / packing:.0f} frames/s of CPU time")
         (scratch / "mds").mkdir()
-        rates = in_torch(sources["raw"], size, scratch / "mds")
+        rates = measure_training_loop(sources["raw"], size, scratch / "mds")
         print("float32 frames/s of CPU time, batches of 8:", json.dumps(rates))
-        print("uint8 frames/s:", json.dumps(threads(sources["raw"], size, 16)))
-        print("augmented, float:", json.dumps(augmented(sources["raw"], size, 16)))
-        print("a step waits (ms):", json.dumps(waiting(sources["raw"], files, size, 16)))
-        for line in stream_remote.measure(
-            sources["raw"], partial(clips_of, size=size, clip=1, batch=16, uint8=True), scratch
+        print("uint8 frames/s:", json.dumps(compare_threads(sources["raw"], size, 16)))
+        print("augmented, float:", json.dumps(measure_augmentations(sources["raw"], size, 16)))
+        print("a step waits (ms):", json.dumps(measure_data_wait(sources["raw"], files, size, 16)))
+        for line in stream_remote.measure_remote_reads(
+            sources["raw"], partial(make_clips, size=size, clip=1, batch=16, uint8=True), scratch
         ):
             print(line)
 
 
-def in_torch(source: Source, size: int, scratch: Path) -> dict[str, int]:
+def measure_training_loop(source: Source, size: int, scratch: Path) -> dict[str, int]:
     """Return frames per second of CPU time in a custom training loop: batches of 8, float32.
 
     All variants read the same frames, in turns, in this process and with one thread.
@@ -471,7 +486,7 @@ def in_torch(source: Source, size: int, scratch: Path) -> dict[str, int]:
     return {name: round(statistics.median(rates)) for name, rates in found.items()}
 
 
-def compare(
+def compare_readers(
     chosen: argparse.Namespace,
     scratch: Path,
     sources: dict[str, Source],
@@ -500,15 +515,17 @@ def compare(
         except Exception as error:  # missing or incompatible packages
             print(f"{name}: left out ({type(error).__name__}: {error})")
     for compression, source in sources.items():
-        variants[f"ours, {compression}"] = partial(ours, source, size, clip)
+        variants[f"ours, {compression}"] = partial(make_store_reader, source, size, clip)
     rounds = [
         [
-            draw(sources["raw"], clip, chosen.batch, 1000 * number + k)
+            sample_batch(sources["raw"], clip, chosen.batch, 1000 * number + k)
             for k in range(32 // chosen.batch // clip or 1)
         ]
         for number in range(chosen.rounds + 1)
     ]
-    found = {kind: medians(variants, kind == "uint8", rounds) for kind in ("float", "uint8")}
+    found = {
+        kind: measure_medians(variants, kind == "uint8", rounds) for kind in ("float", "uint8")
+    }
     count = len(rounds[0]) * chosen.batch * clip
     print(f"{'':24}{'float ms/frame':>16}{'x':>7}{'uint8 ms/frame':>18}{'x':>7}")
     for name in variants:

@@ -27,7 +27,7 @@ def augment(
         size = [max(1, side - round(cut * side / whole)) for side, cut, whole in sides]
         clip = {key: F.center_crop(value, size) for key, value in clip.items()}
     if change.flip:
-        clip = {key: _move(F.horizontal_flip, key, value) for key, value in clip.items()}
+        clip = {key: _apply_geometric(F.horizontal_flip, key, value) for key, value in clip.items()}
     if change.angle:
         clip = {key: _rotate(key, value, change.angle, soft) for key, value in clip.items()}
     if change.turn_flow and "flow" in clip and not is_vectors(clip["flow"]):
@@ -42,7 +42,9 @@ def augment(
     return {**clip, "img": img}
 
 
-def _move(change: Callable[..., Tensor], key: str, value: Tensor, *how: Any, **more: Any) -> Tensor:
+def _apply_geometric(
+    change: Callable[..., Tensor], key: str, value: Tensor, *how: Any, **more: Any
+) -> Tensor:
     moved: Tensor = change(Flow(value) if key == "flow" else value, *how, **more)
     return moved.as_subclass(Tensor)
 
@@ -51,4 +53,4 @@ def _rotate(key: str, value: Tensor, angle: float, soft: bool) -> Tensor:
     if key == "gt" and not soft:
         return F.rotate(value, angle, InterpolationMode.NEAREST)
     black = [0.0] * value.shape[-3]
-    return _move(F.rotate, key, value, angle, InterpolationMode.BILINEAR, fill=black)
+    return _apply_geometric(F.rotate, key, value, angle, InterpolationMode.BILINEAR, fill=black)

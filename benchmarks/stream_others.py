@@ -29,7 +29,7 @@ Places = list[tuple[int, ...]]
 Read = Callable[[Places], Batch]
 
 
-def tensors(arrays: dict[str, Any], uint8: bool) -> Batch:
+def convert_to_tensors(arrays: dict[str, Any], uint8: bool) -> Batch:
     """Convert arrays (n, H, W, 3) and (n, H, W) to tensors, as training code does."""
     img, flow = (torch.from_numpy(arrays[key]).permute(0, 3, 1, 2) for key in ("img", "flow"))
     gt = torch.from_numpy(arrays["gt"])[:, None]
@@ -39,11 +39,11 @@ def tensors(arrays: dict[str, Any], uint8: bool) -> Batch:
     return {"img": (img.float() / 255 - mean) / std, "flow": flow.float() / 255, "gt": gt.float()}
 
 
-def numbers(places: Places) -> list[int]:
+def list_frame_numbers(places: Places) -> list[int]:
     return [number for sample in places for number in sample]
 
 
-def pil_files(files: list[dict[str, str]], size: int, uint8: bool) -> Read:
+def make_pil_reader(files: list[dict[str, str]], size: int, uint8: bool) -> Read:
     """Read image files like published code, with PIL and torchvision's transforms."""
     from torchvision import transforms as tv
 
@@ -56,7 +56,7 @@ def pil_files(files: list[dict[str, str]], size: int, uint8: bool) -> Read:
 
     def read(places: Places) -> Batch:
         rows: dict[str, list[torch.Tensor]] = {key: [] for key in KEYS}
-        for number in numbers(places):
+        for number in list_frame_numbers(places):
             paths = files[number]
             img = Image.open(paths["img"]).convert("RGB")
             flow = Image.open(paths["flow"]).convert("RGB")
@@ -69,31 +69,31 @@ def pil_files(files: list[dict[str, str]], size: int, uint8: bool) -> Read:
     return read
 
 
-def cv2_files(files: list[dict[str, str]], size: int, uint8: bool) -> Read:
+def make_cv2_reader(files: list[dict[str, str]], size: int, uint8: bool) -> Read:
     """Read image files with OpenCV."""
 
     def read(places: Places) -> Batch:
         rows: dict[str, list[Any]] = {key: [] for key in KEYS}
-        for number in numbers(places):
+        for number in list_frame_numbers(places):
             for key, out in rows.items():
                 mode = cv2.IMREAD_GRAYSCALE if key == "gt" else cv2.IMREAD_COLOR_RGB
                 how = cv2.INTER_NEAREST if key == "gt" else cv2.INTER_LINEAR
                 image = cv2.imread(files[number][key], mode)
                 out.append(cv2.resize(image, (size, size), None, 0, 0, how))
         arrays = {key: np.stack(value) for key, value in rows.items()}
-        return tensors({**arrays, "gt": (arrays["gt"] > 128).view(np.uint8)}, uint8)
+        return convert_to_tensors({**arrays, "gt": (arrays["gt"] > 128).view(np.uint8)}, uint8)
 
     return read
 
 
-FILES = {"files, PIL": pil_files, "files, OpenCV": cv2_files}
+FILES = {"files, PIL": make_pil_reader, "files, OpenCV": make_cv2_reader}
 
 
-def gather(arrays: dict[str, Any], uint8: bool, buffers: Buffers | None = None) -> Read:
+def make_array_reader(arrays: dict[str, Any], uint8: bool, buffers: Buffers | None = None) -> Read:
     """Copy frames from arrays to a new batch, or to reused memory from `buffers`."""
 
     def read(places: Places) -> Batch:
-        rows = numbers(places)
+        rows = list_frame_numbers(places)
         found = {}
         for key, array in arrays.items():
             shape = (len(rows), *array.shape[1:])
@@ -101,67 +101,69 @@ def gather(arrays: dict[str, Any], uint8: bool, buffers: Buffers | None = None) 
             for slot, row in enumerate(rows):
                 out[slot] = array[row]
             found[key] = out
-        return tensors(found, uint8)
+        return convert_to_tensors(found, uint8)
 
     return read
 
 
-def to_npy(arrays: dict[str, Any], folder: Path) -> None:
+def write_npy(arrays: dict[str, Any], folder: Path) -> None:
     for key, array in arrays.items():
         np.save(folder / f"{key}.npy", array)
 
 
-def memmap(folder: Path, uint8: bool, again: bool = False) -> Read:
+def make_memmap_reader(folder: Path, uint8: bool, again: bool = False) -> Read:
     """Read memory-mapped .npy files; `again` reuses the memory of batches, as vsodpipe does."""
     maps = {key: np.load(folder / f"{key}.npy", mmap_mode="r") for key in KEYS}
     for array in maps.values():
         array.max()  # loads its pages
-    return gather(maps, uint8, Buffers() if again else None)
+    return make_array_reader(maps, uint8, Buffers() if again else None)
 
 
-def to_h5(arrays: dict[str, Any], folder: Path) -> None:
+def write_h5(arrays: dict[str, Any], folder: Path) -> None:
     h5py = importlib.import_module("h5py")
     with h5py.File(folder / "a.h5", "w") as file:
         for key, array in arrays.items():
             file.create_dataset(key, data=array, chunks=(1, *array.shape[1:]))
 
 
-def h5(folder: Path, uint8: bool) -> Read:
+def make_h5_reader(folder: Path, uint8: bool) -> Read:
     """Read HDF5 with one uncompressed frame per chunk."""
     file = importlib.import_module("h5py").File(folder / "a.h5", "r")
-    return gather({key: file[key] for key in KEYS}, uint8)
+    return make_array_reader({key: file[key] for key in KEYS}, uint8)
 
 
-def sample(arrays: dict[str, Any], number: int) -> dict[str, Any]:
+def get_sample(arrays: dict[str, Any], number: int) -> dict[str, Any]:
     return {key: np.ascontiguousarray(array[number]) for key, array in arrays.items()}
 
 
-def from_rows(row: Callable[[int], dict[str, Any]], uint8: bool) -> Read:
+def make_row_reader(row: Callable[[int], dict[str, Any]], uint8: bool) -> Read:
     """Read batches from a dataset that returns single frames."""
 
     def read(places: Places) -> Batch:
-        rows = [row(number) for number in numbers(places)]
-        return tensors({k: np.stack([np.asarray(r[k]) for r in rows]) for k in KEYS}, uint8)
+        rows = [row(number) for number in list_frame_numbers(places)]
+        return convert_to_tensors(
+            {k: np.stack([np.asarray(r[k]) for r in rows]) for k in KEYS}, uint8
+        )
 
     return read
 
 
-def to_mds(arrays: dict[str, Any], folder: Path) -> None:
+def write_mds(arrays: dict[str, Any], folder: Path) -> None:
     streaming = importlib.import_module("streaming")
     with streaming.MDSWriter(out=str(folder), columns=dict.fromkeys(arrays, "ndarray")) as out:
         for number in range(len(arrays["img"])):
-            out.write(sample(arrays, number))
+            out.write(get_sample(arrays, number))
 
 
-def mosaic(folder: Path, uint8: bool) -> Read:
+def make_mosaic_reader(folder: Path, uint8: bool) -> Read:
     """Read MDS shards with MosaicML Streaming, in random order."""
     data = importlib.import_module("streaming").LocalDataset(str(folder))
-    return from_rows(data.__getitem__, uint8)
+    return make_row_reader(data.__getitem__, uint8)
 
 
-def to_litdata(arrays: dict[str, Any], folder: Path) -> None:
+def write_litdata(arrays: dict[str, Any], folder: Path) -> None:
     importlib.import_module("litdata").optimize(
-        partial(sample, arrays),
+        partial(get_sample, arrays),
         list(range(len(arrays["img"]))),
         output_dir=str(folder),
         chunk_bytes="64MB",
@@ -169,21 +171,21 @@ def to_litdata(arrays: dict[str, Any], folder: Path) -> None:
     )
 
 
-def litdata(folder: Path, uint8: bool) -> Read:
+def make_litdata_reader(folder: Path, uint8: bool) -> Read:
     """Read chunks with LitData, in random order."""
     data = importlib.import_module("litdata").StreamingDataset(str(folder))
-    return from_rows(data.__getitem__, uint8)
+    return make_row_reader(data.__getitem__, uint8)
 
 
-def to_tar(arrays: dict[str, Any], folder: Path) -> None:
+def write_tar(arrays: dict[str, Any], folder: Path) -> None:
     wds = importlib.import_module("webdataset")
     with wds.ShardWriter(f"{folder}/%03d.tar", maxcount=128, verbose=0) as out:
         for number in range(len(arrays["img"])):
-            frame = {f"{key}.npy": value for key, value in sample(arrays, number).items()}
+            frame = {f"{key}.npy": value for key, value in get_sample(arrays, number).items()}
             out.write({"__key__": f"{number:06d}", **frame})
 
 
-def webdataset(folder: Path, uint8: bool) -> Read:
+def make_webdataset_reader(folder: Path, uint8: bool) -> Read:
     """Read tar files with WebDataset, which always reads sequentially."""
     wds = importlib.import_module("webdataset")
     urls = sorted(map(str, folder.glob("*.tar")))
@@ -193,14 +195,14 @@ def webdataset(folder: Path, uint8: bool) -> Read:
         found = next(rows)
         return {key: found[f"{key}.npy"] for key in KEYS}
 
-    return from_rows(row, uint8)
+    return make_row_reader(row, uint8)
 
 
 PEERS: dict[str, tuple[Callable[[dict[str, Any], Path], None], Callable[[Path, bool], Read]]] = {
-    "memory map": (to_npy, memmap),
-    "memory map, memory reused": (to_npy, partial(memmap, again=True)),
-    "h5py": (to_h5, h5),
-    "MosaicML Streaming": (to_mds, mosaic),
-    "LitData": (to_litdata, litdata),
-    "WebDataset": (to_tar, webdataset),
+    "memory map": (write_npy, make_memmap_reader),
+    "memory map, memory reused": (write_npy, partial(make_memmap_reader, again=True)),
+    "h5py": (write_h5, make_h5_reader),
+    "MosaicML Streaming": (write_mds, make_mosaic_reader),
+    "LitData": (write_litdata, make_litdata_reader),
+    "WebDataset": (write_tar, make_webdataset_reader),
 }

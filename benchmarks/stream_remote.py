@@ -28,11 +28,13 @@ TURNS = 3
 """Number of epochs, each with an empty cache; the median is reported."""
 
 
-def measure(source: Source, clips: Callable[..., loader.Clips], scratch: Path) -> Iterator[str]:
+def measure_remote_reads(
+    source: Source, clips: Callable[..., loader.Clips], scratch: Path
+) -> Iterator[str]:
     """Yield the results for the first epoch of `clips(source, cache=...)` as lines of text."""
-    with server(source.root) as url:
+    with serve_folder(source.root) as url:
         yield f"over HTTP, {1e3 * LATENCY:.0f} ms, {RATE / 1e6:.0f} MB/s per connection:"
-        yield f"  fsspec alone, 32 parallel requests: {fetch_alone(source, url):.0f} MB/s"
+        yield f"  fsspec alone, 32 parallel requests: {measure_fsspec(source, url):.0f} MB/s"
         # the server also answers s3fs like S3
         os.environ |= {"AWS_ENDPOINT_URL": url, "AWS_DEFAULT_REGION": "us-east-1"}
         os.environ |= {"AWS_ACCESS_KEY_ID": "any", "AWS_SECRET_ACCESS_KEY": "any"}
@@ -43,7 +45,7 @@ def measure(source: Source, clips: Callable[..., loader.Clips], scratch: Path) -
                 for turn in range(TURNS):
                     cache = scratch / f"cache{turn}" if name == "cache" else None
                     try:
-                        found.append(epoch(far, clips, url, cache))
+                        found.append(measure_first_epoch(far, clips, url, cache))
                     except ImportError as error:
                         found.append({"frames_per_s": 0, "left out": str(error)})
                     shutil.rmtree(scratch / f"cache{turn}", ignore_errors=True)
@@ -51,21 +53,21 @@ def measure(source: Source, clips: Callable[..., loader.Clips], scratch: Path) -
                 yield f"  {where.partition(':')[0]}, {name}: {json.dumps(middle)}"
 
 
-def epoch(
+def measure_first_epoch(
     far: Source, clips: Callable[..., loader.Clips], url: str, cache: Path | None
 ) -> dict[str, Any]:
     """Return the speed of the first epoch, and its requests to the server."""
-    before = served(url)
+    before = read_server_counters(url)
     start = time.perf_counter()
     opened = clips(far, cache=cache)
-    opening = served(url)[0] - before[0]
+    opening = read_server_counters(url)[0] - before[0]
     first_batch = 0.0
     frames = 0
     for batch in loader.loader(opened, 0, 0, 4):
         first_batch = first_batch or time.perf_counter() - start
         frames += len(batch["key"])
     took = time.perf_counter() - start
-    requests, sent = (b - a for a, b in zip(before, served(url), strict=True))
+    requests, sent = (b - a for a, b in zip(before, read_server_counters(url), strict=True))
     near = readers.open_reader(far, "BENCH_train", "store")
     assert isinstance(near, Store)
     return {
@@ -77,7 +79,7 @@ def epoch(
     }
 
 
-def fetch_alone(source: Source, url: str) -> float:
+def measure_fsspec(source: Source, url: str) -> float:
     """Return the MB/s of fsspec itself, with 32 parallel requests of one frame each."""
     store = readers.open_reader(source, "BENCH_train", "store")
     assert isinstance(store, Store)
@@ -93,7 +95,7 @@ def fetch_alone(source: Source, url: str) -> float:
 
 
 @contextmanager
-def server(folder: str) -> Iterator[str]:
+def serve_folder(folder: str) -> Iterator[str]:
     """Serve a folder from another process; yield its URL."""
     script = Path(__file__).with_name("range_server.py")
     command = [sys.executable, str(script), folder, str(LATENCY), str(RATE)]
@@ -105,7 +107,7 @@ def server(folder: str) -> Iterator[str]:
             process.terminate()
 
 
-def served(url: str) -> tuple[int, int]:
+def read_server_counters(url: str) -> tuple[int, int]:
     """Return the number of answered requests and sent bytes."""
     with urllib.request.urlopen(f"{url}/served") as answer:
         requests, sent = json.load(answer)

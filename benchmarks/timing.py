@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 
-def timed(
+def measure_variants(
     variants: dict[str, Callable[[], Any]],
     rounds: int,
     check: Callable[[dict[str, Any]], None] | None = None,

@@ -17,7 +17,7 @@ from PIL import Image
 
 import vsodpipe as vp
 from vsodpipe.flows.colour import flow_to_picture
-from vsodpipe.predict.outputs.overlay import painted
+from vsodpipe.predict.outputs.overlay import paint_saliency
 
 RgbImage = NDArray[np.uint8]
 """(H, W, 3) RGB."""
@@ -48,7 +48,7 @@ def render_row(predict: vp.Predictor, video: Path, number: int) -> RgbImage:
     clip = list(islice(vp.read_frames(video), number - centre, number + centre + 1))
     flow = list(vp.optical_flow(clip[centre : centre + 2], engine="dis"))[0]
     saliency = np.rint(255 * list(predict(clip))[centre]).astype(np.uint8)
-    panels = (clip[centre], flow_to_picture(flow), painted(clip[centre], saliency))
+    panels = (clip[centre], flow_to_picture(flow), paint_saliency(clip[centre], saliency))
     small = [cv2.resize(panel, PANEL_SIZE, interpolation=cv2.INTER_AREA) for panel in panels]
     return join_images([np.uint8(panel) for panel in small], axis=1)
 

@@ -124,14 +124,14 @@ def _parse_engine_names(file: Path) -> tuple[str, ...]:
 
 def _find_plugins() -> dict[str, EntryPoint]:
     """Map the names of other packages' engines to their entry points, without loading them."""
-    return plugins.found(GROUP, "flow engine", _find_builtin_engines())
+    return plugins.find_entry_points(GROUP, "flow engine", _find_builtin_engines())
 
 
 def _find_factory(name: str | Callable[[Image, Image], Any]) -> Callable[..., Engine]:
     """Return the function that creates engine `name`."""
     if not isinstance(name, str):
         return lambda _: create_from_function(name)
-    if file_and_function := own_code.parse(name):
+    if file_and_function := own_code.parse_file_spec(name):
         return load_factory(*file_and_function)
     modules = _find_builtin_engines()
     if name in modules:
@@ -139,9 +139,9 @@ def _find_factory(name: str | Callable[[Image, Image], Any]) -> Callable[..., En
     plugins_by_name = _find_plugins()
     if name not in plugins_by_name:
         raise unknown("flow engine", name, (*modules, *plugins_by_name))
-    loaded = plugins.load(plugins_by_name[name], "flow engine")
+    loaded = plugins.load_entry_point(plugins_by_name[name], "flow engine")
     factory = getattr(loaded, "create", loaded)
     if not callable(factory):
         expected = "a function create(name, ...)"
-        raise plugins.unsuitable(plugins_by_name[name], "flow engine", expected)
+        raise plugins.make_type_error(plugins_by_name[name], "flow engine", expected)
     return factory

@@ -85,8 +85,10 @@ def flow_to_picture(flow: Flow, radius: float | None = None, longest: float | No
     row += np.signbit(v) * np.float32(_TABLE_RADIUS + 1)
     u += _TABLE_RADIUS
     if max(u.shape) >= _MAX_REMAP_SIDE:
-        return np.asarray(_disc()[np.rint(row).astype(np.intp), np.rint(u).astype(np.intp)])
-    return np.asarray(cv2.remap(_disc(), u, row, cv2.INTER_NEAREST), np.uint8)
+        return np.asarray(
+            _make_lookup_table()[np.rint(row).astype(np.intp), np.rint(u).astype(np.intp)]
+        )
+    return np.asarray(cv2.remap(_make_lookup_table(), u, row, cv2.INTER_NEAREST), np.uint8)
 
 
 def turned(picture: Image, *, mirrored: bool, angle: float = 0.0) -> Image:
@@ -132,7 +134,7 @@ def longest_motion(flow: Flow) -> float:
 
 
 @cache
-def _disc() -> Image:
+def _make_lookup_table() -> Image:
     """Return the lookup table of the unit disc, (2 * (R + 1), 2 * R + 1, 3) for radius R.
 
     The columns are u from -1 to 1; the rows |v| from 0 to 1, for v down and then for v up.

@@ -27,7 +27,7 @@ from vsodpipe.flows.video import (
     check_length,
     count_entries,
     has_all_entries,
-    source,
+    hash_sources,
 )
 from vsodpipe.flows.writers import create_writer
 from vsodpipe.io import derived
@@ -124,7 +124,7 @@ def _fill_outputs(
     advance: Callable[[], None],
 ) -> WrittenFlow:
     """Compute and write what the `opened` folders lack, with regular checkpoints."""
-    ways = tuple(way for way in options.ways if any(way == o.output.way for o in opened))
+    ways = tuple(way for way in options.directions if any(way == o.output.way for o in opened))
     has_checkpoints = not _is_stateful(engine)
     first_pair = min(folder.start.pairs for folder in opened)
     motions: dict[int, float] = {}
@@ -177,7 +177,7 @@ def _fill_outputs(
     _finish_outputs(opened, expected, "".join(damage))
     resumed = expected - len(motions)
     if options.tail == "zero":  # not a measured motion
-        first, last = flow_pairs.window(length, ways[0], options.gap, "none")
+        first, last = flow_pairs.get_frame_range(length, ways[0], options.gap, "none")
         motions = {frame: motion for frame, motion in motions.items() if first <= frame < last}
     still = sum(motion < MIN_MOTION for motion in motions.values())
     largest = max(motions.values(), default=0.0)
@@ -224,17 +224,17 @@ def _open_outputs(
     say: Callable[[str], None],
 ) -> list[_OpenOutput]:
     """Open the folders that are still to be written; `stack` closes and seals them."""
-    made_from = source(video)
+    made_from = hash_sources(video)
     opened = []
     # in the same order in all processes, or they could deadlock
     for output in sorted(todo, key=lambda output: output.folder):
-        record = flow_record.note({**output.record, "source": made_from})
+        record = flow_record.make_derived_record({**output.record, "source": made_from})
         if options.engine_files:
             record.made[flow_hints.FILES] = options.engine_files
-        draft = derived.draft(
+        draft = derived.build_result(
             output.folder / folders.FLOW_RECORD,
             record,
-            partial(source, video),
+            partial(hash_sources, video),
             force=True,  # `plan_tasks` has checked the existing flow
             resume=True,
             is_whole=partial(has_all_entries, video, output),
@@ -248,7 +248,13 @@ def _open_outputs(
             say(f"{output.folder}: starting again, as {damaged} of the interrupted run is damaged.")
         relation = f"t -> t{'+' if output.way == 'forward' else '-'}{options.gap}"
         writer = create_writer(
-            output.form, folder, options.colour, options.radius(), relation, options.tail, journal
+            output.form,
+            folder,
+            options.colour,
+            options.parse_radius(),
+            relation,
+            options.tail,
+            journal,
         )
         if journal.last.pairs:
             writer.load_state(journal.last.state)
@@ -261,7 +267,7 @@ def _remove_unless_resumable(folder: Path) -> Iterator[None]:
     """Delete an unfinished folder after an error before its first checkpoint."""
     try:
         yield
-    except DataError:  # `derived.draft` deletes it
+    except DataError:  # `derived.build_result` deletes it
         raise
     except BaseException:
         with suppress(OSError):  # after two Ctrl-C, threads may still write

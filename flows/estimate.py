@@ -12,10 +12,10 @@ from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.errors import counted
 from vsodpipe.flows import Engine, record
 from vsodpipe.flows.flow_options import FlowOptions
-from vsodpipe.flows.video import FlowTask, outputs, plan_tasks
+from vsodpipe.flows.video import FlowTask, list_outputs, plan_tasks
 from vsodpipe.io import images
 from vsodpipe.io import video as video_files
-from vsodpipe.runtime.progress import duration
+from vsodpipe.runtime.progress import format_duration
 
 PIXEL_BYTES = {
     "jpg": 32e3 / (480 * 854),
@@ -65,7 +65,7 @@ class FlowEstimate:
 def estimate_job(
     dataset: Dataset, engine: Engine, options: FlowOptions, *, force: bool
 ) -> FlowEstimate:
-    """Estimate `job.compute`, with the same checks.
+    """Estimate `job.compute_dataset_flow`, with the same checks.
 
     The time is measured on the first pairs of the first unfinished video.
     """
@@ -127,8 +127,8 @@ def _complete_weights_hash(
     if len(prefix) in (0, 64):
         return
     for video in dataset.videos:
-        for output in outputs(video, fingerprint, options):
-            engine = (record.read(output.folder) or {}).get("engine", {})
+        for output in list_outputs(video, fingerprint, options):
+            engine = (record.read_metadata(output.folder) or {}).get("engine", {})
             digest = str(engine.get("weights_sha256"))
             if digest.startswith(prefix) and all(engine[n] == fingerprint[n] for n in names):
                 fingerprint["weights_sha256"] = digest
@@ -177,5 +177,7 @@ def format_estimate(plan: FlowEstimate) -> list[str]:
         )
     if plan.seconds is not None:
         took = f"the first {plan.measured} pairs" if plan.measured > 1 else "one pair"
-        text.append(f"flow: about {duration(plan.seconds)} in one process (measured on {took})")
+        text.append(
+            f"flow: about {format_duration(plan.seconds)} in one process (measured on {took})"
+        )
     return text

@@ -6,7 +6,7 @@ from typing import get_args
 from vsodpipe.errors import UsageError, unknown
 from vsodpipe.flows import DIRECTIONS
 from vsodpipe.flows import pairs as flow_pairs
-from vsodpipe.flows.formats import FORMS, OCCLUSION
+from vsodpipe.flows.formats import FLOW_FORMATS, OCCLUSION
 
 
 @dataclass(frozen=True)
@@ -31,20 +31,20 @@ class FlowOptions:
         for kind, name, known in (
             ("tail rule", self.tail, get_args(flow_pairs.Tail)),
             ("flow direction", self.direction, DIRECTIONS),
-            *(("flow format", form, FORMS) for form in self.formats),
+            *(("flow format", form, FLOW_FORMATS) for form in self.formats),
         ):
             if name not in known:
                 raise unknown(kind, name, known)
-        self.radius()
+        self.parse_radius()
         if not self.formats or len(set(self.formats)) < len(self.formats):
             formats = ", ".join(self.formats)
             raise UsageError(f"expected one or more flow formats, none twice, got {formats!r}.")
-        if sum(FORMS[form].is_picture for form in self.formats) > 1:
+        if sum(FLOW_FORMATS[form].is_flow_image for form in self.formats) > 1:
             raise UsageError("flow images are either jpg or png. Choose one.")
         if self.gap < 1:
             raise UsageError(f"expected a gap of 1 frame or more, got {self.gap}.")
 
-    def radius(self) -> float | None:
+    def parse_radius(self) -> float | None:
         """Return N of `radius:N`; None for the other rules."""
         if self.colour in ("frame", "video"):
             return None
@@ -65,18 +65,18 @@ class FlowOptions:
         return {}
 
     @property
-    def is_picture(self) -> bool:
+    def is_flow_image(self) -> bool:
         """Whether the first format is a flow image, not vectors."""
-        return FORMS[self.formats[0]].is_picture
+        return FLOW_FORMATS[self.formats[0]].is_flow_image
 
     @property
     def output_forms(self) -> tuple[str, ...]:
         """What is written per direction: flow images, vectors, occlusion masks."""
-        forms = sorted(self.formats, key=lambda form: not FORMS[form].is_picture)
+        forms = sorted(self.formats, key=lambda form: not FLOW_FORMATS[form].is_flow_image)
         return (*forms, OCCLUSION) if self.occlusion else tuple(forms)
 
     @property
-    def ways(self) -> tuple[flow_pairs.Way, ...]:
+    def directions(self) -> tuple[flow_pairs.Way, ...]:
         """The directions to compute."""
         ways: tuple[flow_pairs.Way, ...] = get_args(flow_pairs.Way)
         return tuple(way for way in ways if self.direction in (way, "both"))

@@ -22,12 +22,12 @@ class FlowFormat:
     """Name in flow.json."""
 
     @property
-    def is_picture(self) -> bool:
+    def is_flow_image(self) -> bool:
         """Whether the format stores flow images, not vectors."""
         return not self.folder
 
 
-FORMS = {
+FLOW_FORMATS = {
     "jpg": FlowFormat("", ".jpg", f"jpeg {JPEG_QUALITY} 4:4:4"),
     "png": FlowFormat("", ".png", "png"),
     "flo": FlowFormat("_FLO", ".flo", "flo float32"),
@@ -36,8 +36,8 @@ FORMS = {
 }
 """The formats of flow."""
 OCCLUSION = "occlusion"
-OUTPUT_FORMS = {
-    **FORMS,
+OUTPUT_FORMATS = {
+    **FLOW_FORMATS,
     OCCLUSION: FlowFormat("_OCCLUSION", ".png", "occlusion png, 255 = occluded"),
 }
 """Everything that `vsodpipe flow` can write."""

@@ -73,7 +73,7 @@ def load_factory(file: Path, name: str | None) -> Callable[..., Engine]:
 
     Raises UsageError if the file has neither.
     """
-    module = own_code.load(file)
+    module = own_code.import_file(file)
     if name is None and callable(create := getattr(module, "create", None)):
         return create
     function = getattr(module, name or DEFAULT_FUNCTION, None)

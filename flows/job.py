@@ -18,13 +18,13 @@ from vsodpipe.flows import Engine
 from vsodpipe.flows import video as flow_video
 from vsodpipe.flows.compute_video import WrittenFlow, compute_video_flow
 from vsodpipe.flows.flow_options import FlowOptions
-from vsodpipe.flows.formats import FORMS
+from vsodpipe.flows.formats import FLOW_FORMATS
 from vsodpipe.flows.video import FlowTask, plan_tasks
 from vsodpipe.flows.workers import EngineSpec, require_engine
 from vsodpipe.runtime import cluster as clusters
 from vsodpipe.runtime import own_code
 from vsodpipe.runtime.outcome import Outcome
-from vsodpipe.runtime.progress import Reporter, duration
+from vsodpipe.runtime.progress import Reporter, format_duration
 
 _ENGINE_OPTIONS = (
     "weights",
@@ -65,7 +65,11 @@ class JobOptions(FlowOptions):
     @property
     def engine_files(self) -> dict[str, str]:
         """The absolute paths of an engine and of weights that are files."""
-        files = {"engine": own_code.absolute(self.engine)} if own_code.parse(self.engine) else {}
+        files = (
+            {"engine": own_code.make_spec_absolute(self.engine)}
+            if own_code.parse_file_spec(self.engine)
+            else {}
+        )
         if self.weights is not None and Path(self.weights).is_file():
             files["weights"] = str(Path(self.weights).absolute())
         return files
@@ -94,11 +98,11 @@ class FlowSummary:
 
 
 def run(options: JobOptions, reporter: Reporter) -> Outcome:
-    """Compute the flow of the named videos, or estimate it. See `compute` for the errors."""
+    """Compute the flow of the named videos, or estimate it. Raises as `compute_dataset_flow`."""
     # imported here because it needs OpenCV's windows and video encoders
     from vsodpipe.flows import estimate, preview
 
-    clusters.check(options.cluster)
+    clusters.check_cluster(options.cluster)
     if options.preview is not None:
         preview.check_options(options.preview, options.formats)
     root = catalogue.data_root(options.data)
@@ -106,19 +110,19 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
     if options.cluster is not None:  # its workers may have another working directory
         root = root.absolute()
         out = out and out.absolute()
-    dataset = select.find(options.names, root, reporter)
+    dataset = select.find_videos(options.names, root, reporter)
     if out is not None:
-        has_several_outputs = len(options.output_forms) * len(options.ways) > 1
-        dataset = flow_video.with_flow_in(dataset, out, has_several_outputs)
+        has_several_outputs = len(options.output_forms) * len(options.directions) > 1
+        dataset = flow_video.redirect_flow(dataset, out, has_several_outputs)
     if options.video:  # after --out, so that output paths do not depend on --video
-        dataset = select.only(dataset, options.video)
+        dataset = select.keep_videos(dataset, options.video)
     engine, spec = create_engine(options, reporter)
     if options.dry_run:
         plan = estimate.estimate_job(dataset, engine, options, force=options.force)
         return Outcome(
             {"dataset": dataset.name, **asdict(plan)}, tuple(estimate.format_estimate(plan))
         )
-    summary = compute(
+    summary = compute_dataset_flow(
         dataset, engine, options, reporter, force=options.force, where=options.cluster, spec=spec
     )
     text = format_summary(summary)
@@ -149,7 +153,7 @@ def _match_engine_to_weights(options: JobOptions, reporter: Reporter) -> JobOpti
         return options
     from vsodpipe.flows.engines.raft import weights  # imports torch
 
-    engine = weights.engine_of(Path(options.engine_files["weights"]))
+    engine = weights.identify_engine(Path(options.engine_files["weights"]))
     if engine is None or engine == options.engine:
         return options
     reporter.say(f"note: {options.weights} has weights of {engine}, so that engine is used")
@@ -159,14 +163,16 @@ def _match_engine_to_weights(options: JobOptions, reporter: Reporter) -> JobOpti
 def create_engine(options: JobOptions, reporter: Reporter) -> tuple[Engine, EngineSpec | None]:
     """Return the engine of this process, and what the workers of a cluster create theirs from."""
     options = _match_engine_to_weights(options, reporter)
-    name = own_code.absolute(options.engine)
+    name = own_code.make_spec_absolute(options.engine)
     given = {key: getattr(options, key) for key in _ENGINE_OPTIONS}
     settings = {k: v for k, v in given.items() if v is not None and v is not False}
     worker_settings = dict(settings)
     if "device" in flows.options(name):
-        from vsodpipe.runtime.devices import resolve  # imports torch, which DIS does not need
+        from vsodpipe.runtime.devices import (
+            resolve_device,  # imports torch, which DIS does not need
+        )
 
-        settings["device"] = resolve(options.device)
+        settings["device"] = resolve_device(options.device)
         worker_settings["device"] = options.device
     elif options.device not in ("auto", "cpu"):
         raise UsageError(f"{name} runs on the CPU only. Leave out --device {options.device}.")
@@ -179,10 +185,10 @@ def create_engine(options: JobOptions, reporter: Reporter) -> tuple[Engine, Engi
         worker_settings["weights"] = str(Path(options.weights).absolute())
     if "precision" in flows.options(name):  # the same on every worker
         worker_settings["precision"] = engine.fingerprint["precision"]
-    return engine, EngineSpec(name, worker_settings, *clusters.cores_and_workers(options.cluster))
+    return engine, EngineSpec(name, worker_settings, *clusters.divide_cores(options.cluster))
 
 
-def compute(
+def compute_dataset_flow(
     dataset: Dataset,
     engine: Engine,
     options: FlowOptions,
@@ -222,7 +228,11 @@ def compute(
     computed_here = [video for video in written if not video.kept]
     computed = sum(video.entries - video.resumed for video in computed_here)
     still = sum(video.still for video in computed_here)
-    if still and options.colour == "frame" and any(FORMS[f].is_picture for f in options.formats):
+    if (
+        still
+        and options.colour == "frame"
+        and any(FLOW_FORMATS[f].is_flow_image for f in options.formats)
+    ):
         reporter.warn(
             f"{still} of {computed} frames have less than 1 px of motion, so their images "
             "mostly show noise. Use --colour video or radius:N."
@@ -245,7 +255,7 @@ def warn_of_gaps(videos: Sequence[VideoFiles], reporter: Reporter) -> None:
     """Warn of missing frame numbers."""
     places = []
     for video in videos:
-        _, gaps = frame_names.steps([frame.name for frame in video.frames])
+        _, gaps = frame_names.find_step_and_gaps([frame.name for frame in video.frames])
         for first, last in gaps[:1]:
             rest = f" and {len(gaps) - 1} more gaps" if len(gaps) > 1 else ""
             places.append(f"{video.name} has none between {first} and {last}{rest}")
@@ -262,8 +272,8 @@ def format_summary(summary: FlowSummary) -> list[str]:
     text = [f"{counted(summary.frames, 'frame')} of {counted(summary.videos, 'video')}{unchanged}"]
     if summary.computed:
         text.append(
-            f"Computed {summary.computed} in {duration(summary.seconds)}; the largest motion is "
-            f"{summary.largest:.1f} px"
+            f"Computed {summary.computed} in {format_duration(summary.seconds)}; the largest "
+            f"motion is {summary.largest:.1f} px"
         )
     other_folders = len(summary.folders) - 1
     text.append(

@@ -16,10 +16,10 @@ from vsodpipe.errors import DataError
 from vsodpipe.flows import alignment
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.colour import flow_to_picture
-from vsodpipe.flows.formats import FORMS, JPEG_QUALITY
+from vsodpipe.flows.formats import FLOW_FORMATS, JPEG_QUALITY
 from vsodpipe.flows.vector_files import detect_format, read_vectors
 from vsodpipe.io import derived, images
-from vsodpipe.io.fingerprints import digests
+from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.runtime.background import map_ahead
 from vsodpipe.runtime.progress import Counter, Reporter
 
@@ -41,14 +41,14 @@ class FoundFlow:
     """Number of videos with N - 1 flows for N frames, where one frame reuses its neighbour's."""
 
 
-def find(dataset: Dataset, reporter: Reporter) -> FoundFlow:
+def find_existing_flow(dataset: Dataset, reporter: Reporter) -> FoundFlow:
     """Return `dataset` with the flow found next to its frames, from any program.
 
     Vectors are converted to flow images in `FLOW_COLOUR` once. With N - 1 flows for N frames,
     `alignment` finds their frames, and the one that is left reuses the nearest. Raises DataError
     for frames without flow, and vice versa.
     """
-    records = {video.name: flow_record.read(video.flow_folder) for video in dataset.videos}
+    records = {video.name: flow_record.read_metadata(video.flow_folder) for video in dataset.videos}
     foreign: dict[str, list[Path]] = {}
     for video in dataset.videos:
         files = _list_flow_files(video.flow_folder) if records[video.name] is None else []
@@ -103,8 +103,8 @@ def fill_end_frame(names: Sequence[str], flows: Mapping[str, T]) -> dict[str, T]
 
 def _list_flow_files(folder: Path) -> list[Path]:
     """Return the flow files of a folder without a flow.json: vectors if any, else images."""
-    files = sorted(folders.entries(folder))
-    return [file for file in files if detect_format(file)] or sorted(folders.pictures(folder))
+    files = sorted(folders.list_entries(folder))
+    return [file for file in files if detect_format(file)] or sorted(folders.list_images(folder))
 
 
 def _match_files(video: VideoFiles, files: Sequence[Path]) -> alignment.VideoFlow:
@@ -118,10 +118,10 @@ def _match_files(video: VideoFiles, files: Sequence[Path]) -> alignment.VideoFlo
 
 
 def _match_by_number(names: Sequence[str], files: Sequence[Path]) -> dict[str, Path]:
-    pairs = frame_names.beside(names, files)
+    pairs = frame_names.match_files(names, files)
     if pairs.extra and len(files) == len(names) - 1:  # N - 1 flows may be numbered differently
-        pairs = frame_names.beside(names[:-1], files)
-    by_frame = pairs.one_each()
+        pairs = frame_names.match_files(names[:-1], files)
+    by_frame = pairs.require_one_per_frame()
     if pairs.extra:
         raise DataError(
             f"{pairs.extra[0]}: {len(pairs.extra)} flows match no frame by number. Expected "
@@ -149,19 +149,19 @@ def _convert_to_images(
         "engine": {"engine": "unknown"},
         "made_from": kind,
         "colour": "frame",
-        "format": FORMS["jpg"].words,
+        "format": FLOW_FORMATS["jpg"].words,
     }
 
     def hash_sources() -> dict[str, str]:
         names = (file.name for file in flows.values())
-        return dict(zip(names, digests([*flows.values()]), strict=True))
+        return dict(zip(names, compute_digests([*flows.values()]), strict=True))
 
-    record = {**flow_record.make(settings), "source": hash_sources()}
+    record = {**flow_record.add_fingerprint(settings), "source": hash_sources()}
     flow_images = {name: folder / f"{name}.jpg" for name in flows}
     size = images.image_size(video.frames[0].img)
-    with derived.draft(
+    with derived.build_result(
         folder / folders.FLOW_RECORD,
-        flow_record.note(record, len(flows)),
+        flow_record.make_derived_record(record, len(flows)),
         hash_sources,
         force=True,
         is_whole=lambda _: all(file.is_file() for file in flow_images.values()),

@@ -32,7 +32,7 @@ class FrameFlow:
     """The number of the frame pair that it comes with; None after the last pair."""
 
 
-def window(frames: int, way: Way, gap: int, tail: Tail) -> tuple[int, int]:
+def get_frame_range(frames: int, way: Way, gap: int, tail: Tail) -> tuple[int, int]:
     """Return the range of frames that have flow: the first, and one past the last."""
     if tail != "none":
         return 0, frames

@@ -14,11 +14,11 @@ from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.errors import DataError, UsageError, check_suffix
 from vsodpipe.flows import Engine
 from vsodpipe.flows.flow_options import FlowOptions
-from vsodpipe.flows.formats import OUTPUT_FORMS
-from vsodpipe.flows.video import outputs
+from vsodpipe.flows.formats import OUTPUT_FORMATS
+from vsodpipe.flows.video import list_outputs
 from vsodpipe.io import contact_sheet, images, video_writer
 from vsodpipe.io import video as video_files
-from vsodpipe.io.files import replacing
+from vsodpipe.io.files import replace_atomically
 from vsodpipe.io.memory import Image
 
 SUFFIXES = (".png", ".jpg", ".mp4")
@@ -47,8 +47,8 @@ def find_flow_images(dataset: Dataset, engine: Engine, options: FlowOptions) -> 
     """Return every video of `dataset` with the first folder of flow images that `options` give."""
     sources = []
     for video in dataset.videos:
-        for output in outputs(video, engine.fingerprint, options):
-            if OUTPUT_FORMS[output.form].is_picture:
+        for output in list_outputs(video, engine.fingerprint, options):
+            if OUTPUT_FORMATS[output.form].is_flow_image:
                 sources.append(VideoWithFlow(video, output.folder))
                 break
     return sources
@@ -60,7 +60,7 @@ def check_options(path: Path, formats: Sequence[str]) -> None:
     if not {"jpg", "png"} & set(formats):
         raise UsageError("--preview needs flow images. Add --format jpg.")
     if path.suffix.lower() == ".mp4":
-        video_writer.codec()
+        video_writer.find_h264_encoder()
 
 
 def write_preview(path: Path, sources: Sequence[VideoWithFlow]) -> None:
@@ -68,7 +68,7 @@ def write_preview(path: Path, sources: Sequence[VideoWithFlow]) -> None:
 
     Raises DataError if there are no flow images.
     """
-    if not any(folders.frames(folder) for _, folder in sources):
+    if not any(folders.list_frames(folder) for _, folder in sources):
         raise DataError("preview: no flow images found. Add --format jpg, or use longer videos.")
     if path.suffix.lower() == ".mp4":
         _write_video(path, sources)
@@ -77,7 +77,7 @@ def write_preview(path: Path, sources: Sequence[VideoWithFlow]) -> None:
 
 
 def _render_sheet(sources: Sequence[VideoWithFlow]) -> Image:
-    entries = [(source, name) for source in sources for name in folders.frames(source.folder)]
+    entries = [(source, name) for source in sources for name in folders.list_frames(source.folder)]
     chosen = images.spaced(entries, SHEET_COLUMNS * SHEET_BLOCKS)
     titles = []
     frames = []
@@ -112,11 +112,11 @@ def _write_video(path: Path, sources: Sequence[VideoWithFlow]) -> None:
     file = sources[0].video.file
     rate = video_files.rate(file) if file is not None else DEFAULT_FRAME_RATE
     with ExitStack() as stack:
-        stack.enter_context(video_writer.explained(path, "Use --preview NAME.png."))
-        partial_file = stack.enter_context(replacing(path))
+        stack.enter_context(video_writer.translate_write_errors(path, "Use --preview NAME.png."))
+        partial_file = stack.enter_context(replace_atomically(path))
         writer: video_writer.VideoWriter | None = None
         for source in sources:
-            for _, frame, flow in _read_images(source, list(folders.frames(source.folder))):
+            for _, frame, flow in _read_images(source, list(folders.list_frames(source.folder))):
                 if writer is None:
                     height = max(2, min(MAX_VIDEO_HEIGHT, frame.shape[0]) // 2 * 2)
                     width = max(2, round(frame.shape[1] * height / frame.shape[0] / 2) * 2)
@@ -131,7 +131,7 @@ def _write_video(path: Path, sources: Sequence[VideoWithFlow]) -> None:
 
 def _read_images(source: VideoWithFlow, names: Sequence[str]) -> Iterator[tuple[str, Image, Image]]:
     """Yield name, frame and flow image of the entries of these `names`, in order."""
-    flows = folders.frames(source.folder)
+    flows = folders.list_frames(source.folder)
     if source.video.file is None:
         files = {frame.name: frame.img for frame in source.video.frames}
         for name in names:

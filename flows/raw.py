@@ -97,7 +97,7 @@ class RawFlowWriter(FlowWriter):
             self._write_shard(number, shard.data[: len(self._names) - number * self._shard_frames])
         self._open_shards.clear()
         self._array.resize((len(self._names), *self._array.shape[1:]))
-        letters = names_as_letters([self._names[n] for n in sorted(self._names)])
+        letters = encode_names([self._names[n] for n in sorted(self._names)])
         zarr.open_group(self._path, mode="r+").create_array(
             "frame_name",
             data=letters,
@@ -193,7 +193,7 @@ def _is_array(node: object, dtype: str, ndim: int) -> bool:
     return isinstance(node, zarr.Array) and (node.dtype, node.ndim) == (dtype, ndim)
 
 
-def read(folder: Path) -> tuple[list[str], zarr.Array[Any]]:
+def open_raw_flow(folder: Path) -> tuple[list[str], zarr.Array[Any]]:
     """Open a folder of raw flow and return the frame names and the array.
 
     Raises DataError if it is missing or lacks shards, which would read as zeros.
@@ -223,8 +223,8 @@ def read(folder: Path) -> tuple[list[str], zarr.Array[Any]]:
     return names, array
 
 
-def entry(folder: Path, array: zarr.Array[Any], number: int) -> NDArray[np.int16]:
-    """Return one entry of the array from `read`, (2, H, W). Raises DataError if corrupt."""
+def read_entry(folder: Path, array: zarr.Array[Any], number: int) -> NDArray[np.int16]:
+    """Return one entry (2, H, W) of an `open_raw_flow` array. Raises DataError if corrupt."""
     try:
         return np.asarray(array[number], np.int16)
     except MemoryError:
@@ -233,16 +233,16 @@ def entry(folder: Path, array: zarr.Array[Any], number: int) -> NDArray[np.int16
         raise _corruption_error(folder, "corrupt flow") from error
 
 
-def is_whole(folder: Path) -> bool:
+def is_complete(folder: Path) -> bool:
     """Return whether `folder` has raw flow with all its shards."""
     try:
-        read(folder)
+        open_raw_flow(folder)
     except DataError:
         return False
     return True
 
 
-def names_as_letters(names: list[str]) -> NDArray[np.uint8]:
+def encode_names(names: list[str]) -> NDArray[np.uint8]:
     """Return names as uint8 (names, characters) in UTF-8, padded with zeros."""
     encoded = [name.encode(errors="surrogateescape") for name in names]
     letters = np.zeros((len(encoded), max(map(len, encoded))), np.uint8)

@@ -17,24 +17,24 @@ _NOT_SETTINGS = frozenset({"engine", "fingerprint", "version", "source"})
 """Keys of flow.json that a description leaves out."""
 
 
-def make(settings: Mapping[str, Any]) -> dict[str, Any]:
+def add_fingerprint(settings: Mapping[str, Any]) -> dict[str, Any]:
     """Return `settings` with a `fingerprint`: a hash of everything that affects the result."""
     text = json.dumps(settings, sort_keys=True, separators=(",", ":"))
     return {**settings, "fingerprint": hashlib.sha256(text.encode()).hexdigest()[:16]}
 
 
-def read(folder: Path | str) -> dict[str, Any] | None:
+def read_metadata(folder: Path | str) -> dict[str, Any] | None:
     """Return the metadata of the flow in a folder or URL, or None without flow.
 
     Its `source` has the digest of every source frame.
     """
-    note = derived.read(
+    note = derived.read_record(
         folder / FLOW_RECORD if isinstance(folder, Path) else f"{folder}/{FLOW_RECORD}"
     )
     if note is None:
         return None
     try:
-        return validate_metadata({**make(note.settings), "source": dict(note.inputs)})
+        return validate_metadata({**add_fingerprint(note.settings), "source": dict(note.inputs)})
     except ValueError as error:
         raise DataError(f"{folder}: not a flow record ({error}). Delete {folder}.") from error
 
@@ -42,7 +42,9 @@ def read(folder: Path | str) -> dict[str, Any] | None:
 def read_beside(flow_image: Path) -> dict[str, Any] | None:
     """Return the flow.json next to a flow image, following links."""
     # resolve() would raise for circular links
-    return read(flow_image.parent) or read(Path(os.path.realpath(flow_image)).parent)
+    return read_metadata(flow_image.parent) or read_metadata(
+        Path(os.path.realpath(flow_image)).parent
+    )
 
 
 def validate_metadata(record: Any) -> dict[str, Any]:
@@ -54,14 +56,14 @@ def validate_metadata(record: Any) -> dict[str, Any]:
     return record
 
 
-def note(record: Mapping[str, Any], entries: int = 0) -> derived.Record:
+def make_derived_record(record: Mapping[str, Any], entries: int = 0) -> derived.Record:
     """Return the contents of flow.json for a folder with `entries` flow fields."""
     settings = {k: v for k, v in record.items() if k not in ("fingerprint", "source")}
     counts = {"entries": entries} if entries else {}
     return derived.Record("vsodpipe flow", settings, record.get("source", {}), counts)
 
 
-def common(
+def get_common_metadata(
     dataset: str, records: Mapping[str, dict[str, Any] | None], root: str | Path
 ) -> dict[str, Any] | None:
     """Return the metadata that all videos share, without `source`; None if no video has flow.
@@ -78,20 +80,22 @@ def common(
             is_foreign = any(
                 flow.get("engine") == {"engine": "unknown"} for flow in (record, other)
             )
-            advice = "Remove one of them." if is_foreign else remedy(dataset, root, " --force")
+            advice = (
+                "Remove one of them." if is_foreign else format_remedy(dataset, root, " --force")
+            )
             raise DataError(
-                f"{dataset}: flow with different settings: {describe(record)} ({first}) and "
-                f"{describe(other)} ({video}). {advice}"
+                f"{dataset}: flow with different settings: {describe_metadata(record)} ({first}) "
+                f"and {describe_metadata(other)} ({video}). {advice}"
             )
     if missing := [video for video in records if video not in with_flow]:
         raise DataError(
             f"{dataset}: {len(missing)} of {len(records)} videos have no flow (first: "
-            f"{missing[0]}). {remedy(dataset, root)}"
+            f"{missing[0]}). {format_remedy(dataset, root)}"
         )
     return {key: value for key, value in record.items() if key != "source"}
 
 
-def remedy(dataset: str, root: str | Path, more: str = "") -> str:
+def format_remedy(dataset: str, root: str | Path, more: str = "") -> str:
     """Return the command that computes the flow of a dataset in `root`, a folder or URL.
 
     It has the settings of the flow that is already there. `more` are further options, which replace
@@ -114,12 +118,12 @@ def remedy(dataset: str, root: str | Path, more: str = "") -> str:
     return f"Run: {flow}{more}, then {shell('vsodpipe', 'manifest', *data)}{'' if data else '.'}"
 
 
-def options(record: Mapping[str, Any]) -> str:
+def format_options(record: Mapping[str, Any]) -> str:
     """Return the non-default options of `vsodpipe flow` that reproduce `record`."""
     return "".join(f" {shell(word)}" for word in flow_hints.reproduce_options(record))
 
 
-def describe(record: Mapping[str, Any]) -> str:
+def describe_metadata(record: Mapping[str, Any]) -> str:
     """Return a short description, such as `dis preset=medium tail=backward [3f2a...]`."""
     engine = dict(record.get("engine", {}))
     name = engine.pop("engine", "unknown engine")

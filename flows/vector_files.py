@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Flow
 from vsodpipe.flows.files import read_flo, read_kitti
-from vsodpipe.io.files import one_line
+from vsodpipe.io.files import summarise_error
 
 VECTOR_FORMATS = {".flo": "Middlebury flo", ".npy": "npy", ".npz": "npz", ".pfm": "pfm"}
 """Extensions of vector files and their names in flow.json; KITTI uses PNG."""
@@ -76,4 +76,4 @@ def _load_array(file: Path) -> NDArray[Any]:
         with np.load(file, allow_pickle=False) as arrays:
             return arrays[arrays.files[0]]
     except (OSError, ValueError, EOFError, zipfile.BadZipFile, cv2.error) as error:
-        raise DataError(f"{file}: not an array of flow ({one_line(error)}).") from error
+        raise DataError(f"{file}: not an array of flow ({summarise_error(error)}).") from error

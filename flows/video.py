@@ -13,10 +13,10 @@ from vsodpipe.flows import Engine
 from vsodpipe.flows import pairs as flow_pairs
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.flow_options import FlowOptions
-from vsodpipe.flows.formats import OUTPUT_FORMS
+from vsodpipe.flows.formats import OUTPUT_FORMATS
 from vsodpipe.io import derived
 from vsodpipe.io import video as video_files
-from vsodpipe.io.fingerprints import digests
+from vsodpipe.io.fingerprints import compute_digests
 
 
 @dataclass(frozen=True)
@@ -40,12 +40,12 @@ class FlowTask:
     """An estimate for video files."""
 
 
-def outputs(
+def list_outputs(
     video: VideoFiles, engine_fingerprint: Mapping[str, Any], options: FlowOptions
 ) -> tuple[Output, ...]:
     """Return the output folders for `options`, flow images first."""
     folders_to_write = []
-    for way in options.ways:
+    for way in options.directions:
         for form in options.output_forms:
             settings = {
                 "version": 1,
@@ -54,17 +54,17 @@ def outputs(
                 "gap": options.gap,
                 "tail": options.tail,
                 "colour": options.colour,
-                "format": OUTPUT_FORMS[form].words,
+                "format": OUTPUT_FORMATS[form].words,
             }
-            if not OUTPUT_FORMS[form].is_picture:
+            if not OUTPUT_FORMATS[form].is_flow_image:
                 del settings["colour"]
-            suffix = ("_BACKWARD" if way == "backward" else "") + OUTPUT_FORMS[form].folder
-            record = flow_record.make(settings)
+            suffix = ("_BACKWARD" if way == "backward" else "") + OUTPUT_FORMATS[form].folder
+            record = flow_record.add_fingerprint(settings)
             folders_to_write.append(Output(form, way, video.flow_beside(suffix), record))
     return tuple(folders_to_write)
 
 
-def with_flow_in(dataset: Dataset, out: Path, several: bool = False) -> Dataset:
+def redirect_flow(dataset: Dataset, out: Path, several: bool = False) -> Dataset:
     """Return `dataset` with its flow in folder `out`.
 
     A single format goes to `out`/VIDEO, `several` go to `out`/FLOW/VIDEO, `out`/FLOW_FLO/VIDEO and
@@ -105,11 +105,11 @@ def hash_all_sources(videos: Sequence[VideoFiles]) -> list[dict[str, str]]:
         {v.file.name: v.file} if v.file else {frame.name: frame.img for frame in v.frames}
         for v in videos
     ]
-    results = iter(digests([file for by_name in files for file in by_name.values()]))
+    results = iter(compute_digests([file for by_name in files for file in by_name.values()]))
     return [{name: next(results) for name in by_name} for by_name in files]
 
 
-def source(video: VideoFiles) -> dict[str, str]:
+def hash_sources(video: VideoFiles) -> dict[str, str]:
     """Return the digests of the source files of `video`."""
     return hash_all_sources([video])[0]
 
@@ -122,7 +122,7 @@ def plan_tasks(
     force: bool,
     say: Callable[[str], None] = lambda _: None,
 ) -> list[FlowTask]:
-    """Return the tasks of all videos; see `job.compute` for the errors.
+    """Return the tasks of all videos; see `job.compute_dataset_flow` for the errors.
 
     `say` is called with the reason when existing flow is computed again.
     """
@@ -130,7 +130,7 @@ def plan_tasks(
     for video, digests_by_name in zip(
         dataset.videos, hash_all_sources(dataset.videos), strict=True
     ):
-        all_outputs = outputs(video, engine.fingerprint, options)
+        all_outputs = list_outputs(video, engine.fingerprint, options)
         is_complete = partial(is_done, video, force=force, made_from=digests_by_name, say=say)
         todo = tuple(output for output in all_outputs if not is_complete(output))
         frames = video_files.length(video.file) if video.file else len(video.frames)
@@ -151,12 +151,13 @@ def is_done(
 ) -> bool:
     """Return whether the folder of `output` has complete flow of the current frames.
 
-    `made_from` has the digests of the source files, if known. See `derived.can_reuse_result` for the rest.
+    `made_from` has the digests of the source files, if known. See `derived.can_reuse_result` for
+    the rest.
     """
-    made_from = source(video) if made_from is None else made_from
-    return derived.keeps(
+    made_from = hash_sources(video) if made_from is None else made_from
+    return derived.can_reuse_result(
         output.folder / folders.FLOW_RECORD,
-        flow_record.note({**output.record, "source": made_from}),
+        flow_record.make_derived_record({**output.record, "source": made_from}),
         force=force,
         chosen=video.flow_is_elsewhere,
         is_whole=partial(has_all_entries, video, output),
@@ -169,11 +170,11 @@ def has_all_entries(video: VideoFiles, output: Output, found: derived.Record) ->
     if output.form == "raw" and found.made:
         from vsodpipe.flows import raw  # for its zarr, which takes half a second to import
 
-        return raw.is_whole(output.folder)
-    stems = {file.stem for file in output.folder.glob(f"*{OUTPUT_FORMS[output.form].suffix}")}
+        return raw.is_complete(output.folder)
+    stems = {file.stem for file in output.folder.glob(f"*{OUTPUT_FORMATS[output.form].suffix}")}
     if video.file:
         return len(stems) >= found.made.get("entries", 0)
-    first, last = flow_pairs.window(
+    first, last = flow_pairs.get_frame_range(
         len(video.frames), output.way, output.record["gap"], output.record["tail"]
     )
     return {frame.name for frame in video.frames[first:last]} <= stems

@@ -66,12 +66,12 @@ def choose_device(name: str, threads: int | None) -> str:
     """Return the device of this worker: on a multi-GPU machine, the GPU of its rank."""
     import torch
 
-    from vsodpipe.runtime.devices import resolve
+    from vsodpipe.runtime.devices import resolve_device
 
     if threads is not None:
         torch.set_num_threads(threads)
-    device = resolve(name)
-    number = cluster.worker_number()
+    device = resolve_device(name)
+    number = cluster.get_worker_number()
     if device != "cuda" or number is None:
         return device
     return f"cuda:{number % torch.cuda.device_count()}"
@@ -79,6 +79,6 @@ def choose_device(name: str, threads: int | None) -> str:
 
 def _get_memory_budget() -> float:
     """Return the memory in GiB that a single engine on this machine would use."""
-    from vsodpipe.flows.engines.raft.memory import budget  # imports torch
+    from vsodpipe.flows.engines.raft.memory import get_memory_budget  # imports torch
 
-    return budget("cpu", None) / 2**30
+    return get_memory_budget("cpu", None) / 2**30

@@ -10,7 +10,7 @@ import numpy as np
 from vsodpipe.flows import Flow
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.files import write_flo, write_kitti
-from vsodpipe.flows.formats import JPEG_QUALITY, OCCLUSION, OUTPUT_FORMS, Entry, FlowWriter
+from vsodpipe.flows.formats import JPEG_QUALITY, OCCLUSION, OUTPUT_FORMATS, Entry, FlowWriter
 from vsodpipe.flows.journal import Journal
 from vsodpipe.flows.occlusion import find_occlusion
 from vsodpipe.io import images
@@ -33,7 +33,7 @@ def create_writer(
         from vsodpipe.flows.raw import RawFlowWriter  # zarr takes half a second to import
 
         return RawFlowWriter(folder, relation, tail, journal)
-    if OUTPUT_FORMS[form].is_picture and colour == "video":
+    if OUTPUT_FORMATS[form].is_flow_image and colour == "video":
         return _SpoolingWriter(form, folder, journal)
     return _FrameFileWriter(form, folder, radius, journal)
 
@@ -43,7 +43,7 @@ class _FrameFileWriter(FlowWriter):
 
     def __init__(self, form: str, folder: Path, radius: float | None, journal: Journal) -> None:
         self._form = form
-        self._suffix = OUTPUT_FORMS[form].suffix
+        self._suffix = OUTPUT_FORMATS[form].suffix
         self._folder = folder
         self._radius = radius
         self._journal = journal

@@ -169,7 +169,7 @@ def load(name: str) -> Model:
     if name in _list_built_in():
         from vsodpipe.models import contract  # imports torch, as every network does
 
-        return contract.of_module(importlib.import_module(f"{networks.__name__}.{name}"))
+        return contract.complete_module(importlib.import_module(f"{networks.__name__}.{name}"))
     point = _find_plugins().get(name)
     if point is None:
         error = unknown("model", name, names())
@@ -231,18 +231,18 @@ def _list_built_in() -> list[str]:
 
 def _find_plugins() -> dict[str, EntryPoint]:
     """Map the names of other packages' networks to their entry points, without loading them."""
-    return plugins.found(GROUP, "network", _list_built_in())
+    return plugins.find_entry_points(GROUP, "network", _list_built_in())
 
 
 def _load_plugin(point: EntryPoint) -> Model:
     from vsodpipe.models import contract
 
-    loaded = plugins.load(point, "network")
+    loaded = plugins.load_entry_point(point, "network")
     if isinstance(loaded, ModuleType):
-        return contract.of_module(loaded)
+        return contract.complete_module(loaded)
     if isinstance(loaded, type):
-        return contract.of_class(loaded)
-    raise plugins.unsuitable(point, "network", "the class of a network")
+        return contract.wrap_class(loaded)
+    raise plugins.make_type_error(point, "network", "the class of a network")
 
 
 def create(name: str, **options: Any) -> nn.Module:
@@ -271,9 +271,9 @@ def create_model(name: str, checkpoint_path: str | Path | None = None, **options
             f"name: expected a network's name or its file, such as 'my_network.py', got {name!r}."
         )
     if checkpoint_path is None:
-        return create(own_file.find_one(name), **options)
+        return create(own_file.register_network(name), **options)
     check_path("checkpoint_path", checkpoint_path, "a run or a checkpoint")
-    first, *further = own_file.find(name)
+    first, *further = own_file.register_networks(name)
     has_own_options = UsageError(
         f"create_model: {', '.join(options)} cannot be combined with weights, which have their "
         "own. Remove them."

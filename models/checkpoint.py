@@ -15,8 +15,8 @@ from torch import nn
 from vsodpipe import __version__, models
 from vsodpipe.errors import UsageError, WeightsError, shell, unknown
 from vsodpipe.io import torch_file
-from vsodpipe.io.files import read_json, replacing
-from vsodpipe.io.torch_file import bare, plain_state
+from vsodpipe.io.files import read_json, replace_atomically
+from vsodpipe.io.torch_file import plain_state, strip_wrapper_prefixes
 from vsodpipe.models import recipe
 
 log = logging.getLogger(__name__)
@@ -78,7 +78,7 @@ def end(file: Path) -> None:
 
 
 def _write_atomically(content: dict[str, Any], file: Path) -> None:
-    with replacing(file) as partial, open(partial, "wb") as opened:
+    with replace_atomically(file) as partial, open(partial, "wb") as opened:
         try:
             torch.save(content, opened)
         except RuntimeError as error:  # torch's error for a full disk
@@ -130,14 +130,14 @@ def load(file: Path) -> Any:
     Raises WeightsError for other contents and for compressed archives.
     """
     try:
-        return torch_file.load(file)
+        return torch_file.load_safely(file)
     except Exception as error:  # the unpickler raises anything for a corrupt file
         if code := re.search(r"(?:GLOBAL|global:?) ([\w.]+)", str(error)):
             raise WeightsError(
                 f"{file}: needs to run {code[1]} for loading, which is not allowed. "
                 "If you trust the file, load it with torch and save only its state dict."
             ) from error
-        if isinstance(error, torch_file.PackedError):
+        if isinstance(error, torch_file.CompressedFileError):
             raise WeightsError(f"{file}: {error}.") from error
         raise WeightsError(
             f"{file}: not a checkpoint of plain tensors, or corrupt. Expected a run folder or a "
@@ -266,7 +266,7 @@ def load_into(network: nn.Module, checkpoint: Checkpoint) -> None:
     state = checkpoint.state_dict
     if checkpoint.is_plain:
         state = torch_file.align_keys(state, network)
-    torch_file.fill(network, state, *_describe_mismatch(checkpoint))
+    torch_file.load_checked_state_dict(network, state, *_describe_mismatch(checkpoint))
 
 
 def _describe_mismatch(checkpoint: Checkpoint) -> tuple[str, str]:
@@ -287,7 +287,9 @@ def build(checkpoint: Checkpoint, *, say_defaults: bool = True) -> nn.Module:
     if not models.is_own(checkpoint.model):  # whose __init__ may need real tensors
         with torch.device("meta"):  # a corrupt recipe may describe a network of terabytes
             empty = make(checkpoint.stage.network)
-            torch_file.check(empty, checkpoint.state_dict, *_describe_mismatch(checkpoint))
+            torch_file.check_state_dict(
+                empty, checkpoint.state_dict, *_describe_mismatch(checkpoint)
+            )
     network = make(checkpoint.stage.network)
     load_into(network, checkpoint)
     if checkpoint.is_plain and say_defaults:
@@ -303,7 +305,7 @@ def build(checkpoint: Checkpoint, *, say_defaults: bool = True) -> nn.Module:
 
 
 @dataclass(frozen=True, kw_only=True)
-class LoadReport(torch_file.Comparison):
+class LoadReport(torch_file.StateDictDiff):
     """How well a state dict fits the published keys of a network."""
 
     model: str
@@ -380,12 +382,17 @@ def published_names(model: str, **options: Any) -> dict[str, tuple[str, tuple[in
     with torch.device("meta"):
         state = models.create(model, **options).state_dict()
     keys = models.published_keys(model, state) or {}
-    return {bare(keys[key]): (key, tuple(tensor.shape)) for key, tensor in state.items()}
+    return {
+        strip_wrapper_prefixes(keys[key]): (key, tuple(tensor.shape))
+        for key, tensor in state.items()
+    }
 
 
 def _compare_published(model: str, state: Mapping[str, torch.Tensor], **options: Any) -> LoadReport:
     expected = published_names(model, **options) or {}
-    result = torch_file.compare({key: shape for key, (_, shape) in expected.items()}, state)
+    result = torch_file.compare_state_dict(
+        {key: shape for key, (_, shape) in expected.items()}, state
+    )
     tensors = len(expected.keys() & state.keys()) - len(result.misshapen)
     # published files may lack tensors that are never used
     missing = tuple(key for key in result.missing if not expected[key][0].startswith(UNUSED))
@@ -413,7 +420,7 @@ def _translate_keys(
         )
     translated = {}
     for name, (key, shape) in expected.items():
-        kind = torch.int64 if torch_file.is_counter(key) else torch.float32
+        kind = torch.int64 if torch_file.is_batch_norm_counter(key) else torch.float32
         translated[key] = state[name].clone() if name in state else torch.zeros(shape, dtype=kind)
     return translated, report
 

@@ -30,7 +30,7 @@ from torch.nn.functional import interpolate
 
 from vsodpipe.errors import UsageError, unknown
 from vsodpipe.models import outputs
-from vsodpipe.models.networks._losses import annotated_mean, bce
+from vsodpipe.models.networks._losses import average_over_annotated, bce
 from vsodpipe.models.recipe import Data, Stage
 
 if TYPE_CHECKING:
@@ -111,7 +111,9 @@ class ModuleModel:
         if self.criterion is None:
             are_probabilities = bool(sample.get("probabilities"))
             maps = {key: outputs.as_logits(value, are_probabilities) for key, value in maps.items()}
-            return annotated_mean(bce, maps, {"gt": gt, "valid": valid}, dict.fromkeys(maps, 1.0))
+            return average_over_annotated(
+                bce, maps, {"gt": gt, "valid": valid}, dict.fromkeys(maps, 1.0)
+            )
         # select annotated frames, because the user's function may not support `valid`
         annotated = sample["annotated"] if "annotated" in sample else valid.nonzero()[:, 0]
         maps = {key: value.index_select(0, annotated) for key, value in maps.items()}
@@ -131,12 +133,12 @@ class ModuleModel:
 
 
 @cache
-def of_module(module: ModuleType) -> Model:
+def complete_module(module: ModuleType) -> Model:
     """Return a network module with defaults filled in."""
     if not hasattr(module, "build"):
         source = module.__name__.rpartition(".")[2]
         networks = find_networks(module, source)
-        return of_class(networks[require_single(source, tuple(networks))], module)
+        return wrap_class(networks[require_single(source, tuple(networks))], module)
     for key in ("Options", "STAGES", "loss"):
         if not hasattr(module, key):
             raise UsageError(f"{module.__file__}: has build but no {key}. Add it, or remove build.")
@@ -148,7 +150,7 @@ def of_module(module: ModuleType) -> Model:
     return cast("Model", module)
 
 
-def of_class(
+def wrap_class(
     network: type[nn.Module], module: ModuleType | None = None, loss: Loss | None = None
 ) -> Model:
     """Return the complete interface for the class of a network.

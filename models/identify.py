@@ -37,7 +37,7 @@ class WeightsReport:
         return {**asdict(self), "file": str(self.file), "loads": self.loads}
 
 
-def examine(path: Path) -> WeightsReport:
+def identify_weights(path: Path) -> WeightsReport:
     """Identify the weights at `path`, a file or a run folder.
 
     Only tensors and plain values are loaded, never code. Raises WeightsError for unreadable files
@@ -72,11 +72,11 @@ def examine(path: Path) -> WeightsReport:
         network = published.model
         problems = published.problems
         origin = f"the published keys of {network}"
-    elif (flow := weights.examine(state)) is not None:
+    elif (flow := weights.examine_state_dict(state)) is not None:
         kind = "flow"
         network = flow.engine
         problems = flow.problems
-        record = weights.record_of(network, sha256)
+        record = weights.identify_pretrained(network, sha256)
         origin = f"torchvision's record {record}" if record else f"{flow.keys}'s keys"
     else:
         kind = "unknown"

@@ -75,7 +75,7 @@ def as_logits(maps: Tensor, probabilities: bool) -> Tensor:
     return maps if maps.shape[1] == 1 else maps[:, 1:] - maps[:, :1]
 
 
-def saliency(output: Output, frames: int, probabilities: bool = False) -> Tensor:
+def extract_logits(output: Output, frames: int, probabilities: bool = False) -> Tensor:
     """Return the logits (frames, 1, h, w) in the output of a network. Raises VsodpipeError."""
     name, value = next(iter(name_heads(output).items()))
     return as_logits(as_maps(value, frames, name), probabilities)

@@ -5,27 +5,27 @@ from vsodpipe.models import contract
 from vsodpipe.runtime import own_code
 
 
-def find(spec: str) -> tuple[str, ...]:
+def register_networks(spec: str) -> tuple[str, ...]:
     """Register and return the networks of `spec`: a name, FILE.py or FILE.py:CLASS.
 
     Raises UsageError for an unknown name, and for a file that is missing, fails or has no network.
     """
-    own = own_code.parse(spec)
+    own = own_code.parse_file_spec(spec)
     if own is None:
         models.load(spec)
         return (spec,)
     file, name = own
-    module = own_code.load(file)
+    module = own_code.import_file(file)
     if hasattr(module, "build"):
-        networks = {file.stem: contract.of_module(module)}
+        networks = {file.stem: contract.complete_module(module)}
     else:
         classes = contract.find_networks(module, file, name)
-        networks = {title: contract.of_class(kind, module) for title, kind in classes.items()}
+        networks = {title: contract.wrap_class(kind, module) for title, kind in classes.items()}
     for title, network in networks.items():
         models.register(title, network)
     return tuple(networks)
 
 
-def find_one(spec: str) -> str:
+def register_network(spec: str) -> str:
     """Register and return the only network of `spec`. Raises UsageError if it has several."""
-    return contract.require_single(spec, find(spec))
+    return contract.require_single(spec, register_networks(spec))

@@ -39,11 +39,11 @@ def weights_sha256(state: Mapping[str, Tensor]) -> str:
     return digest.hexdigest()
 
 
-def videos(source: Source, split: Split) -> Videos:
+def fingerprint_videos(source: Source, split: Split) -> Videos:
     """Return the videos of a dataset, with fingerprints to recognise copies."""
-    if not current.at_hand(source, split):  # only a store exists
+    if not current.has_local_files(source, split):  # only a store exists
         return {video.name: (video.contents or {}).get("img") for video in split.videos}
-    contents = current.contents(source, split, ("img",))
+    contents = current.fingerprint_videos(source, split, ("img",))
     return {name: digests["img"] for name, digests in contents.items()}
 
 
@@ -60,7 +60,7 @@ def read_training_videos(files: Sequence[Path]) -> dict[str, Videos]:
     return by_dataset
 
 
-def seen(saved: checkpoint.Checkpoint, source: Source, split: Split) -> list[str]:
+def find_seen_videos(saved: checkpoint.Checkpoint, source: Source, split: Split) -> list[str]:
     """Return the videos of a dataset that `saved` was trained on, including copies.
 
     Copies of parts are found if the training videos are in the manifest, too.
@@ -92,7 +92,11 @@ def find_common_videos(known: Mapping[str, Videos], source: Source, split: Split
     """Return the videos of `split` that are in `known` (dataset -> videos), including copies."""
     names = known.get(split.dataset, {})
     frames = {digest for own in known.values() for digest in own.values() if digest}
-    return [n for n, digest in videos(source, split).items() if n in names or digest in frames]
+    return [
+        n
+        for n, digest in fingerprint_videos(source, split).items()
+        if n in names or digest in frames
+    ]
 
 
 def count_shared_frames(source: Source, training: Sequence[Split], split: Split) -> dict[str, int]:
@@ -103,10 +107,12 @@ def count_shared_frames(source: Source, training: Sequence[Split], split: Split)
     digests: set[str] = set()
     for part in training:
         with suppress(DataError):
-            digests.update(*(video.values() for video in current.frames(source, part).values()))
+            digests.update(
+                *(video.values() for video in current.hash_frames(source, part).values())
+            )
     counts = dict.fromkeys((video.name for video in split.videos), 0)
-    if digests and current.at_hand(source, split):
-        for name, frames in current.frames(source, split).items():
+    if digests and current.has_local_files(source, split):
+        for name, frames in current.hash_frames(source, split).items():
             counts[name] = sum(digest in digests for digest in frames.values())
     return counts
 
@@ -117,14 +123,16 @@ def _find_unchanged(known: Mapping[str, Videos], source: Source) -> list[Split]:
     for split in source.manifest.datasets:
         if split.dataset in known:
             with suppress(DataError):  # its files are not needed for inference
-                latest = videos(source, split).items() & known[split.dataset].items()
+                latest = fingerprint_videos(source, split).items() & known[split.dataset].items()
                 names = {name for name, _ in latest}
                 unchanged = tuple(video for video in split.videos if video.name in names)
                 splits.append(split.model_copy(update={"videos": unchanged}))
     return splits
 
 
-def progress(epoch: float, epochs: int, following: Sequence[str], *, ended: bool) -> dict[str, Any]:
+def describe_progress(
+    epoch: float, epochs: int, following: Sequence[str], *, ended: bool
+) -> dict[str, Any]:
     """Return the progress record after `epoch` of `epochs`, with the remaining stages.
 
     `ended` marks a finished stage, whose best weights can be from an earlier epoch.
@@ -132,7 +140,7 @@ def progress(epoch: float, epochs: int, following: Sequence[str], *, ended: bool
     return {"epoch": epoch, "epochs": epochs, "following": list(following), "ended": ended}
 
 
-def unfinished(saved: checkpoint.Checkpoint) -> str | None:
+def describe_unfinished(saved: checkpoint.Checkpoint) -> str | None:
     """Return text such as `epoch 2 of 400` for unfinished training, else None."""
     recorded = saved.training.get("progress")
     if recorded is None:

@@ -113,7 +113,7 @@ def _prepare_folder(out: Path) -> None:
 
 def _choose_networks(out: Path) -> list[Network]:
     """Return the pretrained networks that work offline, and a small DBSNet to train."""
-    names = [name for name in EMBEDDED if default.is_at_hand(name)]
+    names = [name for name in EMBEDDED if default.is_available_offline(name)]
     trained = Network(
         name=f"{MODEL} ({STAGE})",
         model=MODEL,
@@ -175,7 +175,7 @@ def _write_sheet(path: Path, source: Source, networks: dict[str, Path]) -> None:
         frame = video.frames[FRAMES // 2]
         cells: list[contact_sheet.Cell] = [
             io_images.read_image(source.path(frame.img)),
-            masks.read(source.path(str(frame.gt)), masks.PLAIN),
+            masks.read_mask(source.path(str(frame.gt)), masks.WHITE_ON_BLACK),
             io_images.read_image(source.path(str(frame.flow))),
             *(
                 io_images.read_map(maps / split.dataset / video.name / f"{frame.name}.png")

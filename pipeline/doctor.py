@@ -15,8 +15,8 @@ from typing import Literal
 from rich.markup import escape
 from rich.table import Table
 
-from vsodpipe.runtime.cores import core_count
-from vsodpipe.runtime.progress import printable
+from vsodpipe.runtime.cores import count_cores
+from vsodpipe.runtime.progress import escape_unprintable
 
 PACKAGES = (
     *("torch", "torchvision", "timm", "numpy", "opencv-python-headless", "pillow"),
@@ -63,9 +63,9 @@ def tabulate_findings(findings: list[Finding]) -> Table:
         table.add_row(f"[bold]{group}[/]")
         for finding in members:
             status = "[green]ok[/]" if finding.fine else "[yellow]--[/]"
-            text = escape(printable(finding.found))
+            text = escape(escape_unprintable(finding.found))
             if finding.remedy:
-                text += f"\n{escape(printable(finding.remedy))}"
+                text += f"\n{escape(escape_unprintable(finding.remedy))}"
             table.add_row(f"  {status} {escape(finding.name)}", text)
     return table
 
@@ -85,7 +85,7 @@ def _check_versions() -> Iterator[Finding]:
 
 
 def _check_cpu() -> Finding:
-    description = f"{core_count()} cores"
+    description = f"{count_cores()} cores"
     if sys.platform != "win32":
         memory_bytes = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
         description += f", {memory_bytes / 2**30:.0f} GiB memory"
@@ -98,9 +98,9 @@ def _check_cuda() -> Finding:
         with redirect_stderr(StringIO()):  # torch prints warnings on import
             import torch
 
-            from vsodpipe.runtime.devices import resolve
+            from vsodpipe.runtime.devices import resolve_device
 
-            auto = resolve("auto")
+            auto = resolve_device("auto")
             for index in range(torch.cuda.device_count()):
                 gpu = torch.cuda.get_device_properties(index)
                 devices.append(f"cuda:{index} {gpu.name}, {gpu.total_memory / 2**30:.0f} GiB")

@@ -21,7 +21,7 @@ PRESETS = {
     "medium": cv2.DISOPTICAL_FLOW_PRESET_MEDIUM,
 }
 
-LEAST_SIDE = 96
+MIN_SIDE = 96
 """Frames are padded to this side in pixels. OpenCV reads out of bounds on smaller ones: below 32 px
 it can crash the process, below 90 px the flow of a pair depends on earlier pairs."""
 
@@ -47,7 +47,7 @@ class Dis:
     def plan(self, height: int, width: int, direction: str = "forward", gap: int = 1) -> MemoryPlan:
         """See `vsodpipe.flows.Engine.plan`. Memory only depends on the frame size."""
         check_clip(direction, gap)
-        pixels = max(height, LEAST_SIDE) * max(width, LEAST_SIDE)
+        pixels = max(height, MIN_SIDE) * max(width, MIN_SIDE)
         return MemoryPlan(1, "none", pixels * (_BYTES_PER_PIXEL + 3 * (gap + 1)))
 
     def clip(
@@ -62,7 +62,7 @@ class Dis:
             grey = [cv2.cvtColor(frame, cv2.COLOR_RGB2GRAY) for frame in (source, target)]
             return dis.calc(grey[0], grey[1], None)
 
-        return pairwise(compute_flow, frames, direction, gap, least=LEAST_SIDE)
+        return pairwise(compute_flow, frames, direction, gap, least=MIN_SIDE)
 
 
 create = Dis

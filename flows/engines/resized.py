@@ -52,12 +52,12 @@ class Resized:
                 size = np.shape(frame)[:2]
                 yield frame
 
-        flows = self.engine.clip(self.shrunk(note_size()), direction, gap)
+        flows = self.engine.clip(self.downscale_frames(note_size()), direction, gap)
         if direction == "both":
             return (tuple(upscale_flow(flow, size) for flow in pair) for pair in flows)
         return (upscale_flow(flow, size) for flow in flows)
 
-    def shrunk(self, frames: Iterable[Image]) -> Iterator[Image]:
+    def downscale_frames(self, frames: Iterable[Image]) -> Iterator[Image]:
         """Yield the frames as `engine` gets them."""
         for frame in checked(frames):
             height, width = frame.shape[:2]

@@ -10,7 +10,7 @@ import torch
 import torch.nn.functional as F
 from torch import Tensor
 
-from vsodpipe.models.networks._blocks import resized
+from vsodpipe.models.networks._blocks import resize_aligned
 from vsodpipe.models.networks._losses import soft_iou
 
 RADIUS = 5
@@ -19,7 +19,7 @@ SHARPNESS = 200.0
 """Weight of texture differences between two pixels."""
 
 
-def confidence(p: Tensor, progress: float) -> Tensor:
+def confidence_loss(p: Tensor, progress: float) -> Tensor:
     """Return the confidence-aware distillation loss (CSD), which moves saliency away from 0.5.
 
     `progress` in 0..1 is the share of finished epochs. At first it mostly affects confident pixels,
@@ -29,7 +29,7 @@ def confidence(p: Tensor, progress: float) -> Tensor:
     return 0.5**power - (p - 0.5).abs().pow(power).mean()
 
 
-def boundaries(p: Tensor) -> Tensor:
+def find_boundaries(p: Tensor) -> Tensor:
     """Return the boundaries of the foreground, bool (N, 1, H, W): dilated minus eroded, 5x5."""
     inside = (p > 0.5).float()
     dilated = F.max_pool2d(inside, 5, stride=1, padding=2)
@@ -37,41 +37,41 @@ def boundaries(p: Tensor) -> Tensor:
     return dilated > eroded
 
 
-def boundary_texture(p: Tensor, images: Tensor) -> Tensor:
+def boundary_texture_loss(p: Tensor, images: Tensor) -> Tensor:
     """Return the boundary-aware texture matching loss (BTM).
 
     It penalises changes of saliency without a change of texture. `images` (N, C, H, W) are all
     images of a sample, stacked. Both are compared at a quarter of the size of p.
     """
     p = F.interpolate(p, scale_factor=0.25, mode="bilinear", align_corners=True)
-    return strangeness(p, resized(images, p))
+    return penalise_untextured_boundaries(p, resize_aligned(images, p))
 
 
-def strangeness(p: Tensor, images: Tensor) -> Tensor:
-    """Return the loss of `boundary_texture` for p and images of the same size.
+def penalise_untextured_boundaries(p: Tensor, images: Tensor) -> Tensor:
+    """Return the loss of `boundary_texture_loss` for p and images of the same size.
 
     For every boundary pixel, differences in saliency to its 11x11 neighbourhood (0 outside the
     image) are weighted by texture similarity and summed; the result is the mean over all boundary
     pixels of the batch. Without boundary pixels it is 0, where the published code gives NaN.
     """
     # compares all pixels and masks them later: selecting boundary pixels would block on the GPU
-    edge = boundaries(p)
+    edge = find_boundaries(p)
     with torch.no_grad():  # texture is only a weight
         # channel by channel, since a neighbourhood takes 121 times the memory of an image
-        differences = (_differences(channel).square() for channel in images.split(1, 1))
+        differences = (_subtract_neighbours(channel).square() for channel in images.split(1, 1))
         distance = reduce(torch.add, differences)
         weight = torch.exp(-SHARPNESS * distance) * edge.flatten(2)
-    return (weight * _differences(p).abs()).sum() / edge.sum().clamp_min(1)
+    return (weight * _subtract_neighbours(p).abs()).sum() / edge.sum().clamp_min(1)
 
 
-def _differences(x: Tensor) -> Tensor:
+def _subtract_neighbours(x: Tensor) -> Tensor:
     """Return the differences of each pixel to its 11x11 neighbourhood, (N, 121, H * W)."""
     return F.unfold(x, 2 * RADIUS + 1, padding=RADIUS) - x.flatten(2)
 
 
-def consistency(p: Tensor, other: Tensor) -> Tensor:
+def consistency_loss(p: Tensor, other: Tensor) -> Tensor:
     """Return the mean squared difference between the saliency of two views."""
-    return (p - resized(other, p)).square().mean()
+    return (p - resize_aligned(other, p)).square().mean()
 
 
 def label_loss(logits: Tensor, label: Tensor) -> Tensor:

@@ -31,7 +31,7 @@ TASKS = TypeAdapter(dict[str, A2STask]).validate_python(
 """Task letter -> task, in the order used for joint training."""
 
 
-def tasks(code: str) -> tuple[A2STask, ...]:
+def parse_tasks(code: str) -> tuple[A2STask, ...]:
     """Return the tasks of `code`, one letter each (`o`, `cdot`), in the fixed order.
 
     Raises UsageError for an empty code and for unknown or repeated letters.
@@ -41,7 +41,7 @@ def tasks(code: str) -> tuple[A2STask, ...]:
     return tuple(task for letter, task in TASKS.items() if letter in code)
 
 
-def datasets(code: str) -> tuple[str, ...]:
+def expand_dataset_code(code: str) -> tuple[str, ...]:
     """Return the datasets of a two-letter code, such as `cr`; empty for other names."""
     if len(code) != 2 or code[0] not in TASKS or code[1] not in "re":
         return ()
@@ -49,6 +49,6 @@ def datasets(code: str) -> tuple[str, ...]:
     return task.train if code[1] == "r" else task.test
 
 
-def stage2_name(dataset: str) -> str:
+def name_pseudo_dataset(dataset: str) -> str:
     """Return the name of a training set with pseudo labels (DUTS_train: DUTS_pseudo)."""
     return f"{dataset.rpartition('_')[0]}_pseudo"

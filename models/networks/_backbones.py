@@ -27,7 +27,7 @@ MOBILEVITS = ("mobilevit_xxs", "mobilevit_xs", "mobilevit_s")
 MOBILEVIT_TAG = "cvnets_in1k"
 
 
-def mobilevit(name: str) -> nn.Module:
+def build_mobilevit(name: str) -> nn.Module:
     """Return a MobileViT that maps (N, 3, H, W) in 0..1 to four maps at strides 4, 8, 16, 32.
 
     `encoder.feature_info.channels()` are their channels. The weights are random.
@@ -40,8 +40,9 @@ def mobilevit(name: str) -> nn.Module:
 class ResNet(nn.Module):
     """ResNet-34 or -50 without its classifier; `width` 64 is the published one.
 
-    The output of `stem` has stride 2, that of `pool` stride 4, and `stages` are the four layers at
-    strides 4, 8, 16, 32 with `channels` channels. With `last_stride` 1 the last one has stride 16.
+    The output of `apply_stem` has stride 2, that of `pool` stride 4, and `stages` are the four
+    layers at strides 4, 8, 16, 32 with `channels` channels. With `last_stride` 1 the last one has
+    stride 16.
     """
 
     def __init__(self, name: str, width: int = 64, last_stride: int = 2) -> None:
@@ -64,7 +65,7 @@ class ResNet(nn.Module):
             c_in = c_out
             self.channels.append(c_in)
 
-    def stem(self, x: Tensor) -> Tensor:
+    def apply_stem(self, x: Tensor) -> Tensor:
         """Map (N, 3, H, W) to (N, width, H/2, W/2)."""
         return torch.relu(self.bn1(self.conv1(x)))
 
@@ -75,7 +76,7 @@ class ResNet(nn.Module):
 
     def encode(self, x: Tensor) -> list[Tensor]:
         """Map (N, 3, H, W) to the outputs of the stem, before pooling, and of the four stages."""
-        maps = [self.stem(x)]
+        maps = [self.apply_stem(x)]
         x = self.pool(maps[0])
         for stage in self.stages:
             x = stage(x)
@@ -101,17 +102,17 @@ class VGG16(nn.ModuleList):
         layers = [("M", *[multiple * width] * depth) for multiple, depth in stages]
         super().__init__(make_layers([*chain(*layers)][1:]))
 
-    def stage(self, number: int, x: Tensor) -> Tensor:
+    def apply_stage(self, number: int, x: Tensor) -> Tensor:
         """Apply stage `number` (1 to 5) to the output of the previous stage."""
         for index in range(*self.STARTS[number - 1 : number + 1]):
             x = self[index](x)
         return x
 
-    def fine(self, x: Tensor) -> list[Tensor]:
+    def encode_fine_levels(self, x: Tensor) -> list[Tensor]:
         """Map (N, 3, H, W) to the maps of stages 1, 2 and 3."""
         maps = []
         for number in (1, 2, 3):
-            x = self.stage(number, x)
+            x = self.apply_stage(number, x)
             maps.append(x)
         return maps
 
@@ -122,7 +123,7 @@ def load_backbones(encoders: Iterable[nn.Module], name: str, source: str) -> Non
     That is torchvision's IMAGENET1K_V1, or Apple's MobileViT, as published by timm. A file can also
     have the classifier.
     """
-    path = fetch_timm(hub_id(name)) if source == "imagenet" else Path(source).expanduser()
+    path = fetch_timm(name_hub_model(name)) if source == "imagenet" else Path(source).expanduser()
     # timm names stages `stages.0.` in a classifier, but `stages_0.` in a feature extractor
     state = {
         re.sub(r"^stages\.(\d+)\.", r"stages_\1.", key.removeprefix("features.")): tensor
@@ -133,7 +134,7 @@ def load_backbones(encoders: Iterable[nn.Module], name: str, source: str) -> Non
         load_strictly(encoder, state, f"{path} as weights of {name}")
 
 
-def hub_id(name: str) -> str:
+def name_hub_model(name: str) -> str:
     """Return the model on Hugging Face that has the ImageNet weights of a backbone."""
     return f"timm/{name}.{MOBILEVIT_TAG if name in MOBILEVITS else 'tv_in1k'}"
 
@@ -146,7 +147,7 @@ def fetch_timm(model: str) -> Path:
     try:
         return _hub.fetch(model)
     except DownloadError as error:
-        url = f"{_hub.endpoint()}/{model}/resolve/main/{_hub.HUB_FILE}"
+        url = f"{_hub.get_endpoint()}/{model}/resolve/main/{_hub.HUB_FILE}"
         raise WeightsError(
             f"cannot download ImageNet weights, {_hub.HUB_FILE} of the timm model "
             f"{model.removeprefix('timm/')}: {error}. {error.remedy} Or get {url} yourself and use "

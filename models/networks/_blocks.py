@@ -25,12 +25,12 @@ def conv_bn_relu(
     return nn.Sequential(conv, nn.BatchNorm2d(c_out), nn.ReLU(inplace=True))
 
 
-def numbered(modules: Iterable[nn.Module]) -> nn.ModuleDict:
+def number_modules(modules: Iterable[nn.Module]) -> nn.ModuleDict:
     """Return modules with the names 1, 2, 3, ..."""
     return nn.ModuleDict({str(number): module for number, module in enumerate(modules, 1)})
 
 
-def resized(x: Tensor, size: Tensor | tuple[int, int]) -> Tensor:
+def resize_aligned(x: Tensor, size: Tensor | tuple[int, int]) -> Tensor:
     """Resize `x` (N, C, h, w) to `size` (H, W) or to the size of a map, with aligned corners."""
     target = size.shape[-2:] if isinstance(size, Tensor) else size
     return F.interpolate(x, size=target, mode="bilinear", align_corners=True)
@@ -41,7 +41,7 @@ class ASPP(nn.Module):
 
     def __init__(self, c_in: int, dim: int, *, bias: bool = False) -> None:
         super().__init__()
-        self.branches = numbered(
+        self.branches = number_modules(
             conv_bn_relu(c_in, dim, 1 if rate == 1 else 3, dilation=rate, bias=bias)
             for rate in (1, 6, 12, 18)
         )
@@ -52,10 +52,10 @@ class ASPP(nn.Module):
         """Map (N, c_in, h, w) to (N, dim, h, w)."""
         maps = [branch(x) for branch in self.branches.values()]
         pooled = self.pooled(x.mean((2, 3), keepdim=True))
-        return self.merge(torch.cat((*maps, resized(pooled, x)), 1))
+        return self.merge(torch.cat((*maps, resize_aligned(pooled, x)), 1))
 
 
-def check_pictures(
+def check_images(
     network: str, *, clips: bool = False, least: int = 1, multiple: int = 1, **images: Tensor
 ) -> None:
     """Raise UsageError unless the inputs of `network` are RGB images of one shape, or clips.
@@ -78,7 +78,7 @@ def check_pictures(
         )
 
 
-def start_small(network: nn.Module) -> None:
+def initialise_convolutions(network: nn.Module) -> None:
     """Initialise the weights of all convolutions from N(0, 0.01)."""
     for module in network.modules():
         if isinstance(module, nn.Conv2d):

@@ -89,9 +89,9 @@ class Dino(nn.Module):
 
 @cache
 @torch.random.fork_rng(devices=[])
-def backbone(device: torch.device) -> nn.Module:
+def load_backbone(device: torch.device) -> nn.Module:
     """Return the frozen backbone; one per process and `device`."""
-    (file,) = _downloads.weights(_downloads.DINO)
+    (file,) = _downloads.fetch_weights(_downloads.DINO)
     state = {_rename_key(key): tensor for key, tensor in _hub.read_state_dict(file).items()}
     state.pop("mask_token")
     network = Dino()
@@ -108,7 +108,7 @@ def _rename_key(key: str) -> str:
     return ".".join((*layer, module, parameter)).removeprefix("embeddings.")
 
 
-def tokens(img: Tensor, half: bool = False) -> Tensor:
+def extract_tokens(img: Tensor, half: bool = False) -> Tensor:
     """Map frames (N, 3, 14 r, 14 c) in 0..1 to normalised tokens (N, 3 WIDTH, r, c) in float32.
 
     `half` lets a GPU use half precision. The head does not mind, but SAM does: a box that moves by
@@ -116,5 +116,5 @@ def tokens(img: Tensor, half: bool = False) -> Tensor:
     """
     mean, std = (img.new_tensor(levels).view(3, 1, 1) for levels in (MEAN, STD))
     with torch.no_grad(), torch.autocast(img.device.type, enabled=half and img.is_cuda):
-        all_tokens: Tensor = backbone(img.device)((img.float() - mean) / std)
+        all_tokens: Tensor = load_backbone(img.device)((img.float() - mean) / std)
     return all_tokens.float()

@@ -41,7 +41,9 @@ class FrozenDino(nn.Module):
     def forward(self, img: Tensor) -> Tensor:
         """Map images (N, 3, H, W) in 0..1 to features (N, FEATURE_CHANNELS, r, c)."""
         size = [side // TOKEN_STRIDE * _dinov2.PATCH for side in img.shape[-2:]]
-        return _dinov2.tokens(F.interpolate(img.float(), size, mode="bilinear", antialias=True))
+        return _dinov2.extract_tokens(
+            F.interpolate(img.float(), size, mode="bilinear", antialias=True)
+        )
 
 
 class NetworkWithDino(nn.Module):
@@ -73,7 +75,7 @@ class NetworkWithDino(nn.Module):
 
     def fixed_networks(self) -> tuple[nn.Module, ...]:
         """Return the frozen networks that inference runs besides this one."""
-        return (_dinov2.backbone(next(self.parameters()).device),) if self.has_dinov2 else ()
+        return (_dinov2.load_backbone(next(self.parameters()).device),) if self.has_dinov2 else ()
 
     def pretrained_weights(self) -> dict[str, str]:
         """Return name and SHA-256 of the downloaded weights that its results depend on."""

@@ -36,14 +36,16 @@ def describe_missing(hub_ids: Iterable[str] = ALL) -> str:
     return " and ".join(f"{hub_id} ({MEGABYTES[hub_id]} MB)" for hub_id in absent)
 
 
-def weights(*hub_ids: str) -> list[Path]:
+def fetch_weights(*hub_ids: str) -> list[Path]:
     """Return the verified files of weights. The first use downloads them, and says so.
 
     Raises WeightsError with the cause and its remedy.
     """
     # without a handler of the program, Python shows warnings on stderr
     text = "Downloading %s from %s, once (Apache-2.0)"
-    announce_once = cache(partial(log.warning, text, describe_missing(hub_ids), _hub.endpoint()))
+    announce_once = cache(
+        partial(log.warning, text, describe_missing(hub_ids), _hub.get_endpoint())
+    )
     try:
         return [_hub.fetch(hub_id, announce_once, get_pin(hub_id)) for hub_id in hub_ids]
     except DownloadError as error:

@@ -57,7 +57,7 @@ def read_file(path: Path) -> Any:
     try:
         if path.suffix == ".safetensors":
             return load_file(path)
-        return torch_file.load(path)
+        return torch_file.load_safely(path)
     except Exception as error:  # a corrupt pickle raises anything
         reason = str(error).strip().partition("\n")[0]
         raise WeightsError(
@@ -69,10 +69,10 @@ def read_file(path: Path) -> Any:
 def load_strictly(module: nn.Module, state: Mapping[str, Tensor], where: str) -> None:
     """Load `state` into `module`. Raises WeightsError, before any change, if it does not fit."""
     remedy = "Check that the file belongs to this backbone."
-    torch_file.fill(module, state, f"cannot load {where}", remedy)
+    torch_file.load_checked_state_dict(module, state, f"cannot load {where}", remedy)
 
 
-def endpoint() -> str:
+def get_endpoint() -> str:
     """Return the address of the hub, which HF_ENDPOINT may replace by that of a mirror."""
     return str(huggingface_hub.constants.ENDPOINT)
 
@@ -99,19 +99,19 @@ def fetch(hub_id: str, announce: Callable[[], None] | None = None, pin: Pin | No
         options = _choose_revision(hub_id, pin, HUB_TIMEOUTS[min(attempt, len(HUB_TIMEOUTS) - 1)])
         if forces_download:
             options["force_download"] = True
-        log.info("fetching %s from %s", hub_id, endpoint())
+        log.info("fetching %s from %s", hub_id, get_endpoint())
         if announce is not None:
             announce()
         with _silence_hub(bars=announce is not None):
             file = Path(huggingface_hub.hf_hub_download(hub_id, HUB_FILE, **options))
         if not _is_intact(file, pin):
             forces_download = True
-            raise _checksum_error(hub_id, downloads.sha256(file), attempts=2)
+            raise _checksum_error(hub_id, downloads.compute_sha256(file), attempts=2)
         return file
 
     folder = Path(huggingface_hub.constants.HF_HUB_CACHE)
     try:
-        return downloads.retry(download, endpoint(), folder, "HF_HUB_CACHE")
+        return downloads.retry_download(download, get_endpoint(), folder, "HF_HUB_CACHE")
     except DownloadError as error:
         if not corrupt:
             raise
@@ -130,7 +130,7 @@ def _list_cached_files(hub_id: str, pin: Pin | None) -> list[Path]:
 def _is_intact(file: Path, pin: Pin | None) -> bool:
     """Return whether a file has the pinned SHA-256, or else the one that the hub named it by."""
     expected = pin.sha256 if pin else file.resolve().name
-    return not _is_sha256(expected) or downloads.sha256(file) == expected
+    return not _is_sha256(expected) or downloads.compute_sha256(file) == expected
 
 
 def _is_sha256(text: str) -> bool:
@@ -144,7 +144,9 @@ def _choose_revision(hub_id: str, pin: Pin | None, timeout: float) -> dict[str, 
     """
 
     def head(revision: str | None) -> Any:
-        url = huggingface_hub.hf_hub_url(hub_id, HUB_FILE, revision=revision, endpoint=endpoint())
+        url = huggingface_hub.hf_hub_url(
+            hub_id, HUB_FILE, revision=revision, endpoint=get_endpoint()
+        )
         with _silence_hub():
             return huggingface_hub.get_hf_file_metadata(url, timeout=timeout)
 
@@ -155,7 +157,7 @@ def _choose_revision(hub_id: str, pin: Pin | None, timeout: float) -> dict[str, 
         head(pin.commit)
         return {"revision": pin.commit}
     except Exception as error:  # depends on the HTTP library of the hub
-        if downloads.http_status(error) not in _NO_SUCH_COMMIT:
+        if downloads.find_http_status(error) not in _NO_SUCH_COMMIT:
             raise
     etag = head(None).etag or ""
     if _is_sha256(etag) and etag != pin.sha256:
@@ -164,7 +166,7 @@ def _choose_revision(hub_id: str, pin: Pin | None, timeout: float) -> dict[str, 
 
 
 def _checksum_error(hub_id: str, sha256: str, attempts: int) -> DownloadError:
-    cause = f"{endpoint()} sends a file with the wrong SHA-256 {sha256[:16]}... for {hub_id}"
+    cause = f"{get_endpoint()} sends a file with the wrong SHA-256 {sha256[:16]}... for {hub_id}"
     return DownloadError(cause, "Choose another server with HF_ENDPOINT.", attempts, 0.0)
 
 

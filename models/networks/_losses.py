@@ -10,7 +10,7 @@ Tensors = Mapping[str, Tensor]
 """What a network returns, a batch, or a state dict."""
 
 
-def annotated_mean(
+def average_over_annotated(
     criterion: Callable[[Tensor, Tensor], Tensor],
     logits: Tensors,
     sample: Tensors,

@@ -38,7 +38,7 @@ class Options:
         check_backbone_weights(self.encoder, self.backbone_weights)
 
 
-def classifier(encoder: ResNet | FeaturePyramid) -> nn.Module:
+def build_classifier(encoder: ResNet | FeaturePyramid) -> nn.Module:
     """Return the unused classifier of the published files, without gradient."""
     if isinstance(encoder, FeaturePyramid):
         return nn.Identity()

@@ -17,9 +17,13 @@ from torch import Tensor, nn
 
 from vsodpipe.errors import UsageError
 from vsodpipe.models.networks import _dinov2, _moco
-from vsodpipe.models.networks._a2s_losses import boundary_texture, confidence, consistency
+from vsodpipe.models.networks._a2s_losses import (
+    boundary_texture_loss,
+    confidence_loss,
+    consistency_loss,
+)
 from vsodpipe.models.networks._backbones import ResNet
-from vsodpipe.models.networks._blocks import check_pictures, resized
+from vsodpipe.models.networks._blocks import check_images, resize_aligned
 from vsodpipe.models.networks._dinov2_features import (
     NetworkWithDino,
 )
@@ -28,7 +32,7 @@ from vsodpipe.models.recipe import Stage, read_rules, read_stages
 
 TERMS = {"confidence": 1.0, "boundary": 0.05, "consistency": 1.0}
 """The three losses and their factors."""
-BESIDE = ("depth", "flow", "thermal")
+AUXILIARY_KEYS = ("depth", "flow", "thermal")
 """Sample keys of optional images in the boundary loss, besides RGB."""
 ADAPTERS = ("ad2", "ad3", "ad4")
 """Names of the adapters of x2 to x4."""
@@ -64,7 +68,7 @@ class Adapter(nn.Module):
         return y * torch.sigmoid(self.gate(y.mean((2, 3), keepdim=True)))
 
 
-def side(p: Tensor) -> Tensor:
+def choose_foreground_sign(p: Tensor) -> Tensor:
     """Return the sign (N, 1, 1, 1) that makes each map (N, 1, h, w) negative in the corners.
 
     It is -1 if at least two corners are above 0, assuming that objects are not in corners.
@@ -110,7 +114,7 @@ class A2S(NetworkWithDino):
         self.decoder = build_decoder(self.encoder.channels[1:], width, kernel=3)
         norms = {name: nn.GroupNorm(width // 2, width) for name in self.decoder}
         # unused, but part of the published files
-        self.unused = nn.ModuleDict({"fc": _moco.classifier(self.encoder), **norms})
+        self.unused = nn.ModuleDict({"fc": _moco.build_classifier(self.encoder), **norms})
         self.unused.requires_grad_(False)
         if options.backbone_weights is not None:
             _moco.load_moco([self.encoder], options.backbone_weights)
@@ -133,7 +137,7 @@ class A2S(NetworkWithDino):
         0..1, H and W are multiples of 32, and `features` are its cached output; the second view
         then resizes these.
         """
-        check_pictures("a2s", multiple=self.side_multiple, img=img)
+        check_images("a2s", multiple=self.side_multiple, img=img)
         tokens = self.extract_features(img, features)
         logits = {"saliency": self._predict_logits(img, tokens)}
         if self.training:
@@ -142,7 +146,7 @@ class A2S(NetworkWithDino):
             logits["view"] = self._predict_logits(rescale(img, scale), view_tokens)
         return logits
 
-    def features(self, img: Tensor, tokens: Tensor | None = None) -> Tensor:
+    def fuse_activations(self, img: Tensor, tokens: Tensor | None = None) -> Tensor:
         """Return the activations (N, C, H/2, W/2), whose sum over channels is the saliency.
 
         From the `tokens` of DINOv2 they have stride 8.
@@ -154,16 +158,16 @@ class A2S(NetworkWithDino):
             maps = list(compute_activations(tokens).split(_dinov2.WIDTH, 1))
             size = (2 * tokens.shape[-2], 2 * tokens.shape[-1])
         adapters = [self.decoder[name] for name in ADAPTERS]
-        adapted = [resized(adapt(x), size) for adapt, x in zip(adapters, maps, strict=True)]
+        adapted = [resize_aligned(adapt(x), size) for adapt, x in zip(adapters, maps, strict=True)]
         fused: Tensor = self.decoder["fusion"](torch.cat(adapted, 1))
         return fused - fused.mean((2, 3), keepdim=True)
 
     def _predict_logits(self, img: Tensor, tokens: Tensor | None) -> Tensor:
-        p = self.features(img, tokens).float().sum(1, keepdim=True)
-        p = side(p) * p
+        p = self.fuse_activations(img, tokens).float().sum(1, keepdim=True)
+        p = choose_foreground_sign(p) * p
         if tokens is not None:  # at the mean, objects would grow by half a token on every side
             p = p - p.std((2, 3), keepdim=True)
-        return resized(p, img)
+        return resize_aligned(p, img)
 
 
 def build_decoder(channels: Sequence[int], width: int, kernel: int) -> nn.ModuleDict:
@@ -175,7 +179,7 @@ def build_decoder(channels: Sequence[int], width: int, kernel: int) -> nn.Module
 def rescale(x: Tensor, scale: float) -> Tensor:
     """Resize `x` (N, C, h, w) by the factor `scale`."""
     height, width = (max(1, round(length * scale)) for length in x.shape[-2:])
-    return resized(x, (height, width))
+    return resize_aligned(x, (height, width))
 
 
 def loss(
@@ -187,13 +191,14 @@ def loss(
     and optionally `depth`, `flow` and `thermal` (N, 3, H, W) in 0..1, with zeros for samples
     without. `weights` replace the factors in `TERMS`, `progress` is the share of finished epochs.
     """
-    images = torch.cat([sample[key] for key in ("img", *BESIDE) if key in sample], 1)
+    images = torch.cat([sample[key] for key in ("img", *AUXILIARY_KEYS) if key in sample], 1)
     p = logits["saliency"].float().sigmoid()
     view = logits["view"].float().sigmoid()
     terms = {
-        "confidence": confidence(p, progress) + confidence(view, progress),
-        "boundary": boundary_texture(p, images) + boundary_texture(view, resized(images, view)),
-        "consistency": consistency(p, view),
+        "confidence": confidence_loss(p, progress) + confidence_loss(view, progress),
+        "boundary": boundary_texture_loss(p, images)
+        + boundary_texture_loss(view, resize_aligned(images, view)),
+        "consistency": consistency_loss(p, view),
     }
     return torch.stack([(TERMS | dict(weights))[name] * terms[name] for name in TERMS]).sum()
 

@@ -15,14 +15,14 @@ import torch.nn.functional as F
 from torch import Tensor, nn
 
 from vsodpipe.models.networks._a2s_losses import label_loss
-from vsodpipe.models.networks._blocks import check_pictures
+from vsodpipe.models.networks._blocks import check_images
 from vsodpipe.models.networks._dinov2_features import (
     NetworkWithDino,
     build_encoder,
     encode_images,
 )
-from vsodpipe.models.networks._losses import Tensors, annotated_mean
-from vsodpipe.models.networks._moco import Options, classifier, load_moco
+from vsodpipe.models.networks._losses import Tensors, average_over_annotated
+from vsodpipe.models.networks._moco import Options, build_classifier, load_moco
 from vsodpipe.models.recipe import read_rules, read_stages
 
 
@@ -32,7 +32,7 @@ def conv_gn_relu(c_in: int, c_out: int) -> nn.Sequential:
     return nn.Sequential(conv, nn.GroupNorm(c_out // 2, c_out), nn.ReLU(inplace=True))
 
 
-def resized(x: Tensor, like: Tensor) -> Tensor:
+def resize_like(x: Tensor, like: Tensor) -> Tensor:
     """Resize `x` to the size of `like`."""
     return F.interpolate(x, like.shape[-2:], mode="bilinear", align_corners=False)
 
@@ -48,8 +48,8 @@ class Complement(nn.Module):
 
     def forward(self, fine: Tensor, coarse: Tensor, guide: Tensor) -> Tensor:
         """Map three (N, C, ., .) of any sizes to (N, C, h, w), the size of `fine`."""
-        guide = resized(self.guide(guide), fine)
-        coarse = resized(coarse, fine)
+        guide = resize_like(self.guide(guide), fine)
+        coarse = resize_like(coarse, fine)
         fine = fine * torch.sigmoid(self.gate_fine(fine - guide))
         coarse = coarse * torch.sigmoid(self.gate_coarse(coarse - guide))
         return self.fuse(torch.cat((fine, coarse, guide), 1))
@@ -71,7 +71,7 @@ class CORNet(NetworkWithDino):
             *conv_gn_relu(dim, 2 * dim), double, *conv_gn_relu(2 * dim, dim), double
         )
         # unused, but part of the published files
-        self.unused = nn.ModuleDict({"fc": classifier(self.encoder)})
+        self.unused = nn.ModuleDict({"fc": build_classifier(self.encoder)})
         if options.backbone_weights is not None:
             load_moco([self.encoder], options.backbone_weights)
         self.use_channels_last()
@@ -82,15 +82,15 @@ class CORNet(NetworkWithDino):
         H and W can have any size. With DINOv2, `img` is in 0..1, H and W are multiples of 32, and
         `features` are its cached output.
         """
-        check_pictures("cornet", multiple=self.side_multiple, img=img)
+        check_images("cornet", multiple=self.side_multiple, img=img)
         levels = encode_images(self.encoder, img, self.extract_features(img, features))
         maps = zip(self.adapters, levels, strict=True)
         a0, a1, a2, a3, a4 = (adapt(x) for adapt, x in maps)
         region = self.region(a2, a3, a4)
         local = self.local(a0, a1, self.guide(a4))
         # the prediction is the sum over channels
-        p = (local * resized(region, a0)).float().sum(1, keepdim=True)
-        return {"saliency": resized(p, img)}
+        p = (local * resize_like(region, a0)).float().sum(1, keepdim=True)
+        return {"saliency": resize_like(p, img)}
 
 
 def loss(logits: Tensors, sample: Tensors, weights: Mapping[str, float] = {}) -> Tensor:
@@ -99,7 +99,9 @@ def loss(logits: Tensors, sample: Tensors, weights: Mapping[str, float] = {}) ->
     `sample["gt"]` is (N, 1, H, W) in 0..1 with foreground above 0.5, `sample["valid"]` (N,) bool;
     `weights` can have a factor for `saliency`.
     """
-    return annotated_mean(label_loss, logits, sample, {"saliency": weights.get("saliency", 1.0)})
+    return average_over_annotated(
+        label_loss, logits, sample, {"saliency": weights.get("saliency", 1.0)}
+    )
 
 
 build = CORNet

@@ -23,11 +23,11 @@ import torch.nn.functional as F
 from torch import Tensor, nn
 
 from vsodpipe.errors import UsageError, unknown
-from vsodpipe.models.networks._backbones import MOBILEVITS, load_backbones, mobilevit
-from vsodpipe.models.networks._blocks import check_pictures, conv_bn_relu
+from vsodpipe.models.networks._backbones import MOBILEVITS, build_mobilevit, load_backbones
+from vsodpipe.models.networks._blocks import check_images, conv_bn_relu
 from vsodpipe.models.networks._dbsnet import augment, encoders
 from vsodpipe.models.networks._dinov2_features import FrozenDino, NetworkWithDino
-from vsodpipe.models.networks._losses import Tensors, annotated_mean, bce_soft_iou
+from vsodpipe.models.networks._losses import Tensors, average_over_annotated, bce_soft_iou
 from vsodpipe.models.recipe import Stage, positive, read_stages
 
 SIDES = ("side8", "side16", "side32")
@@ -159,13 +159,13 @@ class RefineBlock(nn.Module):
     def _attend(self, x: Tensor) -> Tensor:
         pooled = self.pool(x.flatten(0, 1).permute(0, 3, 1, 2))  # (B.T, C, h/r, w/r)
         pooled = pooled.unflatten(0, x.shape[:2]).permute(0, 1, 3, 4, 2).flatten(1, 3)
-        q = self._split(self.q(x.flatten(1, 3)))
-        k, v = (self._split(y) for y in self.kv(pooled).chunk(2, -1))
+        q = self._split_heads(self.q(x.flatten(1, 3)))
+        k, v = (self._split_heads(y) for y in self.kv(pooled).chunk(2, -1))
         # fused attention never stores the matrix of all pixels by all pooled pixels
         y = F.scaled_dot_product_attention(q, k, v)
         return self.out(y.transpose(1, 2).flatten(2)).view_as(x)
 
-    def _split(self, tokens: Tensor) -> Tensor:
+    def _split_heads(self, tokens: Tensor) -> Tensor:
         return tokens.unflatten(-1, (self.heads, -1)).transpose(1, 2)  # (B, heads, n, C/heads)
 
 
@@ -216,13 +216,13 @@ class CoDGA(nn.Module):
 
     def forward(self, a: Tensor, m: Tensor) -> tuple[Tensor, Tensor]:
         """Update appearance and motion, each (N, C, h, w), from each other."""
-        a, m = self.gated(a, m)
-        heard_a, heard_m = self.messages(a, m)
+        a, m = self.gate_streams(a, m)
+        heard_a, heard_m = self.pass_messages(a, m)
         open_a = torch.sigmoid(self.update[0](torch.cat((a, heard_a), 1)))
         open_m = torch.sigmoid(self.update[1](torch.cat((m, heard_m), 1)))
         return a + open_a * heard_a, m + open_m * heard_m
 
-    def gated(self, a: Tensor, m: Tensor) -> tuple[Tensor, Tensor]:
+    def gate_streams(self, a: Tensor, m: Tensor) -> tuple[Tensor, Tensor]:
         """Weight rows and columns of both streams with joint Coordinate Attention."""
         s = torch.cat((a, m), 1)
         strips = torch.cat((s.mean(3, keepdim=True), s.mean(2, keepdim=True).mT), 2)
@@ -232,7 +232,7 @@ class CoDGA(nn.Module):
         a, m = s.chunk(2, 1)
         return a, m
 
-    def messages(self, a: Tensor, m: Tensor) -> tuple[Tensor, Tensor]:
+    def pass_messages(self, a: Tensor, m: Tensor) -> tuple[Tensor, Tensor]:
         """Return the message to each stream from the other, both (N, C, h, w)."""
         qa, ka, va = self.qkv[0](a).chunk(3, 1)
         qm, km, vm = self.qkv[1](m).chunk(3, 1)
@@ -278,7 +278,7 @@ class DBSNet(NetworkWithDino):
 
     def _add_mobilevits(self, options: Options) -> None:
         count = 1 if options.shared_encoder else 2
-        self.encoders = nn.ModuleList(mobilevit(options.backbone) for _ in range(count))
+        self.encoders = nn.ModuleList(build_mobilevit(options.backbone) for _ in range(count))
         if options.backbone_weights is not None:
             load_backbones(self.encoders, options.backbone, options.backbone_weights)
         widths = self.encoders[0].feature_info.channels()  # type: ignore[union-attr,operator]
@@ -297,7 +297,7 @@ class DBSNet(NetworkWithDino):
         they were cached; `flow` may then also be vectors at half the size.
         """
         if features is None:
-            check_pictures("dbsnet", clips=True, multiple=32, img=img, flow=flow)
+            check_images("dbsnet", clips=True, multiple=32, img=img, flow=flow)
         levels = zip(*self._encode_streams(img, flow, features), strict=True)
         fused = []
         for level, (a, m) in enumerate(levels):  # each (N, C, h, w)
@@ -312,7 +312,7 @@ class DBSNet(NetworkWithDino):
         names = ("saliency", *SIDES) if self.training else ("saliency",)
         # not strict: the side heads are unused in eval mode
         heads = zip(names, self.heads, maps, strict=False)
-        return {name: self._logits(head, x, img) for name, head, x in heads}
+        return {name: self._predict_logits(head, x, img) for name, head, x in heads}
 
     def _encode_streams(
         self, img: Tensor, flow: Tensor, features: Tensor | None
@@ -337,7 +337,7 @@ class DBSNet(NetworkWithDino):
             maps.insert(0, self.decode[level](fused[level] + up))
         return maps
 
-    def _logits(self, head: nn.Module, x: Tensor, img: Tensor) -> Tensor:
+    def _predict_logits(self, head: nn.Module, x: Tensor, img: Tensor) -> Tensor:
         logits = head(x).float()  # resize in float32 even with mixed precision
         logits = F.pixel_shuffle(logits, math.isqrt(logits.shape[1]))
         size = [side // self.output_stride for side in img.shape[-2:]]
@@ -357,14 +357,14 @@ def loss(logits: Tensors, sample: Tensors, weights: Mapping[str, float] = {}) ->
     if (stride := gt.shape[-1] // logits["saliency"].shape[-1]) > 1:
         pooled = F.avg_pool2d(gt.flatten(0, 1), stride)
         sample = {**sample, "gt": pooled.unflatten(0, gt.shape[:2])}
-    return annotated_mean(bce_soft_iou, logits, sample, present)
+    return average_over_annotated(bce_soft_iou, logits, sample, present)
 
 
 def augment_batch(sample: Mapping[str, Any], stage: Stage) -> dict[str, Any]:
     """Return a training batch as the network takes it: behind DINOv2, cropped, with distractors."""
     if stage.network.encoder != "dinov2":
         return dict(sample)
-    check_pictures("dbsnet", clips=True, multiple=32, img=sample["img"], flow=sample["flow"])
+    check_images("dbsnet", clips=True, multiple=32, img=sample["img"], flow=sample["flow"])
     if stage.relabel_from is not None:
         raise UsageError("recipe key relabel_from: not with network.encoder=dinov2, which crops.")
     if "features" not in sample:

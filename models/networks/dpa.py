@@ -21,7 +21,7 @@ from torch import Tensor, nn
 
 from vsodpipe.errors import UsageError
 from vsodpipe.models.networks import dpa_pretrain
-from vsodpipe.models.networks._blocks import check_pictures, conv_bn_relu
+from vsodpipe.models.networks._blocks import check_images, conv_bn_relu
 from vsodpipe.models.networks._dinov2_features import NetworkWithDino
 from vsodpipe.models.recipe import read_rules, read_stages
 
@@ -55,17 +55,19 @@ class InterFrame(nn.Module):
 
     def remember(self, references: list[Tensor]) -> tuple[Tensor, Tensor]:
         """Map f5 (B, 4D, h, w) of each reference to keys and values (B, N.K, D)."""
-        keys = torch.cat([dpa_pretrain.prototypes(self.key(f5)) for f5 in references], 1)
+        keys = torch.cat([dpa_pretrain.compute_prototypes(self.key(f5)) for f5 in references], 1)
         if not self.real_values:
             return keys, keys
-        return keys, torch.cat([dpa_pretrain.prototypes(self.value(f5)) for f5 in references], 1)
+        return keys, torch.cat(
+            [dpa_pretrain.compute_prototypes(self.value(f5)) for f5 in references], 1
+        )
 
     def forward(self, f5: Tensor, query: Tensor, references: tuple[Tensor, Tensor]) -> Tensor:
         """Let `query` (B, D, h, w) attend to the references; add the result to f5 (B, 4D, h, w)."""
-        q = dpa_pretrain.prototypes(query)
+        q = dpa_pretrain.compute_prototypes(query)
         k, v = (x.expand(len(q), -1, -1) for x in references)  # one set can be shared by the batch
         attended = F.scaled_dot_product_attention(q, k, v)
-        return self.fuse(torch.cat((f5, dpa_pretrain.cosine_map(attended, query)), 1))
+        return self.fuse(torch.cat((f5, dpa_pretrain.compute_cosine_maps(attended, query)), 1))
 
 
 class MutualRefinement(nn.Module):
@@ -81,11 +83,11 @@ class MutualRefinement(nn.Module):
 
     def forward(self, rgb: Tensor, flow: Tensor) -> tuple[Tensor, Tensor]:
         """Map two stacks of maps (B, K, h, w) to refined ones."""
-        return _refined(self.rgb, rgb, flow), _refined(self.flow, flow, rgb)
+        return _refine_maps(self.rgb, rgb, flow), _refine_maps(self.flow, flow, rgb)
 
 
-def _refined(attention: dpa_pretrain.Attention, own: Tensor, other: Tensor) -> Tensor:
-    a, b = (attention.normed(maps.flatten(2).mT) for maps in (own, other))
+def _refine_maps(attention: dpa_pretrain.Attention, own: Tensor, other: Tensor) -> Tensor:
+    a, b = (attention.normalise_tokens(maps.flatten(2).mT) for maps in (own, other))
     return (a + attention(a, b)).mT.unflatten(-1, own.shape[-2:])
 
 
@@ -101,7 +103,7 @@ class VideoStream(dpa_pretrain.Stream):
     @torch.no_grad()
     def encode_reference(self, image: Tensor, semantics: Mapping[int, Tensor]) -> Tensor:
         """Map a reference image (B, 3, H, W) to f5, without attention and without gradient."""
-        f4 = self.encode_level(4, self.vgg.fine(image)[-1], semantics)
+        f4 = self.encode_level(4, self.vgg.encode_fine_levels(image)[-1], semantics)
         return self.encode_level(5, f4, semantics)
 
 
@@ -118,7 +120,9 @@ class DPA(NetworkWithDino):
         self.mutual = nn.ModuleDict({level: MutualRefinement(dim) for level in "45"})
         self.merge = nn.ModuleDict({level: dpa_pretrain.Residual(2 * dim, dim) for level in "456"})
         self.decoder = dpa_pretrain.Decoder(options.width)
-        dpa_pretrain.start(self, [self.rgb.vgg, self.flow.vgg], options.backbone_weights)
+        dpa_pretrain.initialise_network(
+            self, [self.rgb.vgg, self.flow.vgg], options.backbone_weights
+        )
         if not options.ima:  # unused parts of the published files need no gradient
             for stream in (self.rgb, self.flow):
                 stream.squeeze["4"].requires_grad_(False)
@@ -173,14 +177,14 @@ class DPA(NetworkWithDino):
         self._check_images(img=img, flow=flow)
         semantics = {"rgb": self._compute_semantics(img, features), "flow": {}}
         streams = {"rgb": self.rgb, "flow": self.flow}
-        fine = self.rgb.vgg.fine(img)  # the decoder uses no fine levels of the flow
-        f3 = {"rgb": fine[-1], "flow": self.flow.vgg.fine(flow)[-1]}
+        fine = self.rgb.vgg.encode_fine_levels(img)  # the decoder uses no fine levels of the flow
+        f3 = {"rgb": fine[-1], "flow": self.flow.vgg.encode_fine_levels(flow)[-1]}
         f4 = {
             name: stream.encode_level(4, f3[name], semantics[name])
             for name, stream in streams.items()
         }
         if self.ima:
-            f4 = self._inter_modality("4", f4)
+            f4 = self._attend_across_modalities("4", f4)
         plain = {
             name: stream.encode_level(5, f4[name], semantics[name])
             for name, stream in streams.items()
@@ -190,12 +194,12 @@ class DPA(NetworkWithDino):
             for name, stream in streams.items()
         }
         if self.ima:
-            beside = self._inter_modality("5", plain)
+            beside = self._attend_across_modalities("5", plain)
             f5 = {
                 name: stream.join(torch.cat((beside[name], f5[name]), 1))
                 for name, stream in streams.items()
             }
-        pairs = zip(*(s.compressed(f4[n], f5[n]) for n, s in streams.items()), strict=True)
+        pairs = zip(*(s.compress_levels(f4[n], f5[n]) for n, s in streams.items()), strict=True)
         coarse = [
             merge(torch.cat(pair, 1))
             for merge, pair in zip(self.merge.values(), pairs, strict=True)
@@ -203,15 +207,19 @@ class DPA(NetworkWithDino):
         return self.decoder(fine, coarse)
 
     def _check_images(self, **images: Tensor) -> None:
-        check_pictures("dpa", clips=False, least=32, multiple=self.side_multiple, **images)
+        check_images("dpa", clips=False, least=32, multiple=self.side_multiple, **images)
 
     def _compute_semantics(self, img: Tensor, cached: Tensor | None) -> dict[int, Tensor]:
         return dpa_pretrain.adapt_features(self.adapter, self.extract_features(img, cached))
 
-    def _inter_modality(self, level: str, features: dict[str, Tensor]) -> dict[str, Tensor]:
+    def _attend_across_modalities(
+        self, level: str, features: dict[str, Tensor]
+    ) -> dict[str, Tensor]:
         """IMA: map f4 or f5 of both streams to the same shapes."""
         streams = {"rgb": self.rgb, "flow": self.flow}
-        maps = [stream.maps(level, features[name]) for name, stream in streams.items()]
+        maps = [
+            stream.compute_prototype_maps(level, features[name]) for name, stream in streams.items()
+        ]
         refined = self.mutual[level](*maps)
         return {
             name: stream.ima[level](features[name], seen)

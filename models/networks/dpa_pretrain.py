@@ -21,17 +21,17 @@ from vsodpipe.errors import UsageError
 from vsodpipe.models.networks._backbones import VGG16, load_backbones
 from vsodpipe.models.networks._blocks import (
     ASPP,
-    check_pictures,
+    check_images,
     conv_bn_relu,
-    resized,
-    start_small,
+    initialise_convolutions,
+    resize_aligned,
 )
 from vsodpipe.models.networks._dinov2_features import (
     NetworkWithDino,
     TokenAdapter,
     check_backbone_weights,
 )
-from vsodpipe.models.networks._losses import Tensors, annotated_mean
+from vsodpipe.models.networks._losses import Tensors, average_over_annotated
 from vsodpipe.models.recipe import read_rules, read_stages
 
 HEADS = ("saliency", "side2", "side3", "side4")
@@ -57,7 +57,7 @@ class Options:
         check_backbone_weights(self.encoder, self.backbone_weights)
 
 
-def prototypes(x: Tensor) -> Tensor:
+def compute_prototypes(x: Tensor) -> Tensor:
     """Map (B, D, h, w) to prototypes (B, K, D): means weighted by the attention of each channel.
 
     No gradient flows through the attention.
@@ -66,16 +66,16 @@ def prototypes(x: Tensor) -> Tensor:
     return pixels.softmax(-1).detach() @ pixels.mT
 
 
-def cosine_map(p: Tensor, x: Tensor) -> Tensor:
+def compute_cosine_maps(p: Tensor, x: Tensor) -> Tensor:
     """Return the cosine similarity of prototypes (B, K, D) and pixels (B, D, h, w): (B, K, h, w).
 
     It is 0 for pixels that are all zeros, where the published code divides by zero.
     """
-    cosines = _unit(p, -1) @ _unit(x.flatten(2), 1)
+    cosines = _normalise_vectors(p, -1) @ _normalise_vectors(x.flatten(2), 1)
     return cosines.unflatten(-1, x.shape[-2:])
 
 
-def _unit(x: Tensor, dim: int) -> Tensor:
+def _normalise_vectors(x: Tensor, dim: int) -> Tensor:
     """Normalise x along `dim`; zero vectors stay 0 and keep a gradient."""
     length = x.norm(dim=dim, keepdim=True)
     return x / length.where(length > 1e-12, 1.0)
@@ -92,7 +92,7 @@ class Attention(nn.Module):
         self.value = nn.Linear(dim, dim // 2)
         self.out = nn.Linear(dim // 2, dim)
 
-    def normed(self, tokens: Tensor) -> Tensor:
+    def normalise_tokens(self, tokens: Tensor) -> Tensor:
         """Return batch norm and ReLU of tokens, same shape."""
         return torch.relu(self.norm(tokens.mT)).mT
 
@@ -137,9 +137,9 @@ class PrototypeGraph(nn.Module):
 
     def forward(self, x: Tensor) -> Tensor:
         """Map (B, D, h, w) to cosine maps (B, K, h, w)."""
-        p = prototypes(x)
-        z = self.attention.normed(p)
-        return cosine_map(self.edges(p + self.attention(z, z)), x)
+        p = compute_prototypes(x)
+        z = self.attention.normalise_tokens(p)
+        return compute_cosine_maps(self.edges(p + self.attention(z, z)), x)
 
 
 class InterModality(nn.Module):
@@ -179,15 +179,15 @@ class Stream(nn.Module):
 
     def encode_level(self, level: int, x: Tensor, semantics: Mapping[int, Tensor]) -> Tensor:
         """Map the level before to `level`, and add its `semantics` (`adapt_features`), if any."""
-        x = self.vgg.stage(level, x)
+        x = self.vgg.apply_stage(level, x)
         return x + semantics[level] if semantics else x
 
-    def maps(self, level: str, x: Tensor) -> Tensor:
+    def compute_prototype_maps(self, level: str, x: Tensor) -> Tensor:
         """Map level 4 or 5 (B, 4D, h, w) to cosine maps of its prototypes (B, K, h, w)."""
         graph: PrototypeGraph = self.ima[level].maps  # type: ignore[assignment]
         return graph(self.squeeze[level](x))
 
-    def compressed(self, f4: Tensor, f5: Tensor) -> list[Tensor]:
+    def compress_levels(self, f4: Tensor, f5: Tensor) -> list[Tensor]:
         """Map levels 4 and 5 (B, 4D, h, w) to levels 4, 5 and 6 (B, D, h, w)."""
         c6 = self.aspp(self.coarser(f5))
         return [self.compress["4"](f4), self.compress["5"](f5), c6]
@@ -221,8 +221,8 @@ class Refine(nn.Module):
 
     def forward(self, fine: Tensor, gate: Tensor, below: Tensor) -> tuple[Tensor, Tensor]:
         """Map fine (B, c_in, h, w), a gate in 0..1 and below to features and logits at (h, w)."""
-        gated = self.compress(fine) * resized(gate, fine)
-        features = self.merge(torch.cat((gated, resized(below, fine)), 1))
+        gated = self.compress(fine) * resize_aligned(gate, fine)
+        features = self.merge(torch.cat((gated, resize_aligned(below, fine)), 1))
         return features, self.head(features)
 
 
@@ -241,8 +241,8 @@ class Decoder(nn.Module):
     def forward(self, fine: Sequence[Tensor], coarse: Sequence[Tensor]) -> dict[str, Tensor]:
         """Map levels 1, 2, 3 and 4, 5, 6 to float32 logits of `HEADS` at levels 1, 2, 3, 4."""
         c4, c5, c6 = coarse
-        below = self.merge56(torch.cat((c5, resized(c6, c5)), 1))
-        below = self.merge45(torch.cat((c4, resized(below, c4)), 1))
+        below = self.merge56(torch.cat((c5, resize_aligned(c6, c5)), 1))
+        below = self.merge45(torch.cat((c4, resize_aligned(below, c4)), 1))
         maps = [self.head(below)]
         gate = torch.sigmoid(maps[0])
         for level in (3, 2, 1):
@@ -270,7 +270,7 @@ class DPAPretrain(NetworkWithDino):
         self.adapter = build_adapter(options)
         self.rgb = Stream(options.width)
         self.decoder = Decoder(options.width)
-        start(self, [self.rgb.vgg], options.backbone_weights)
+        initialise_network(self, [self.rgb.vgg], options.backbone_weights)
         self.use_channels_last()
 
     def forward(self, img: Tensor, features: Tensor | None = None) -> dict[str, Tensor]:
@@ -279,23 +279,25 @@ class DPAPretrain(NetworkWithDino):
         `saliency` is (B, 1, H, W), the side maps are at 1/2, 1/4, 1/8 of it. H, W >= 32. With
         DINOv2, `img` is in 0..1, H and W are multiples of 32, and `features` are its cached output.
         """
-        check_pictures("dpa_pretrain", least=32, multiple=self.side_multiple, img=img)
+        check_images("dpa_pretrain", least=32, multiple=self.side_multiple, img=img)
         semantics = adapt_features(self.adapter, self.extract_features(img, features))
         rgb = self.rgb
-        fine = rgb.vgg.fine(img)
+        fine = rgb.vgg.encode_fine_levels(img)
         f4 = rgb.encode_level(4, fine[-1], semantics)
-        f4 = rgb.ima["4"](f4, rgb.maps("4", f4))  # level 5 uses this
+        f4 = rgb.ima["4"](f4, rgb.compute_prototype_maps("4", f4))  # level 5 uses this
         f5 = rgb.encode_level(5, f4, semantics)
-        f5 = rgb.ima["5"](f5, rgb.maps("5", f5))
-        return self.decoder(fine, rgb.compressed(f4, f5))
+        f5 = rgb.ima["5"](f5, rgb.compute_prototype_maps("5", f5))
+        return self.decoder(fine, rgb.compress_levels(f4, f5))
 
 
-def start(network: nn.Module, encoders: list[VGG16], backbone_weights: str | None) -> None:
+def initialise_network(
+    network: nn.Module, encoders: list[VGG16], backbone_weights: str | None
+) -> None:
     """Initialise the network as published, and load the backbone weights.
 
     Encoders without weights are initialised as in He et al. (2015).
     """
-    start_small(network)
+    initialise_convolutions(network)
     for module in network.modules():
         if isinstance(module, nn.Conv2d) and module.bias is not None:
             nn.init.zeros_(module.bias)
@@ -325,8 +327,11 @@ def loss(logits: Tensors, sample: Tensors, weights: Mapping[str, float] = {}) ->
     `sample["valid"]` (B,) bool. `weights` are factors of the heads (default: 1).
     """
     factors = {name: weights.get(name, 1.0) / len(HEADS) for name in HEADS}
-    return annotated_mean(
-        lambda s, gt: 1 - soft_iou(resized(torch.sigmoid(s), gt), gt), logits, sample, factors
+    return average_over_annotated(
+        lambda s, gt: 1 - soft_iou(resize_aligned(torch.sigmoid(s), gt), gt),
+        logits,
+        sample,
+        factors,
     )
 
 

@@ -20,11 +20,11 @@ from torch import Tensor, nn
 from vsodpipe.models.networks._backbones import ResNet, load_backbones
 from vsodpipe.models.networks._blocks import (
     ASPP,
-    check_pictures,
+    check_images,
     conv_bn_relu,
-    numbered,
-    resized,
-    start_small,
+    initialise_convolutions,
+    number_modules,
+    resize_aligned,
 )
 from vsodpipe.models.networks._dinov2_features import (
     NetworkWithDino,
@@ -32,7 +32,7 @@ from vsodpipe.models.networks._dinov2_features import (
     check_backbone_weights,
     encode_images,
 )
-from vsodpipe.models.networks._losses import Tensors, annotated_mean, bce_soft_iou
+from vsodpipe.models.networks._losses import Tensors, average_over_annotated, bce_soft_iou
 from vsodpipe.models.recipe import positive, read_rules, read_stages
 
 HEADS = ("saliency", "coarse_rgb", "coarse_flow", "side5", "side4", "side3", "side2")
@@ -60,7 +60,7 @@ def conv3(c_in: int, c_out: int) -> nn.Sequential:
     return conv_bn_relu(c_in, c_out, 3, bias=True)
 
 
-def coarse_head(dim: int) -> nn.Sequential:
+def build_coarse_head(dim: int) -> nn.Sequential:
     """Return the head of a stream, which maps (N, dim, h, w) to logits (N, 1, h, w)."""
     return nn.Sequential(
         *conv_bn_relu(dim, dim, 3), *conv_bn_relu(dim, dim, 3), nn.Conv2d(dim, 1, 1)
@@ -95,7 +95,7 @@ class LocalMutualEnhancement(nn.Module):
     def __init__(self, dim: int) -> None:
         super().__init__()
         kernels = (3, 3, 3, 3, 1, 1)
-        self.unit = numbered(conv_bn_relu(dim, dim, kernel, bias=True) for kernel in kernels)
+        self.unit = number_modules(conv_bn_relu(dim, dim, kernel, bias=True) for kernel in kernels)
 
     def forward(self, r: Tensor, f: Tensor) -> tuple[Tensor, Tensor]:
         """Map r and f, both (N, C, h, w), to enhanced features of the same shape."""
@@ -114,11 +114,11 @@ class GlobalWeightGeneration(nn.Module):
 
     def __init__(self, channels: list[int], width: int) -> None:
         super().__init__()
-        self.squeeze_rgb = numbered(conv3(c, width) for c in channels)
-        self.squeeze_flow = numbered(conv3(c, width) for c in channels)
+        self.squeeze_rgb = number_modules(conv3(c, width) for c in channels)
+        self.squeeze_flow = number_modules(conv3(c, width) for c in channels)
         dim = 2 * len(channels) * width
         self.fc = conv_bn_relu(dim, dim, 1, bias=True)
-        self.att = numbered(
+        self.att = number_modules(
             nn.Sequential(nn.Conv2d(dim, c, 1), nn.BatchNorm2d(c), nn.Sigmoid()) for c in channels
         )
 
@@ -128,7 +128,7 @@ class GlobalWeightGeneration(nn.Module):
         for squeeze, features in ((self.squeeze_rgb, rgb), (self.squeeze_flow, flow)):
             for conv, x in zip(squeeze.values(), features, strict=True):
                 # resize first, which changes the mean
-                seen.append(resized(conv(x), rgb[0]).mean((2, 3), keepdim=True))
+                seen.append(resize_aligned(conv(x), rgb[0]).mean((2, 3), keepdim=True))
         descriptor = self.fc(torch.cat(seen, 1))
         return [weigh(descriptor) for weigh in self.att.values()]
 
@@ -139,7 +139,7 @@ class ChannelScaling(nn.Module):
     def __init__(self, dim: int, inputs: int, hidden: int) -> None:
         super().__init__()
         self.fc = nn.Conv2d(inputs * dim, hidden, 1)
-        self.score = numbered(nn.Conv2d(hidden, dim, 1) for _ in range(inputs))
+        self.score = number_modules(nn.Conv2d(hidden, dim, 1) for _ in range(inputs))
 
     def forward(self, *maps: Tensor) -> Tensor:
         """Map `inputs` maps (N, dim, h, w) to their weighted sum."""
@@ -164,12 +164,12 @@ class ProgressiveAggregation(nn.Module):
     def forward(self, r: Tensor, f: Tensor, prior: Tensor) -> Tensor:
         """Map r, f (N, C, h, w) and the coarser `prior` (N, C, h', w') to (N, C, h, w)."""
         a = self.rgb_in(r)
-        x = resized(self.prior_rgb(prior), r)
+        x = resize_aligned(self.prior_rgb(prior), r)
         b = self.flow_in(f)
-        y = resized(self.prior_flow(prior), r)
+        y = resize_aligned(self.prior_flow(prior), r)
         rgb = self.rgb_out(torch.cat((a * x, torch.maximum(a, x)), 1))
         flow = self.flow_out(torch.cat((b * y, torch.maximum(b, y)), 1))
-        return self.scale(rgb, flow, resized(prior, r))
+        return self.scale(rgb, flow, resize_aligned(prior, r))
 
 
 class IANet(NetworkWithDino):
@@ -181,25 +181,25 @@ class IANet(NetworkWithDino):
         channels = [width, 2 * width, 4 * width, 8 * width, 4 * width]
         self.rgb = Stream(width, options.encoder)
         self.flow = Stream(width)
-        self.rgb_head = coarse_head(channels[4])
-        self.flow_head = coarse_head(channels[4])
-        self.lme = numbered(LocalMutualEnhancement(c) for c in channels)
+        self.rgb_head = build_coarse_head(channels[4])
+        self.flow_head = build_coarse_head(channels[4])
+        self.lme = number_modules(LocalMutualEnhancement(c) for c in channels)
         self.gwg = GlobalWeightGeneration(channels, width)
-        self.pa = numbered(ProgressiveAggregation(c) for c in channels[:4])
+        self.pa = number_modules(ProgressiveAggregation(c) for c in channels[:4])
         self.pa_last = ChannelScaling(channels[4], inputs=2, hidden=2 * channels[4])
         finer = [width, *channels[:4]]  # outputs match the next finer level
         widths = zip(channels, finer, strict=True)
-        self.block = numbered(nn.Sequential(*conv3(c, c), *conv3(c, d)) for c, d in widths)
-        self.head = numbered(nn.Conv2d(c, 1, 1) for c in channels)
+        self.block = number_modules(nn.Sequential(*conv3(c, c), *conv3(c, d)) for c, d in widths)
+        self.head = number_modules(nn.Conv2d(c, 1, 1) for c in channels)
         # unused, but part of the published files
         self.unused = nn.ModuleDict(
             {
-                "rgb_head": coarse_head(channels[4]),
+                "rgb_head": build_coarse_head(channels[4]),
                 "squeeze_rgb": conv3(5 * width, 5),
                 "squeeze_flow": conv3(5 * width, 5),
             }
         ).requires_grad_(False)
-        start_small(self)
+        initialise_convolutions(self)
         if options.backbone_weights is not None:
             trunks = (self.rgb.resnet, self.flow.resnet)
             load_backbones(trunks, "resnet34", options.backbone_weights)
@@ -214,13 +214,13 @@ class IANet(NetworkWithDino):
         H and W can have any size. With DINOv2, `img` is in 0..1, H and W are multiples of 32, and
         `features` are its cached output.
         """
-        check_pictures("ianet", multiple=self.side_multiple, img=img, flow=flow)
+        check_images("ianet", multiple=self.side_multiple, img=img, flow=flow)
         rgb = self.rgb(img, self.extract_features(img, features))
         motion = self.flow(flow)
-        coarse_flow = resized(self.flow_head(motion[4]), img)
+        coarse_flow = resize_aligned(self.flow_head(motion[4]), img)
         # as published: resizing to the input size and back, logits as gates, and level 5 of RGB
         # from before LME
-        gate = resized(coarse_flow, rgb[4])
+        gate = resize_aligned(coarse_flow, rgb[4])
         coarse_rgb = self.rgb_head(rgb[4] * gate + rgb[4])
         pairs = [lme(r, f) for lme, r, f in zip(self.lme.values(), rgb, motion, strict=True)]
         rgb = [r for r, _ in pairs]
@@ -240,7 +240,7 @@ class IANet(NetworkWithDino):
         e = self.block["1"](self.pa["1"](rgb[0], motion[0], prior))
         # the third output is the resized gate
         maps = {"saliency": self.head["1"](e), "coarse_rgb": coarse_rgb, "coarse_flow": gate}
-        return {name: resized(x.float(), img) for name, x in (maps | sides).items()}
+        return {name: resize_aligned(x.float(), img) for name, x in (maps | sides).items()}
 
 
 def loss(logits: Tensors, sample: Tensors, weights: Mapping[str, float] = {}) -> Tensor:
@@ -250,7 +250,7 @@ def loss(logits: Tensors, sample: Tensors, weights: Mapping[str, float] = {}) ->
     the heads (default: 1, as in the published code); those of the paper are `PAPER_WEIGHTS`.
     """
     factors = {name: weights.get(name, 1.0) for name in HEADS}
-    return annotated_mean(partial(bce_soft_iou, smooth=0.0), logits, sample, factors)
+    return average_over_annotated(partial(bce_soft_iou, smooth=0.0), logits, sample, factors)
 
 
 PAPER_WEIGHTS = {"side5": 0.4, "side4": 0.4, "side3": 0.8, "side2": 0.8}

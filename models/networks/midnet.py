@@ -16,14 +16,19 @@ from torch import Tensor, nn
 
 from vsodpipe.models.networks._a2s_losses import label_loss
 from vsodpipe.models.networks._backbones import ResNet
-from vsodpipe.models.networks._blocks import check_pictures, conv_bn_relu, resized, start_small
+from vsodpipe.models.networks._blocks import (
+    check_images,
+    conv_bn_relu,
+    initialise_convolutions,
+    resize_aligned,
+)
 from vsodpipe.models.networks._dinov2_features import (
     NetworkWithDino,
     build_encoder,
     encode_images,
 )
-from vsodpipe.models.networks._losses import Tensors, annotated_mean
-from vsodpipe.models.networks._moco import Options, classifier, load_moco
+from vsodpipe.models.networks._losses import Tensors, average_over_annotated
+from vsodpipe.models.networks._moco import Options, build_classifier, load_moco
 from vsodpipe.models.networks._pooling import adaptive_max_pool
 from vsodpipe.models.recipe import read_rules, read_stages
 
@@ -68,7 +73,7 @@ class GlobalContext(nn.Module):
         """Map two (N, 8 C, h, w) to (N, 8 C, h, w)."""
         x = self.reduce(self.attend(torch.cat((r, t), 1)))
         pooled = [
-            resized(torch.relu(squeeze(adaptive_max_pool(x, cells))), x)
+            resize_aligned(torch.relu(squeeze(adaptive_max_pool(x, cells))), x)
             for squeeze, cells in zip(self.pooled, CELLS, strict=True)
         ]
         return self.fuse(torch.cat((*pooled, x), 1))
@@ -88,9 +93,9 @@ class Fusion(nn.Module):
 
     def forward(self, this: Tensor, other: Tensor, own: Tensor, g: Tensor) -> Tensor:
         """Map two (N, coarse, h/2, w/2), `own` (N, dim, h, w) and g to (N, dim, h, w)."""
-        u = self.coarse(resized(self.attend_coarse(torch.cat((this, other), 1)), own))
+        u = self.coarse(resize_aligned(self.attend_coarse(torch.cat((this, other), 1)), own))
         v = self.own(self.attend_own(own))
-        return self.out(u + v + self.context(resized(g, own)))
+        return self.out(u + v + self.context(resize_aligned(g, own)))
 
 
 class MIDNet(NetworkWithDino):
@@ -119,11 +124,11 @@ class MIDNet(NetworkWithDino):
             head.requires_grad_(False)
         # unused, but part of the published files
         self.unused = nn.ModuleDict(
-            {"fc": classifier(self.encoder), "fc_aux": classifier(self.encoder_aux)}
+            {"fc": build_classifier(self.encoder), "fc_aux": build_classifier(self.encoder_aux)}
         )
         for name, module in self.named_children():
             if not name.startswith("encoder"):
-                start_small(module)
+                initialise_convolutions(module)
         if options.backbone_weights is not None:
             load_moco([self.encoder, self.encoder_aux], options.backbone_weights)
         self.use_channels_last()
@@ -138,7 +143,7 @@ class MIDNet(NetworkWithDino):
         (N, 1, H/32, W/32). The last two are untrained in published weights. With DINOv2, `img` is
         in 0..1, H and W are multiples of 32, and `features` are its cached output.
         """
-        check_pictures("midnet", multiple=self.side_multiple, img=img, aux=aux)
+        check_images("midnet", multiple=self.side_multiple, img=img, aux=aux)
         features = self.extract_features(img, features)
         r = _reduce_levels(encode_images(self.encoder, img, features), self.reduce)
         t = _reduce_levels(self.encoder_aux.encode(aux), self.reduce_aux)
@@ -168,7 +173,7 @@ def loss(logits: Tensors, sample: Tensors, weights: Mapping[str, float] = {}) ->
     `sample["gt"]` is (N, 1, H, W) in 0..1 with foreground above 0.5, `sample["valid"]` (N,) bool;
     the maps are resized to it. `weights` replace the factors in `HEAD_WEIGHTS`.
     """
-    return annotated_mean(label_loss, logits, sample, HEAD_WEIGHTS | dict(weights))
+    return average_over_annotated(label_loss, logits, sample, HEAD_WEIGHTS | dict(weights))
 
 
 build = MIDNet

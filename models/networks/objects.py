@@ -146,13 +146,17 @@ class Objects(nn.Module):
     def fixed_networks(self) -> tuple[nn.Module, ...]:
         """Return the frozen networks that work with the head; they are no part of a checkpoint."""
         try:
-            _downloads.weights(*_downloads.ALL)  # one line names both
+            _downloads.fetch_weights(*_downloads.ALL)  # one line names both
         except WeightsError as error:
             raise WeightsError(
                 f"{error} Or use --checkpoint motion, which needs no download."
             ) from error
         device = self._device
-        return load_motion_network(device), _dinov2.backbone(device), sam2.load_pretrained(device)
+        return (
+            load_motion_network(device),
+            _dinov2.load_backbone(device),
+            sam2.load_pretrained(device),
+        )
 
     def pretrained_weights(self) -> dict[str, str]:
         """Return the SHA-256 of each downloaded network, by its id on the hub."""

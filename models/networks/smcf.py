@@ -19,14 +19,20 @@ from torch import Tensor, nn
 
 from vsodpipe.errors import UsageError
 from vsodpipe.models.networks._backbones import ResNet, load_backbones
-from vsodpipe.models.networks._blocks import check_pictures, conv_bn, numbered, resized, start_small
+from vsodpipe.models.networks._blocks import (
+    check_images,
+    conv_bn,
+    initialise_convolutions,
+    number_modules,
+    resize_aligned,
+)
 from vsodpipe.models.networks._dinov2_features import (
     NetworkWithDino,
     build_encoder,
     check_backbone_weights,
     encode_images,
 )
-from vsodpipe.models.networks._losses import Tensors, annotated_mean, bce
+from vsodpipe.models.networks._losses import Tensors, average_over_annotated, bce
 from vsodpipe.models.networks._pooling import adaptive_avg_pool
 from vsodpipe.models.recipe import positive, read_rules, read_stages
 
@@ -98,7 +104,7 @@ class GroupTransformer(nn.Module):
         return seen.permute(0, 1, 4, 2, 3).flatten(0, 1)
 
 
-def gate(channels: int) -> nn.Sequential:
+def build_channel_gate(channels: int) -> nn.Sequential:
     """Return channel attention without reduction: (N, C, h, w) to (N, C, 1, 1) in 0..1."""
     conv = nn.Conv2d(channels, channels, 1)
     return nn.Sequential(nn.AdaptiveAvgPool2d(1), conv, nn.Sigmoid())
@@ -112,9 +118,9 @@ class CrossStackFusion(nn.Module):
 
     def __init__(self, dim: int) -> None:
         super().__init__()
-        self.bring = numbered(conv_bn(dim, dim, 1) for _ in range(12))
+        self.bring = number_modules(conv_bn(dim, dim, 1) for _ in range(12))
         parts = (5, 4, 3, 2, 1, 1, 1, 1)
-        self.mix = numbered(
+        self.mix = number_modules(
             nn.Sequential(conv_bn(n * dim, dim, 3), conv_bn(dim, dim, 3)) for n in parts
         )
 
@@ -124,7 +130,7 @@ class CrossStackFusion(nn.Module):
         mix = iter(self.mix.values())
 
         def coarser(maps: list[Tensor], level: int) -> list[Tensor]:
-            return [next(bring)(resized(x, maps[level])) for x in maps[level + 1 :]]
+            return [next(bring)(resize_aligned(x, maps[level])) for x in maps[level + 1 :]]
 
         # both use the original values
         fused_s = [s[k] + next(mix)(torch.cat((s[k], e[k], *coarser(e, k)), 1)) for k in range(4)]
@@ -139,13 +145,13 @@ class PyramidPooling(nn.Module):
 
     def __init__(self, dim: int) -> None:
         super().__init__()
-        self.pooled = numbered(conv_bn(dim, dim // 4, 1) for _ in self.sides)
+        self.pooled = number_modules(conv_bn(dim, dim // 4, 1) for _ in self.sides)
         self.merge = conv_bn(2 * dim, dim, 1)
 
     def forward(self, x: Tensor) -> Tensor:
         """Map (N, dim, h, w) to the same shape."""
         cells = zip(self.pooled.values(), self.sides, strict=True)
-        pooled = [resized(conv(adaptive_avg_pool(x, side)), x) for conv, side in cells]
+        pooled = [resize_aligned(conv(adaptive_avg_pool(x, side)), x) for conv, side in cells]
         return self.merge(torch.cat((x, *pooled), 1))
 
 
@@ -154,9 +160,9 @@ class Decoder(nn.Module):
 
     def __init__(self, dim: int) -> None:
         super().__init__()
-        self.ppm = numbered(PyramidPooling(dim) for _ in range(4))
-        self.up = numbered(conv_bn(dim, dim, 3) for _ in range(3))
-        self.cat = numbered(
+        self.ppm = number_modules(PyramidPooling(dim) for _ in range(4))
+        self.up = number_modules(conv_bn(dim, dim, 3) for _ in range(3))
+        self.cat = number_modules(
             nn.Sequential(conv_bn(2 * dim, 2 * dim, 3), conv_bn(2 * dim, dim, 1)) for _ in range(3)
         )
         self.head = nn.Sequential(conv_bn(dim, dim, 3), nn.Conv2d(dim, 1, 1))
@@ -166,7 +172,7 @@ class Decoder(nn.Module):
         p = self.ppm["4"](maps[3] * t4)
         for number, level in (("1", 3), ("2", 2), ("3", 1)):  # counted from coarse to fine
             x = maps[level - 1]
-            x = self.cat[number](torch.cat((x, self.up[number](resized(p, x))), 1))
+            x = self.cat[number](torch.cat((x, self.up[number](resize_aligned(p, x))), 1))
             p = self.ppm[str(level)](x * t3 if level == 3 else x)
         return self.head(p)
 
@@ -183,21 +189,21 @@ class SMCF(NetworkWithDino):
         self.merge = ResNet("resnet50", options.width)
         channels = self.rgb.channels
         stems = [options.width, *channels]
-        self.gate_rgb = nn.ModuleList(gate(c) for c in stems)
-        self.gate_flow = nn.ModuleList(gate(c) for c in stems)
+        self.gate_rgb = nn.ModuleList(build_channel_gate(c) for c in stems)
+        self.gate_flow = nn.ModuleList(build_channel_gate(c) for c in stems)
         self.transformer3, self.transformer4 = map(GroupTransformer, channels[2:])
-        self.reduce_s = numbered(build_reduction(c, dim) for c in channels)
-        self.reduce_e = numbered(build_reduction(c, dim) for c in channels)
+        self.reduce_s = number_modules(build_reduction(c, dim) for c in channels)
+        self.reduce_e = number_modules(build_reduction(c, dim) for c in channels)
         self.reduce_t3 = build_reduction(channels[2], dim)
         self.reduce_t4 = build_reduction(channels[3], dim)
-        self.csf = numbered(CrossStackFusion(dim) for _ in range(4))
+        self.csf = number_modules(CrossStackFusion(dim) for _ in range(4))
         self.decoder_s = Decoder(dim)
         self.decoder_e = Decoder(dim)
         # unused, but part of the published files, like the stem of the merge trunk
         self.unused = conv_bn(channels[3], channels[2], 3)
         for module in (self.unused, self.merge.conv1, self.merge.bn1):
             module.requires_grad_(False)
-        start_small(self)
+        initialise_convolutions(self)
         if options.backbone_weights is not None:
             load_backbones((self.rgb, self.flow, self.merge), "resnet50", options.backbone_weights)
         self.use_channels_last()
@@ -211,7 +217,7 @@ class SMCF(NetworkWithDino):
         32. N is a multiple of the group, or smaller: then all frames are one group. With DINOv2,
         `img` is in 0..1, and `features` are its cached output.
         """
-        group = self._check(img, flow)
+        group = self._check_inputs(img, flow)
         merged, motion = self._encode_streams(img, flow, self.extract_features(img, features))
         t3 = self.reduce_t3(self.transformer3(merged[2], group))
         t4 = self.reduce_t4(self.transformer4(merged[3], group))
@@ -220,7 +226,7 @@ class SMCF(NetworkWithDino):
         for csf in self.csf.values():
             s, e = csf(s, e)
         maps = self.decoder_s(s, t3, t4), self.decoder_e(e, t3, t4)
-        return {name: resized(x.float(), img) for name, x in zip(HEADS, maps, strict=True)}
+        return {name: resize_aligned(x.float(), img) for name, x in zip(HEADS, maps, strict=True)}
 
     def _encode_streams(
         self, img: Tensor, flow: Tensor, features: Tensor | None
@@ -239,9 +245,9 @@ class SMCF(NetworkWithDino):
         """Gate RGB x with flow y and vice versa; return the sum."""
         return x * self.gate_flow[level](y) + y * self.gate_rgb[level](x)
 
-    def _check(self, img: Tensor, flow: Tensor) -> int:
+    def _check_inputs(self, img: Tensor, flow: Tensor) -> int:
         """Check the input; return the group size."""
-        check_pictures("smcf", multiple=32, img=img, flow=flow)
+        check_images("smcf", multiple=32, img=img, flow=flow)
         group = min(self.group, len(img))
         if len(img) % group:
             raise UsageError(
@@ -262,7 +268,9 @@ def loss(logits: Tensors, sample: Tensors, weights: Mapping[str, float] = {}) ->
     `sample["gt"]` is (N, 1, H, W) in 0..1, `sample["valid"]` (N,) bool; `weights` are factors of
     the heads (default: 1).
     """
-    return annotated_mean(bce, logits, sample, {name: weights.get(name, 1.0) for name in HEADS})
+    return average_over_annotated(
+        bce, logits, sample, {name: weights.get(name, 1.0) for name in HEADS}
+    )
 
 
 def intended(states: Sequence[Tensors], initial: object) -> dict[str, Tensor]:

@@ -18,7 +18,7 @@ from vsodpipe import __version__
 from vsodpipe.cli import choices, completion, help_page
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.runtime.outcome import Outcome
-from vsodpipe.runtime.progress import Reporter, is_first_process, printable
+from vsodpipe.runtime.progress import Reporter, escape_unprintable, is_main_process
 from vsodpipe.runtime.tables import print_tables
 
 Function = TypeVar("Function", bound=Callable[..., Any])
@@ -96,7 +96,7 @@ DeviceOption = Annotated[
     Option(
         "--device",
         help="auto, cpu, cuda, cuda:1, xpu or mps.",
-        autocompletion=completion.words("auto", "cpu", "cuda", "xpu", "mps"),
+        autocompletion=completion.suggest_values("auto", "cpu", "cuda", "xpu", "mps"),
     ),
 ]
 NetworkOption = Annotated[
@@ -108,14 +108,15 @@ NetworkOption = Annotated[
 ModelArgument = Annotated[
     str,
     Argument(
-        help="Network, such as dbsnet, or your own: FILE.py.", autocompletion=completion.models
+        help="Network, such as dbsnet, or your own: FILE.py.",
+        autocompletion=completion.suggest_models,
     ),
 ]
 DatasetOption = Annotated[
     list[str] | None,
     Option(
         help="Use only this dataset of the manifest; repeatable.",
-        autocompletion=completion.of_manifest,
+        autocompletion=completion.suggest_manifest_datasets,
     ),
 ]
 BatchOption = Annotated[
@@ -146,7 +147,7 @@ ResizeOption = Annotated[
 PartialOption = Annotated[
     bool, Option("--partial", help="Evaluate even if some saliency maps are missing.")
 ]
-ScorersOption = Annotated[
+EvalWorkersOption = Annotated[
     int | None, Option("--workers", min=1, help="Number of processes (default: one per core).")
 ]
 ForceOption = Annotated[bool, Option("--force", help="Replace existing results.")]
@@ -194,7 +195,7 @@ def command(
                 outcome = _run_job(job, options, reporter)
             else:
                 outcome = function(reporter=reporter, **options)
-            if is_first_process():
+            if is_main_process():
                 _print_outcome(outcome, reporter, as_json=as_json)
 
         signature = _build_signature(function)
@@ -235,17 +236,17 @@ def _print_outcome(outcome: Outcome, reporter: Reporter, *, as_json: bool) -> No
     else:
         for part in outcome.shown:
             if isinstance(part, str):
-                show(part)
+                print_text(part)
             else:
                 print_tables(part)
-    outcome.tell(reporter)
+    outcome.print_summary(reporter)
     if outcome.fault:
         raise DataError(outcome.fault)
 
 
-def show(text: str) -> None:
+def print_text(text: str) -> None:
     """Print text on stdout; control characters in file names are escaped."""
-    typer.echo(printable(text))
+    typer.echo(escape_unprintable(text))
 
 
 def print_json(value: dict[str, Any]) -> None:

@@ -1,6 +1,6 @@
 """Shell completion of names: datasets, cards, networks, stages, engines, metrics.
 
-    model: Annotated[str, Argument(autocompletion=completion.models)]
+    model: Annotated[str, Argument(autocompletion=completion.suggest_models)]
 
 Completion must be fast and silent: nothing here imports torch, and errors complete nothing.
 """
@@ -45,13 +45,13 @@ def make_completer(values: Callable[[typer.Context], Iterable[str]]) -> Completi
     return complete
 
 
-def words(*values: str) -> Completion:
+def suggest_values(*values: str) -> Completion:
     """Return a callback that completes one of `values`."""
     return make_completer(lambda _: values)
 
 
 @make_completer
-def present(ctx: typer.Context) -> list[str]:
+def suggest_datasets(ctx: typer.Context) -> list[str]:
     """Return the folders of the data root that may be datasets."""
     folders = (entry.name for entry in os.scandir(_find_data_root(ctx)) if entry.is_dir())
     ignored = ("cards", "__pycache__")
@@ -63,14 +63,14 @@ def present(ctx: typer.Context) -> list[str]:
 
 
 @make_completer
-def stores(ctx: typer.Context) -> list[str]:
+def suggest_stores(ctx: typer.Context) -> list[str]:
     """Return the paths of the stores in the data root."""
     root = _find_data_root(ctx)
     return sorted(str(path) for suffix in ("zarr", "h5") for path in root.glob(f"*.{suffix}"))
 
 
 @make_completer
-def cards(ctx: typer.Context) -> list[str]:
+def suggest_cards(ctx: typer.Context) -> list[str]:
     """Return the names of all dataset cards, built-in and private."""
     built_in = [entry.name for entry in resources.files("vsodpipe.cards").iterdir()]
     private = [path.name for path in _find_data_root(ctx).glob("cards/*.toml")]
@@ -79,17 +79,17 @@ def cards(ctx: typer.Context) -> list[str]:
 
 
 @make_completer
-def of_manifest(ctx: typer.Context) -> list[str]:
+def suggest_manifest_datasets(ctx: typer.Context) -> list[str]:
     """Return the datasets of the manifest given by --manifest, else those of the data root."""
     manifest = ctx.params.get("manifest")
     file = Path(manifest if isinstance(manifest, str) else "")
     if not (file.suffix == ".json" and file.is_file() and file.stat().st_size < MAX_MANIFEST_BYTES):
-        return present(ctx, "")
+        return suggest_datasets(ctx, "")
     return [split["dataset"] for split in json.loads(file.read_bytes())["datasets"]]
 
 
 @make_completer
-def stages(ctx: typer.Context) -> tuple[str, ...]:
+def suggest_stages(ctx: typer.Context) -> tuple[str, ...]:
     """Return the training stages of the network on the command line."""
     # while an option is being completed, the words before it may still be in ctx.args
     arguments = (ctx.params.get("model"), *ctx.args)
@@ -105,12 +105,16 @@ def _import_names(module: str, name: str) -> Iterable[str]:
     return list(names() if callable(names) else names)
 
 
-known = make_completer(lambda ctx: [*cards(ctx, ""), *present(ctx, "")])
-models = make_completer(lambda _: _import_names("models", "names"))
-trainable = make_completer(lambda _: [*_import_names("models", "names"), "a2s-v2"])
-engines = make_completer(lambda _: _import_names("flows", "names"))
-records = make_completer(lambda ctx: RAFT_WEIGHTS.get(ctx.params.get("engine") or "raft_large", ()))
-metrics = make_completer(lambda _: _import_names("score.protocols", "METRICS"))
+suggest_cards_and_datasets = make_completer(
+    lambda ctx: [*suggest_cards(ctx, ""), *suggest_datasets(ctx, "")]
+)
+suggest_models = make_completer(lambda _: _import_names("models", "names"))
+suggest_trainable_models = make_completer(lambda _: [*_import_names("models", "names"), "a2s-v2"])
+suggest_engines = make_completer(lambda _: _import_names("flows", "names"))
+suggest_raft_weights = make_completer(
+    lambda ctx: RAFT_WEIGHTS.get(ctx.params.get("engine") or "raft_large", ())
+)
+suggest_metrics = make_completer(lambda _: _import_names("score.protocols", "METRICS"))
 
 
 def _find_data_root(ctx: typer.Context) -> Path:

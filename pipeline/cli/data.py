@@ -12,7 +12,7 @@ from typer import Argument, Option
 from vsodpipe.cli import app, choices, completion
 from vsodpipe.errors import counted, shell, unknown
 from vsodpipe.runtime.outcome import Outcome
-from vsodpipe.runtime.progress import Reporter, printable
+from vsodpipe.runtime.progress import Reporter, escape_unprintable
 from vsodpipe.runtime.tables import make_table
 
 if TYPE_CHECKING:
@@ -23,7 +23,10 @@ if TYPE_CHECKING:
 def datasets(
     name: Annotated[
         str | None,
-        Argument(help="Dataset to describe (default: list all).", autocompletion=completion.known),
+        Argument(
+            help="Dataset to describe (default: list all).",
+            autocompletion=completion.suggest_cards_and_datasets,
+        ),
     ] = None,
     data: app.DataOption = None,
     *,
@@ -34,22 +37,24 @@ def datasets(
     from vsodpipe.datasets import catalogue, inventory
 
     root = catalogue.data_root(data)
-    cards = dataset_cards.cards(root)
+    cards = dataset_cards.load_cards(root)
     if name is not None and name not in cards:
-        owner = dataset_cards.card_of(name, root)
+        owner = dataset_cards.find_card(name, root)
         installed = catalogue.present(root)
         if owner is not None:  # DAVIS_train is described by the card davis
             name = owner[0].key
         elif name not in installed:
             raise unknown("dataset", name, {*cards, *installed})
-    states = inventory.states(root, name)
-    about = {"card": dataset_cards.facts(cards[name])} if name in cards else {}
+    states = inventory.inspect_datasets(root, name)
+    about = {"card": dataset_cards.card_to_dict(cards[name])} if name in cards else {}
     value = {"root": str(root), **about, "datasets": {s.dataset: vars(s) for s in states}}
     if name is None:
         hint = "To see how to get a dataset: vsodpipe datasets CARD"
         return Outcome(value, (hint,), shown=(_tabulate_datasets(root, states),))
     card = cards.get(name)
-    text = inventory.describe(card, root) if card else inventory.describe_own(name, root)
+    text = (
+        inventory.describe_card(card, root) if card else inventory.describe_own_dataset(name, root)
+    )
     return Outcome(value, shown=(text,))
 
 
@@ -58,8 +63,8 @@ def _tabulate_datasets(root: Path, states: Iterable["DatasetState"]) -> Table:
     table = make_table(str(root), ["dataset", "card", "state"], ["videos", "frames", "masks"])
     for state in states:
         table.add_row(
-            escape(printable(state.dataset)),
-            escape(printable(state.card or "-")),
+            escape(escape_unprintable(state.dataset)),
+            escape(escape_unprintable(state.card or "-")),
             state.state,
             _format_count(state.videos, state.expected_videos),
             _format_count(state.frames, state.expected_frames),
@@ -82,7 +87,7 @@ def import_(
         str,
         Argument(
             help="Dataset card, such as davis; with --own, a new name.",
-            autocompletion=completion.cards,
+            autocompletion=completion.suggest_cards,
         ),
     ],
     source: Annotated[
@@ -126,7 +131,7 @@ def synthetic(
         str | None,
         Option(
             help="Dataset of still images with masks, whose objects move through the videos.",
-            autocompletion=completion.present,
+            autocompletion=completion.suggest_datasets,
         ),
     ] = None,
     processes: Annotated[
@@ -139,10 +144,10 @@ def synthetic(
 ) -> Outcome:
     """Render synthetic videos with ground-truth masks, for training without real data."""
     from vsodpipe.datasets import catalogue, flow_hints, synthetic_dataset
-    from vsodpipe.runtime.cores import core_count
+    from vsodpipe.runtime.cores import count_cores
 
     root = catalogue.data_root(data)
-    processes = processes or core_count()
+    processes = processes or count_cores()
     result = synthetic_dataset.render_dataset(
         name, videos, root, reporter, seed=seed, images=images, processes=processes, force=force
     )
@@ -155,14 +160,14 @@ NamesArgument = Annotated[
     list[str] | None,
     Argument(
         help="Datasets, groups, or .json, .txt and .csv manifests (default: all datasets).",
-        autocompletion=completion.present,
+        autocompletion=completion.suggest_datasets,
     ),
 ]
 SplitOption = Annotated[
     str | None,
     Option(
         help="Only this split: train, val or test.",
-        autocompletion=completion.words("train", "val", "test"),
+        autocompletion=completion.suggest_values("train", "val", "test"),
     ),
 ]
 
@@ -210,7 +215,9 @@ def manifest(
 def export(
     names: Annotated[
         list[str],
-        Argument(help="Datasets, groups, or .json manifests.", autocompletion=completion.present),
+        Argument(
+            help="Datasets, groups, or .json manifests.", autocompletion=completion.suggest_datasets
+        ),
     ],
     layout: Annotated[choices.Layout, Option(help="Published code base whose layout to write.")],
     out: Annotated[Path, Option(help="Output folder: new, or of an earlier export.")],
@@ -224,4 +231,4 @@ def export(
 
     exported = layouts_export.run(names, layout, out, catalogue.data_root(data), reporter)
     next_step = f"train the published code on {out}, and evaluate its maps with vsodpipe eval"
-    return Outcome(asdict(exported), tuple(layouts_export.lines(exported, out)), next_step)
+    return Outcome(asdict(exported), tuple(layouts_export.format_summary(exported, out)), next_step)

@@ -14,8 +14,8 @@ from vsodpipe.cli import data, download, predict, run, score, store, train  # no
 from vsodpipe.cli.app import app
 from vsodpipe.errors import VsodpipeError, unwritable
 from vsodpipe.runtime import own_code
-from vsodpipe.runtime.progress import printable
-from vsodpipe.runtime.signals import CtrlC
+from vsodpipe.runtime.progress import escape_unprintable
+from vsodpipe.runtime.signals import InterruptHandler
 
 ParserError: type[Exception] = typer.BadParameter.__base__ or Exception
 """Base class of the parser's errors, such as unknown options and invalid values."""
@@ -38,15 +38,15 @@ M_MMAP_MAX = -4
 
 def program() -> NoReturn:
     """Like `main`, as the entry point of a process: repeated Ctrl-C still gives one error line."""
-    ctrl_c = CtrlC()
+    ctrl_c = InterruptHandler()
     if signal.getsignal(signal.SIGINT) is signal.default_int_handler:  # not a background job
         signal.signal(signal.SIGINT, ctrl_c)
     try:
         code, message = _run_command()
-        ctrl_c.ending(code)
+        ctrl_c.mark_finished(code)
     except KeyboardInterrupt:  # while an error or an earlier Ctrl-C was being handled
         code, message = INTERRUPTED
-        ctrl_c.ending(code)
+        ctrl_c.mark_finished(code)
     _exit(code, message)
 
 
@@ -103,13 +103,13 @@ def _describe_unexpected_error(error: Exception) -> str:
     if "operator torchvision::" in str(error):
         return TORCHVISION_MISMATCH
     reason = f"{type(error).__name__}: {error} (VSODPIPE_DEBUG=1 shows the traceback)."
-    place = own_code.line_of(error)
+    place = own_code.locate_error(error)
     return f"{place}: {reason}" if place else f"unexpected {reason} Please report it."
 
 
 def _exit(code: int, message: str) -> NoReturn:
     """Print `message`, if there is one, as a single line on stderr, and exit with `code`."""
-    line = printable(" ".join(message.split()))
+    line = escape_unprintable(" ".join(message.split()))
     if len(line) > MAX_MESSAGE_LENGTH:  # it may quote a corrupt file
         half = MAX_MESSAGE_LENGTH // 2
         line = f"{line[:half]} ... {line[-half:]}"

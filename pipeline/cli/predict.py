@@ -21,7 +21,7 @@ WeightsOption = Annotated[
         metavar="FILE|NAME",
         help="RAFT weights: a file, which also selects its network, or a name such as C_T_V1.",
         rich_help_panel=ENGINE_SECTION,
-        autocompletion=completion.records,
+        autocompletion=completion.suggest_raft_weights,
     ),
 ]
 UpdatesOption = Annotated[
@@ -84,14 +84,14 @@ FlowNames = Annotated[
     list[str],
     Argument(
         help="Datasets, folders of frames, video files, or quoted globs.",
-        autocompletion=completion.present,
+        autocompletion=completion.suggest_datasets,
     ),
 ]
 EngineOption = Annotated[
     str,
     Option(
         help="raft_large, raft_small, dis (fast on a CPU), or your own: FILE.py.",
-        autocompletion=completion.engines,
+        autocompletion=completion.suggest_engines,
         rich_help_panel=ENGINE_SECTION,
     ),
 ]
@@ -107,7 +107,7 @@ ColourOption = Annotated[
         metavar="RULE",
         help="Normalisation of flow images: by the largest motion of the frame or of the video, or "
         "radius:N for N pixels.",
-        autocompletion=completion.words("frame", "video", "radius:"),
+        autocompletion=completion.suggest_values("frame", "video", "radius:"),
     ),
 ]
 
@@ -173,7 +173,7 @@ PredictEngineOption = Annotated[
     str | None,
     Option(
         help="Flow engine (default: as in training if known, else raft_large).",
-        autocompletion=completion.engines,
+        autocompletion=completion.suggest_engines,
         rich_help_panel=ENGINE_SECTION,
     ),
 ]

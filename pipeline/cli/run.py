@@ -14,7 +14,7 @@ def run(
         str,
         Argument(
             help="Dataset, such as davis; or cars for your own cars_train and cars_test.",
-            autocompletion=completion.cards,
+            autocompletion=completion.suggest_cards,
         ),
     ],
     source: Annotated[
@@ -24,7 +24,7 @@ def run(
         list[str] | None,
         Option(
             help="Network to train: a name, a2s-v2, or your FILE.py; repeatable (default: dbsnet).",
-            autocompletion=completion.trainable,
+            autocompletion=completion.suggest_trainable_models,
         ),
     ] = None,
     extra: Annotated[
@@ -32,7 +32,7 @@ def run(
         Option(
             "--with",
             help="Add the training split of another imported dataset, such as duts; repeatable.",
-            autocompletion=completion.cards,
+            autocompletion=completion.suggest_cards,
         ),
     ] = None,
     no_objects: Annotated[
@@ -51,21 +51,21 @@ def run(
         str | None,
         Option(
             help="Backbone weights of every network: imagenet, a FILE, or none (random).",
-            autocompletion=completion.words("imagenet", "none"),
+            autocompletion=completion.suggest_values("imagenet", "none"),
         ),
     ] = None,
     task: Annotated[
         str | None,
         Option(
             help="For a2s-v2: c, d, o or t (default: o for videos, c for still images).",
-            autocompletion=completion.words("c", "d", "o", "t"),
+            autocompletion=completion.suggest_values("c", "d", "o", "t"),
         ),
     ] = None,
     engine: Annotated[
         str | None,
         Option(
             help="Flow engine (default: that of existing flow, else raft_large; dis on a CPU).",
-            autocompletion=completion.engines,
+            autocompletion=completion.suggest_engines,
         ),
     ] = None,
     weights: predict.WeightsOption = None,

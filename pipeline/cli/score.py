@@ -50,8 +50,8 @@ def inspect(
     from vsodpipe.models import identify, own_file
 
     for network_file in network or []:
-        own_file.find(network_file)
-    report = identify.examine(file)
+        own_file.register_networks(network_file)
+    report = identify.identify_weights(file)
     if as_json:
         app.print_json(report.as_dict())
     else:
@@ -61,12 +61,12 @@ def inspect(
 
 
 def _print_weights_report(report: "WeightsReport") -> None:
-    app.show(f"{report.file}: {report.network or 'unknown network'} ({report.origin})")
-    app.show(f"  {report.tensors} tensors, {report.parameters:,} parameters")
-    app.show(f"  SHA-256 {report.sha256}")
-    app.show(f"  loads: {_suggest_command(report)}" if report.loads else "  does not load:")
+    app.print_text(f"{report.file}: {report.network or 'unknown network'} ({report.origin})")
+    app.print_text(f"  {report.tensors} tensors, {report.parameters:,} parameters")
+    app.print_text(f"  SHA-256 {report.sha256}")
+    app.print_text(f"  loads: {_suggest_command(report)}" if report.loads else "  does not load:")
     for problem in report.problems:
-        app.show(f"    {problem}")
+        app.print_text(f"    {problem}")
 
 
 def _suggest_command(report: "WeightsReport") -> str:
@@ -110,13 +110,13 @@ def eval_(
     resize: app.ResizeOption = False,
     partial: app.PartialOption = False,
     masks_as: app.MasksAsOption = None,
-    workers: app.ScorersOption = None,
+    workers: app.EvalWorkersOption = None,
     form: Annotated[choices.Table, Option("--format", help="Output format.")] = "table",
     metric: Annotated[
         list[str] | None,
         Option(
             help="Metric to show, such as max_f; repeatable (default: as the protocol says).",
-            autocompletion=completion.metrics,
+            autocompletion=completion.suggest_metrics,
         ),
     ] = None,
     curves: Annotated[
@@ -153,7 +153,7 @@ def report(
     frames: app.FramesOption = None,
     resize: app.ResizeOption = False,
     partial: app.PartialOption = False,
-    workers: app.ScorersOption = None,
+    workers: app.EvalWorkersOption = None,
     quoted: Annotated[
         Path | None,
         Option(help="CSV file of published results to show beside yours; see docs/evaluation.md."),
@@ -173,13 +173,13 @@ def trace(
     """Show the provenance of a result, step by step, and which inputs have changed since."""
     from vsodpipe.report import trace as tracing
 
-    steps = tracing.trace(path)
+    steps = tracing.trace_provenance(path)
     if as_json:
         is_current = not any(step.fault for step in steps)
         app.print_json({"fits": is_current, "steps": [asdict(step) for step in steps]})
         return
     for step in steps:
         details = f": {step.about}" if step.about else ""
-        app.show(f"{step.what:9} {step.place}{details}")
+        app.print_text(f"{step.what:9} {step.place}{details}")
         if step.fault:
-            app.show(f"{'':9} OUTDATED: {step.fault}")
+            app.print_text(f"{'':9} OUTDATED: {step.fault}")

@@ -17,7 +17,7 @@ StoreArgument = Annotated[
     Argument(
         metavar="STORE",
         help="Path or URL of a .zarr or .h5 store.",
-        autocompletion=completion.stores,
+        autocompletion=completion.suggest_stores,
     ),
 ]
 SourceArgument = Annotated[
@@ -25,7 +25,7 @@ SourceArgument = Annotated[
     Argument(
         metavar="SOURCE",
         help="Dataset or manifest; or videos: a file, folder, glob, archive, URL or .txt list.",
-        autocompletion=completion.present,
+        autocompletion=completion.suggest_datasets,
     ),
 ]
 MoreVideosArgument = Annotated[list[str] | None, Argument(metavar="VIDEOS", help="More videos.")]
@@ -62,7 +62,7 @@ ForNetworkOption = Annotated[
     Option(
         "--for",
         help="Take size and arrays from the recipe of this network, cached features included.",
-        autocompletion=completion.trainable,
+        autocompletion=completion.suggest_trainable_models,
         rich_help_panel=STORE_SECTION,
     ),
 ]
@@ -86,7 +86,7 @@ EngineOption = Annotated[
     str | None,
     Option(
         help="Compute flow while packing: raft_large, raft_small, dis, or your own FILE.py.",
-        autocompletion=completion.engines,
+        autocompletion=completion.suggest_engines,
         rich_help_panel=flow_cli.ENGINE_SECTION,
     ),
 ]
@@ -192,7 +192,7 @@ def store(
         check_suffix("--preview", preview, store_inspect.SUFFIXES)
     opened = reader.Store(url)
     about = store_inspect.describe(opened)
-    for line in store_inspect.lines(about):
+    for line in store_inspect.format_description(about):
         reporter.say(line)
     if preview is not None:
         frames = store_inspect.write_preview(preview, opened)

@@ -26,7 +26,10 @@ def recipe(
     model: app.ModelArgument,
     stage: Annotated[
         list[str] | None,
-        Option(help="Stage to print; repeatable (default: all).", autocompletion=completion.stages),
+        Option(
+            help="Stage to print; repeatable (default: all).",
+            autocompletion=completion.suggest_stages,
+        ),
     ] = None,
     file: RecipeOption = None,
     assignments: SetOption = None,
@@ -37,7 +40,7 @@ def recipe(
     from vsodpipe.models.choose import choose_stages
     from vsodpipe.models.recipe import to_toml
 
-    model = own_file.find_one(model)
+    model = own_file.register_network(model)
     names = stage or ([*models.stages(model)] if file is None else [])
     stages = choose_stages(model, names, assignments or [], None, file)
     typer.echo(to_toml({chosen.name: chosen for chosen in stages}, explain=True), nl=False)
@@ -47,7 +50,7 @@ TrainableArgument = Annotated[
     str,
     Argument(
         help="Network, such as dbsnet, your own FILE.py, or a2s-v2 for both its stages.",
-        autocompletion=completion.trainable,
+        autocompletion=completion.suggest_trainable_models,
     ),
 ]
 BackboneOption = Annotated[
@@ -55,14 +58,14 @@ BackboneOption = Annotated[
     Option(
         metavar="FILE|NAME",
         help="Pretrained weights of the backbone: imagenet, a file, or none (random).",
-        autocompletion=completion.words("imagenet", "none"),
+        autocompletion=completion.suggest_values("imagenet", "none"),
     ),
 ]
 TaskOption = Annotated[
     str | None,
     Option(
         help="For a2s-v2: c (RGB), d (RGB-D), o (video), t (RGB-T), or several jointly: cdot.",
-        autocompletion=completion.words("c", "d", "o", "t", "cdot"),
+        autocompletion=completion.suggest_values("c", "d", "o", "t", "cdot"),
     ),
 ]
 
@@ -77,7 +80,7 @@ def train(
         list[str] | None,
         Option(
             help="Stage to run; repeatable (default: the paper's; dbsnet without a GPU: cpu).",
-            autocompletion=completion.stages,
+            autocompletion=completion.suggest_stages,
         ),
     ] = None,
     file: RecipeOption = None,
@@ -134,7 +137,7 @@ def pseudo_labels(
         str | None,
         Option(
             help="Label the training sets of this task: c, d, o or t.",
-            autocompletion=completion.words("c", "d", "o", "t"),
+            autocompletion=completion.suggest_values("c", "d", "o", "t"),
         ),
     ] = None,
     dataset: app.DatasetOption = None,

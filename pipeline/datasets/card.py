@@ -15,11 +15,11 @@ from typing import Annotated, Any
 from pydantic import BeforeValidator, ConfigDict, TypeAdapter, ValidationError, with_config
 
 from vsodpipe.errors import DataError, unknown
-from vsodpipe.io.text import cells, name_key, parse_toml, read_text, rows
+from vsodpipe.io.text import make_name_key, parse_toml, read_text, split_cells, split_rows
 
 KINDS = ("video", "image")
 """Kinds of datasets: videos or still images."""
-RULES = ("objects", "soft", "half", "maximum", "union", "lossy", "fbms")
+MASK_RULES = ("objects", "soft", "half", "maximum", "union", "lossy", "fbms")
 """The mask rules, described in `importing/mask_rules.py`."""
 PRIVATE_FOLDER = "cards"
 """Folder of the data root with private cards."""
@@ -95,18 +95,18 @@ class Card:
     file: Path | None = None
     """Path of a private card; None for a built-in one."""
 
-    def dataset(self, split: str) -> str:
+    def get_dataset_name(self, split: str) -> str:
         """Return the name of the folder in the data root, such as DAVIS_train."""
         return f"{self.name}_{split}"
 
-    def official(self, video: str) -> str:
+    def get_official_name(self, video: str) -> str:
         """Return the official name of a video in a re-packed copy."""
         for pattern, name in self.rename.items():
             if match := re.fullmatch(pattern, video):
                 return match.expand(name)
         return video
 
-    def names(self) -> set[str]:
+    def list_videos(self) -> set[str]:
         """Return the listed videos of all splits."""
         return {video for split in self.splits.values() for video in split.videos}
 
@@ -120,18 +120,18 @@ class Card:
 _CARD_ADAPTER = TypeAdapter(Card)
 
 
-def listed_videos(file: Path, videos: Collection[str]) -> list[str]:
+def read_video_list(file: Path, videos: Collection[str]) -> list[str]:
     """Return the videos in the split list `file`, spelled as in `videos` where they match.
 
     Its rows are names or paths of a frame, alone or followed by others.
     """
-    spelling = {name_key(video).casefold(): video for video in videos}
-    spelling |= {name_key(video): video for video in videos}
+    spelling = {make_name_key(video).casefold(): video for video in videos}
+    spelling |= {make_name_key(video): video for video in videos}
     names = []
-    for _, row in rows(read_text(file)):
-        words = [row, *(cells(row, separator)[0] for separator in "\t;, ")]
+    for _, row in split_rows(read_text(file)):
+        words = [row, *(split_cells(row, separator)[0] for separator in "\t;, ")]
         paths = [word.replace("\\", "/").strip("/").split("/") for word in words]
-        keys = [name_key(path[-2] if len(path) > 1 else path[0]) for path in paths]
+        keys = [make_name_key(path[-2] if len(path) > 1 else path[0]) for path in paths]
         keys += [key.casefold() for key in keys]
         names.append(next((spelling[key] for key in keys if key in spelling), row))
     return list(dict.fromkeys(names))
@@ -202,11 +202,14 @@ def _find_invalid_value(card: Card) -> str | None:
     if card.step < 1:
         return f"step {card.step} is below 1"
     for layout in card.layouts:
-        if layout.mask not in RULES:
-            return f"mask {layout.mask!r}: expected one of {', '.join(RULES)}"
+        if layout.mask not in MASK_RULES:
+            return f"mask {layout.mask!r}: expected one of {', '.join(MASK_RULES)}"
     for split in card.splits:
-        if any(mark in card.dataset(split) for mark in "/\\\0") or card.name.startswith("."):
-            return f"name and split give {card.dataset(split)!r}, which is not a valid folder name"
+        if any(mark in card.get_dataset_name(split) for mark in "/\\\0") or card.name.startswith(
+            "."
+        ):
+            folder = card.get_dataset_name(split)
+            return f"name and split give {folder!r}, which is not a valid folder name"
     for name, pattern in (("pattern", card.pattern or ""), *(("rename", p) for p in card.rename)):
         try:
             re.compile(pattern)
@@ -218,7 +221,7 @@ def _find_invalid_value(card: Card) -> str | None:
 
 
 @cache
-def _built_in() -> dict[str, tuple[Card, str]]:
+def _load_built_in_cards() -> dict[str, tuple[Card, str]]:
     """Return the built-in cards with their text."""
     known_cards = {}
     for entry in resources.files("vsodpipe.cards").iterdir():
@@ -232,21 +235,21 @@ def _built_in() -> dict[str, tuple[Card, str]]:
 def _differs_from_built_in(key: str, text: str) -> bool:
     """Return whether `text` says something else than a built-in card; comments do not count."""
     try:
-        return tomllib.loads(text) != tomllib.loads(_built_in()[key][1])
+        return tomllib.loads(text) != tomllib.loads(_load_built_in_cards()[key][1])
     except tomllib.TOMLDecodeError:
         return True
 
 
-def cards(root: Path | None = None) -> dict[str, Card]:
+def load_cards(root: Path | None = None) -> dict[str, Card]:
     """Return all cards by key (their file name), including the private ones in `root`/cards.
 
     Raises DataError for an invalid card, for a private card with the name of a built-in one, and
     for two cards of the same dataset.
     """
-    by_key = {key: card for key, (card, _) in _built_in().items()}
+    by_key = {key: card for key, (card, _) in _load_built_in_cards().items()}
     for file in sorted(root.glob(f"{PRIVATE_FOLDER}/*.toml")) if root is not None else ():
         text = read_text(file)
-        if file.stem not in _built_in():
+        if file.stem not in _load_built_in_cards():
             by_key[file.stem] = parse_card(file.stem, text, str(file), file)
         elif _differs_from_built_in(file.stem, text):  # a checkout has them there too
             raise DataError(
@@ -255,7 +258,7 @@ def cards(root: Path | None = None) -> dict[str, Card]:
             )
     owners: dict[str, Card] = {}
     for card in by_key.values():  # the private ones are last
-        for dataset in map(card.dataset, card.splits):
+        for dataset in map(card.get_dataset_name, card.splits):
             first = owners.setdefault(dataset, card)
             if first is not card:
                 raise DataError(
@@ -265,20 +268,20 @@ def cards(root: Path | None = None) -> dict[str, Card]:
     return dict(sorted(by_key.items()))
 
 
-def card_of(dataset: str, root: Path | None = None) -> tuple[Card, str] | None:
+def find_card(dataset: str, root: Path | None = None) -> tuple[Card, str] | None:
     """Return the card and the split of `dataset`, None if it has no card."""
-    return owner(dataset, cards(root))
+    return find_card_among(dataset, load_cards(root))
 
 
-def owner(dataset: str, known: Mapping[str, Card]) -> tuple[Card, str] | None:
+def find_card_among(dataset: str, known: Mapping[str, Card]) -> tuple[Card, str] | None:
     """Return the card and the split of `dataset`, from the `known` cards."""
     for card in known.values():
         for split in card.splits:
-            if card.dataset(split) == dataset:
+            if card.get_dataset_name(split) == dataset:
                 return card, split
     return None
 
 
-def facts(card: Card) -> dict[str, Any]:
+def card_to_dict(card: Card) -> dict[str, Any]:
     """Return the known fields of a card as JSON values."""
     return {key: value for key, value in asdict(card).items() if value not in (None, (), {})}

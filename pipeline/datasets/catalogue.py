@@ -13,12 +13,12 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.datasets import folders, frame_names
-from vsodpipe.datasets.card import PRIVATE_FOLDER, card_of, cards
-from vsodpipe.datasets.folders import NAMES, entries, is_folder, pictures
+from vsodpipe.datasets.card import PRIVATE_FOLDER, find_card, load_cards
+from vsodpipe.datasets.folders import NAMES, is_folder, list_entries, list_images
 from vsodpipe.errors import DataError, UsageError, few, shell, similar
 from vsodpipe.io import images as io_images
 from vsodpipe.io import video as video_files
-from vsodpipe.io.text import name_key
+from vsodpipe.io.text import make_name_key
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,7 +105,7 @@ class VideoLayout:
         if is_folder(base):
             return base / inner
         candidates = sorted(
-            p for p in folders.list_folders_of_kind(base.parent, "gt") if pictures(p / inner)
+            p for p in folders.list_folders_of_kind(base.parent, "gt") if list_images(p / inner)
         )
         if len(candidates) > 1:
             raise DataError(
@@ -170,7 +170,7 @@ def cards_root(root: str) -> Path:
 def present(root: Path) -> list[str]:
     """Return the names of the datasets in the data root `root`, in natural order."""
     names = []
-    for path in entries(root):
+    for path in list_entries(root):
         try:
             is_dataset = is_of_pictures(path, path.name) or layout_of(path) is not None
         except DataError:  # unreadable; commands that use it report this
@@ -208,7 +208,7 @@ def in_root(name: str, root: Path) -> Path:
     """Return the folder of the dataset `name` in `root`, whatever its Unicode normalisation."""
     if name.isascii() or (root / name).exists():
         return root / name
-    alike = (path for path in entries(root) if name_key(path.name) == name_key(name))
+    alike = (path for path in list_entries(root) if make_name_key(path.name) == make_name_key(name))
     return next(alike, root / name)
 
 
@@ -226,8 +226,8 @@ def _make_not_found_error(name: str, root: Path) -> UsageError:
         f"In {root}: {', '.join(installed)}." if installed else f"There are no datasets in {root}."
     )
     official: set[str] = set()
-    for card in cards(root).values():
-        datasets = {card.dataset(split) for split in card.splits}
+    for card in load_cards(root).values():
+        datasets = {card.get_dataset_name(split) for split in card.splits}
         is_group = name.lower() in (card.key.lower(), card.name.lower())
         if name in datasets or (is_group and datasets.isdisjoint(installed)):
             what = f" ({card.download})" if card.download else ""
@@ -256,11 +256,11 @@ def layout_of(folder: Path) -> VideoLayout | None:
         [
             p.name
             for p in folders.list_folders_of_kind(folder, kind)
-            if any(map(entries, entries(p)))
+            if any(map(list_entries, list_entries(p)))
         ]
         for kind in ("img", "gt", "flow")
     )
-    if len(frames) != 1 or not any(map(pictures, entries(folder / frames[0]))):
+    if len(frames) != 1 or not any(map(list_images, list_entries(folder / frames[0]))):
         return None
     if several := [names for names in (masks, flow) if len(names) > 1]:
         raise DataError(f"{folder}: expected only one of {few(several[0])}. Move the others away.")
@@ -278,7 +278,7 @@ def _list_video_folders(folder: Path, layout: VideoLayout) -> list[str]:
     """Return the names whose image folder in `layout` exists, in natural order."""
     parent, _, after = layout.img.partition("{video}")
     inner = after.strip("/")
-    inside = (path for path in entries(folder / parent) if is_folder(path / inner))
+    inside = (path for path in list_entries(folder / parent) if is_folder(path / inner))
     # saliency maps may be next to the frames
     names = (path.name for path in inside if inner or not folders.has_record(path))
     return sorted(names, key=io_images.natural_key)
@@ -298,11 +298,11 @@ def _scan_folder(folder: Path, name: str, matched: bool = True) -> Dataset:
         names = video_names(folder, layout)
         _check_single_layout(folder, layout, names)
         return Dataset(name, folder, tuple(read_video(folder, layout, v, matched) for v in names))
-    if frames := folders.frames(folder):
+    if frames := folders.list_frames(folder):
         return of_frames(folder, frames, name)
     for layout in LAYOUTS:  # one video of a dataset, such as DAVIS_train/bear
         inner = layout.img.removeprefix("{video}/")
-        if inner != layout.img and folders.frames(folder / inner):
+        if inner != layout.img and folders.list_frames(folder / inner):
             return Dataset(name, folder, (read_video(folder.parent, layout, folder.name),))
     patterns = ", ".join([*(layout.img for layout in LAYOUTS), "frames/{video}"])
     raise DataError(
@@ -319,21 +319,21 @@ def of_frames(folder: Path, frames: dict[str, Path], name: str) -> Dataset:
 
 def is_of_pictures(folder: Path, name: str) -> bool:
     """Return whether `folder` has still images, according to the card of the dataset `name`."""
-    owner = card_of(name, folder.parent)
-    return owner is not None and owner[0].kind == "image" and bool(pictures(folder / "RGB"))
+    owner = find_card(name, folder.parent)
+    return owner is not None and owner[0].kind == "image" and bool(list_images(folder / "RGB"))
 
 
 def pictures_of(folder: Path) -> tuple[VideoFiles, ...]:
     """Return each still image in `folder` as a video of one frame, with its own size and flow."""
     inputs: dict[str, dict[str, Path]] = {}
     for kind in ("RGB", "GT", "DEPTH", "THERMAL"):
-        files = pictures(folder / kind)
+        files = list_images(folder / kind)
         names = {path.stem: path for path in files}
         if len(names) < len(files):
             raise DataError(f"{folder / kind}: two images have the same name. Remove one.")
-        matches = frame_names.match(inputs.get("RGB", names), names, stills=True).frames
+        matches = frame_names.match_names(inputs.get("RGB", names), names, stills=True).frames
         inputs[kind] = {frame_name: names[name] for name, frame_name in matches.items()}
-    with_flow = {path.name for path in entries(folder / "FLOW")}
+    with_flow = {path.name for path in list_entries(folder / "FLOW")}
     videos = []
     for image_name in sorted(inputs["RGB"], key=io_images.natural_key):
         flow_folder = folder / "FLOW" / image_name
@@ -361,9 +361,9 @@ def _check_single_layout(folder: Path, layout: VideoLayout, names: list[str]) ->
         if n not in names or alternative.img.removesuffix("/{video}") not in RESOLUTIONS
     ]
     if layout.img.startswith("{video}"):
-        siblings = (path for path in entries(folder) if not folders.is_mask_or_result(path))
+        siblings = (path for path in list_entries(folder) if not folders.is_mask_or_result(path))
         places += [path.name for path in siblings if path.name not in names]
-    if ignored := [place for place in places if place not in read and pictures(folder / place)]:
+    if ignored := [place for place in places if place not in read and list_images(folder / place)]:
         raise DataError(
             f"{folder}: the videos are in {layout.img}, but there are also images in "
             f"{few(ignored, 3)}. Use one layout for all, or move them away."
@@ -376,7 +376,7 @@ def read_video(folder: Path, layout: VideoLayout, name: str, matched: bool = Tru
     Raises DataError if its files do not match.
     """
     img = folder / layout.img.format(video=name)
-    frames = folders.frames(img)
+    frames = folders.list_frames(img)
     if not frames:
         raise DataError(f"{img}: no frames found. Add them, or remove the folder.")
     top = layout.img.split("/")[0]
@@ -386,7 +386,7 @@ def read_video(folder: Path, layout: VideoLayout, name: str, matched: bool = Tru
         else folders.list_auxiliary_images(folder / top, name)
     )
     mask_folder = layout.mask_folder(folder, name)
-    masks = pictures(mask_folder) if mask_folder else []
+    masks = list_images(mask_folder) if mask_folder else []
     if matched:
         auxiliary["gt"] = masks
         masks = []
@@ -413,5 +413,5 @@ def _pair_frame_files(
 
 def _list_flow_files(folder: Path) -> list[Path]:
     """Return the flow images of a folder; none if it has no record, as it may be incomplete."""
-    files = pictures(folder)
+    files = list_images(folder)
     return files if files and (folder / folders.FLOW_RECORD).is_file() else []

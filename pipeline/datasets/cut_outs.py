@@ -44,13 +44,13 @@ class CutOut:
 def is_lossy(encoding: object) -> bool:
     """Return whether `encoding` is that of cut-outs in JPEG or WebP files."""
     return (
-        isinstance(encoding, masks.Reading)
+        isinstance(encoding, masks.MaskEncoding)
         and encoding.by == "colour"
         and encoding.foreground == encoding.background ^ mask_values.CUT_OUT_CONTRAST
     )
 
 
-def read_cut_out(file: str | Path, frame: str | Path, encoding: masks.Reading) -> CutOut:
+def read_cut_out(file: str | Path, frame: str | Path, encoding: masks.MaskEncoding) -> CutOut:
     """Return the mask in a cut-out of `frame`. Raises DataError if their sizes differ."""
     cut_out = images.read_image(file)
     image = images.read_image(frame)
@@ -75,7 +75,7 @@ def read_cut_out(file: str | Path, frame: str | Path, encoding: masks.Reading) -
 
 
 def check_readable(
-    files: Sequence[str | Path], frames: Sequence[str | Path], encoding: masks.Reading
+    files: Sequence[str | Path], frames: Sequence[str | Path], encoding: masks.MaskEncoding
 ) -> None:
     """Raise DataError if even their `frames` do not tell where the objects in cut-outs end."""
     samples = [read_cut_out(file, frame, encoding) for file, frame in _sample_pairs(files, frames)]
@@ -89,13 +89,13 @@ def check_readable(
         )
 
 
-def threshold_iou(
-    files: Sequence[str | Path], frames: Sequence[str | Path], encoding: masks.Reading
+def measure_threshold_iou(
+    files: Sequence[str | Path], frames: Sequence[str | Path], encoding: masks.MaskEncoding
 ) -> float:
     """Return the IoU of the masks that `encoding` alone gives with those that use the `frames`."""
     intersection = union = 0
     for file, frame in _sample_pairs(files, frames):
-        rough = masks.read(file, encoding)
+        rough = masks.read_mask(file, encoding)
         exact = read_cut_out(file, frame, encoding).mask
         intersection += int((rough & exact).sum())
         union += int((rough | exact).sum())

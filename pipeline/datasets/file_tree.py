@@ -11,7 +11,7 @@ from pathlib import Path, PurePosixPath
 from vsodpipe.datasets.folders import is_hidden
 from vsodpipe.errors import DataError
 from vsodpipe.io import images
-from vsodpipe.io.files import unreadable
+from vsodpipe.io.files import make_read_error
 
 Tree = dict[str, list[str]]
 """Folder, such as `JPEGImages/bear/` (at the top: empty) -> names of its files; all in order."""
@@ -21,11 +21,11 @@ MAX_DEPTH = 16
 _ANY_IMAGE = "|".join(suffix[1:] for suffix in sorted(images.IMAGE_SUFFIXES))
 
 
-def of_folder(folder: Path) -> Tree:
+def scan_folder(folder: Path) -> Tree:
     """Return the files below `folder`, following links. Raises DataError if unreadable."""
 
     def refuse(error: OSError) -> None:
-        raise unreadable(error.filename or folder, error) from error
+        raise make_read_error(error.filename or folder, error) from error
 
     tree: Tree = {}
     for current, subfolders, files in os.walk(folder, onerror=refuse, followlinks=True):
@@ -61,7 +61,7 @@ def build_tree(names: Iterable[str]) -> Tree:
     return tree
 
 
-def match(
+def match_pattern(
     tree: Tree, pattern: str, known: Mapping[str, str], start: str = ""
 ) -> Iterator[tuple[dict[str, str], str]]:
     """Yield the values of the placeholders and the path of every file that matches `pattern`.

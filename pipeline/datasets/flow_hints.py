@@ -40,7 +40,7 @@ def propose_options(dataset: str, root: Path) -> tuple[str, ...]:
     """
     group = dataset.rpartition("_")[0] or dataset
     names = sorted(
-        (path.name for path in folders.entries(root)),
+        (path.name for path in folders.list_entries(root)),
         key=lambda name: (name != dataset, not name.startswith(f"{group}_"), name),
     )
     for name in names:
@@ -87,7 +87,9 @@ def _read_records(folder: Path) -> Iterator[derived.Record]:
         assert layout is not None
         base, inner = layout.flow_place(folder, video)
         for suffix in _FORMAT_FOLDERS:
-            record = derived.read(base.with_name(base.name + suffix) / inner / folders.FLOW_RECORD)
+            record = derived.read_record(
+                base.with_name(base.name + suffix) / inner / folders.FLOW_RECORD
+            )
             engine = record.settings.get("engine") if record else None
             if record and isinstance(engine, dict) and engine.get("engine") != "unknown":
                 yield record

@@ -7,7 +7,7 @@ from pathlib import Path, PurePath
 
 from vsodpipe.datasets import frame_names
 from vsodpipe.io import images
-from vsodpipe.io.files import unreadable
+from vsodpipe.io.files import make_read_error
 from vsodpipe.io.text import read_toml
 
 FLOW_RECORD = "flow.json"
@@ -28,22 +28,22 @@ DOCUMENT_SUFFIXES: list[str] = NAMES["endings"]["documents"]
 """Suffixes of other files that often come with videos."""
 _PROXY_SUFFIXES = (".lrv", ".thm")
 """Suffixes of the proxies and thumbnails that GoPro cameras save beside a video."""
-OVERLAY = ".vsod.mp4"
+OVERLAY_SUFFIX = ".vsod.mp4"
 """Suffix of the side-by-side videos that `vsodpipe predict` writes."""
 
 
-def run_of(maps: Path) -> Path | None:
+def find_run_folder(maps: Path) -> Path | None:
     """Return the run folder if `maps` is its folder of maps, else None."""
     is_in_run = maps.name == "maps" and (maps.parent / "run.json").is_file()
     return maps.parent if is_in_run else None
 
 
-def frames(folder: Path) -> dict[str, Path]:
+def list_frames(folder: Path) -> dict[str, Path]:
     """Return the images of `folder` by name, in the order of the video.
 
     Raises DataError for a file name without a number, and for a repeated number.
     """
-    return frame_names.in_order(pictures(folder))
+    return frame_names.sort_frames(list_images(folder))
 
 
 def guess_kind(path: PurePath) -> str | None:
@@ -53,14 +53,14 @@ def guess_kind(path: PurePath) -> str | None:
 
 def list_folders_of_kind(folder: Path, kind: str) -> list[Path]:
     """Return the folders inside `folder` whose names stand for this kind of images."""
-    return [path for path in entries(folder) if guess_kind(path) == kind]
+    return [path for path in list_entries(folder) if guess_kind(path) == kind]
 
 
-def frames_of(folder: Path) -> Path | None:
+def find_frame_folder(folder: Path) -> Path | None:
     """Return the folder with the frames of a video: `folder`, or its `RGB` or similar."""
-    if pictures(folder):
+    if list_images(folder):
         return folder
-    named = [path for path in list_folders_of_kind(folder, "img") if pictures(path)]
+    named = [path for path in list_folders_of_kind(folder, "img") if list_images(path)]
     return named[0] if len(named) == 1 else None
 
 
@@ -76,7 +76,7 @@ def list_auxiliary_images(frames: Path, video: str = "") -> dict[str, list[Path]
         for kind in AUXILIARY_KINDS
         for path in list_folders_of_kind(frames.parent, kind)
     ]
-    return {kind: files for kind, path in folders if (files := pictures(path / video))}
+    return {kind: files for kind, path in folders if (files := list_images(path / video))}
 
 
 def is_mask_or_result(path: Path) -> bool:
@@ -84,7 +84,7 @@ def is_mask_or_result(path: Path) -> bool:
     return KIND_OF.get(path.stem.lower()) == "gt" or ".vsod." in path.name or has_record(path)
 
 
-def copies(paths: Collection[Path]) -> set[Path]:
+def find_proxies(paths: Collection[Path]) -> set[Path]:
     """Return the GoPro proxies and thumbnails of videos that are among `paths`, too."""
 
     def get_recording(path: Path) -> Path:  # GL010001.LRV is a copy of GX010001.MP4 or GH010001.MP4
@@ -100,27 +100,27 @@ def has_record(folder: Path) -> bool:
     return any((folder / name).is_file() for name in (FLOW_RECORD, MAPS_RECORD))
 
 
-def pictures(folder: Path) -> list[Path]:
+def list_images(folder: Path) -> list[Path]:
     """Return the images in `folder`, unordered; none if there is no such folder."""
-    return [path for path in entries(folder) if path.suffix.lower() in images.IMAGE_SUFFIXES]
+    return [path for path in list_entries(folder) if path.suffix.lower() in images.IMAGE_SUFFIXES]
 
 
 def suggest_conversion(folder: Path) -> str:
     """Return a remedy for an error message if `folder` has images in unsupported formats."""
     unsupported = [
-        path.name for path in entries(folder) if path.suffix.lower() in UNSUPPORTED_SUFFIXES
+        path.name for path in list_entries(folder) if path.suffix.lower() in UNSUPPORTED_SUFFIXES
     ]
     return f" Convert its images, such as {min(unsupported)}, to PNG." if unsupported else ""
 
 
-def entries(folder: Path) -> list[Path]:
+def list_entries(folder: Path) -> list[Path]:
     """Return the entries of `folder` that are not hidden; none if there is no such folder."""
     if not is_folder(folder):
         return []
     try:
         return [path for path in folder.iterdir() if not is_hidden(path.name)]
     except OSError as error:
-        raise unreadable(folder, error) from error
+        raise make_read_error(folder, error) from error
 
 
 def is_hidden(name: str) -> bool:
@@ -133,6 +133,6 @@ def is_folder(path: Path) -> bool:
     try:
         return stat.S_ISDIR(path.stat().st_mode)
     except PermissionError as error:
-        raise unreadable(path, error) from error
+        raise make_read_error(path, error) from error
     except (OSError, ValueError):
         return False

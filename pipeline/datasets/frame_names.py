@@ -15,7 +15,7 @@ from typing import Generic, TypeVar
 
 from vsodpipe.datasets import dated_names
 from vsodpipe.errors import DataError
-from vsodpipe.io.text import name_key
+from vsodpipe.io.text import make_name_key
 
 P = TypeVar("P", bound=PurePath)
 
@@ -30,7 +30,7 @@ _MIN_TIMESTAMP = 10**9
 
 
 @dataclass(frozen=True)
-class Match:
+class NameMatch:
     """Names matched to frames."""
 
     frames: dict[str, str]
@@ -52,7 +52,7 @@ class FileMatch(Generic[P]):
     shift: int
     """See `NameMatch`."""
 
-    def one_each(self) -> dict[str, P]:
+    def require_one_per_frame(self) -> dict[str, P]:
         """Return the file of each frame. Raises DataError if a frame has two."""
         for frame, files in self.files.items():
             if len(files) > 1:
@@ -61,7 +61,7 @@ class FileMatch(Generic[P]):
                 )
         return {frame: files[0] for frame, files in self.files.items()}
 
-    def shifted(self, kind: str) -> str:
+    def describe_shift(self, kind: str) -> str:
         """Describe the `shift` between the numbers of the files, such as 'mask', and the frames."""
         first, second = ("1", "0") if self.shift > 0 else ("0", "1")
         return f"the {kind}s are numbered from {first} and the frames from {second}"
@@ -70,10 +70,10 @@ class FileMatch(Generic[P]):
         """Raise DataError if there is such a shift."""
         if self.shift:
             folder = next(iter(self.files.values()))[0].parent
-            raise DataError(f"{folder}: {self.shifted(kind)}. Use the same numbers.")
+            raise DataError(f"{folder}: {self.describe_shift(kind)}. Use the same numbers.")
 
 
-def numbers(names: Iterable[str]) -> dict[str, int]:
+def parse_frame_numbers(names: Iterable[str]) -> dict[str, int]:
     """Return the number of every frame of a video, in order; names without digits are left out.
 
     The number is the only group of digits that differs between names: 7 in `v2_cam3_0007_left`. If
@@ -115,17 +115,17 @@ def find_series_boundary(names: Sequence[str]) -> tuple[str, str] | None:
     firsts, lasts = columns
     if len(firsts) * len(lasts) != len(names):
         return None
-    ordered = list(numbers(names))
+    ordered = list(parse_frame_numbers(names))
     return ordered[len(lasts) - 1], ordered[len(lasts)]
 
 
-def steps(names: Sequence[str], usual: int = 1) -> tuple[int, list[tuple[str, str]]]:
+def find_step_and_gaps(names: Sequence[str], usual: int = 1) -> tuple[int, list[tuple[str, str]]]:
     """Return the usual distance between frame numbers, and the pairs of neighbours that differ.
 
     Frames are missing between these pairs. For a single frame or for times, the result is `usual`
     and no pairs.
     """
-    number_of = numbers(names)
+    number_of = parse_frame_numbers(names)
     if are_times(names) or len(number_of) < len(names):
         return usual, []
     jumps = {(a, b): number_of[b] - number_of[a] for a, b in pairwise(names)}
@@ -194,14 +194,14 @@ def _pad_decimals(texts: dict[str, str]) -> dict[str, str]:
     return {n: f"{p[1]}.{(p[2] or '').ljust(width, '0')}{p[3]}" for n, p in parts.items() if p}
 
 
-def in_order(files: Iterable[P]) -> dict[str, P]:
+def sort_frames(files: Iterable[P]) -> dict[str, P]:
     """Return the frames of a video by name, in order.
 
     Raises DataError for a file name without a number, and for two files with the same number.
     """
     paths = list(files)
     stems = {path.stem: path for path in paths}
-    number_of = numbers(stems)
+    number_of = parse_frame_numbers(stems)
     if unnumbered := next((path for path in paths if path.stem not in number_of), None):
         raise DataError(
             f"{unnumbered}: expected a frame number in the file name. Rename the frames."
@@ -220,7 +220,7 @@ def in_order(files: Iterable[P]) -> dict[str, P]:
 
 def subsample_frames(names: Sequence[str], stride: int) -> list[str]:
     """Return the frames whose numbers are `stride` apart; for times, every `stride`-th frame."""
-    number_of = numbers(names)
+    number_of = parse_frame_numbers(names)
     positions = range(len(number_of)) if are_times(names) else number_of.values()
     first = next(iter(positions), 0)
     return [
@@ -230,7 +230,7 @@ def subsample_frames(names: Sequence[str], stride: int) -> list[str]:
     ]
 
 
-def match(frames: Iterable[str], names: Iterable[str], *, stills: bool = False) -> Match:
+def match_names(frames: Iterable[str], names: Iterable[str], *, stills: bool = False) -> NameMatch:
     """Match the `names` of masks, flow or maps to the frames of one video.
 
     A file has the name of its frame, possibly with the same text before or after all names
@@ -239,8 +239,8 @@ def match(frames: Iterable[str], names: Iterable[str], *, stills: bool = False) 
     one, they are matched with a `shift`. Still images (`stills`) are not matched by number.
     Unicode normalisation does not matter.
     """
-    frame_of = {name_key(frame): frame for frame in frames}
-    name_of = {name_key(name): name for name in names}
+    frame_of = {make_name_key(frame): frame for frame in frames}
+    name_of = {make_name_key(name): name for name in names}
     keys = list(name_of)
     shift = 0
     best = {key: key for key in keys if key in frame_of}
@@ -255,7 +255,7 @@ def match(frames: Iterable[str], names: Iterable[str], *, stills: bool = False) 
                 best = matches
                 shift = offset
     pairs = {name_of[key]: frame_of[frame] for key, frame in best.items()}
-    return Match(pairs, tuple(name for name in name_of.values() if name not in pairs), shift)
+    return NameMatch(pairs, tuple(name for name in name_of.values() if name not in pairs), shift)
 
 
 def _rank_match(matches: Mapping[str, str]) -> tuple[int, int]:
@@ -323,18 +323,18 @@ def _match_with_shift(frames: Collection[str], names: Sequence[str], shift: int)
     """Match names whose numbers are all `shift` higher than those of the frames, or none."""
     if are_times(frames) or are_times(names):
         return {}
-    by_number = {number: frame for frame, number in numbers(frames).items()}
-    frame_of = {name: by_number.get(n - shift) for name, n in numbers(names).items()}
+    by_number = {number: frame for frame, number in parse_frame_numbers(frames).items()}
+    frame_of = {name: by_number.get(n - shift) for name, n in parse_frame_numbers(names).items()}
     matches = {name: frame for name, frame in frame_of.items() if frame is not None}
     return matches if len(set(matches.values())) == len(names) == len(frames) else {}
 
 
-def beside(frames: Iterable[str], files: Iterable[P]) -> FileMatch[P]:
+def match_files(frames: Iterable[str], files: Iterable[P]) -> FileMatch[P]:
     """Match files of one kind to frames; see `match_names`."""
     stems: dict[str, tuple[P, ...]] = {}
     for file in files:
         stems[file.stem] = (*stems.get(file.stem, ()), file)
-    matches = match(frames, stems)
+    matches = match_names(frames, stems)
     files_of: dict[str, tuple[P, ...]] = {}
     for stem, frame in matches.frames.items():
         files_of[frame] = files_of.get(frame, ()) + stems[stem]
@@ -349,7 +349,7 @@ def pair_files(frames: Mapping[str, P], files: Iterable[P], kind: str) -> dict[s
     Raises DataError for a file without a frame, for two files of one frame, and for files numbered
     from 1 if the frames are numbered from 0.
     """
-    matches = beside(frames, files)
+    matches = match_files(frames, files)
     matches.check_numbers(kind)
     if matches.extra:
         example = next(iter(frames), None)
@@ -357,4 +357,4 @@ def pair_files(frames: Mapping[str, P], files: Iterable[P], kind: str) -> dict[s
             f"{min(matches.extra)}: {len(matches.extra)} {kind}s match no frame by number. "
             f"Expected names like that of frame {example}. Rename or remove them."
         )
-    return matches.one_each()
+    return matches.require_one_per_frame()

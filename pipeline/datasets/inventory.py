@@ -6,7 +6,7 @@ from pathlib import Path
 from vsodpipe.datasets import card as dataset_cards
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.card import Card, CardSplit
-from vsodpipe.datasets.importing.data_folder import recorded_stride
+from vsodpipe.datasets.importing.data_folder import read_stride
 from vsodpipe.errors import DataError, counted, shell
 
 
@@ -28,15 +28,15 @@ class DatasetState:
     """What is missing."""
 
 
-def states(root: Path, only: str | None = None) -> list[DatasetState]:
+def inspect_datasets(root: Path, only: str | None = None) -> list[DatasetState]:
     """Return the state of the splits of all cards, then of datasets without a card.
 
     With `only`, return those of this card, or this dataset. Folders are listed, but files are not
     opened; the first frame of each video must exist.
     """
-    cards = dataset_cards.cards(root)
+    cards = dataset_cards.load_cards(root)
     rows = [
-        _inspect_dataset(root, card.dataset(name), card, split)
+        _inspect_dataset(root, card.get_dataset_name(name), card, split)
         for card in cards.values()
         if only in (None, card.key)
         for name, split in card.splits.items()
@@ -60,7 +60,7 @@ def _inspect_dataset(root: Path, dataset: str, card: Card | None, split: CardSpl
     if not (root / dataset).is_dir():
         return DatasetState(dataset, key, "missing", 0, 0, 0, expected_videos, expected_frames)
     try:
-        stride = recorded_stride(root / dataset)
+        stride = read_stride(root / dataset)
         if card is not None and stride not in (None, card.step):
             counts = [n for n in split.videos.values() if n is not None]
             are_known = card.step == 1 and counts and len(counts) == len(split.videos)
@@ -91,7 +91,7 @@ def _inspect_dataset(root: Path, dataset: str, card: Card | None, split: CardSpl
     )
 
 
-def describe_own(name: str, root: Path) -> str:
+def describe_own_dataset(name: str, root: Path) -> str:
     """Describe a dataset without a card, for the user."""
     state = _inspect_dataset(root, name, None, CardSplit())
     problem = f" ({state.problem})" if state.problem else ""
@@ -101,7 +101,7 @@ def describe_own(name: str, root: Path) -> str:
     )
 
 
-def describe(card: Card, root: Path) -> str:
+def describe_card(card: Card, root: Path) -> str:
     """Describe a card and which of its datasets are present, for the user."""
     lines = [f"{card.key}: {card.title}", f"  home        {card.home}"]
     rows = {
@@ -124,16 +124,16 @@ def describe(card: Card, root: Path) -> str:
             + "  ".join(p for p in (layout.img, *layout.gt, layout.depth, layout.thermal) if p)
         )
     lines.append(f"  in {root}:")
-    for state in states(root, card.key):
-        expected = size(card.kind, state.expected_videos, state.expected_frames)
-        content = size(card.kind, state.videos, state.frames)
+    for state in inspect_datasets(root, card.key):
+        expected = describe_size(card.kind, state.expected_videos, state.expected_frames)
+        content = describe_size(card.kind, state.videos, state.frames)
         text = "" if state.state == "missing" else f", found {content}, {state.masks} masks"
         problem = f" ({state.problem})" if state.problem else ""
         lines.append(f"    {state.dataset}: {state.state}: expected {expected}{text}{problem}")
     return "\n".join(lines)
 
 
-def size(kind: str, videos: int | None, frames: int | None) -> str:
+def describe_size(kind: str, videos: int | None, frames: int | None) -> str:
     """Describe the size of a dataset; `frames` is the number of still images, too."""
     if kind == "image":
         return "unknown number" if frames is None else counted(frames, "image")

@@ -22,7 +22,7 @@ from vsodpipe.datasets.mask_values import (
     compute_stats,
     merge_histograms,
 )
-from vsodpipe.datasets.masks import PLAIN, Reading
+from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.runtime.progress import Reporter
@@ -31,7 +31,7 @@ CHOICES = ("white", "black", "objects", "alpha")
 """Values of `--masks-as`: foreground is light, dark, all but the background, or opaque."""
 DARK_BACKGROUND = "dark background"
 """Internal choice: detect the encoding, but assume a dark background."""
-FRAMES = 24
+SAMPLE_SIZE = 24
 """Number of files to examine."""
 MAX_OBJECT_ID = 31
 """Up to this maximum, levels are object numbers, as no soft mask is so dark."""
@@ -69,7 +69,7 @@ class UnclearMasksError(DataError):
 class Survey:
     """Result of a survey."""
 
-    reading: Reading
+    reading: MaskEncoding
     foreground: float
     """Mean fraction of foreground pixels."""
     frames: int
@@ -80,14 +80,16 @@ class Survey:
     """Number of different objects, if they have their own numbers or colours."""
 
 
-def say(name: str, surveys: Sequence[Survey], reporter: Reporter, what: str = "masks") -> None:
+def report_surveys(
+    name: str, surveys: Sequence[Survey], reporter: Reporter, what: str = "masks"
+) -> None:
     """Report how the masks of dataset `name` are read, and their fraction of foreground.
 
     `surveys` are those of the dataset or of its videos. An unusual fraction is a warning.
     """
     if not surveys:
         return
-    encodings = dict.fromkeys(described(part.reading, part.objects) for part in surveys)
+    encodings = dict.fromkeys(describe_encoding(part.reading, part.objects) for part in surveys)
     share = float(np.average([s.foreground for s in surveys], weights=[s.frames for s in surveys]))
     about = "" if all(part.exact for part in surveys) else "about "
     words = f"{about}{share * 100:.{0 if share >= 0.01 else 2}f} % foreground"
@@ -100,7 +102,7 @@ def say(name: str, surveys: Sequence[Survey], reporter: Reporter, what: str = "m
         reporter.warn(f"{text}. If that is wrong, {remedy}.")
 
 
-def described(encoding: Reading, objects: int = 0) -> str:
+def describe_encoding(encoding: MaskEncoding, objects: int = 0) -> str:
     """Describe `encoding`; `objects` is the number of different ones, 0 if unknown."""
     if cut_outs.is_lossy(encoding):
         return "the objects themselves, cut out of the frames"
@@ -109,7 +111,7 @@ def described(encoding: Reading, objects: int = 0) -> str:
         return f"{part} (alpha channel)"
     if encoding.by == "grey" and encoding.foreground is not None:
         is_16_bit = (encoding.background, encoding.foreground) == (0, 2**16 - 1)
-        if encoding == PLAIN or is_16_bit:
+        if encoding == WHITE_ON_BLACK or is_16_bit:
             return "white on black"
         if encoding.background > encoding.foreground:
             return "black on white"
@@ -120,14 +122,14 @@ def described(encoding: Reading, objects: int = 0) -> str:
     return f"{count} by {'colour' if encoding.by == 'colour' else 'number'}"
 
 
-def survey(
+def survey_masks(
     files: Sequence[str | Path],
     *,
     choice: str | None = None,
-    expected: Reading | None = None,
+    expected: MaskEncoding | None = None,
     official: bool = False,
     maps: bool = False,
-    frames: int = FRAMES,
+    frames: int = SAMPLE_SIZE,
     pictures: Sequence[str | Path] = (),
 ) -> Survey:
     """Detect how the masks in `files`, of one dataset or video, are encoded.
@@ -141,14 +143,14 @@ def survey(
     """
     check_choice(choice)
     if not files:
-        return Survey(PLAIN, 0.0, 0, True)
+        return Survey(WHITE_ON_BLACK, 0.0, 0, True)
     stats = [compute_stats(file) for file in images.spaced(files, frames)]
     if len(stats) < len(files) and all(len(file.values.codes) == 1 for file in stats):
         stats = [compute_stats(file) for file in images.spaced(files, 4 * frames)]
     is_expected = (
         expected is not None and choice is None and not _find_missed_files(stats, expected)
     )
-    encoding = expected or PLAIN
+    encoding = expected or WHITE_ON_BLACK
     objects = 0
     # masks have few values
     is_varied = any(len(file.values.codes) > mask_values.MAX_MASK_COLOURS for file in stats)
@@ -169,28 +171,28 @@ def survey(
     return _summarise_survey(encoding, stats, len(files), objects)
 
 
-def _check_one_encoding(stats: Sequence[MaskStats], encoding: Reading) -> None:
+def _check_one_encoding(stats: Sequence[MaskStats], encoding: MaskEncoding) -> None:
     """Raise UnclearMasksError if `encoding` misses the object in many files."""
     missed = _find_missed_files(stats, encoding)
     if len(missed) > MAX_MISSED_SHARE * len(stats):
-        kind = described(*_detect_encoding(missed[:1], "white", False))
+        kind = describe_encoding(*_detect_encoding(missed[:1], "white", False))
         raise UnclearMasksError(
-            f"{missed[0].file}: this mask is {kind}, but others are {described(encoding)}. "
+            f"{missed[0].file}: this mask is {kind}, but others are {describe_encoding(encoding)}. "
             "Import each kind as its own dataset: vsodpipe import --own"
         )
 
 
-def measure(files: Sequence[str | Path], encoding: Reading) -> Survey:
+def measure_masks(files: Sequence[str | Path], encoding: MaskEncoding) -> Survey:
     """Return the survey of `files` with a known `encoding`."""
-    stats = [compute_stats(file) for file in images.spaced(files, FRAMES)]
+    stats = [compute_stats(file) for file in images.spaced(files, SAMPLE_SIZE)]
     codes = merge_histograms([file.get_histogram(encoding.by) for file in stats]).codes
-    inside = masks.values_to_levels(codes, encoding) > masks.CUT
+    inside = masks.values_to_levels(codes, encoding) > masks.THRESHOLD
     objects = int(inside.sum()) if encoding.foreground is None else 0
     return _summarise_survey(encoding, stats, len(files), objects)
 
 
 def _summarise_survey(
-    encoding: Reading, stats: Sequence[MaskStats], total: int, objects: int
+    encoding: MaskEncoding, stats: Sequence[MaskStats], total: int, objects: int
 ) -> Survey:
     share = float(np.mean([file.measure_foreground(encoding) for file in stats]))
     return Survey(encoding, share, len(stats), len(stats) == total, objects)
@@ -204,7 +206,7 @@ def check_choice(choice: str | None) -> None:
 
 def _detect_encoding(
     stats: Sequence[MaskStats], choice: str | None, maps: bool
-) -> tuple[Reading, int]:
+) -> tuple[MaskEncoding, int]:
     """Return the encoding of the files, and the number of different objects."""
     alpha = merge_histograms([file.get_histogram("alpha") for file in stats])
     in_alpha = len(alpha.codes) > 1 and not any(file.has_opaque_mask for file in stats)
@@ -218,7 +220,7 @@ def _detect_encoding(
     return _detect_level_encoding("grey", stats, choice)
 
 
-def _detect_map_encoding(stats: Sequence[MaskStats], by_alpha: bool) -> tuple[Reading, int]:
+def _detect_map_encoding(stats: Sequence[MaskStats], by_alpha: bool) -> tuple[MaskEncoding, int]:
     """Return the encoding of predictions: probabilities, unless they must be object numbers."""
     if not by_alpha and any(file.is_coloured for file in stats):
         merged = merge_histograms([file.get_histogram("colour") for file in stats])
@@ -230,17 +232,17 @@ def _detect_map_encoding(stats: Sequence[MaskStats], by_alpha: bool) -> tuple[Re
                 f"{coloured}: expected a grey map, got a colour image. Save maps in grey, with "
                 'matplotlib: imsave(..., cmap="gray", vmin=0, vmax=1).'
             )
-        return Reading("colour"), int((merged.codes != 0).sum())
+        return MaskEncoding("colour"), int((merged.codes != 0).sum())
     by: Literal["grey", "alpha"] = "alpha" if by_alpha else "grey"
     merged = merge_histograms([file.get_histogram(by) for file in stats])
     high = int(merged.codes[-1])
     # maps with little saliency are dim too, but these levels are not object numbers
     are_numbers = high == 1 or by_alpha or any(file.has_steps for file in stats)
     if 0 < high <= MAX_OBJECT_ID and are_numbers and _fills_areas(merged):
-        return Reading(by), len(merged.codes) - 1
-    is_binary = len(merged.codes) == 2 and merged.codes[0] == 0 and high <= masks.CUT
+        return MaskEncoding(by), len(merged.codes) - 1
+    is_binary = len(merged.codes) == 2 and merged.codes[0] == 0 and high <= masks.THRESHOLD
     white = 255 if high <= 255 else 2**16 - 1
-    return Reading(by, 0, high if is_binary else white), 0
+    return MaskEncoding(by, 0, high if is_binary else white), 0
 
 
 def _fills_areas(histogram: Histogram) -> bool:
@@ -256,13 +258,13 @@ def _fills_areas(histogram: Histogram) -> bool:
 
 def _detect_level_encoding(
     by: Literal["grey", "alpha"], stats: Sequence[MaskStats], choice: str | None
-) -> tuple[Reading, int]:
+) -> tuple[MaskEncoding, int]:
     """Return the encoding of grey or alpha masks, and the number of objects (0 if unknown)."""
     histograms = [file.get_histogram(by) for file in stats]
     merged = merge_histograms(histograms)
     low, high = int(merged.codes[0]), int(merged.codes[-1])
     if low == high:  # all empty, or all full
-        return Reading(by, 0, low or 255), 0
+        return MaskEncoding(by, 0, low or 255), 0
     if choice in (None, DARK_BACKGROUND) and (photo := _find_natural_image(stats, histograms)):
         raise DataError(
             f"{photo.file}: looks like a photograph, not a mask. Check the folder of masks. If it "
@@ -283,7 +285,7 @@ def _detect_level_encoding(
         low, high = 0, 255
     halves = [t.regroup(np.where(t.codes * 2 > low + high, high, low)) for t in histograms]
     background = _find_background(halves, low, choice)
-    return Reading(by, background, low + high - background), 0
+    return MaskEncoding(by, background, low + high - background), 0
 
 
 def _detect_soft_objects(
@@ -291,7 +293,7 @@ def _detect_soft_objects(
     histograms: Sequence[Histogram],
     centres: NDArray[np.int64],
     choice: str | None,
-) -> tuple[Reading, int]:
+) -> tuple[MaskEncoding, int]:
     """Return the encoding and the number of objects with soft edges around the levels `centres`."""
     histograms = [
         histogram.regroup(_snap_to_centres(histogram.codes, centres)) for histogram in histograms
@@ -299,7 +301,7 @@ def _detect_soft_objects(
     background = _find_background(histograms, int(centres.min()), choice)
     objects = set(centres.tolist()) - {background}
     nearest = min(objects, key=lambda level: abs(level - background))
-    return Reading(by, background, nearest), len(objects)
+    return MaskEncoding(by, background, nearest), len(objects)
 
 
 def _find_natural_image(
@@ -322,7 +324,7 @@ def _find_natural_image(
 
 def _detect_id_encoding(
     by: Literal["grey", "alpha"], histograms: Sequence[Histogram], choice: str | None
-) -> tuple[Reading, int]:
+) -> tuple[MaskEncoding, int]:
     """Return the encoding of masks whose levels are object IDs, and the number of objects."""
     merged = merge_histograms(histograms)
     background = _find_background(histograms, int(merged.codes[0]), choice)
@@ -334,11 +336,13 @@ def _detect_id_encoding(
             void = last
         elif objects - {VOID_GREY} and objects - {VOID_GREY} <= VOC_GREYS:
             void = VOID_GREY
-    encoding = Reading(by, background, None, void if void != background else None)
+    encoding = MaskEncoding(by, background, None, void if void != background else None)
     return encoding, len(objects - {void})
 
 
-def _detect_colour_encoding(stats: Sequence[MaskStats], choice: str | None) -> tuple[Reading, int]:
+def _detect_colour_encoding(
+    stats: Sequence[MaskStats], choice: str | None
+) -> tuple[MaskEncoding, int]:
     """Return the encoding of colour masks, and the number of objects."""
     histograms = [file.get_histogram("colour") for file in stats]
     merged = shades = merge_histograms(histograms)
@@ -369,7 +373,7 @@ def _detect_colour_encoding(stats: Sequence[MaskStats], choice: str | None) -> t
         key=lambda c: int(masks.compute_colour_distance(np.array(c), background)),
         default=None,
     )
-    return Reading("colour", background, nearest if is_mixed else None, void), len(objects)
+    return MaskEncoding("colour", background, nearest if is_mixed else None, void), len(objects)
 
 
 def _make_natural_image_error(stats: Sequence[MaskStats]) -> DataError:
@@ -450,7 +454,7 @@ def _measure_border_share(histogram: Histogram, default: int, other: int) -> tup
     return float(at_border), least > MIN_USUAL_FOREGROUND * histogram.pixels.sum()
 
 
-def _find_missed_files(stats: Sequence[MaskStats], encoding: Reading) -> list[MaskStats]:
+def _find_missed_files(stats: Sequence[MaskStats], encoding: MaskEncoding) -> list[MaskStats]:
     """Return the files with an object in which `encoding` finds no foreground."""
     with_objects = [file for file in stats if 1 < len(file.get_histogram(encoding.by).codes) <= 4]
     without_void = [f for f in with_objects if not (f.is_coloured and VOID in f.values.codes)]

@@ -85,16 +85,16 @@ class MaskStats:
             return self.values.regroup(np.minimum(self.values.codes, 255) * 0x010101)
         return self.values
 
-    def measure_foreground(self, encoding: masks.Reading) -> float:
+    def measure_foreground(self, encoding: masks.MaskEncoding) -> float:
         """Return the fraction of foreground pixels."""
         table = self.get_histogram(encoding.by)
-        inside = masks.values_to_levels(table.codes, encoding) > masks.CUT
+        inside = masks.values_to_levels(table.codes, encoding) > masks.THRESHOLD
         return float(table.pixels[inside].sum() / table.pixels.sum())
 
 
 def compute_stats(file: str | Path) -> MaskStats:
     """Read a mask file and return its statistics."""
-    pixels = masks.pixels(file, read_bytes(file))
+    pixels = masks.decode_pixels(file, read_bytes(file))
     is_coloured = _is_coloured(pixels)
     plane, codes = _index_values(pixels, is_coloured)
     if is_coloured and pixels.index is None:  # compression adds noise to a colour image
@@ -107,7 +107,7 @@ def compute_stats(file: str | Path) -> MaskStats:
     if pixels.alpha is not None:
         opacity = pixels.alpha if pixels.index is None else pixels.alpha[pixels.index]
         alpha = _build_histogram(opacity, np.arange(256), _find_interior(opacity, 0))
-        opaque = np.bincount(plane[opacity > masks.CUT], minlength=len(codes))
+        opaque = np.bincount(plane[opacity > masks.THRESHOLD], minlength=len(codes))
         opaque_background = opaque[np.isin(codes, (0, VOID))].sum()
         has_opaque_mask = len(table.codes) <= 256 and bool(0 < opaque_background < opaque.sum())
     used = frozenset(np.unique(plane).tolist()) if pixels.index is not None else frozenset()
@@ -183,7 +183,7 @@ def merge_histograms(tables: Sequence[Histogram]) -> Histogram:
 
 def detect_cut_outs(
     files: Sequence[str | Path], frames: Sequence[str | Path]
-) -> masks.Reading | None:
+) -> masks.MaskEncoding | None:
     """Return how to read `files` if they are cut-outs from `frames`, None if they are not."""
     is_lossy = str(files[0]).lower().endswith((*images.JPEG_SUFFIXES, ".webp"))
     backgrounds = set()
@@ -226,4 +226,6 @@ def detect_cut_outs(
     if len(backgrounds) != 1:
         return None
     (background,) = backgrounds
-    return masks.Reading("colour", background, background ^ CUT_OUT_CONTRAST if is_lossy else None)
+    return masks.MaskEncoding(
+        "colour", background, background ^ CUT_OUT_CONTRAST if is_lossy else None
+    )

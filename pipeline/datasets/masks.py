@@ -24,7 +24,7 @@ from vsodpipe.errors import DataError
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 
-CUT = 128
+THRESHOLD = 128
 """Levels above this are foreground."""
 
 _ENCODING_TEXT = re.compile(
@@ -36,7 +36,7 @@ Kind = Literal["grey", "alpha", "colour"]
 
 
 @dataclass(frozen=True, slots=True)
-class Reading:
+class MaskEncoding:
     """How the masks of a dataset are encoded.
 
     Values are grey levels, levels of the alpha channel, or colours as 0xRRGGBB.
@@ -58,7 +58,7 @@ class Reading:
         return " ".join([self.by, f"background={form.format(self.background)}", *rest])
 
     @classmethod
-    def parse(cls, text: str) -> Reading:
+    def parse(cls, text: str) -> MaskEncoding:
         """Parse the output of `str`. Raises ValueError for any other text."""
         match = _ENCODING_TEXT.fullmatch(text)
         if match is None:
@@ -74,7 +74,7 @@ class Reading:
         return cls(cast(Kind, by), background, foreground, void)
 
 
-PLAIN = Reading("grey", 0, 255)
+WHITE_ON_BLACK = MaskEncoding("grey", 0, 255)
 """White on black, possibly with soft edges: the most common encoding, which vsodpipe writes."""
 
 
@@ -95,22 +95,22 @@ class Pixels:
         return self.values.ndim == (3 if self.index is None else 2)
 
 
-def read(path: str | Path, encoding: Reading) -> NDArray[np.bool_]:
+def read_mask(path: str | Path, encoding: MaskEncoding) -> NDArray[np.bool_]:
     """Return the foreground of a mask file, bool (H, W). Raises DataError if it is not a mask."""
-    return read_soft(path, encoding) > CUT
+    return read_soft_mask(path, encoding) > THRESHOLD
 
 
-def decode(path: str | Path, data: bytes, encoding: Reading) -> NDArray[np.bool_]:
+def decode_mask(path: str | Path, data: bytes, encoding: MaskEncoding) -> NDArray[np.bool_]:
     """Return the foreground in `data`, the content of `path`; see `read_mask`."""
-    return levels(pixels(path, data), encoding) > CUT
+    return pixels_to_levels(decode_pixels(path, data), encoding) > THRESHOLD
 
 
-def read_soft(path: str | Path, encoding: Reading) -> NDArray[np.uint8]:
+def read_soft_mask(path: str | Path, encoding: MaskEncoding) -> NDArray[np.uint8]:
     """Return a mask or map as uint8 (H, W), 255 on the object, with soft edges if there are any."""
-    return levels(pixels(path, read_bytes(path)), encoding)
+    return pixels_to_levels(decode_pixels(path, read_bytes(path)), encoding)
 
 
-def is_plain(path: Path) -> bool:
+def is_grey_png(path: Path) -> bool:
     """Return whether a mask with encoding `WHITE_ON_BLACK` is stored as an 8-bit grey PNG.
 
     Only the header is read. Raises DataError if the file is not an image.
@@ -119,7 +119,7 @@ def is_plain(path: Path) -> bool:
         return path.suffix.lower() == ".png" and image.mode in ("1", "L")
 
 
-def pixels(path: str | Path, data: bytes) -> Pixels:
+def decode_pixels(path: str | Path, data: bytes) -> Pixels:
     """Decode `data`, the content of `path`. Raises DataError for floating point and CMYK images."""
     with images.opened(path, io.BytesIO(data)) as image:
         mode = image.mode
@@ -159,7 +159,7 @@ def _decode_palette(image: Image.Image) -> Pixels:
     return Pixels(colours, None if transparency is None else alpha, index)
 
 
-def levels(decoded: Pixels, encoding: Reading) -> NDArray[np.uint8]:
+def pixels_to_levels(decoded: Pixels, encoding: MaskEncoding) -> NDArray[np.uint8]:
     """Return decoded pixels as uint8 (H, W), 0 on the background and 255 on the object."""
     table = values_to_levels(extract_values(decoded, encoding.by), encoding)
     return table if decoded.index is None else table[decoded.index]
@@ -189,12 +189,12 @@ def colours_to_grey(colours: NDArray[Any]) -> NDArray[np.uint8]:
     return np.array(Image.fromarray(channels[None].astype(np.uint8)).convert("L"))[0]
 
 
-def values_to_levels(values: NDArray[Any], encoding: Reading) -> NDArray[np.uint8]:
+def values_to_levels(values: NDArray[Any], encoding: MaskEncoding) -> NDArray[np.uint8]:
     """Convert values to levels: 0 for background, 255 for foreground, others in between."""
     return (_classify_colours if encoding.by == "colour" else _rescale_levels)(values, encoding)
 
 
-def _rescale_levels(values: NDArray[Any], encoding: Reading) -> NDArray[np.uint8]:
+def _rescale_levels(values: NDArray[Any], encoding: MaskEncoding) -> NDArray[np.uint8]:
     low = encoding.background
     high = encoding.foreground
     if (low, high, encoding.void) == (0, 255, None) and values.dtype == np.uint8:
@@ -209,7 +209,7 @@ def _rescale_levels(values: NDArray[Any], encoding: Reading) -> NDArray[np.uint8
     return scaled.astype(np.uint8)[values]
 
 
-def _classify_colours(values: NDArray[np.int32], encoding: Reading) -> NDArray[np.uint8]:
+def _classify_colours(values: NDArray[np.int32], encoding: MaskEncoding) -> NDArray[np.uint8]:
     if encoding.foreground is None:
         inside = values != encoding.background
         if encoding.void is not None:

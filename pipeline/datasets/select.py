@@ -11,11 +11,11 @@ from vsodpipe.datasets import catalogue, folders, frame_names
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.errors import DataError, UsageError, few, unknown
 from vsodpipe.io import archive, images, stacks
-from vsodpipe.io.text import name_key
+from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.progress import Reporter
 
 
-def find(names: Sequence[str], root: Path, reporter: Reporter | None = None) -> Dataset:
+def find_videos(names: Sequence[str], root: Path, reporter: Reporter | None = None) -> Dataset:
     """Return the videos with these `names`, in order and without duplicates.
 
     A name is a dataset of the data root, or anything that `find_at_paths` takes: a file, folder,
@@ -56,10 +56,10 @@ def find(names: Sequence[str], root: Path, reporter: Reporter | None = None) -> 
     return Dataset(title, datasets[0].root, tuple(replace(v, name=n) for n, (_, v) in named))
 
 
-def only(dataset: Dataset, names: Sequence[str]) -> Dataset:
+def keep_videos(dataset: Dataset, names: Sequence[str]) -> Dataset:
     """Return `dataset` with only these videos. Raises UsageError for an unknown name."""
-    videos = {name_key(video.name): video for video in dataset.videos}
-    chosen = [name_key(name) for name in names]
+    videos = {make_name_key(video.name): video for video in dataset.videos}
+    chosen = [make_name_key(name) for name in names]
     for key, name in zip(chosen, names, strict=True):
         if key not in videos:
             raise unknown(f"video of {dataset.name}", name, videos)
@@ -87,10 +87,10 @@ def _make_unique_names(pairs: Sequence[tuple[Dataset, VideoFiles]]) -> list[str]
     return names
 
 
-def originals(paths: Sequence[Path], reporter: Reporter) -> list[Path]:
+def drop_results_and_proxies(paths: Sequence[Path], reporter: Reporter) -> list[Path]:
     """Return `paths` without earlier results and small copies, which an unquoted `*` matches."""
     results = [path for path in paths if ".vsod." in path.name or folders.has_record(path)]
-    unwanted = {*folders.copies(paths), *(results if len(results) < len(paths) else ())}
+    unwanted = {*folders.find_proxies(paths), *(results if len(results) < len(paths) else ())}
     if unwanted:
         names = few(sorted(path.name for path in unwanted))
         reporter.warn(f"left out earlier results and small copies: {names}")
@@ -111,7 +111,7 @@ def find_at_paths(
     UsageError for a glob without a match, and DataError for a path without videos.
     """
     matches = [Path(path).absolute() for source in paths for path in _expand_glob(str(source))]
-    matches = originals(matches, reporter)
+    matches = drop_results_and_proxies(matches, reporter)
     clips = _group_images_into_clips(matches, reporter)
     for number, path in enumerate(matches):
         if path.parent in clips and path.suffix.lower() in images.IMAGE_SUFFIXES:
@@ -121,8 +121,8 @@ def find_at_paths(
         if path in clips:
             datasets.append(clips[path])
         elif archive.is_archive(path):
-            archive.extract(path, unpacked(path), reporter, force=force)
-            datasets += _find_in_folder(unpacked(path), archive.stem(path), reporter)
+            archive.extract_archive(path, unpacked(path), reporter, force=force)
+            datasets += _find_in_folder(unpacked(path), archive.strip_suffixes(path), reporter)
         elif folders.is_folder(path):
             datasets += _find_in_folder(path, path.name, reporter)
         else:
@@ -164,8 +164,8 @@ def _group_images_into_clips(paths: Sequence[Path], reporter: Reporter) -> dict[
     clips = {}
     for folder, files in chosen.items():
         count = len(files)
-        if count > 1 and len(frame_names.numbers(path.stem for path in files)) == count:
-            clips[folder] = catalogue.of_frames(folder, frame_names.in_order(files), folder.name)
+        if count > 1 and len(frame_names.parse_frame_numbers(path.stem for path in files)) == count:
+            clips[folder] = catalogue.of_frames(folder, frame_names.sort_frames(files), folder.name)
             reporter.say(f"note: {folder}: {count} images are read as one video")
     return clips
 
@@ -177,20 +177,20 @@ def _find_in_folder(folder: Path, name: str, reporter: Reporter) -> list[Dataset
     """
     if catalogue.is_of_pictures(folder, folder.name):
         return [catalogue.find(str(folder), folder.parent)]
-    inside = sorted(folders.entries(folder), key=lambda path: images.natural_key(path.name))
+    inside = sorted(folders.list_entries(folder), key=lambda path: images.natural_key(path.name))
     inside = [path for path in inside if not _is_sidecar(path)]
     stills = [path for path in inside if _is_still_image(path)]
-    not_videos = {*stills, *folders.copies(inside)}
+    not_videos = {*stills, *folders.find_proxies(inside)}
     suffixes = images.VIDEO_SUFFIXES | images.IMAGE_SUFFIXES
     videos = [
         path
         for path in inside
         if path not in not_videos and path.suffix.lower() in suffixes and path.is_file()
     ]
-    clips = {path: frames for path in inside if (frames := folders.frames_of(path))}
+    clips = {path: frames for path in inside if (frames := folders.find_frame_folder(path))}
     named = [path for path in clips if folders.guess_kind(path) == "img"]
     frames = folder if stills else named[0] if len(named) == 1 else None
-    if frames and len(folders.pictures(frames)) >= len(videos):
+    if frames and len(folders.list_images(frames)) >= len(videos):
         chosen = {*stills, frames}
         datasets = [_load_clip(frames, folder, name)]
     elif catalogue.layout_of(folder):

@@ -9,12 +9,12 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.datasets.folders import entries
+from vsodpipe.datasets.folders import list_entries
 from vsodpipe.datasets.importing.data_folder import mark_unfinished
 from vsodpipe.datasets.importing.own import check_name
 from vsodpipe.datasets.synthetic_from_images import SourceImages, find_images, render_clip
 from vsodpipe.io import derived
-from vsodpipe.io.files import remove, remove_atomically, replacing, write_bytes
+from vsodpipe.io.files import remove, remove_atomically, replace_atomically, write_bytes
 from vsodpipe.io.images import encode_jpeg, encode_png
 from vsodpipe.runtime import cluster, locks
 from vsodpipe.runtime.progress import Reporter
@@ -63,13 +63,13 @@ def render_dataset(
     settings = {"seed": seed, **({"images": source.fingerprint()} if source else {})}
     folder = root / name
     folder.mkdir(parents=True, exist_ok=True)
-    with locks.exclusive(folder, reporter.say):
+    with locks.hold_lock(folder, reporter.say):
         record = derived.Record("vsodpipe synthetic", settings, {})
-        if not derived.keeps(folder / RECORD, record, force=force) or force:
-            for path in entries(folder):
+        if not derived.can_reuse_result(folder / RECORD, record, force=force) or force:
+            for path in list_entries(folder):
                 remove_atomically(path)
             write_bytes(folder / RECORD, record.dump())
-        existing = {path.name for path in entries(folder)}
+        existing = {path.name for path in list_entries(folder)}
         missing = [number for number in range(videos) if f"{number:06d}" not in existing]
         with mark_unfinished(folder, force=False):
             if missing:
@@ -81,7 +81,7 @@ def render_dataset(
                     task = partial(_write_video, folder, render)
                     for _ in cluster.map_unordered(task, missing, where, say=reporter.say):
                         counter.advance()
-        return SyntheticDataset(folder, len(entries(folder)), len(missing))
+        return SyntheticDataset(folder, len(list_entries(folder)), len(missing))
 
 
 @contextmanager
@@ -123,7 +123,7 @@ def _render_shapes(textures: Path, seed: int, number: int) -> Clip:
 def _write_video(folder: Path, render: Callable[[int], Clip], number: int) -> None:
     """Write one video; its folder appears only when complete."""
     frames, mask = render(number)
-    with replacing(folder / f"{number:06d}") as partial_folder:
+    with replace_atomically(folder / f"{number:06d}") as partial_folder:
         (partial_folder / "RGB").mkdir(parents=True)
         (partial_folder / "GT").mkdir()
         for t, frame in enumerate(frames):

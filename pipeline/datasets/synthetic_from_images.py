@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 
 from vsodpipe.datasets import catalogue, mask_survey, masks
 from vsodpipe.errors import DataError
-from vsodpipe.io.fingerprints import fingerprints
+from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.io.images import check_size, read_image
 from vsodpipe.synthetic import photographs
 from vsodpipe.synthetic.layers import WIDTH
@@ -32,12 +32,12 @@ class SourceImages:
     dataset: str
     pairs: tuple[tuple[Path, Path], ...]
     """File of each image and of its mask."""
-    reading: masks.Reading
+    reading: masks.MaskEncoding
 
     def fingerprint(self) -> str:
         """Return a hash of the content of all images and masks."""
         files = (file for pair in self.pairs for file in pair)
-        return fingerprints([{str(number): file for number, file in enumerate(files)}])[0]
+        return compute_fingerprints([{str(number): file for number, file in enumerate(files)}])[0]
 
 
 def find_images(dataset: str, root: Path) -> SourceImages:
@@ -46,7 +46,7 @@ def find_images(dataset: str, root: Path) -> SourceImages:
     pairs = tuple((frame.img.absolute(), frame.gt.absolute()) for frame in frames if frame.gt)
     if not pairs:
         raise DataError(f"--images {dataset}: has no masks. Name a dataset such as DUTS_train.")
-    survey = mask_survey.survey([mask for _, mask in pairs])
+    survey = mask_survey.survey_masks([mask for _, mask in pairs])
     return SourceImages(dataset, pairs, survey.reading)
 
 
@@ -65,18 +65,18 @@ def render_clip(
             break
     if not objects:
         raise DataError(
-            f"--images {images.dataset}: no mask covers {photographs.LEAST:.0%} of its image. "
-            "Name a dataset with larger objects."
+            f"--images {images.dataset}: no mask covers {photographs.MIN_OBJECT_SHARE:.0%} of its "
+            "image. Name a dataset with larger objects."
         )
     return photographs.moving_photo(seed, number, objects, ARTICULATED_SHARE, CLOSE_UP_SHARE)
 
 
 @lru_cache(maxsize=512)
 def _load_object(
-    image_file: Path, mask_file: Path, encoding: masks.Reading
+    image_file: Path, mask_file: Path, encoding: masks.MaskEncoding
 ) -> photographs.Photo | None:
     image = read_image(image_file)
-    mask = masks.read_soft(mask_file, encoding)
+    mask = masks.read_soft_mask(mask_file, encoding)
     check_size(mask_file, mask.shape, image.shape[:2], "like its image", "Replace the mask.")
     scale = MAX_SIDE / max(mask.shape)
     if scale < 1:

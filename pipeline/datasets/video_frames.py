@@ -32,10 +32,10 @@ def read_frames(video: Video) -> Iterator[NDArray[np.uint8]]:
                 "Pass a single frame as [frame]."
             )
         return map(to_rgb, video)
-    return find_one(video).images()
+    return find_single_video(video).images()
 
 
-def find_one(video: str | os.PathLike[str]) -> catalogue.VideoFiles:
+def find_single_video(video: str | os.PathLike[str]) -> catalogue.VideoFiles:
     """Return the video at a path. Raises UsageError for a folder with several."""
     dataset = catalogue.find(os.fspath(video), catalogue.data_root(None))
     if len(dataset.videos) != 1:

@@ -12,8 +12,8 @@ from typing import Any, Self
 
 from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.io import derived
-from vsodpipe.io.files import one_line, unreadable
-from vsodpipe.io.fingerprints import digests
+from vsodpipe.io.files import make_read_error, summarise_error
+from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.runtime.progress import Reporter
 
 MAX_BYTES = 2**39
@@ -60,7 +60,7 @@ def is_archive(path: Path) -> bool:
     try:
         return path.is_file() and (zipfile.is_zipfile(path) or _is_tar(path))
     except OSError as error:
-        raise unreadable(path, error) from error
+        raise make_read_error(path, error) from error
 
 
 def _is_tar(path: Path) -> bool:
@@ -75,7 +75,7 @@ def _is_tar(path: Path) -> bool:
     return True
 
 
-def stem(path: Path) -> str:
+def strip_suffixes(path: Path) -> str:
     """Return the file name without archive suffixes: `Easy-35` for `Easy-35.tar.gz`."""
     name = path.name
     for suffix in (".zip", ".tgz", ".tbz2", ".txz", ".gz", ".bz2", ".xz", ".tar"):
@@ -84,7 +84,7 @@ def stem(path: Path) -> str:
     return name
 
 
-def members(path: Path) -> list[Member]:
+def list_members(path: Path) -> list[Member]:
     """Return the files in an archive, after checking their headers.
 
     Raises DataError for paths outside the archive, links, devices, duplicates, encrypted files and
@@ -94,17 +94,17 @@ def members(path: Path) -> list[Member]:
         return _check_members(path, archive)
 
 
-def extract(path: Path, target: Path, reporter: Reporter, *, force: bool = False) -> None:
+def extract_archive(path: Path, target: Path, reporter: Reporter, *, force: bool = False) -> None:
     """Unpack the archive `path` into the folder `target`, atomically.
 
     An earlier result from the same archive is kept unless `force`.
     """
 
     def digest_inputs() -> dict[str, str]:
-        return {path.name: digests([path])[0]}
+        return {path.name: compute_digests([path])[0]}
 
     record = derived.Record("vsodpipe import", {}, digest_inputs())
-    with derived.draft(
+    with derived.build_result(
         target / RECORD, record, digest_inputs, anew=force, say=reporter.say
     ) as folder:
         if folder is None:
@@ -145,7 +145,7 @@ def _open_archive(path: Path) -> Iterator[_Archive]:
         if getattr(error, "errno", None):  # the disk failed, not the archive
             raise
         raise DataError(
-            f"{path}: damaged archive ({one_line(error)}). Download it again."
+            f"{path}: damaged archive ({summarise_error(error)}). Download it again."
         ) from error
 
 

@@ -16,7 +16,7 @@ from PIL import Image, ImageDraw, ImageFont
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import write_bytes
 from vsodpipe.io.images import encode_jpeg, encode_png
-from vsodpipe.runtime.progress import printable
+from vsodpipe.runtime.progress import escape_unprintable
 
 Cell = NDArray[np.uint8] | NDArray[np.bool_] | None
 """RGB (H, W, 3) or grey (H, W) uint8, a bool mask (H, W), or None for an empty cell."""
@@ -137,5 +137,5 @@ def write(path: Path, sheet: NDArray[np.uint8]) -> None:
 
 def shortened(name: str, length: int) -> str:
     """Return `name` as a printable label of at most `length` characters."""
-    name = printable(name)
+    name = escape_unprintable(name)
     return name if len(name) <= length else f"{name[: length - 1]}…"

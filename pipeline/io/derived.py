@@ -25,10 +25,10 @@ from typing import Any
 from vsodpipe.errors import DataError, few
 from vsodpipe.io.files import (
     _use_partial_path,
+    get_partial_path,
     is_free,
-    locked,
+    lock_partial_folder,
     move_into_place,
-    partial_of,
     read_json,
     remove,
 )
@@ -53,15 +53,15 @@ class Record:
         return json.dumps(asdict(self), indent=1).encode() + b"\n"
 
 
-def read(file: Path | str) -> Record | None:
+def read_record(file: Path | str) -> Record | None:
     """Return the record in `file`, a path or URL; None if there is no file. Raises DataError."""
     if isinstance(file, Path) and not file.is_file():
         return None
     folder = str(file).rpartition("/")[0]
-    return parse(read_json(file, f"Delete {folder}."), str(file), f"Delete {folder}.")
+    return parse_record(read_json(file, f"Delete {folder}."), str(file), f"Delete {folder}.")
 
 
-def parse(content: Any, place: str, remedy: str) -> Record:
+def parse_record(content: Any, place: str, remedy: str) -> Record:
     """Return the record in parsed JSON from `place`. Raises DataError if it is not one."""
     try:
         record = Record(**content)
@@ -72,13 +72,13 @@ def parse(content: Any, place: str, remedy: str) -> Record:
     return record
 
 
-def differences(old: Mapping[str, Any], new: Mapping[str, Any]) -> list[str]:
+def list_changed_keys(old: Mapping[str, Any], new: Mapping[str, Any]) -> list[str]:
     """Return the keys whose values differ, including those that only one side has."""
     return [key for key in {**old, **new} if old.get(key) != new.get(key)]
 
 
 @contextmanager
-def draft(
+def build_result(
     note: Path,
     record: Record,
     inputs: Callable[[], Mapping[str, str]],
@@ -103,18 +103,20 @@ def draft(
     """
 
     def is_reusable(say: Callable[[str], None]) -> bool:
-        return not anew and keeps(
+        return not anew and can_reuse_result(
             note, record, force=force, chosen=chosen, is_whole=is_whole, say=say
         )
 
-    with making(note.parent, record, inputs, is_reusable, resume=resume, say=say) as folder:
+    with build_result_with(
+        note.parent, record, inputs, is_reusable, resume=resume, say=say
+    ) as folder:
         yield folder
         if folder is not None:
             (folder / note.name).write_bytes(record.dump())
 
 
 @contextmanager
-def making(
+def build_result_with(
     path: Path,
     record: Record,
     inputs: Callable[[], Mapping[str, str]],
@@ -134,14 +136,14 @@ def making(
             raise DataError(f"{path}: is the folder you are in. Choose another, such as ./results.")
         yield None
         return
-    if not partial_of(path).exists():  # else a process is working on it, or was killed
+    if not get_partial_path(path).exists():  # else a process is working on it, or was killed
         is_done = False
         with suppress(DataError):  # raised below, when no other process works on it
             is_done = fits(lambda _: None)  # first without a lock, which needs permission to write
         if is_done:
             yield None
             return
-    with locked(path, say) as partial:
+    with lock_partial_folder(path, say) as partial:
         if fits(say):
             remove(partial)
             yield None
@@ -166,11 +168,11 @@ def check_unchanged(
     path: Path | str, record: Record, inputs: Callable[[], Mapping[str, str]]
 ) -> None:
     """Raise DataError if the `inputs` are no longer those in the record of `path`."""
-    if changed := differences(record.inputs, inputs()):
+    if changed := list_changed_keys(record.inputs, inputs()):
         raise DataError(f"{path}: {few(changed)} changed while it was made. Run again.")
 
 
-def keeps(
+def can_reuse_result(
     file: Path,
     wanted: Record,
     *,
@@ -189,7 +191,7 @@ def keeps(
     something else.
     """
     folder = file.parent
-    existing = read(file)
+    existing = read_record(file)
     if existing is None:
         if is_free(folder):
             return False
@@ -197,10 +199,12 @@ def keeps(
             f"{folder}: holds files that {wanted.made_by} did not write. "
             "Move them away, or choose another folder."
         )
-    return fits(folder, existing, wanted, force=force, chosen=chosen, is_whole=is_whole, say=say)
+    return can_reuse_record(
+        folder, existing, wanted, force=force, chosen=chosen, is_whole=is_whole, say=say
+    )
 
 
-def fits(
+def can_reuse_record(
     folder: Path | str,
     found: Record,
     wanted: Record,
@@ -212,15 +216,15 @@ def fits(
 ) -> bool:
     """Do the same as `can_reuse_result` for `folder`, whose record `found` is already read."""
     settings, inputs = json.loads(json.dumps([wanted.settings, wanted.inputs]))  # no tuples
-    if settings_changed := differences(found.settings, settings):
+    if settings_changed := list_changed_keys(found.settings, settings):
         if force:
             return False
-        changes = few([change(key, found.settings, settings) for key in settings_changed])
+        changes = few([describe_change(key, found.settings, settings) for key in settings_changed])
         raise DataError(
             f"{folder}: was made with other settings: {changes}. "
             "Use --force to replace it, or choose another folder."
         )
-    if changed := differences(found.inputs, inputs):
+    if changed := list_changed_keys(found.inputs, inputs):
         if chosen and not force and 2 * len(changed) > len({**found.inputs, **inputs}):
             raise DataError(
                 f"{folder}: holds results for other inputs. "
@@ -234,12 +238,13 @@ def fits(
     return True
 
 
-def change(key: str, old: Mapping[str, Any], new: Mapping[str, Any]) -> str:
+def describe_change(key: str, old: Mapping[str, Any], new: Mapping[str, Any]) -> str:
     """Describe how the value of `key` differs: `size 384 instead of 256`."""
     previous = old.get(key)
     current = new.get(key)
     if isinstance(previous, dict) and isinstance(current, dict):
         return ", ".join(
-            change(inner, previous, current) for inner in differences(previous, current)
+            describe_change(inner, previous, current)
+            for inner in list_changed_keys(previous, current)
         )
     return f"{key} {json.dumps(previous)[:60]} instead of {json.dumps(current)[:60]}"

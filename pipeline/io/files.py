@@ -28,20 +28,20 @@ def read_bytes(path: str | Path, limit: int | None = None) -> bytes:
                 size = os.fstat(file.fileno()).st_size
                 data = file.read(min(max_bytes, size + 1) if size and limit else max_bytes)
         except (OSError, ValueError) as error:
-            raise unreadable(path, error) from error
+            raise make_read_error(path, error) from error
     if limit is not None and len(data) > limit:
         raise DataError(f"{path}: larger than the limit of {limit} bytes. Split it.")
     return data
 
 
 def _read_url(url: str, max_bytes: int) -> bytes:
-    system, path = remote.filesystem(url)
+    system, path = remote.open_filesystem(url)
     try:
         with system.open(path, "rb") as file:
             data: bytes = file.read(max_bytes)
             return data
     except Exception as error:  # each remote file system has its own exceptions
-        raise remote.refused(url, error) or unreadable(url, error) from error
+        raise remote.diagnose_refusal(url, error) or make_read_error(url, error) from error
 
 
 def read_json(path: str | Path, remedy: str = "Restore the file and run again.") -> Any:
@@ -49,7 +49,7 @@ def read_json(path: str | Path, remedy: str = "Restore the file and run again.")
     try:
         return json.loads(read_bytes(path, limit=MAX_JSON_BYTES))
     except (ValueError, RecursionError) as error:
-        raise DataError(f"{path}: not a JSON file ({one_line(error)}). {remedy}") from error
+        raise DataError(f"{path}: not a JSON file ({summarise_error(error)}). {remedy}") from error
 
 
 def write_bytes(path: Path, data: bytes) -> None:
@@ -62,14 +62,14 @@ def write_bytes(path: Path, data: bytes) -> None:
         while True:
             partial.touch()
             # FileNotFoundError: another process has just renamed the partial file
-            with suppress(FileNotFoundError), locks.exclusive(partial):
+            with suppress(FileNotFoundError), locks.hold_lock(partial):
                 partial.write_bytes(data)
                 os.replace(partial, path)
                 return
 
 
 @contextmanager
-def replacing(path: Path) -> Iterator[Path]:
+def replace_atomically(path: Path) -> Iterator[Path]:
     """Yield a temporary path beside `path`; what is written there replaces `path` on success.
 
     Both may be files or folders. Raises DataError if nothing can be written, and VsodpipeError if
@@ -94,7 +94,7 @@ def _use_partial_path(path: Path, resume: bool = False) -> Iterator[Path]:
 
     With `resume`, only a DataError deletes it; after others, the next run may continue.
     """
-    partial = partial_of(path)
+    partial = get_partial_path(path)
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
         yield partial
@@ -108,19 +108,19 @@ def _use_partial_path(path: Path, resume: bool = False) -> Iterator[Path]:
         raise
 
 
-def partial_of(path: Path) -> Path:
+def get_partial_path(path: Path) -> Path:
     """Return the temporary name of `path`, a fixed one, so that the next run finds leftovers."""
     return path.with_name(f".{path.name}.partial")
 
 
 @contextmanager
-def locked(path: Path, say: Callable[[str], None]) -> Iterator[Path]:
+def lock_partial_folder(path: Path, say: Callable[[str], None]) -> Iterator[Path]:
     """Lock the temporary name of `path` as a folder, and yield it.
 
     Other processes that write the same path wait, and report for whom with `say`. The folder may be
     renamed or deleted during the block.
     """
-    partial = partial_of(path)
+    partial = get_partial_path(path)
     waits: list[str] = []
 
     def report_wait(_: str) -> None:
@@ -132,7 +132,7 @@ def locked(path: Path, say: Callable[[str], None]) -> Iterator[Path]:
         while True:
             try:
                 partial.mkdir(parents=True, exist_ok=True)
-                stack.enter_context(locks.exclusive(partial, report_wait))
+                stack.enter_context(locks.hold_lock(partial, report_wait))
                 break
             except FileNotFoundError:  # the process before has just renamed or deleted it
                 continue
@@ -141,7 +141,7 @@ def locked(path: Path, say: Callable[[str], None]) -> Iterator[Path]:
         yield partial
 
 
-def near(path: Path) -> Path:
+def shorten_path(path: Path) -> Path:
     """Return `path` relative to the working directory if it is inside, else as an absolute one."""
     absolute = Path(os.path.abspath(path))
     return absolute.relative_to(Path.cwd()) if absolute.is_relative_to(Path.cwd()) else absolute
@@ -179,7 +179,7 @@ def remove(path: Path) -> None:
         path.unlink(missing_ok=True)
 
 
-def link(source: Path, target: Path) -> None:
+def link_or_copy(source: Path, target: Path) -> None:
     """Link `target` to the file `source`; copy it if the file system has no links."""
     for make_link in (os.symlink, os.link):
         try:
@@ -192,19 +192,19 @@ def link(source: Path, target: Path) -> None:
     shutil.copyfile(source, target)
 
 
-def unreadable(path: str | Path, error: Exception) -> DataError:
+def make_read_error(path: str | Path, error: Exception) -> DataError:
     """Return the error for a `path` that could not be read because of `error`."""
     if isinstance(error, FileNotFoundError) and os.path.islink(path):  # the user sees a file there
         target = os.readlink(path)
         return DataError(f"{path}: links to {target}, which is gone. Import the data again.")
-    reason = one_line(error)
+    reason = summarise_error(error)
     if reason == str(path):  # the message of fsspec for missing files
         reason = "not found"
     remedy = "Change its permissions" if isinstance(error, PermissionError) else "Check the path"
     return DataError(f"{path}: cannot be read: {reason}. {remedy}.")
 
 
-def one_line(error: Exception) -> str:
+def summarise_error(error: Exception) -> str:
     """Return the message of `error` on one line; for an OSError, without errno and file name."""
     reason = str(getattr(error, "strerror", None) or error)
     return " ".join(reason.split()).rstrip(".") or type(error).__name__

@@ -16,7 +16,7 @@ from contextlib import closing, suppress
 from itertools import islice, tee
 from pathlib import Path
 
-from vsodpipe.io.files import unreadable
+from vsodpipe.io.files import make_read_error
 
 Stamp = list[int]
 """Size, inode, and the modification and status change times in nanoseconds."""
@@ -32,7 +32,7 @@ FILES_PER_BATCH = 10_000
 """Files looked up at once, to bound the memory."""
 
 
-def fingerprints(groups: Iterable[Mapping[str, Path | str]]) -> list[str]:
+def compute_fingerprints(groups: Iterable[Mapping[str, Path | str]]) -> list[str]:
     """Return 16 hexadecimal digits for the names and contents of each group of files.
 
     Neither order nor location matters. Raises DataError for a file that cannot be read.
@@ -47,7 +47,7 @@ def _combine_digests(digest_by_name: Mapping[str, str]) -> str:
     return hashlib.sha256("".join(rows).encode(errors="surrogateescape")).hexdigest()[:16]
 
 
-def digests(files: Iterable[Path | str]) -> list[str]:
+def compute_digests(files: Iterable[Path | str]) -> list[str]:
     """Return a digest of the content of each file: 32 hexadecimal digits, in order.
 
     Unchanged files are not read again. Raises DataError for a file that cannot be read.
@@ -91,7 +91,7 @@ def _read_stamp(file: Path | str) -> Stamp:
     try:
         state = os.stat(file)
     except (OSError, ValueError) as error:
-        raise unreadable(file, error) from error
+        raise make_read_error(file, error) from error
     return [state.st_size, state.st_ino, state.st_mtime_ns, state.st_ctime_ns]
 
 
@@ -100,7 +100,7 @@ def _hash_file(file: Path | str) -> str:
         with open(file, "rb") as stream:
             return hashlib.file_digest(stream, lambda: hashlib.blake2b(digest_size=16)).hexdigest()
     except OSError as error:
-        raise unreadable(file, error) from error
+        raise make_read_error(file, error) from error
 
 
 def _open_cache() -> sqlite3.Connection:

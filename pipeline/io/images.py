@@ -22,7 +22,7 @@ from PIL import Image
 
 from vsodpipe.errors import DataError
 from vsodpipe.io.bit_depth import LevelRange
-from vsodpipe.io.files import one_line, read_bytes, unreadable
+from vsodpipe.io.files import make_read_error, read_bytes, summarise_error
 
 T = TypeVar("T")
 
@@ -309,7 +309,7 @@ def explained(path: str | Path) -> Iterator[None]:
         raise DataError(f"{path}: more pixels than the limit of {MAX_PIXELS}.") from error
     except Exception as error:  # damaged files raise anything in Pillow
         if getattr(error, "strerror", None):
-            raise unreadable(path, error) from error
+            raise make_read_error(path, error) from error
         raise _make_damage_error(path, error) from error
 
 
@@ -333,7 +333,7 @@ def check_size(
 
 
 def _make_damage_error(path: str | Path, error: Exception) -> DataError:
-    reason = one_line(error)
+    reason = summarise_error(error)
     if "cannot identify image file" in reason:
         reason = "not an image"
     return DataError(f"{path}: damaged image ({reason}). Restore the file and run again.")

@@ -23,7 +23,7 @@ def to_array(value: Any) -> NDArray[Any]:
     return np.asarray(value)
 
 
-def channels_last(value: Any, counts: tuple[int, ...]) -> NDArray[Any]:
+def to_channels_last(value: Any, counts: tuple[int, ...]) -> NDArray[Any]:
     """Return an image (H, W, C) or (C, H, W) as (H, W, C), where C is one of `counts`.
 
     If both axes fit, tensors count as channels-first and arrays as channels-last.
@@ -45,7 +45,7 @@ def to_rgb(image: Any) -> NDArray[np.uint8]:
     """
     if isinstance(image, PilImage) and image.mode[0] not in "IF":
         image = image.convert("RGB")  # the first frame of a GIF has a palette
-    array = channels_last(image, (1, 3))
+    array = to_channels_last(image, (1, 3))
     if array.ndim == 2:
         array = array[..., None]
     if array.ndim != 3 or array.shape[2] not in (1, 3) or not array.size:
@@ -64,7 +64,7 @@ def to_rgb(image: Any) -> NDArray[np.uint8]:
     return np.ascontiguousarray(np.broadcast_to(array, (*array.shape[:2], 3)))
 
 
-def to_levels(name: str, maps: NDArray[Any]) -> NDArray[np.uint8]:
+def quantise_maps(name: str, maps: NDArray[Any]) -> NDArray[np.uint8]:
     """Quantise saliency maps of any shape to 0..255, as `vsodpipe test` does.
 
     Raises DataError, naming the argument `name`, for values outside 0..1 and for types other than

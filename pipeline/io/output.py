@@ -35,7 +35,7 @@ class OutputFolder:
             except FileNotFoundError:
                 return None
 
-    def names(self) -> list[str]:
+    def list_files(self) -> list[str]:
         """Return the sorted names of all files, including those in subfolders."""
         with self._open_filesystem() as (system, base):
             system.invalidate_cache()
@@ -51,10 +51,10 @@ class OutputFolder:
     def remove(self, names: list[str]) -> None:
         """Delete files, ignoring missing ones."""
         with self._open_filesystem() as (system, base):
-            if present := sorted(set(names) & set(self.names())):
+            if present := sorted(set(names) & set(self.list_files())):
                 system.rm([f"{base}/{name}" for name in present])
                 # s3fs reports no error for what it may not delete
-                if remaining := set(present) & set(self.names()):
+                if remaining := set(present) & set(self.list_files()):
                     raise VsodpipeError(
                         f"{self.url}/{min(remaining)}: cannot be deleted. Check the permissions."
                     )
@@ -83,7 +83,7 @@ class OutputFolder:
         if "://" not in self.url:
             yield fsspec.filesystem("file"), Path(os.path.abspath(self.url)).as_posix()
             return
-        system, base = remote.filesystem(self.url)
+        system, base = remote.open_filesystem(self.url)
         try:
             yield system, base.rstrip("/")
         except VsodpipeError:

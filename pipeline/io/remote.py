@@ -17,7 +17,7 @@ _systems: dict[int, Any] = {}
 connections that the parent waits for."""
 
 
-def token() -> str | None:
+def read_token() -> str | None:
     """Return VSODPIPE_TOKEN, None if it is not set. Raises UsageError if it is invalid."""
     secret = os.environ.get("VSODPIPE_TOKEN") or None
     if secret is not None and not (secret.isascii() and secret.isprintable()):
@@ -25,7 +25,7 @@ def token() -> str | None:
     return secret
 
 
-def options(url: str) -> dict[str, Any]:
+def get_storage_options(url: str) -> dict[str, Any]:
     """Return the fsspec options for reading `url`.
 
     VSODPIPE_TOKEN is only sent to the scheme, host and port of VSODPIPE_SERVER.
@@ -34,11 +34,11 @@ def options(url: str) -> dict[str, Any]:
     is_http = server.startswith(("http://", "https://"))
     if not is_http or _parse_origin(server) != _parse_origin(url):
         return {}
-    secret = token()
+    secret = read_token()
     return {"client_kwargs": {"headers": {"Authorization": f"Bearer {secret}"}}} if secret else {}
 
 
-def filesystem(url: str) -> tuple[Any, str]:
+def open_filesystem(url: str) -> tuple[Any, str]:
     """Return the file system of `url` and the path in it.
 
     Raises DataError if there is none, or if its package is missing.
@@ -46,7 +46,7 @@ def filesystem(url: str) -> tuple[Any, str]:
     if url.startswith(f"{STORE_SCHEME}://"):  # fsspec would split names at `::`
         return fsspec.filesystem(STORE_SCHEME), url.partition("://")[2]
     try:
-        system, path = fsspec.core.url_to_fs(url, **options(url))
+        system, path = fsspec.core.url_to_fs(url, **get_storage_options(url))
     except ImportError as error:
         remedy = " ".join(str(error).split()).rstrip(".")
         if url.startswith(("http://", "https://", "s3://")):
@@ -63,7 +63,7 @@ def _parse_origin(url: str) -> tuple[str, str | None, int]:
     return parts.scheme, parts.hostname, parts.port or (443 if parts.scheme == "https" else 80)
 
 
-def refused(url: str, error: BaseException) -> DataError | None:
+def diagnose_refusal(url: str, error: BaseException) -> DataError | None:
     """Return an error about the token if the server refused access, None for other errors."""
     cause: BaseException | None = error
     while cause is not None:

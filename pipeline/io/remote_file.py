@@ -28,7 +28,7 @@ class RemoteFile:
         """Open the file. Raises DataError if it is gone, and the errors of its file system."""
         if self.content is not None:
             return io.BytesIO(self.content)
-        system, path = remote.filesystem(self.url)
+        system, path = remote.open_filesystem(self.url)
         return cast(BinaryIO, system.open(path, "rb", block_size=BLOCK_BYTES, size=self.size))
 
     @cached_property
@@ -36,7 +36,7 @@ class RemoteFile:
         """The bytes of a small file; None for a large one."""
         if self.size > MAX_IN_MEMORY_BYTES:
             return None
-        system, path = remote.filesystem(self.url)
+        system, path = remote.open_filesystem(self.url)
         try:
             # with a range, s3fs does not ask for the size first
             return bytes(system.cat_file(path, start=0, end=self.size)) if self.size else b""

@@ -10,12 +10,12 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe.errors import DataError
-from vsodpipe.io.files import one_line, read_bytes
+from vsodpipe.io.files import read_bytes, summarise_error
 
 MAX_BYTES = 2**26
 """Size limit of text files in bytes; manifests have their own."""
 
-LISTS = (".txt", ".csv", ".tsv")
+LIST_SUFFIXES = (".txt", ".csv", ".tsv")
 """Suffixes of lists of files."""
 
 _BYTE_ORDER_MARKS = {
@@ -44,7 +44,7 @@ def read_text(path: str | Path, limit: int = MAX_BYTES, *, file_names: bool = Fa
 
 def read_toml(path: str | Path) -> dict[str, Any]:
     """Return the content of a TOML file or URL. Raises DataError if it is invalid."""
-    return parse_toml(name_key(read_text(path)), path)
+    return parse_toml(make_name_key(read_text(path)), path)
 
 
 def parse_toml(text: str, name: object) -> dict[str, Any]:
@@ -53,7 +53,9 @@ def parse_toml(text: str, name: object) -> dict[str, Any]:
         return tomllib.loads(text)
     except (ValueError, RecursionError) as error:  # ValueError also for huge integers
         remedy = "Fix it." if text.isascii() else "Fix it; keys with letters like é need quotes."
-        raise DataError(f"{name}: not a valid TOML file: {one_line(error)}. {remedy}") from error
+        raise DataError(
+            f"{name}: not a valid TOML file: {summarise_error(error)}. {remedy}"
+        ) from error
 
 
 def decode_text(data: bytes, name: object, *, file_names: bool = False) -> str:
@@ -66,7 +68,9 @@ def decode_text(data: bytes, name: object, *, file_names: bool = False) -> str:
         try:
             text = data[len(bom) :].decode(errors="surrogateescape" if file_names else "strict")
         except UnicodeDecodeError as error:
-            raise unreadable(name, data.count(b"\n", 0, len(bom) + error.start) + 1) from error
+            raise make_encoding_error(
+                name, data.count(b"\n", 0, len(bom) + error.start) + 1
+            ) from error
     else:
         text = data[len(bom) :].decode(encoding, "replace")
         if "\0" in text or "\ufffd" in text or _ASCII_RUN.search(data):
@@ -86,7 +90,7 @@ def _guess_encoding(data: bytes) -> str:
     return "utf-16-le" if odd > even else "utf-16-be"
 
 
-def unreadable(name: object, line: int) -> DataError:
+def make_encoding_error(name: object, line: int) -> DataError:
     """Return the error for a file in another encoding, first seen in this `line`."""
     return DataError(
         f"{name}: line {line} is not UTF-8 text, but probably in an older code page such as "
@@ -94,7 +98,7 @@ def unreadable(name: object, line: int) -> DataError:
     )
 
 
-def rows(text: str) -> Iterator[tuple[int, str]]:
+def split_rows(text: str) -> Iterator[tuple[int, str]]:
     """Yield number and text of each row of a list, without `#` comments and empty rows.
 
     Spreadsheets write empty rows as separators, and may name theirs in a first row `sep=;`.
@@ -104,7 +108,7 @@ def rows(text: str) -> Iterator[tuple[int, str]]:
             yield number, row.strip()
 
 
-def cells(row: str, separator: str) -> list[str]:
+def split_cells(row: str, separator: str) -> list[str]:
     """Return the cells of a `row`; those in quotes may contain the separator."""
     quote = "'" if row.startswith("'") else '"'
     reader = csv.reader([row], delimiter=separator, quotechar=quote, skipinitialspace=True)
@@ -114,7 +118,7 @@ def cells(row: str, separator: str) -> list[str]:
         return [row]
 
 
-def name_key(name: str) -> str:
+def make_name_key(name: str) -> str:
     """Return `name` in Unicode NFC: macOS stores `é` as two characters, other systems as one.
 
     Compare names that users type with names of files only in this form.

@@ -29,11 +29,11 @@ _MAX_NESTING = 3
 """Levels of `STATE_DICT_KEYS` around a state dict; the deepest known."""
 
 
-class PackedError(ValueError):
+class CompressedFileError(ValueError):
     """The file has compressed entries."""
 
 
-def load(file: Path) -> Any:
+def load_safely(file: Path) -> Any:
     """Load a file written by `torch.save` or safetensors to the CPU: tensors and plain values only.
 
     Raises PackedError for compressed entries: torch never writes them but would unpack them, so a
@@ -50,7 +50,9 @@ def load(file: Path) -> Any:
                 return _load_legacy_format(stream)
         with zipfile.ZipFile(file) as archive:
             if any(part.compress_type != zipfile.ZIP_STORED for part in archive.infolist()):
-                raise PackedError("it has compressed entries, which torch.save never writes")
+                raise CompressedFileError(
+                    "it has compressed entries, which torch.save never writes"
+                )
         return torch.load(file, map_location="cpu", weights_only=True)
 
 
@@ -72,13 +74,13 @@ def plain_state(content: object) -> dict[str, Tensor] | None:
         return None
     if not all(isinstance(tensor, Tensor) for tensor in content.values()):
         return None
-    state = {bare(str(key)): tensor for key, tensor in content.items()}
+    state = {strip_wrapper_prefixes(str(key)): tensor for key, tensor in content.items()}
     if all(key.startswith(SUBMODULE_PREFIX) for key in state):
         return {key.removeprefix(SUBMODULE_PREFIX): tensor for key, tensor in state.items()}
     return state
 
 
-def bare(key: str) -> str:
+def strip_wrapper_prefixes(key: str) -> str:
     """Return `key` without wrapper prefixes."""
     while prefix := next((p for p in WRAPPER_PREFIXES if key.startswith(p)), None):
         key = key.removeprefix(prefix)
@@ -93,8 +95,10 @@ def align_keys(state: Mapping[str, Tensor], network: nn.Module) -> dict[str, Ten
     """
     expected = network.state_dict(keep_vars=True)
     for prefix in _list_common_prefixes(state):
-        for own_prefix in _list_common_prefixes(map(bare, expected)):
-            own_keys = {bare(key).removeprefix(own_prefix): key for key in expected}
+        for own_prefix in _list_common_prefixes(map(strip_wrapper_prefixes, expected)):
+            own_keys = {
+                strip_wrapper_prefixes(key).removeprefix(own_prefix): key for key in expected
+            }
             if all(key.removeprefix(prefix) in own_keys for key in state):
                 aligned = {own_keys[key.removeprefix(prefix)]: state[key] for key in state}
                 by_tensor = {id(expected[key]): value for key, value in aligned.items()}
@@ -110,7 +114,7 @@ def _list_common_prefixes(keys: Iterable[str]) -> list[str]:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Comparison:
+class StateDictDiff:
     """How a state dict differs from the one that a network expects."""
 
     missing: tuple[str, ...]
@@ -129,39 +133,43 @@ class Comparison:
         return tuple(f"{len(k)} tensors {kind}: {few(k, 3)}" for kind, k in kinds.items() if k)
 
 
-def compare(
+def compare_state_dict(
     expected: Mapping[str, torch.Size | tuple[int, ...]], state: Mapping[str, Tensor]
-) -> Comparison:
+) -> StateDictDiff:
     """Compare a state dict with the `expected` shapes by key.
 
     The step counters of batch norm may be missing: they are unused, and old files lack them.
     """
     shapes = {k: (tuple(expected[k]), tuple(state[k].shape)) for k in expected if k in state}
-    return Comparison(
-        missing=tuple(k for k in expected if k not in state and not is_counter(k)),
+    return StateDictDiff(
+        missing=tuple(k for k in expected if k not in state and not is_batch_norm_counter(k)),
         unexpected=tuple(k for k in state if k not in expected),
         misshapen=tuple(f"{k}: expected {a}, got {b}" for k, (a, b) in shapes.items() if a != b),
     )
 
 
-def is_counter(key: str) -> bool:
+def is_batch_norm_counter(key: str) -> bool:
     """Return whether a tensor counts the steps of a batch norm."""
     return key.endswith("num_batches_tracked")
 
 
-def fill(network: nn.Module, state: Mapping[str, Tensor], what: str, remedy: str) -> None:
+def load_checked_state_dict(
+    network: nn.Module, state: Mapping[str, Tensor], what: str, remedy: str
+) -> None:
     """Load a state dict into `network`. Raises WeightsError, before any change, if it does not fit.
 
     The message starts with `what` and ends with `remedy`.
     """
-    check(network, state, what, remedy)
+    check_state_dict(network, state, what, remedy)
     network.load_state_dict(dict(state), strict=False)
 
 
-def check(network: nn.Module, state: Mapping[str, Tensor], what: str, remedy: str) -> None:
+def check_state_dict(
+    network: nn.Module, state: Mapping[str, Tensor], what: str, remedy: str
+) -> None:
     """Raise WeightsError if a state dict does not fit `network`."""
     expected = {key: value.shape for key, value in network.state_dict().items()}
-    if problems := compare(expected, state).problems:
+    if problems := compare_state_dict(expected, state).problems:
         raise WeightsError(f"{what}: {'; '.join(problems)}. {remedy}")
 
 

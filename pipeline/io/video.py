@@ -25,7 +25,7 @@ from av.video.stream import VideoStream
 from vsodpipe.errors import DataError, shell
 from vsodpipe.io import images, stacks
 from vsodpipe.io.bit_depth import LevelRange
-from vsodpipe.io.files import one_line
+from vsodpipe.io.files import summarise_error
 from vsodpipe.io.memory import Image
 from vsodpipe.io.remote_file import RemoteFile
 from vsodpipe.io.video_colour import RgbConverter, read_deep_grey
@@ -220,7 +220,7 @@ def open_stream(path: Location) -> Iterator[tuple[InputContainer, VideoStream]]:
         except (av.FFmpegError, ValueError) as error:
             raise DataError(
                 f"{path}: not a video that FFmpeg can read, or an incomplete one "
-                f"({one_line(error)}). Download it again, or convert it to H.264 mp4."
+                f"({summarise_error(error)}). Download it again, or convert it to H.264 mp4."
             ) from error
         yield container, shown(str(path), container)
 

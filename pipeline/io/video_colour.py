@@ -17,7 +17,7 @@ from numpy.typing import NDArray
 from vsodpipe.errors import DataError, shell
 from vsodpipe.io import images
 from vsodpipe.io.bit_depth import LevelRange
-from vsodpipe.io.files import one_line
+from vsodpipe.io.files import summarise_error
 
 GAMMA = 2.4
 """Display gamma of BT.1886."""
@@ -87,7 +87,7 @@ class RgbConverter:
             )
         except (av.FFmpegError, ValueError) as error:
             raise DataError(
-                f"{self._path}: its colours cannot be converted ({one_line(error)}). "
+                f"{self._path}: its colours cannot be converted ({summarise_error(error)}). "
                 f"Convert it: {shell('ffmpeg', '-i', self._path, '-pix_fmt', 'yuv420p', 'out.mp4')}"
             ) from error
         image: Any = converted.to_ndarray()

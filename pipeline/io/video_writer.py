@@ -46,7 +46,7 @@ AUDIO_READ_AHEAD = 64
 """Audio packets to read ahead."""
 
 
-def codec() -> str:
+def find_h264_encoder() -> str:
     """Return the name of the H.264 encoder. Raises VsodpipeError if PyAV has none."""
     for name in CODECS:
         if name in av.codecs_available:
@@ -58,7 +58,7 @@ def codec() -> str:
 
 
 @contextmanager
-def explained(file: Path, remedy: str) -> Iterator[None]:
+def translate_write_errors(file: Path, remedy: str) -> Iterator[None]:
     """Turn an FFmpeg error while writing `file` into a VsodpipeError that ends in `remedy`."""
     try:
         yield
@@ -66,7 +66,7 @@ def explained(file: Path, remedy: str) -> Iterator[None]:
         raise VsodpipeError(f"{file}: could not be written: {error.strerror}. {remedy}") from error
 
 
-def comment(file: Path) -> str:
+def read_comment(file: Path) -> str:
     """Return the comment in a video file's header, empty if there is none."""
     try:
         with av.open(str(file.absolute())) as container:
@@ -106,7 +106,7 @@ class AudioTrack:
         self._stack.close()
 
 
-def sound(file: Path | None) -> AudioTrack | None:
+def open_audio(file: Path | None) -> AudioTrack | None:
     """Return the audio of a video file; None if it has none, or for a folder of frames.
 
     Raises DataError for a codec that mp4 does not support.
@@ -160,7 +160,7 @@ class VideoWriter:
         if form in ALPHA_FORMATS:
             name, options, self._pixel_format = ALPHA_FORMATS[form]
         else:
-            name = codec()
+            name = find_h264_encoder()
             self._pixel_format = "yuv420p"
             options = X264_OPTIONS if name == "libx264" else {}
             size = (size[0] + size[0] % 2, size[1] + size[1] % 2)  # as H.264 needs

@@ -23,8 +23,8 @@ from vsodpipe.flows import alignment
 from vsodpipe.flows import others as flow_others
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io import images
-from vsodpipe.io.files import replacing, write_bytes
-from vsodpipe.io.text import name_key
+from vsodpipe.io.files import replace_atomically, write_bytes
+from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest import current, mask_reading, schema
 from vsodpipe.runtime import locks
 from vsodpipe.runtime.progress import Reporter
@@ -97,13 +97,13 @@ def build_manifests(
 
 def _select_datasets(names: list[str], root: Path, reporter: Reporter) -> dict[str, list[str]]:
     """Return the requested datasets by group, in order and without duplicates."""
-    cards = catalogue.cards(root)
+    cards = catalogue.load_cards(root)
     downloads = {card.name.lower(): card for card in cards.values()}
     present = {dataset: group_in(cards, dataset) for dataset in catalogue.present(root)}
     groups: dict[str, set[str]] = {}
     for dataset, (group, _) in present.items():
         if dataset.lower() not in downloads:
-            groups.setdefault(name_key(group), set()).add(dataset)
+            groups.setdefault(make_name_key(group), set()).add(dataset)
         elif not names:
             key = downloads[dataset.lower()].key
             reporter.say(
@@ -112,7 +112,7 @@ def _select_datasets(names: list[str], root: Path, reporter: Reporter) -> dict[s
             )
     chosen: dict[str, set[str]] = {} if names else groups
     for name in (name.rstrip("/") for name in names):
-        group = name_key(name)
+        group = make_name_key(name)
         if group in groups:
             chosen.setdefault(group, set()).update(groups[group])
             continue
@@ -120,7 +120,7 @@ def _select_datasets(names: list[str], root: Path, reporter: Reporter) -> dict[s
         if dataset not in present or not catalogue.is_bare(name):
             catalogue.find(name, root)  # raises a more specific error for an unknown name
             raise _outside_root_error(name, root)
-        chosen.setdefault(name_key(present[dataset][0]), set()).add(dataset)
+        chosen.setdefault(make_name_key(present[dataset][0]), set()).add(dataset)
     if not chosen:
         raise UsageError(f"no dataset in {root}. Add one with: vsodpipe import davis FOLDER.")
     # train, val, test, then others
@@ -158,7 +158,7 @@ def write_manifest(manifest: schema.Manifest, out: Path, root: Path | str) -> li
         out.mkdir(parents=True, exist_ok=True)
     except OSError as error:
         raise unwritable(out, error) from error
-    with locks.exclusive(out):
+    with locks.hold_lock(out):
         return write_files(manifest, out, root)
 
 
@@ -166,7 +166,7 @@ def write_files(manifest: schema.Manifest, out: Path, root: Path | str) -> list[
     """Do the same as `write_manifest` for a folder that this process has locked."""
     files = row_files(manifest, out)
     for split in manifest.datasets:
-        with replacing(files[split.dataset]) as partial, open(partial, "wb") as opened:
+        with replace_atomically(files[split.dataset]) as partial, open(partial, "wb") as opened:
             opened.writelines(
                 row.encode(errors="surrogateescape") for row in _format_rows(split, root)
             )
@@ -198,7 +198,7 @@ def _format_rows(split: schema.Split, root: Path | str) -> Iterator[str]:
 
 def group_in(cards: Mapping[str, dataset_card.Card], dataset: str) -> tuple[str, str | None]:
     """Return (davis, train) for DAVIS_train, by its card or the end of its name."""
-    if card_and_split := dataset_card.owner(dataset, cards):
+    if card_and_split := dataset_card.find_card_among(dataset, cards):
         return card_and_split[0].key, card_and_split[1]
     stem, _, end = dataset.lower().rpartition("_")
     return (stem or end, end) if end in SPLITS else (dataset.lower(), None)
@@ -222,8 +222,8 @@ def split_of(
     for video in dataset.videos:
         if video.file or base not in Path(os.path.abspath(dataset.root)).parents:
             raise _outside_root_error(video.file or dataset.root, root)
-    flow = flow_others.find(dataset, reporter)
-    record = flow_record.common(dataset.name, flow.records, root)
+    flow = flow_others.find_existing_flow(dataset, reporter)
+    record = flow_record.get_common_metadata(dataset.name, flow.records, root)
     if record and flow.repeated:
         record = {**record, "tail": "repeat"}
         _report_repeated_flow(dataset.name, flow.repeated, reporter)
@@ -244,14 +244,14 @@ def split_of(
         if record and missing:
             raise DataError(
                 f"{dataset.name}/{video.name}: frame {missing[0]} has no flow. "
-                f"{flow_record.remedy(dataset.name, root)}"
+                f"{flow_record.format_remedy(dataset.name, root)}"
             )
     frame_folder = dataset.videos[0].frames[0].img.parent
-    if not files.paths("gt") and (unused := own_masks.beside(frame_folder)):
+    if not files.paths("gt") and (unused := own_masks.find_mask_sources(frame_folder)):
         command = shell("vsodpipe", "import", "--own", "NAME", dataset.root)
         reporter.warn(f"{dataset.name} has no masks; {unused[0]} is not used. To use it: {command}")
     with schema.valid(f"{dataset.root}", "Rename the files."):
-        split = entry(files, base, catalogue.cards(root), reporter, masks_as)
+        split = entry(files, base, catalogue.load_cards(root), reporter, masks_as)
     split = split.model_copy(update={"files": current.hash_file_names(dataset)})
     if fault := current.find_flow_fault(split, root):
         raise DataError(fault)
@@ -297,7 +297,7 @@ def with_published_flow(
         folder: flow_record.read_beside(root / path) or published
         for folder, path in folders.items()
     }
-    record = flow_record.common(dataset.name, records, root)
+    record = flow_record.get_common_metadata(dataset.name, records, root)
     if repeated and record and record.get("tail") == "repeat":
         _report_repeated_flow(dataset.name, repeated, reporter)
         dataset = replace(dataset, videos=videos)
@@ -356,7 +356,7 @@ def entry(
         reporter.say(
             f"note: {dataset.name}: {skipped} images are skipped: their masks have another size"
         )
-    owner = dataset_card.owner(dataset.name, cards)
+    owner = dataset_card.find_card_among(dataset.name, cards)
     card = owner[0] if owner else None
     return schema.Split(
         dataset=dataset.name,

@@ -12,15 +12,15 @@ from itertools import chain
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from vsodpipe.datasets.card import card_of
+from vsodpipe.datasets.card import find_card
 from vsodpipe.datasets.mask_survey import UnclearMasksError
-from vsodpipe.datasets.masks import PLAIN
+from vsodpipe.datasets.masks import WHITE_ON_BLACK
 from vsodpipe.errors import DataError
 from vsodpipe.manifest import current, mask_reading
 from vsodpipe.manifest.faults import NO_DIGEST, PROBLEMS, DatasetCheck, Fault
 from vsodpipe.manifest.schema import Frame, Source, Video
 from vsodpipe.runtime.background import map_ahead
-from vsodpipe.runtime.cores import core_count
+from vsodpipe.runtime.cores import count_cores
 from vsodpipe.runtime.progress import Counter, Reporter
 
 MAX_LISTED_FAULTS = 5
@@ -74,7 +74,7 @@ class Verdict:
         return f"{checked} ({how}): {', '.join(counts) or 'no problem'}"
 
 
-def check(
+def check_manifests(
     sources: Sequence[Source],
     reporter: Reporter,
     *,
@@ -89,13 +89,13 @@ def check(
     verdict = Verdict(quick)
     seen: _Seen = {"train": {}, "test": {}, "": {}}
     # reading headers is not faster with threads (benchmarks/manifest.py)
-    threads = threads or (1 if quick else core_count())
+    threads = threads or (1 if quick else count_cores())
     for source in sources:
         verdict.manifests.append(str(source.file))
         root = None if "://" in source.root else Path(source.root)
         for split in source.manifest.datasets:
             verdict.frames[split.dataset] = verdict.frames.get(split.dataset, 0) + split.frames
-            owner = card_of(split.dataset, root) or card_of(split.dataset, data)
+            owner = find_card(split.dataset, root) or find_card(split.dataset, data)
             checker = DatasetCheck(source, split, owner[0] if owner else None, quick)
             kinds = set()
             with reporter.task(f"check {split.dataset}", split.frames, "frame") as counter:
@@ -106,7 +106,7 @@ def check(
                     kinds.add(fault.kind)
             # missing and corrupt files are already reported
             if not kinds & {"missing", "damaged", "size", "flow"}:
-                if reason := current.outdated(source, [split.dataset]):
+                if reason := current.describe_outdated(source, [split.dataset]):
                     verdict.add(Fault("outdated", split.dataset, reason.removesuffix(".")))
     return verdict
 
@@ -124,7 +124,7 @@ class _SeenImage(NamedTuple):
 
     @property
     def place(self) -> str:
-        return self.dataset.place(self.video, self.frame)
+        return self.dataset.format_place(self.video, self.frame)
 
 
 _Seen = dict[str, dict[str | int, _SeenImage]]
@@ -135,11 +135,11 @@ def _check_files(
     dataset: DatasetCheck, threads: int, seen: _Seen, counter: Counter
 ) -> Iterator[Fault]:
     """Yield the faults of the files of a dataset, and images that were `seen` before."""
-    reading = PLAIN
+    reading = WHITE_ON_BLACK
     split = dataset.split
     try:
         if not dataset.quick:
-            reading = mask_reading.reading(split, dataset.source.root)
+            reading = mask_reading.get_mask_reading(split, dataset.source.root)
     except UnclearMasksError as error:
         yield Fault("mask", split.dataset, str(error).rstrip("."))
     except DataError:  # missing or corrupt files are reported below

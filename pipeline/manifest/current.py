@@ -13,8 +13,8 @@ from vsodpipe.datasets import catalogue, mask_survey, masks
 from vsodpipe.errors import DataError, shell
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io import images
-from vsodpipe.io.fingerprints import digests, fingerprints
-from vsodpipe.io.text import name_key
+from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints
+from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest import mask_reading
 from vsodpipe.manifest.schema import KINDS, Manifest, Source, Split, Video
 
@@ -24,7 +24,7 @@ _MAX_MASK_DIFFERENCE = 0.01
 """Share of the foreground by which the two may differ before the encoding counts as changed."""
 
 
-def contents(
+def fingerprint_videos(
     source: Source, split: Split, keys: Sequence[str] = KINDS
 ) -> dict[str, dict[str, str]]:
     """Return fingerprints of the files of each video of `split`, by kind such as `img` and `gt`.
@@ -52,22 +52,22 @@ def contents(
             for video, key in pairs
         ]
     else:
-        hashes = fingerprints(list_paths(video, key, source.path) for video, key in pairs)
+        hashes = compute_fingerprints(list_paths(video, key, source.path) for video, key in pairs)
     result: dict[str, dict[str, str]] = {video.name: {} for video in split.videos}
     for (video, key), digest in zip(pairs, hashes, strict=True):
         result[video.name][key] = digest
     return result
 
 
-def at_hand(source: Source, split: Split) -> bool:
+def has_local_files(source: Source, split: Split) -> bool:
     """Return whether the files of `split` exist locally; a store can be used without them."""
     return "://" in source.root or Path(source.path(split.videos[0].frames[0].img)).is_file()
 
 
-def frames(source: Source, split: Split) -> dict[str, dict[str, str]]:
+def hash_frames(source: Source, split: Split) -> dict[str, dict[str, str]]:
     """Return video -> frame -> digest of its image (for files at a URL, their paths)."""
     if source.store is not None:  # whose paths change whenever a video is added
-        images = contents(source, split, ("img",))
+        images = fingerprint_videos(source, split, ("img",))
         return {
             video.name: {f.name: f"{images[video.name]['img']}/{f.name}" for f in video.frames}
             for video in split.videos
@@ -75,7 +75,7 @@ def frames(source: Source, split: Split) -> dict[str, dict[str, str]]:
     paths = {(v.name, f.name): source.path(f.img) for v in split.videos for f in v.frames}
     keys = [*paths.values()]
     if "://" not in source.root:
-        keys = digests([Path(path) for path in keys])
+        keys = compute_digests([Path(path) for path in keys])
     frame_digests: dict[str, dict[str, str]] = {video.name: {} for video in split.videos}
     for (video, frame), digest in zip(paths, keys, strict=True):
         frame_digests[video][frame] = digest
@@ -89,20 +89,20 @@ def add_fingerprints(manifest: Manifest, root: Path | str) -> Manifest:
         return manifest
 
     def update_videos(split: Split) -> dict[str, tuple[Video, ...]]:
-        latest = contents(source, split)
+        latest = fingerprint_videos(source, split)
         copies = (v.model_copy(update={"contents": latest[v.name]}) for v in split.videos)
         return {"videos": tuple(copies)}
 
     return manifest.updated(update_videos)
 
 
-def check(source: Source, datasets: Sequence[str] | None = None) -> None:
+def check_up_to_date(source: Source, datasets: Sequence[str] | None = None) -> None:
     """Raise DataError if the manifest is outdated."""
-    if reason := outdated(source, datasets):
+    if reason := describe_outdated(source, datasets):
         raise DataError(reason)
 
 
-def outdated(source: Source, datasets: Sequence[str] | None = None) -> str | None:
+def describe_outdated(source: Source, datasets: Sequence[str] | None = None) -> str | None:
     """Describe how the manifest is outdated for `datasets` (default: all), with a remedy.
 
     Frames and masks may change their content, but not their number, size or encoding. Flow must
@@ -130,25 +130,25 @@ def _find_encoding_change(source: Source, split: Split) -> str | None:
     """
     if split.masks is None:
         return None
-    latest = contents(source, split, ("gt",))
+    latest = fingerprint_videos(source, split, ("gt",))
     recorded = [video for video in split.videos if video.contents is not None]
     changed = [v for v in recorded if (v.contents or {}).get("gt") != latest[v.name].get("gt")]
     files = mask_reading.list_masks(changed, source.root)
     if not files:
         return None
-    reading = masks.Reading.parse(split.masks)
+    reading = masks.MaskEncoding.parse(split.masks)
     try:
-        detected = mask_survey.survey(files).reading
+        detected = mask_survey.survey_masks(files).reading
     except mask_survey.UnclearMasksError:
         return None  # set by the user
     if detected == reading:
         return None
     for file in images.spaced(files, _COMPARED_MASKS):
-        old_mask = masks.read(file, reading)
-        new_mask = masks.read(file, detected)
+        old_mask = masks.read_mask(file, reading)
+        new_mask = masks.read_mask(file, detected)
         if (old_mask != new_mask).sum() > _MAX_MASK_DIFFERENCE * max(1, new_mask.sum()):
-            actual = mask_survey.described(detected)
-            expected = mask_survey.described(reading)
+            actual = mask_survey.describe_encoding(detected)
+            expected = mask_survey.describe_encoding(reading)
             return f"the masks of {split.dataset} are {actual} now, not {expected} as it says"
     return None
 
@@ -172,7 +172,7 @@ def find_flow_fault(split: Split, root: Path | str) -> str | None:
     if split.flow is None:
         return None
     frame_files = [f"{root}/{frame.img}" for video in split.videos for frame in video.frames]
-    digest_of = dict(zip(frame_files, digests(frame_files), strict=True))
+    digest_of = dict(zip(frame_files, compute_digests(frame_files), strict=True))
     for video in split.videos:
         first = next((frame.flow for frame in video.frames if frame.flow), None)
         record = flow_record.read_beside(Path(root, first)) if first else None
@@ -180,8 +180,8 @@ def find_flow_fault(split: Split, root: Path | str) -> str | None:
             continue  # unknown flow
         place = f"{split.dataset}/{video.name}"
         if record["fingerprint"] != split.flow["fingerprint"]:
-            actual = flow_record.describe(record)
-            expected = flow_record.describe(split.flow)
+            actual = flow_record.describe_metadata(record)
+            expected = flow_record.describe_metadata(split.flow)
             return (
                 f"{place}: its flow is {actual}, the manifest says {expected}. "
                 "Run vsodpipe manifest."
@@ -194,7 +194,7 @@ def find_flow_fault(split: Split, root: Path | str) -> str | None:
             if os.path.islink(file) and frame.flow:  # an export may have renamed it
                 file = os.path.realpath(file)
             if made_from.get(Path(file).stem) != digest_of[f"{root}/{frame.img}"]:
-                remedy = flow_record.remedy(split.dataset, root)
+                remedy = flow_record.format_remedy(split.dataset, root)
                 return f"the flow of {place} was made from other frames. {remedy}"
     return None
 
@@ -215,7 +215,7 @@ def _find_file_changes(source: Source, split: Split) -> str | None:
 def _locate_dataset(source: Source, split: Split) -> Path:
     """Return the folder of the dataset, which can be below the root in a mixture."""
     parts = split.videos[0].frames[0].img.split("/")
-    inner = next((i for i, part in enumerate(parts) if name_key(part) == split.dataset), None)
+    inner = next((i for i, part in enumerate(parts) if make_name_key(part) == split.dataset), None)
     return Path(source.root, *([split.dataset] if inner is None else parts[: inner + 1]))
 
 

@@ -18,7 +18,7 @@ from numpy.typing import NDArray
 from vsodpipe.datasets import frame_names, mask_survey, masks
 from vsodpipe.datasets.card import Card
 from vsodpipe.datasets.folders import FLOW_RECORD
-from vsodpipe.datasets.masks import Reading
+from vsodpipe.datasets.masks import MaskEncoding
 from vsodpipe.errors import DataError
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io import images
@@ -70,7 +70,7 @@ class DatasetCheck:
     quick: bool = False
     """Whether to read only the headers of files."""
 
-    def place(self, video: Video, frame: Frame | None = None) -> str:
+    def format_place(self, video: Video, frame: Frame | None = None) -> str:
         """Return the name of a video or frame in a report."""
         place = f"{self.split.dataset}/{video.name}"
         return f"{place}/{frame.name}" if frame else place
@@ -80,9 +80,9 @@ class DatasetCheck:
         paths: set[str] = set()
         first_flow_by_folder: dict[str, tuple[str, str]] = {}
         for video in self.split.videos:
-            yield from self.of_video(video)
+            yield from self.check_video(video)
             for number, frame in enumerate(video.frames):
-                place = self.place(video, frame)
+                place = self.format_place(video, frame)
                 # with N - 1 flows, the first or last two frames share one
                 at_end = number in (1, len(video.frames) - 1)
                 shared = video.frames[number - 1].flow if at_end else None
@@ -100,7 +100,7 @@ class DatasetCheck:
             for place, flow_file in first_flow_by_folder.values():
                 yield from _check_flow_metadata(place, flow_file, self.split.flow)
 
-    def of_video(self, video: Video) -> Iterator[Fault]:
+    def check_video(self, video: Video) -> Iterator[Fault]:
         """Yield faults in the names of a video's files: mismatches, order, gaps, missing flow."""
         is_still = self.card.kind == "image" if self.card else len(video.frames) == 1
         yield from self._check_alignment(video, is_still)
@@ -111,7 +111,7 @@ class DatasetCheck:
         text = "no flow, but others do" if record else "flow, but the manifest has no record"
         for frame in video.frames[:end]:
             if (frame.flow is None) != (record is None):
-                yield Fault("flow", self.place(video, frame), f"has {text}")
+                yield Fault("flow", self.format_place(video, frame), f"has {text}")
 
     def _check_alignment(self, video: Video, is_still: bool) -> Iterator[Fault]:
         """Yield a fault for each file that belongs to another frame or video."""
@@ -125,39 +125,43 @@ class DatasetCheck:
                         paths.pop(names[end], None)
             stems = {frame: PurePosixPath(path).stem for frame, path in paths.items()}
             is_plain = is_still or all(frame == stem for frame, stem in stems.items())
-            owners = {} if is_plain else frame_names.match(names, stems.values()).frames
+            owners = {} if is_plain else frame_names.match_names(names, stems.values()).frames
             for frame in video.frames:
                 path = paths.get(frame.name, "")
                 stem = stems.get(frame.name, frame.name)
                 if owners.get(stem, stem) != frame.name:
-                    yield Fault("alignment", self.place(video, frame), f"its {kind} is {path}")
+                    yield Fault(
+                        "alignment", self.format_place(video, frame), f"its {kind} is {path}"
+                    )
                 elif path and folder in f"/{frame.img}" and folder not in f"/{path}":
                     text = f"its {kind} belongs to another video: {path}"
-                    yield Fault("alignment", self.place(video, frame), text)
+                    yield Fault("alignment", self.format_place(video, frame), text)
 
     def _check_numbering(self, video: Video) -> Iterator[Fault]:
         """Yield a fault if the frame numbers are out of order, have gaps or an unusual step."""
         names = [frame.name for frame in video.frames]
-        numbers = frame_names.numbers(names)
+        numbers = frame_names.parse_frame_numbers(names)
         if len(numbers) < len(names):
             return
         for first, second in pairwise(names):
             if numbers[second] <= numbers[first]:
-                yield Fault("order", self.place(video), f"frame {second} comes after {first}")
+                yield Fault(
+                    "order", self.format_place(video), f"frame {second} comes after {first}"
+                )
                 return
         step = self.card.step if self.card else 1
-        usual_step, gaps = frame_names.steps(names, step)
+        usual_step, gaps = frame_names.find_step_and_gaps(names, step)
         if gaps:
             first, second = gaps[0]
             text = f"frame {second} comes after {first}, {len(gaps)} gaps in all"
             is_part = self.source.manifest.made_by is not None
-            yield Fault("step" if is_part else "gap", self.place(video), text)
+            yield Fault("step" if is_part else "gap", self.format_place(video), text)
         elif usual_step != step and not frame_names.are_times(names):
             text = f"its frames are {usual_step} apart, expected {step}"
-            yield Fault("step", self.place(video), text)
+            yield Fault("step", self.format_place(video), text)
 
     def check_files(
-        self, video: Video, frames: Sequence[Frame], reading: Reading
+        self, video: Video, frames: Sequence[Frame], reading: MaskEncoding
     ) -> tuple[list[Fault], list[int]]:
         """Return the faults in the files of `frames`, and a hash of each img unless `quick`.
 
@@ -171,14 +175,14 @@ class DatasetCheck:
                 data, fault = self._check_file(file, kind, video.size, reading)
                 if fault:
                     fault_kind, text = fault
-                    faults.append(Fault(fault_kind, self.place(video, frame), text, file))
+                    faults.append(Fault(fault_kind, self.format_place(video, frame), text, file))
                 if kind == "img" and not self.quick:
                     digest = hashlib.blake2b(data, digest_size=8).digest()
                     digests.append(int.from_bytes(digest, "big") if data else NO_DIGEST)
         return faults, digests
 
     def _check_file(
-        self, file: str, kind: str, size: tuple[int, int], reading: Reading
+        self, file: str, kind: str, size: tuple[int, int], reading: MaskEncoding
     ) -> tuple[bytes, tuple[str, str] | None]:
         """Return the bytes of a file (empty if `quick`), and the kind and text of its fault."""
         if "://" not in file:
@@ -200,7 +204,7 @@ class DatasetCheck:
             if self.quick:
                 shape = images.image_size(file)
             elif kind == "gt":
-                levels = masks.levels(masks.pixels(file, data), reading)
+                levels = masks.pixels_to_levels(masks.decode_pixels(file, data), reading)
                 shape = levels.shape[0], levels.shape[1]
             else:
                 height, width, _ = images.decode_image(file, data, luma=True).shape
@@ -212,13 +216,13 @@ class DatasetCheck:
         return data, None if levels is None else self._check_binary_mask(levels, reading)
 
     def _check_binary_mask(
-        self, values: NDArray[np.uint8], reading: Reading
+        self, values: NDArray[np.uint8], reading: MaskEncoding
     ) -> tuple[str, str] | None:
         """Return the fault of a mask that is not binary."""
         counts = cv2.calcHist([values], [0], None, [256], [0, 256]).reshape(-1)
         maximum = int(np.flatnonzero(counts).max(initial=0))
-        if 0 < maximum <= masks.CUT:
-            encoding = mask_survey.described(reading)
+        if 0 < maximum <= masks.THRESHOLD:
+            encoding = mask_survey.describe_encoding(reading)
             return (
                 "mask",
                 f"read as {encoding}, its maximum is {maximum} of 255, so all is background",
@@ -236,13 +240,17 @@ def _check_flow_metadata(place: str, flow_file: str, stated: dict[str, Any]) -> 
     record = None
     with suppress(DataError):
         is_remote = "://" in flow_file
-        record = flow_record.read(folder) if is_remote else flow_record.read_beside(Path(flow_file))
+        record = (
+            flow_record.read_metadata(folder)
+            if is_remote
+            else flow_record.read_beside(Path(flow_file))
+        )
     file = f"{folder}/{FLOW_RECORD}"
     if record is None:
         yield Fault("record", place, "its flow has no flow.json", file)
     elif record["fingerprint"] != stated["fingerprint"]:
-        actual = flow_record.describe(record)
-        expected = flow_record.describe(stated)
+        actual = flow_record.describe_metadata(record)
+        expected = flow_record.describe_metadata(stated)
         yield Fault("flow", place, f"the flow is {actual}, the manifest says {expected}", file)
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import UsageError, counted, shell
 from vsodpipe.flows import record as flow_record
-from vsodpipe.io.text import LISTS
+from vsodpipe.io.text import LIST_SUFFIXES
 from vsodpipe.manifest import build, current, mask_reading, next_step, subset
 from vsodpipe.manifest import check as manifest_check
 from vsodpipe.manifest.layouts import read as layouts_read
@@ -90,7 +90,7 @@ def _run_check(options: ManifestOptions, root: Path, reporter: Reporter) -> Outc
     if not locations:
         raise UsageError(f"no manifest in {options.out}. Write one with vsodpipe manifest.")
     sources = [open_manifest(location, reporter, options.start, root) for location in locations]
-    verdict = manifest_check.check(sources, reporter, quick=options.quick, data=root)
+    verdict = manifest_check.check_manifests(sources, reporter, quick=options.quick, data=root)
     if not verdict.ok:
         fault = f"{', '.join(locations)}: {verdict.summarise()}."
         return Outcome(verdict.as_dict(), tuple(verdict.format_faults()), fault=fault)
@@ -114,7 +114,7 @@ def _collect_manifests(
     """Return the manifests to write, each with the folder or URL of its files."""
     names = options.names
     layout = options.layout
-    lists = [Path(name) for name in names if name.lower().endswith(LISTS)]
+    lists = [Path(name) for name in names if name.lower().endswith(LIST_SUFFIXES)]
     if options.start is not None and not lists:
         raise UsageError("--root is only for txt files. Remove it.")
     if options.name is not None:
@@ -213,7 +213,7 @@ def _report_manifest(
         weight = "" if split.weight is None else f", weight {split.weight:g}"
         count = f"{counted(len(split.videos), 'video')}, {counted(split.frames, 'frame')}"
         reporter.say(f"{split.dataset}: {count}, {kind}{weight}")
-        mask_reading.tell(split, str(base), reporter)
+        mask_reading.report_masks(split, str(base), reporter)
     reporter.say(f"wrote {', '.join(files)}")
     if problem := subset.describe_mixed_flow(manifest):
         reporter.warn(problem)
@@ -221,5 +221,5 @@ def _report_manifest(
         return
     for split in filter(next_step.lacks_flow, manifest.datasets):
         if not next_step.has_only_vectors(split, base):
-            remedy = flow_record.remedy(split.dataset, base)
+            remedy = flow_record.format_remedy(split.dataset, base)
             reporter.warn(f"{split.dataset} has no flow yet. {remedy}")

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from vsodpipe.datasets import cut_outs, mask_survey
 from vsodpipe.datasets.card import Card
-from vsodpipe.datasets.masks import PLAIN, Reading
+from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError
 from vsodpipe.manifest.schema import Source, Split, Video, full_path
 from vsodpipe.runtime.progress import Reporter
@@ -32,15 +32,15 @@ def choose_encoding(
     soft = card is not None and any(layout.mask == "soft" for layout in card.layouts)
     masks = list_masks(videos, str(root))
     frames = [full_path(str(root), frame.img) for frame in masked]
-    survey = mask_survey.survey(
+    survey = mask_survey.survey_masks(
         masks,
         choice=choice,
-        expected=PLAIN if imported or soft else None,
+        expected=WHITE_ON_BLACK if imported or soft else None,
         official=card is not None,
         pictures=frames,
     )
     if cut_outs.is_lossy(survey.reading):
-        iou = cut_outs.threshold_iou(masks, frames, survey.reading)
+        iou = cut_outs.measure_threshold_iou(masks, frames, survey.reading)
         if iou < cut_outs.MIN_IOU:
             raise DataError(
                 f"{Path(masks[0]).parent}: the masks are cut-outs in a lossy format (JPEG, WebP), "
@@ -62,16 +62,16 @@ def override_encoding(source: Source, choice: str | None) -> Source:
     )
 
 
-def reading(split: Split, root: str) -> Reading:
+def get_mask_reading(split: Split, root: str) -> MaskEncoding:
     """Return how the masks of `split` are read: by its manifest, else by looking at the files."""
     if split.masks is not None:
-        return Reading.parse(split.masks)
+        return MaskEncoding.parse(split.masks)
     return _detect_encoding(tuple(list_masks(split.videos, root)))
 
 
 @lru_cache(maxsize=8)
-def _detect_encoding(paths: tuple[str, ...]) -> Reading:
-    return mask_survey.survey(paths).reading
+def _detect_encoding(paths: tuple[str, ...]) -> MaskEncoding:
+    return mask_survey.survey_masks(paths).reading
 
 
 def list_masks(videos: Sequence[Video], root: str) -> list[str]:
@@ -79,7 +79,11 @@ def list_masks(videos: Sequence[Video], root: str) -> list[str]:
     return [full_path(root, frame.gt) for video in videos for frame in video.frames if frame.gt]
 
 
-def tell(split: Split, root: str, reporter: Reporter) -> None:
+def report_masks(split: Split, root: str, reporter: Reporter) -> None:
     """Report how the masks of `split` are read and their share of foreground."""
     if masks := list_masks(split.videos, root):
-        mask_survey.say(split.dataset, [mask_survey.measure(masks, reading(split, root))], reporter)
+        mask_survey.report_surveys(
+            split.dataset,
+            [mask_survey.measure_masks(masks, get_mask_reading(split, root))],
+            reporter,
+        )

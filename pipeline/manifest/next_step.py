@@ -4,7 +4,7 @@ from pathlib import Path
 
 from vsodpipe.datasets import catalogue, flow_hints
 from vsodpipe.errors import shell
-from vsodpipe.flows.formats import FORMS
+from vsodpipe.flows.formats import FLOW_FORMATS
 from vsodpipe.manifest.schema import Manifest, Split
 from vsodpipe.runtime import hints
 
@@ -58,7 +58,9 @@ def has_only_vectors(split: Split, base: Path | str) -> bool:
     if not is_in_data_root(split, base):
         return False
     video = catalogue.find(split.dataset, Path(base)).videos[0]
-    folders = (video.flow_beside(form.folder) for form in FORMS.values() if not form.is_picture)
+    folders = (
+        video.flow_beside(form.folder) for form in FLOW_FORMATS.values() if not form.is_flow_image
+    )
     return any(folder.is_dir() for folder in folders)
 
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import UsageError
-from vsodpipe.io.text import LISTS
+from vsodpipe.io.text import LIST_SUFFIXES
 from vsodpipe.manifest import mask_reading
 from vsodpipe.manifest import txt as manifest_txt
 from vsodpipe.manifest.build import build_manifests
@@ -12,7 +12,7 @@ from vsodpipe.manifest.layouts import read as layouts_read
 from vsodpipe.manifest.schema import Source, read_manifest
 from vsodpipe.runtime.progress import Reporter
 
-FILES = (".json", *LISTS)
+FILES = (".json", *LIST_SUFFIXES)
 STORE_SUFFIXES = (".zarr", ".h5", ".hdf5")
 
 
@@ -52,7 +52,7 @@ def open_manifest(
     if path.is_dir():
         manifest = layouts_read.read_layout(path, None, reporter, root, masks_as)
         return Source(manifest=manifest, file=path, root=manifest.root)
-    if path.suffix.lower() in LISTS:
+    if path.suffix.lower() in LIST_SUFFIXES:
         manifest = manifest_txt.read_txt_manifest(path, start, root, masks_as, reporter)
         return Source(manifest=manifest, file=path, root=manifest.root)
     return mask_reading.override_encoding(read_manifest(path), masks_as)

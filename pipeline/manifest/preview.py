@@ -12,7 +12,7 @@ from vsodpipe.io import contact_sheet, images
 from vsodpipe.manifest import mask_reading
 from vsodpipe.manifest.schema import Frame, Manifest, Split, full_path
 
-HEIGHT = 120
+CELL_HEIGHT = 120
 """Height of an image on the sheet, in pixels."""
 MAX_LABEL_LENGTH = 24
 """Maximum length of a name on the sheet."""
@@ -42,14 +42,14 @@ def write_preview(file: Path, manifest: Manifest, root: Path | str, count: int) 
     rows: list[Row] = []
     for split in manifest.datasets:
         chosen = _select_frames(split, count)
-        reading = mask_reading.reading(split, str(root))
+        reading = mask_reading.get_mask_reading(split, str(root))
         rows += [
             _read_row(split.dataset, video, frame, str(root), reading) for video, frame in chosen
         ]
-    save(file, rows)
+    save_sheet(file, rows)
 
 
-def row(
+def make_row(
     names: Sequence[str],
     image: NDArray[np.uint8],
     mask: NDArray[np.bool_] | None,
@@ -62,11 +62,11 @@ def row(
     return label, [cells.get(title) for title in TITLES]
 
 
-def save(file: Path, rows: Sequence[Row]) -> None:
+def save_sheet(file: Path, rows: Sequence[Row]) -> None:
     """Write the sheet as JPEG or PNG, depending on the extension; leaves out empty columns."""
     columns = [i for i in range(len(TITLES)) if any(cells[i] is not None for _, cells in rows)]
     filled = [(label, [cells[i] for i in columns]) for label, cells in rows]
-    contact_sheet.contact_sheet(filled, [TITLES[i] for i in columns], file, height=HEIGHT)
+    contact_sheet.contact_sheet(filled, [TITLES[i] for i in columns], file, height=CELL_HEIGHT)
 
 
 def _select_frames(split: Split, count: int) -> list[tuple[str, Frame]]:
@@ -76,15 +76,17 @@ def _select_frames(split: Split, count: int) -> list[tuple[str, Frame]]:
     return images.spaced(frames, count)
 
 
-def _read_row(dataset: str, video: str, frame: Frame, root: str, reading: masks.Reading) -> Row:
+def _read_row(
+    dataset: str, video: str, frame: Frame, root: str, reading: masks.MaskEncoding
+) -> Row:
     image = images.read_image(full_path(root, frame.img))
     mask = None
     if frame.gt:
         place = full_path(root, frame.gt)
-        mask = masks.read(place, reading)
+        mask = masks.read_mask(place, reading)
         images.check_size(place, mask.shape, image.shape[:2], "like its frame", "Resize the mask.")
     flow = images.read_image(full_path(root, frame.flow)) if frame.flow else None
-    return row((dataset, video, frame.name), image, mask, {"flow": flow})
+    return make_row((dataset, video, frame.name), image, mask, {"flow": flow})
 
 
 def overlay_mask(image: NDArray[np.uint8], mask: NDArray[np.bool_]) -> NDArray[np.uint8]:
@@ -94,6 +96,6 @@ def overlay_mask(image: NDArray[np.uint8], mask: NDArray[np.bool_]) -> NDArray[n
         np.uint8
     )
     contours, _ = cv2.findContours(mask.astype(np.uint8), cv2.RETR_CCOMP, cv2.CHAIN_APPROX_NONE)
-    width = max(1, round(image.shape[0] / HEIGHT))
+    width = max(1, round(image.shape[0] / CELL_HEIGHT))
     cv2.drawContours(canvas, contours, -1, (255, 255, 255), width)
     return canvas

@@ -25,13 +25,13 @@ from pydantic import (
 )
 from pydantic.dataclasses import dataclass as pydantic_dataclass
 
-from vsodpipe.datasets.masks import Reading
+from vsodpipe.datasets.masks import MaskEncoding
 from vsodpipe.errors import DataError, unknown
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.remote import STORE_SCHEME
-from vsodpipe.io.text import name_key, read_text
+from vsodpipe.io.text import make_name_key, read_text
 
 KINDS = ("img", "gt", "flow", "depth", "thermal")
 """The files that a frame can have."""
@@ -128,14 +128,14 @@ def _require_unique(key: str) -> AfterValidator:
 
 Text = Annotated[str, AfterValidator(plain)]
 InsidePath = Annotated[Text, AfterValidator(inside)]
-Name = Annotated[Text, AfterValidator(one_part), AfterValidator(name_key)]
+Name = Annotated[Text, AfterValidator(one_part), AfterValidator(make_name_key)]
 Pixels = Annotated[int, Field(gt=0, le=images.MAX_PIXELS)]
 FlowRecord = Annotated[
     dict[str, Any],
     AfterValidator(flow_record.validate_metadata),
     Field(json_schema_extra={"required": ["fingerprint"]}),
 ]
-MaskReading = Annotated[str, AfterValidator(lambda text: str(Reading.parse(text)))]
+MaskReading = Annotated[str, AfterValidator(lambda text: str(MaskEncoding.parse(text)))]
 
 
 class _StrictModel(BaseModel):
@@ -254,7 +254,7 @@ class Source:
     def split(self, dataset: str) -> Split:
         """Return the split named `dataset`. Raises UsageError if there is none."""
         for split in self.manifest.datasets:
-            if split.dataset == name_key(dataset):
+            if split.dataset == make_name_key(dataset):
                 return split
         raise unknown(f"dataset of {self.file}:", dataset, self.names())
 
@@ -273,11 +273,11 @@ def full_path(root: str, relative: str) -> str:
 def require_flow(split: Split, root: str | Path) -> None:
     """Raise DataError unless every frame of `split` below `root` has flow."""
     if split.flow is None:
-        command = flow_record.remedy(split.dataset, root)
+        command = flow_record.format_remedy(split.dataset, root)
         raise DataError(f"{split.dataset} has no flow in its manifest. {command}")
     missing = next((f for v in split.videos for f in v.frames if f.flow is None), None)
     if missing is not None:
-        command = flow_record.remedy(split.dataset, root, " --tail backward --force")
+        command = flow_record.format_remedy(split.dataset, root, " --tail backward --force")
         raise DataError(
             f"{split.dataset}: frame {missing.name} has no flow (tail {split.flow.get('tail')}). "
             f"{command}"

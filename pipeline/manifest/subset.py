@@ -16,7 +16,7 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError, few, unknown
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io.files import remove
-from vsodpipe.io.text import name_key
+from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest.build import group_in, row_files
 from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video, read_manifest
 
@@ -35,7 +35,7 @@ def select_videos(manifest: Manifest, patterns: Sequence[str]) -> Manifest:
     A pattern is a name or glob for videos (`bear`, `car-*`), or for dataset and video
     (`DAVIS_train/*`). Raises UsageError for a pattern without a match.
     """
-    patterns = [name_key(pattern) for pattern in patterns]
+    patterns = [make_name_key(pattern) for pattern in patterns]
     used_patterns: set[str] = set()
 
     def is_selected(split: Split, video: Video) -> bool:
@@ -163,7 +163,7 @@ def describe_mixed_flow(manifest: Manifest) -> str | None:
     kinds: dict[str, list[str]] = {}
     for split in manifest.datasets:
         if split.flow is not None:
-            kinds.setdefault(flow_record.describe(split.flow), []).append(split.dataset)
+            kinds.setdefault(flow_record.describe_metadata(split.flow), []).append(split.dataset)
     if len(kinds) < 2:
         return None
     details = "; ".join(f"{kind} in {few(names)}" for kind, names in kinds.items())
@@ -195,7 +195,7 @@ def remove_stale_lists(manifest: Manifest, out: Path) -> None:
 
 def check_name_is_not_reserved(manifest: Manifest, root: Path) -> None:
     """Raise UsageError if the manifest has the name of a group of datasets."""
-    cards = catalogue.cards(root)
+    cards = catalogue.load_cards(root)
     for split in manifest.datasets:
         if group_in(cards, split.dataset)[0] == manifest.name:
             raise UsageError(

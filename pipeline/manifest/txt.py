@@ -45,9 +45,13 @@ def read_txt_manifest(
     roots = [root] if root is not None else [*Path(os.path.abspath(file)).parents, Path.cwd()]
     rows = read_rows(file, roots, lambda words: reporter.say(f"note: {words}"))
     base = os.path.commonpath({os.path.dirname(path) for row in rows for path in row if path})
-    cards = card.cards(data)
+    cards = card.load_cards(data)
     stem = file.stem
-    official = {c.dataset(s).lower(): (c.dataset(s), c) for c in cards.values() for s in c.splits}
+    official = {
+        c.get_dataset_name(s).lower(): (c.get_dataset_name(s), c)
+        for c in cards.values()
+        for s in c.splits
+    }
     name, owner = official.get(stem.lower(), (stem, None))
     videos: dict[str, list[Row]] = {}
     for row in rows:
@@ -95,7 +99,7 @@ def index_files(file: Path, rows: Sequence[Row], base: str) -> Files:
     if len(by_name) < len(rows):
         ((name, count),) = Counter(PurePosixPath(row[0]).stem for row in rows).most_common(1)
         raise DataError(f"{file}: name {name!r} appears {count} times in a video. Fix its rows.")
-    names = list(frame_names.numbers(by_name))
+    names = list(frame_names.parse_frame_numbers(by_name))
     if len(names) < len(by_name):
         names = sorted(by_name, key=images.natural_key)
     start = f"{base.rstrip('/')}/"
@@ -110,7 +114,7 @@ def read_rows(file: Path, roots: Sequence[Path], say: Callable[[str], None]) -> 
 
     Reports to `say` what was assumed. Raises DataError for invalid rows and missing files.
     """
-    lines = list(text.rows(text.read_text(file, MAX_BYTES, file_names=True)))
+    lines = list(text.split_rows(text.read_text(file, MAX_BYTES, file_names=True)))
     if not lines:
         raise DataError(f"{file}: has no rows. Write it with vsodpipe manifest.")
     first_number, first_line = lines[0]
@@ -151,13 +155,13 @@ def _detect_separator(line: str) -> str:
     """Return the separator that splits `line` into the most file names."""
 
     def count_files(separator: str) -> int:
-        return sum(bool(_FILE_CELL.fullmatch(cell)) for cell in text.cells(line, separator))
+        return sum(bool(_FILE_CELL.fullmatch(cell)) for cell in text.split_cells(line, separator))
 
     return max("\t;, ", key=count_files)
 
 
 def _split_cells(line: str, separator: str) -> list[str]:
-    return ["" if cell == "-" else cell for cell in text.cells(line, separator)]
+    return ["" if cell == "-" else cell for cell in text.split_cells(line, separator)]
 
 
 def _parse_header(cells: Sequence[str], sample: Sequence[str]) -> list[str]:

@@ -57,7 +57,7 @@ class PathResolver:
         spelling = self.find_spelling(expected)
         if spelling is None:
             if _NON_UTF8.search(path):
-                raise text.unreadable(self.file, number)
+                raise text.make_encoding_error(self.file, number)
             raise DataError(f"{self.file}: row {number}: {shown(path)} not found. Restore it.")
         if self.say and (self.foreign_prefix or local != path or spelling != expected):
             self.say(f"{self.file}: {shown(path)} is read as {spelling}, and others likewise")
@@ -69,7 +69,7 @@ class PathResolver:
         parent, name = os.path.split(os.path.normpath(path))
         folder = self.resolve_folder(parent)
         names = self.list_names(folder) if folder else {}
-        entry = names.get(name) or names.get(text.name_key(name).casefold())
+        entry = names.get(name) or names.get(text.make_name_key(name).casefold())
         return os.path.join(folder or "", entry) if entry else None
 
     def _resolve_folder(self, path: str) -> str | None:
@@ -82,7 +82,7 @@ def _list_names(folder: str) -> dict[str, str]:
         entries = os.listdir(folder)
     except OSError:
         return {}
-    keys = [text.name_key(name).casefold() for name in entries]
+    keys = [text.make_name_key(name).casefold() for name in entries]
     key_counts = Counter(keys)
     by_key = {key: name for key, name in zip(keys, entries, strict=True) if key_counts[key] == 1}
     return by_key | {name: name for name in entries}
@@ -96,7 +96,7 @@ def _localise_path(path: str) -> str:
 
 def _first_frame_error(file: Path, first: str, roots: Sequence[Path]) -> DataError:
     if _NON_UTF8.search(first):
-        return text.unreadable(file, 1)
+        return text.make_encoding_error(file, 1)
     cause = ""
     if variable := re.search(r"\$\w+|\$\{\w+\}|%\w+%", _localise_path(first)):
         cause = f" {variable[0]} is not set here."

@@ -11,7 +11,7 @@ FALLBACK = "motion"
 """Takes its place where its pretrained weights cannot be downloaded."""
 
 
-def is_at_hand(network: str) -> bool:
+def is_available_offline(network: str) -> bool:
     """Return whether a `network` that comes with vsodpipe works offline."""
     return network != BEST or not _downloads.describe_missing()
 
@@ -22,7 +22,7 @@ def choose_network(warn: Callable[[str], None]) -> str:
     What `objects` needs is downloaded on first use.
     """
     try:
-        _downloads.weights(*_downloads.ALL)
+        _downloads.fetch_weights(*_downloads.ALL)
     except WeightsError as error:
         warn(f"using {FALLBACK}, which segments only what moves, instead of {BEST}: {error}")
         return FALLBACK

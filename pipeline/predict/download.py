@@ -13,20 +13,20 @@ from pathlib import Path
 
 from vsodpipe.errors import WeightsError, shell, unknown
 from vsodpipe.flows.engines.raft import weights as raft_weights
-from vsodpipe.io.files import replacing, write_bytes
+from vsodpipe.io.files import replace_atomically, write_bytes
 from vsodpipe.models.networks import _backbones, _downloads, _hub
-from vsodpipe.runtime.downloads import DownloadError, sha256
+from vsodpipe.runtime.downloads import DownloadError, compute_sha256
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 
-_RESNET50 = (_backbones.hub_id("resnet50"),)
-_VGG16 = (_backbones.hub_id("vgg16"),)
+_RESNET50 = (_backbones.name_hub_model("resnet50"),)
+_VGG16 = (_backbones.name_hub_model("vgg16"),)
 NEEDS = {
     "objects": _downloads.ALL,
     "raft_large": ("raft_large",),
     "raft_small": ("raft_small",),
-    "dbsnet": (*map(_backbones.hub_id, _backbones.MOBILEVITS), _downloads.DINO),
-    "ianet": (_backbones.hub_id("resnet34"),),
+    "dbsnet": (*map(_backbones.name_hub_model, _backbones.MOBILEVITS), _downloads.DINO),
+    "ianet": (_backbones.name_hub_model("resnet34"),),
     "smcf": _RESNET50,
     "dpa": _VGG16,
     "dpa_pretrain": _VGG16,
@@ -63,7 +63,11 @@ def run(options: DownloadOptions, reporter: Reporter) -> Outcome:
             continue
         if options.out is not None:
             file = _copy(item, file, options.out)
-        files[item] = {"file": str(file), "bytes": file.stat().st_size, "sha256": sha256(file)}
+        files[item] = {
+            "file": str(file),
+            "bytes": file.stat().st_size,
+            "sha256": compute_sha256(file),
+        }
         reporter.say(f"{item}: {file} ({file.stat().st_size / 1e6:.0f} MB)")
     value = {"files": files, "failed": failures}
     if failures:
@@ -83,22 +87,24 @@ def run(options: DownloadOptions, reporter: Reporter) -> Outcome:
 
 def _fetch(item: str, reporter: Reporter) -> Path:
     """Return the verified file in this machine's cache. Raises DownloadError."""
-    if item in raft_weights.RECORDS:
-        return raft_weights.download(raft_weights.RECORDS[item])
+    if item in raft_weights.DEFAULT_WEIGHTS:
+        return raft_weights.download_pretrained(raft_weights.DEFAULT_WEIGHTS[item])
     pin = _downloads.get_pin(item) if item in _downloads.ALL else None
-    return _hub.fetch(item, lambda: reporter.say(f"downloading {item} from {_hub.endpoint()}"), pin)
+    return _hub.fetch(
+        item, lambda: reporter.say(f"downloading {item} from {_hub.get_endpoint()}"), pin
+    )
 
 
 def _copy(item: str, file: Path, out: Path) -> Path:
     """Copy a cached file to its place in `out`, without links; return the copy."""
-    if item in raft_weights.RECORDS:
+    if item in raft_weights.DEFAULT_WEIGHTS:
         copy = out / "torch" / "hub" / "checkpoints" / file.name
     else:
         commit = file.parent.name
         repository = out / "huggingface" / "hub" / file.parents[2].name
         write_bytes(repository / "refs" / "main", commit.encode())
         copy = repository / "snapshots" / commit / file.name
-    if not (copy.is_file() and sha256(copy) == sha256(file)):
-        with replacing(copy) as partial:
+    if not (copy.is_file() and compute_sha256(copy) == compute_sha256(file)):
+        with replace_atomically(copy) as partial:
             shutil.copyfile(file, partial)
     return copy

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from vsodpipe.datasets import catalogue, select
 from vsodpipe.datasets.catalogue import Dataset
-from vsodpipe.datasets.folders import run_of
+from vsodpipe.datasets.folders import find_run_folder
 from vsodpipe.errors import UsageError, counted, shell, unknown
 from vsodpipe.flows import job as flow_job
 from vsodpipe.io import video_writer
@@ -25,10 +25,10 @@ from vsodpipe.runtime.progress import Reporter
 
 def run(options: PredictOptions, reporter: Reporter) -> Outcome:
     """Write saliency maps, and an overlay video, for any videos."""
-    device = devices.resolve(options.device)
+    device = devices.resolve_device(options.device)
     dataset = _find_videos(options, reporter)
     for file in options.network:
-        own_file.find(file)
+        own_file.register_networks(file)
     names = options.checkpoint or [default.choose_network(reporter.warn)]
     predictors = networks.load_predictors(names, device, reporter, options)
     jobs = video_maps.make_jobs(dataset.videos, predictors, _parse_forms(options), options)
@@ -61,7 +61,7 @@ def _parse_forms(options: PredictOptions) -> list[str]:
     unwanted = ("maps", "overlay") if options.no_overlay else ("maps",)
     forms = [word for word in words if word not in unwanted]
     if any(SUFFIXES[form].endswith(".mp4") for form in forms):
-        video_writer.codec()
+        video_writer.find_h264_encoder()
     if options.audio and not set(forms) & set(FORMS_WITH_AUDIO):
         raise UsageError("--audio is only for overlay and tint. Add one to --write.")
     return forms
@@ -70,7 +70,7 @@ def _parse_forms(options: PredictOptions) -> list[str]:
 def _find_videos(options: PredictOptions, reporter: Reporter) -> Dataset:
     """Return the videos to predict. Raises UsageError for options that do not fit them."""
     root = catalogue.data_root(options.data)
-    dataset = select.find(options.names, root, reporter)
+    dataset = select.find_videos(options.names, root, reporter)
     if options.fps is not None and all(video.file for video in dataset.videos):
         raise UsageError("--fps is only for folders of frames. Remove it for video files.")
     if options.out is None or not options.keep_flow:
@@ -97,7 +97,9 @@ def _keep_flow(
             "--engine and --colour."
         )
     (flow,) = flows
-    summary = flow_job.compute(dataset, flow.engine, flow.options, reporter, force=options.force)
+    summary = flow_job.compute_dataset_flow(
+        dataset, flow.engine, flow.options, reporter, force=options.force
+    )
     reporter.say(f"flow: {summary.folders[0]}")
 
 
@@ -126,14 +128,14 @@ class TestOptions:
 
 def test(options: TestOptions, reporter: Reporter) -> Outcome:
     """Write the saliency maps of a network for the datasets of a manifest."""
-    device = ",".join(devices.resolve(name.strip()) for name in options.device.split(","))
+    device = ",".join(devices.resolve_device(name.strip()) for name in options.device.split(","))
     for file in options.network:
-        own_file.find(file)
+        own_file.register_networks(file)
     saved = options.checkpoint
     out = options.out
     if not isinstance(saved, checkpoints.Checkpoint):
         path = saved
-        names = own_file.find(options.model) if options.model else ()
+        names = own_file.register_networks(options.model) if options.model else ()
         saved = checkpoints.read(path, names[0] if names else None, names[1:])
         if out is None and path.is_dir():
             out = path / (f"maps-{options.crf}" if options.crf else "maps")
@@ -160,6 +162,6 @@ def test(options: TestOptions, reporter: Reporter) -> Outcome:
     frames = (f for name in datasets for video in source.split(name).videos for f in video.frames)
     if all(frame.gt is None for frame in frames):
         return Outcome(value, (*lines, "These videos have no masks to evaluate the maps with."))
-    report = shell("vsodpipe", "report", run_of(out) or out, "--manifest", source.file)
+    report = shell("vsodpipe", "report", find_run_folder(out) or out, "--manifest", source.file)
     next_step = shell("vsodpipe", "eval", out, "--manifest", source.file)
     return Outcome(value, (*lines, f"After eval, for a page of results: {report}"), next_step)

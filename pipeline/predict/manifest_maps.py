@@ -24,7 +24,7 @@ from vsodpipe.errors import DataError, UsageError, few, shell
 from vsodpipe.io import derived, images
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import remove
-from vsodpipe.io.fingerprints import digests
+from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.io.memory import Image
 from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import Source, Split, require_flow
@@ -40,7 +40,7 @@ from vsodpipe.runtime import devices, locks
 from vsodpipe.runtime.background import run_behind
 from vsodpipe.runtime.progress import Counter, Reporter
 from vsodpipe.stream import loader
-from vsodpipe.stream.readers import Files
+from vsodpipe.stream.readers import FileReader
 
 MAX_NAMED_VIDEOS = 5
 """Maximum number of recreated videos that are reported by name."""
@@ -53,7 +53,7 @@ def choose_datasets(source: Source, names: list[str]) -> list[str]:
     """
     chosen = []
     for name in names:
-        coded = [] if name in source.names() else a2s_tasks.datasets(name)
+        coded = [] if name in source.names() else a2s_tasks.expand_dataset_code(name)
         chosen += [n for n in coded if n in source.names()] or [source.split(name).dataset]
     chosen = chosen or [s.dataset for s in source.manifest.datasets if s.split != "train"]
     if not chosen:
@@ -98,7 +98,7 @@ def predict(
         settings["engine"] = dict(predictors[0].engine.fingerprint)
     pretrained = predictors[0].pretrained_weights
     out.mkdir(parents=True, exist_ok=True)
-    with locks.exclusive(out, reporter.say):
+    with locks.hold_lock(out, reporter.say):
         todo = {}
         for name in datasets:
             records = _make_records(
@@ -109,12 +109,12 @@ def predict(
                     record.made["pretrained_weights"] = pretrained
             todo[name] = _find_missing(records, source.split(name), out / name, force, reporter.say)
             if _computes_flow(saved):
-                files = Files(source, source.split(name))
+                files = FileReader(source, source.split(name))
                 existing = {video: r for video, r in records.items() if video not in todo[name]}
                 todo[name] |= _find_outdated(existing, files, out / name, reporter.say)
         for name, missing in todo.items():
             split = source.split(name)
-            files = Files(source, split)
+            files = FileReader(source, split)
             with reporter.task(f"test {saved.model} on {name}", split.frames, "frame") as counter:
                 _predict_dataset(predictors, files, out / name, missing, counter)
             if saved.stage.data.takes_flow and not _computes_flow(saved) and not split.is_still:
@@ -136,7 +136,7 @@ def _check_manifest(saved: checkpoint.Checkpoint, source: Source, datasets: Sequ
         else:
             splits.append(split.model_copy(update={"flow": None}))
     read = source.manifest.model_copy(update={"datasets": tuple(splits)})
-    current.check(replace(source, manifest=read))
+    current.check_up_to_date(replace(source, manifest=read))
 
 
 def _suggest_flow_commands(saved: checkpoint.Checkpoint, source: Source, dataset: str) -> str:
@@ -166,20 +166,20 @@ def _make_records(
     inputs = {key.removeprefix("ref_") for key in saved.stage.data.inputs} - {"img"}
     if _computes_flow(saved):
         inputs -= {"flow"}
-    frames = current.frames(source, split)
-    contents = current.contents(source, split, sorted(inputs))
-    provenance = {"checkpoint_digest": digests([saved.file])[0]}
+    frames = current.hash_frames(source, split)
+    contents = current.fingerprint_videos(source, split, sorted(inputs))
+    provenance = {"checkpoint_digest": compute_digests([saved.file])[0]}
     if split.flow and "flow" in inputs:
         provenance["flow"] = split.flow["fingerprint"]
         if not flow_settings.is_trained_on(saved, provenance["flow"]):
             reporter.warn(
                 f"{split.dataset}: its flow was computed with other settings than in training."
             )
-    unfinished = trained.unfinished(saved)
+    unfinished = trained.describe_unfinished(saved)
     if unfinished:
         provenance["unfinished"] = unfinished
         reporter.warn(f"{saved.file}: unfinished training: {unfinished}.")
-    seen = trained.seen(saved, source, split)
+    seen = trained.find_seen_videos(saved, source, split)
     if seen:
         reporter.warn(
             f"{split.dataset}: the network was trained on {len(seen)} of these {len(split.videos)} "
@@ -215,7 +215,7 @@ def _find_missing(
     say: Callable[[str], None],
 ) -> dict[str, Record]:
     """Return the `records` of the videos that need new maps. Raises DataError as `predict`."""
-    if any(path.is_file() for path in folders.entries(folder)):
+    if any(path.is_file() for path in folders.list_entries(folder)):
         raise DataError(f"{folder}: has files that vsodpipe test did not write. Use --out FOLDER.")
     missing: dict[str, Record] = {}
     messages: list[str] = []
@@ -228,7 +228,7 @@ def _find_missing(
 
         record = records[video.name]
         metadata_file = place / folders.MAPS_RECORD
-        if not derived.keeps(
+        if not derived.can_reuse_result(
             metadata_file, record, force=force, is_whole=is_whole, say=messages.append
         ):
             missing[video.name] = record
@@ -240,7 +240,7 @@ def _find_missing(
 
 
 def _find_outdated(
-    records: Mapping[str, Record], files: Files, folder: Path, say: Callable[[str], None]
+    records: Mapping[str, Record], files: FileReader, folder: Path, say: Callable[[str], None]
 ) -> dict[str, Record]:
     """Return the `records` of the videos whose existing maps were misled by bars or repeats."""
     outdated = {
@@ -255,7 +255,7 @@ def _find_outdated(
     return outdated
 
 
-def _warn_of_misleading_flow(files: Files, names: Container[str], reporter: Reporter) -> None:
+def _warn_of_misleading_flow(files: FileReader, names: Container[str], reporter: Reporter) -> None:
     """Name the videos with bars or repeats. Stored flow is used as it is, as benchmarks do."""
     misleading = [
         name
@@ -269,13 +269,13 @@ def _warn_of_misleading_flow(files: Files, names: Container[str], reporter: Repo
         )
 
 
-def _read_images(files: Files, video: int) -> Iterator[Image]:
+def _read_images(files: FileReader, video: int) -> Iterator[Image]:
     return (files.read(video, frame, "img") for frame in range(len(files.frames(video))))
 
 
 def _predict_dataset(
     predictors: Sequence[Predictor],
-    files: Files,
+    files: FileReader,
     folder: Path,
     records: Mapping[str, Record],
     counter: Counter,
@@ -284,7 +284,7 @@ def _predict_dataset(
     missing = [number for number, title in enumerate(files.videos) if title in records]
     complete = set(range(len(files.videos))) - set(missing)
     counter.advance(sum(len(files.frames(video)) for video in complete))
-    run = folders.run_of(folder.parent) if missing else None
+    run = folders.find_run_folder(folder.parent) if missing else None
     if run:
         remove(run / "scores.json")  # these scores are from the old maps
     videos = iter(missing)
@@ -301,7 +301,7 @@ def _predict_dataset(
             if predictor.stop.is_set():
                 return
             title = files.videos[video]
-            _video(predictor, files, video, folder / title, records[title], count_frame)
+            _predict_video(predictor, files, video, folder / title, records[title], count_frame)
 
     if len(predictors) == 1:
         work(predictors[0])
@@ -319,9 +319,9 @@ def _predict_dataset(
         raise error
 
 
-def _video(
+def _predict_video(
     predictor: Predictor,
-    files: Files,
+    files: FileReader,
     video: int,
     folder: Path,
     record: Record,
@@ -331,7 +331,7 @@ def _video(
     names = files.frames(video)
     threads = min(4, os.cpu_count() or 1) if predictor.crf else 1
     metadata_file = folder / folders.MAPS_RECORD
-    with derived.draft(metadata_file, record, lambda: record.inputs, anew=True) as draft:
+    with derived.build_result(metadata_file, record, lambda: record.inputs, anew=True) as draft:
         assert draft is not None
 
         def write(
@@ -360,7 +360,7 @@ def _computes_flow(saved: checkpoint.Checkpoint) -> bool:
     return saved.stage.data.flow == "vectors"
 
 
-def _open_video(files: Files, video: int) -> video_source.VideoSource:
+def _open_video(files: FileReader, video: int) -> video_source.VideoSource:
     """Return a video of a manifest."""
     frames = files.split.videos[video].frames
     images = tuple(FrameFiles(frame.name, Path(files.source.path(frame.img))) for frame in frames)

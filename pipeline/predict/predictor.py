@@ -74,7 +74,7 @@ class Predictor(FramePredictor):
         check_whole("batch_size", batch_size, 0)
         if crf is not None:
             dense_crf.find(crf)
-        resolved_device = devices.resolve(device)
+        resolved_device = devices.resolve_device(device)
         if model is None:
             model = default.choose_network(Reporter().warn)
         saved, built = _load_model(model, network)
@@ -169,7 +169,7 @@ class Predictor(FramePredictor):
         """
         check_inputs(self.saved)
         if isinstance(video, (str, os.PathLike)):
-            return self.of_video(video_source.open_video(video_frames.find_one(video)))
+            return self.of_video(video_source.open_video(video_frames.find_single_video(video)))
         return self.of_video(video_source.wrap_frames(video))
 
     def of_video(
@@ -217,11 +217,11 @@ def _load_model(model: Any, network: Any) -> tuple[checkpoint.Checkpoint, nn.Mod
     check_path("model", model, "a run, a checkpoint or a network")
     names: tuple[str, ...] = ()
     if isinstance(network, type):
-        models.register(network.__name__, contract.of_class(network))
+        models.register(network.__name__, contract.wrap_class(network))
         names = (network.__name__,)
     elif network is not None:
         check_path("network", network, "a file, such as 'my_network.py', or a class")
-        names = own_file.find(os.fspath(network))
+        names = own_file.register_networks(os.fspath(network))
     saved = checkpoint.read(Path(model), names[0] if names else None, names[1:])
     return saved, checkpoint.build(saved)
 
@@ -232,7 +232,7 @@ def _describe_module(network: nn.Module) -> checkpoint.Checkpoint:
     name = kind.__module__.rpartition(".")[2]
     if kind.__module__ != f"{models.networks.__name__}.{name}":
         name = kind.__name__
-        models.register(name, contract.of_class(kind))
+        models.register(name, contract.wrap_class(kind))
     module = models.load(name)
     stage = models.stages(name)[module.CHAIN[-1]]
     return checkpoint.Checkpoint(Path(name), name, stage, {}, {}, {})

@@ -24,7 +24,7 @@ from vsodpipe.flows import video as flow_video
 from vsodpipe.flows.formats import JPEG_QUALITY
 from vsodpipe.io import derived
 from vsodpipe.io import images as io_images
-from vsodpipe.io.files import near, remove
+from vsodpipe.io.files import remove, shorten_path
 from vsodpipe.io.memory import Image
 from vsodpipe.predict.inference import video_pass
 from vsodpipe.predict.inference.frame_pass import NetworkTask, PredictedFrame
@@ -60,7 +60,9 @@ def make_jobs(
     """
     by_path: dict[Path, VideoFiles] = {}
     for video in videos:
-        base = near(options.out / video.name if options.out is not None else _path_beside(video))
+        base = shorten_path(
+            options.out / video.name if options.out is not None else _path_beside(video)
+        )
         if base in by_path:
             first = by_path[base]
             raise UsageError(
@@ -101,7 +103,7 @@ class VideoJob:
         self.folders = {
             label: base.with_name(f"{base.name}_maps{suffix}") for label, suffix in suffixes.items()
         }
-        source = flow_video.source(video)
+        source = flow_video.hash_sources(video)
         self.records = {
             label: derived.Record("vsodpipe predict", _collect_settings(network), source)
             for label, network in networks.items()
@@ -128,7 +130,7 @@ class VideoJob:
     def check(self) -> None:
         """Raise DataError if other files are in the way, or results of other networks."""
         for label, record in self.records.items():
-            derived.keeps(self._metadata_file(label), record, **self._reuse_rules(label))
+            derived.can_reuse_result(self._metadata_file(label), record, **self._reuse_rules(label))
         self._list_missing_exports()
 
     def run(self, reporter: Reporter) -> dict[str, Any]:
@@ -159,14 +161,16 @@ class VideoJob:
 
         The folders are locked until `stack` closes, and then get their final names.
         """
-        inputs = partial(flow_video.source, self.video)
+        inputs = partial(flow_video.hash_sources, self.video)
         drafts = {}
         for label in sorted(self.folders):  # two processes lock them in the same order
             rules = {**self._reuse_rules(label), "say": reporter.say, "resume": True}
             if label in self._outdated:
                 rules["anew"] = True
                 reporter.say(f"{self.folders[label]}: recreating it, {scene.OUTDATED}.")
-            draft = derived.draft(self._metadata_file(label), self.records[label], inputs, **rules)
+            draft = derived.build_result(
+                self._metadata_file(label), self.records[label], inputs, **rules
+            )
             folder = stack.enter_context(draft)
             if folder is not None:
                 drafts[label] = folder
@@ -219,7 +223,7 @@ class VideoJob:
 
     def _read_guessed_frames(self, label: str) -> list[list[str]]:
         """Return first and last frame of each range in which the finished maps are guesses."""
-        record = derived.read(self._metadata_file(label))
+        record = derived.read_record(self._metadata_file(label))
         findings = record.made.get(scene_check.METADATA_KEY) if record else None
         return list(findings.get("guessed_frames", [])) if isinstance(findings, dict) else []
 

@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe import __version__
-from vsodpipe.datasets.folders import run_of
+from vsodpipe.datasets.folders import find_run_folder
 from vsodpipe.errors import DataError, UsageError, check_suffix, few
-from vsodpipe.io.files import near, write_bytes
+from vsodpipe.io.files import shorten_path, write_bytes
 from vsodpipe.manifest.open import open_manifest
 from vsodpipe.manifest.schema import Source
 from vsodpipe.report import page, reproduce
@@ -19,7 +19,7 @@ from vsodpipe.report import runs as report_runs
 from vsodpipe.report import scores as report_scores
 from vsodpipe.report import strips as report_strips
 from vsodpipe.runtime.outcome import Outcome
-from vsodpipe.runtime.progress import Reporter, printable
+from vsodpipe.runtime.progress import Reporter, escape_unprintable
 from vsodpipe.score import match_maps, significance
 from vsodpipe.score.evaluate import EvalOptions
 from vsodpipe.score.match_maps import Folder
@@ -57,18 +57,18 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
     folders = [replace(f, method=options.names.get(f.path.resolve(), f.method)) for f in folders]
     result: dict[str, Any] = {"methods": {}}
     if folders:
-        result = report_scores.scores(folders, options, reporter, options.scores)
-    strips, thumbnails, notes = report_strips.strips(result, folders, reporter)
+        result = report_scores.load_or_evaluate(folders, options, reporter, options.scores)
+    strips, thumbnails, notes = report_strips.build_strips(result, folders, reporter)
     used = [source for source in sources if any(f.source is source for f in folders)]
-    datasets = {row["name"]: row for row in report_scores.described(result, folders)}
+    datasets = {row["name"]: row for row in report_scores.describe_datasets(result, folders)}
     if options.quoted is not None:
-        for name, rows in report_scores.quoted(options.quoted, datasets).items():
+        for name, rows in report_scores.read_published_scores(options.quoted, datasets).items():
             datasets[name]["quoted"] = rows
     names = [*result["methods"], *(str(run) for run in runs if not folders)]
     data: dict[str, Any] = {
-        "title": printable(few(names, 3)),
+        "title": escape_unprintable(few(names, 3)),
         "version": __version__,
-        "methods": list(map(printable, result["methods"])),
+        "methods": list(map(escape_unprintable, result["methods"])),
         "metrics": {
             key: {"heading": metric.heading, "less": metric.less} for key, metric in METRICS.items()
         },
@@ -77,11 +77,11 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
         "comparison": _compare_methods(result),
         "strips": strips,
         "notes": notes,
-        "runs": [report_runs.described(run) for run in runs],
-        "fingerprints": report_runs.fingerprints(folders, used or sources, runs),
+        "runs": [report_runs.describe_run(run) for run in runs],
+        "fingerprints": report_runs.list_fingerprints(folders, used or sources, runs),
         "commands": reproduce.list_commands(folders, used or sources, runs, options.words),
     }
-    content = page.render(data, thumbnails)
+    content = page.render_page(data, thumbnails)
     write_bytes(out, content)
     value = {
         "page": str(out),
@@ -100,7 +100,7 @@ def _find_inputs(
     options: ReportOptions, reporter: Reporter
 ) -> tuple[list[Path], list[Source], list[Folder]]:
     """Return the runs, manifests and folders of maps that the page is about."""
-    places = [near(place) for place in options.places]
+    places = [shorten_path(place) for place in options.places]
     runs = [place for place in places if (place / "run.json").is_file()]
     scored = [place / "maps" if place in runs else place for place in places]
     for place in [place for place in scored if place.parent in runs and not place.is_dir()]:
@@ -108,12 +108,14 @@ def _find_inputs(
         scored.remove(place)
     manifests = options.manifests
     if not manifests and scored:  # those that the runs were trained with
-        manifests = list(dict.fromkeys(str(report_runs.record(r).get("manifest")) for r in runs))
+        manifests = list(
+            dict.fromkeys(str(report_runs.read_run_record(r).get("manifest")) for r in runs)
+        )
         if not manifests:
             raise UsageError("a manifest is required: --manifest manifests/davis.json")
     sources = [open_manifest(place, reporter) for place in manifests]
-    folders = match_maps.find(scored, sources, reporter) if scored else []
-    parent_runs = filter(None, (run_of(near(folder.root)) for folder in folders))
+    folders = match_maps.find_folders(scored, sources, reporter) if scored else []
+    parent_runs = filter(None, (find_run_folder(shorten_path(folder.root)) for folder in folders))
     return list(dict.fromkeys([*runs, *parent_runs])), sources, folders
 
 
@@ -121,11 +123,11 @@ def _compare_methods(result: Mapping[str, Any]) -> list[dict[str, Any]]:
     """Compare the first method of each dataset with the others."""
     return [
         {
-            "dataset": printable(dataset),
-            "first": printable(pair["first"]),
-            "other": printable(pair["other"]),
+            "dataset": escape_unprintable(dataset),
+            "first": escape_unprintable(pair["first"]),
+            "other": escape_unprintable(pair["other"]),
             "rows": pair["rows"],
         }
-        for dataset, pairs in significance.compare(result).items()
+        for dataset, pairs in significance.compare_methods(result).items()
         for pair in pairs
     ]

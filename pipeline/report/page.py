@@ -18,7 +18,7 @@ Strip = list[list[str]]
 """The thumbnails of a video as base64 WebP: frame -> layer."""
 
 
-def render(data: Mapping[str, Any], thumbnails: Sequence[Strip]) -> bytes:
+def render_page(data: Mapping[str, Any], thumbnails: Sequence[Strip]) -> bytes:
     """Return the page with this content as HTML."""
     style = _read_asset("report.css")
     script = _read_asset("report.js")

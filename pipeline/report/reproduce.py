@@ -7,13 +7,13 @@ from pathlib import Path
 
 from vsodpipe import models
 from vsodpipe.datasets import card, catalogue, flow_hints
-from vsodpipe.datasets.folders import run_of
+from vsodpipe.datasets.folders import find_run_folder
 from vsodpipe.errors import VsodpipeError, few, shell
-from vsodpipe.io.files import near
+from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest.open import open_manifest
 from vsodpipe.manifest.schema import Source, Split
-from vsodpipe.report.runs import locate_manifest, record
-from vsodpipe.runtime.progress import printable
+from vsodpipe.report.runs import locate_manifest, read_run_record
+from vsodpipe.runtime.progress import escape_unprintable
 from vsodpipe.score import saved
 from vsodpipe.score.match_maps import Folder
 
@@ -59,26 +59,28 @@ def list_commands(
     maps = {}
     for root in dict.fromkeys(folder.root for folder in folders):
         tests = [*_build_test_commands([folder for folder in folders if folder.root == root])]
-        run = run_of(near(root))
-        again = _name_rerun_folder(run) / "maps" if run else _name_rerun_folder(near(root))
-        maps[root] = again if tests else near(root)
+        run = find_run_folder(shorten_path(root))
+        again = _name_rerun_folder(run) / "maps" if run else _name_rerun_folder(shorten_path(root))
+        maps[root] = again if tests else shorten_path(root)
         rows += tests
     if maps:
         options = [word for source in sources for word in ("--manifest", locate_manifest(source))]
         rows.append(("scores", ["vsodpipe", "eval", *maps.values(), *options, *scoring]))
-    return [{"what": printable(what), "command": shell(*words)} for what, words in rows]
+    return [{"what": escape_unprintable(what), "command": shell(*words)} for what, words in rows]
 
 
 def _name_rerun_folder(folder: Path) -> Path:
     whole = folder.absolute()  # as `.` has no name
-    return near(whole.with_name(f"{whole.name}-again"))
+    return shorten_path(whole.with_name(f"{whole.name}-again"))
 
 
 def _read_recorded_path(folder: Folder, key: str) -> Path | str | None:
     """Return `checkpoint` or `manifest` of the maps from their record, None if it has none."""
-    for video, note in saved.records(folder).items():
+    for video, note in saved.read_records(folder).items():
         if name := note.made.get(key):
-            return str(name) if "://" in str(name) else near(folder.path / video / str(name))
+            return (
+                str(name) if "://" in str(name) else shorten_path(folder.path / video / str(name))
+            )
     return None
 
 
@@ -96,15 +98,15 @@ def _find_test_manifest(folder: Folder) -> Path | str:
 
 def _find_training_manifest(run: Path) -> Path | str:
     """Return the manifest of a run, relative to the working directory."""
-    name = str(record(run).get("manifest"))
-    return name if "://" in name else near(saved.located(name, run / "run.json"))
+    name = str(read_run_record(run).get("manifest"))
+    return name if "://" in name else shorten_path(saved.resolve_path(name, run / "run.json"))
 
 
 def _build_import_commands(source: Source) -> Iterator[Row]:
     """Yield the import of each dataset: of a download, or of the user's own videos."""
     cards: dict[str, list[str]] = {}
     for dataset in source.names():
-        described = card.card_of(dataset, catalogue.cards_root(source.root))
+        described = card.find_card(dataset, catalogue.cards_root(source.root))
         cards.setdefault(described[0].key if described else f"--own {dataset}", []).append(dataset)
     for key, datasets in cards.items():
         place = "VIDEOS" if key.startswith("--own") else "DOWNLOAD"
@@ -120,7 +122,7 @@ def _build_import_commands(source: Source) -> Iterator[Row]:
 
 def _build_train_command(run: Path) -> Row:
     """Return the command that trains a run again."""
-    init = record(run).get("initial_weights")
+    init = read_run_record(run).get("initial_weights")
     train = [
         "vsodpipe",
         "train",
@@ -137,10 +139,10 @@ def _build_train_command(run: Path) -> Row:
 
 def _read_network_argument(run: Path) -> object:
     """Return the name of a run's network, or the user's own file."""
-    note = record(run)
+    note = read_run_record(run)
     own = note.get("network")
     file = own.get("file") if isinstance(own, dict) else None
-    return near(Path(file)) if file else note.get("model")
+    return shorten_path(Path(file)) if file else note.get("model")
 
 
 def _build_test_commands(folders: Sequence[Folder]) -> Iterator[Row]:
@@ -152,15 +154,15 @@ def _build_test_commands(folders: Sequence[Folder]) -> Iterator[Row]:
             return
         words += ["--manifest", _find_test_manifest(folder)]
         tests.setdefault(tuple(words), []).extend(["--dataset", folder.split.dataset])
-    root = near(folders[0].root)
+    root = shorten_path(folders[0].root)
     for test, datasets in tests.items():
-        yield f"maps of {run_of(root) or root}", [*test, *datasets]
+        yield f"maps of {find_run_folder(root) or root}", [*test, *datasets]
 
 
 def _build_test_command(folder: Folder) -> list[object]:
     """Return the test that made these maps, without its data; empty if it is unknown."""
-    root = near(folder.root)
-    if run := run_of(root):
+    root = shorten_path(folder.root)
+    if run := find_run_folder(root):
         return [
             "vsodpipe",
             "test",
@@ -171,7 +173,7 @@ def _build_test_command(folder: Folder) -> list[object]:
     file = _read_recorded_path(folder, "checkpoint")
     if file is None:
         return []
-    settings = next(iter(saved.records(folder).values())).settings
+    settings = next(iter(saved.read_records(folder).values())).settings
     weights = Path(file)
     model = "NETWORK.py" if "code_sha256" in settings else settings.get("model")
     if run := _find_run_of_checkpoint(weights):
@@ -213,4 +215,4 @@ def _build_manifest_command(source: Source, file: Path) -> list[object]:
 def _build_data_option(source: Source) -> list[str]:
     """Return the option for the data root, empty for the default and for URLs."""
     usual = source.root == str(Path("datasets").resolve())
-    return [] if usual or "://" in source.root else ["--data", str(near(Path(source.root)))]
+    return [] if usual or "://" in source.root else ["--data", str(shorten_path(Path(source.root)))]

@@ -7,10 +7,10 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe.errors import DataError
-from vsodpipe.io.files import near, read_json
+from vsodpipe.io.files import read_json, shorten_path
 from vsodpipe.io.text import read_text
 from vsodpipe.manifest.schema import Source
-from vsodpipe.runtime.progress import printable
+from vsodpipe.runtime.progress import escape_unprintable
 from vsodpipe.score import saved
 from vsodpipe.score.frames import VALUES
 from vsodpipe.score.match_maps import Folder
@@ -21,7 +21,7 @@ MAX_CURVE_POINTS = 400
 Event = Mapping[str, Any]
 
 
-def record(run: Path) -> dict[str, Any]:
+def read_run_record(run: Path) -> dict[str, Any]:
     """Return the content of a run's `run.json`. Raises DataError if it is invalid."""
     note = read_json(run / "run.json")
     if not isinstance(note, dict):
@@ -29,19 +29,22 @@ def record(run: Path) -> dict[str, Any]:
     return note
 
 
-def described(run: Path) -> dict[str, Any]:
+def describe_run(run: Path) -> dict[str, Any]:
     """Return name, record, recipe and curves of a run. Raises DataError if it is invalid."""
     recipe = run / "recipe.toml"
     text = read_text(recipe) if recipe.is_file() else ""
     return {
-        "name": printable(str(run)),
-        "record": {printable(key): _format_value(value) for key, value in record(run).items()},
-        "recipe": printable(text),
-        "stages": curves(run / "events.jsonl"),
+        "name": escape_unprintable(str(run)),
+        "record": {
+            escape_unprintable(key): _format_value(value)
+            for key, value in read_run_record(run).items()
+        },
+        "recipe": escape_unprintable(text),
+        "stages": read_curves(run / "events.jsonl"),
     }
 
 
-def curves(file: Path) -> list[dict[str, Any]]:
+def read_curves(file: Path) -> list[dict[str, Any]]:
     """Return loss, learning rate and proxies of each stage in an `events.jsonl`, averaged.
 
     Proxies are the validation metrics, with the `step` after which they were computed. Invalid
@@ -68,7 +71,7 @@ def curves(file: Path) -> list[dict[str, Any]]:
         if not rows:
             continue
         curve = {
-            "name": printable(stage),
+            "name": escape_unprintable(stage),
             "steps": len(rows),
             **_average_rows(rows, ("loss", "lr")),
         }
@@ -94,7 +97,7 @@ def _average_rows(rows: Sequence[Event], keys: Sequence[str]) -> dict[str, Any]:
     return {"every": every, **means}
 
 
-def fingerprints(
+def list_fingerprints(
     folders: Sequence[Folder], sources: Iterable[Source], runs: Iterable[Path]
 ) -> list[list[str]]:
     """Return (kind, name, fingerprint) of manifests, flow, weights and runs."""
@@ -105,21 +108,21 @@ def fingerprints(
             flow = split.flow["fingerprint"] if split.flow else "no flow"
             rows.append(["flow", split.dataset, flow])
     for run in runs:
-        note = record(run)
+        note = read_run_record(run)
         rows.append(["manifest of the training", str(run), str(note.get("manifest_sha256", "-"))])
         rows.append(["initial weights", str(run), _format_value(note.get("initial_weights", "-"))])
     for folder in folders:
-        if records := saved.records(folder):
+        if records := saved.read_records(folder):
             digest = str(next(iter(records.values())).settings.get("weights_sha256", "-"))
-            rows.append(["weights of the maps, SHA-256", str(near(folder.path)), digest])
-    return [list(map(printable, row)) for row in rows]
+            rows.append(["weights of the maps, SHA-256", str(shorten_path(folder.path)), digest])
+    return [list(map(escape_unprintable, row)) for row in rows]
 
 
 def locate_manifest(source: Source) -> Path | str:
     """Return the path of a manifest relative to the working directory, or its URL."""
-    return near(source.file) if isinstance(source.file, Path) else source.file
+    return shorten_path(source.file) if isinstance(source.file, Path) else source.file
 
 
 def _format_value(value: Any) -> str:
     """Return a value of a record as text."""
-    return printable(value if isinstance(value, str) else json.dumps(value))
+    return escape_unprintable(value if isinstance(value, str) else json.dumps(value))

@@ -10,7 +10,7 @@ from typing import Any
 
 from vsodpipe.errors import DataError
 from vsodpipe.io import text
-from vsodpipe.runtime.progress import Reporter, printable
+from vsodpipe.runtime.progress import Reporter, escape_unprintable
 from vsodpipe.score import evaluate, protocols, saved, tables
 from vsodpipe.score.evaluate import EvalOptions
 from vsodpipe.score.match_maps import Folder
@@ -22,7 +22,7 @@ COST_COLUMNS = {"parameters": (1000, "their number, such as 27300000"), "fps": (
 CURVES = ("precision", "recall", "f_curve")
 
 
-def scores(
+def load_or_evaluate(
     folders: Sequence[Folder],
     options: EvalOptions,
     reporter: Reporter,
@@ -44,13 +44,13 @@ def scores(
     return evaluate.collected(folders, valid | fresh, reporter)
 
 
-def described(result: Mapping[str, Any], folders: Sequence[Folder]) -> list[dict[str, Any]]:
+def describe_datasets(result: Mapping[str, Any], folders: Sequence[Folder]) -> list[dict[str, Any]]:
     """Return the protocol and scores of each dataset, as shown on the page.
 
     Control characters in names are escaped, and curves are rounded to 5 digits.
     """
     rows = []
-    for dataset, methods in tables.datasets(result).items():
+    for dataset, methods in tables.group_by_dataset(result).items():
         first = next(iter(methods.values()))
         headline = first["protocol"]["headline"]
         split = next(folder.split for folder in folders if folder.split.dataset == dataset)
@@ -59,7 +59,7 @@ def described(result: Mapping[str, Any], folders: Sequence[Folder]) -> list[dict
         videos = [] if still else _list_videos(methods)
         rows.append(
             {
-                "name": printable(dataset),
+                "name": escape_unprintable(dataset),
                 "protocol": first["protocol"],
                 "of_videos": first.get("of_videos"),
                 "card_protocol": first.get("card_protocol"),
@@ -67,18 +67,19 @@ def described(result: Mapping[str, Any], folders: Sequence[Folder]) -> list[dict
                 "still": still,
                 "methods": [
                     {
-                        "name": printable(method),
+                        "name": escape_unprintable(method),
                         "total": scored["total"],
                         **read_cost(places[method]),
                         "means": {k: v for k, v in scored.items() if k.endswith("_mean")},
                         "classes": {
-                            printable(n): row for n, row in scored.get("classes", {}).items()
+                            escape_unprintable(n): row
+                            for n, row in scored.get("classes", {}).items()
                         },
-                        "videos": {printable(v): scored["videos"].get(v) for v in videos},
+                        "videos": {escape_unprintable(v): scored["videos"].get(v) for v in videos},
                         "maps": scored["maps"],
                         "record": scored["record"],
-                        "notes": tables.notes(scored),
-                        "skipped": list(map(printable, scored["skipped_videos"])),
+                        "notes": tables.list_notes(scored),
+                        "skipped": list(map(escape_unprintable, scored["skipped_videos"])),
                         "empty_masks": scored["empty_masks"],
                         "resized_maps": scored["resized_maps"],
                         "curves": {
@@ -98,13 +99,13 @@ def read_cost(folder: Folder) -> dict[str, Any]:
 
     The throughput is the median over the videos; it is omitted if several devices were used.
     """
-    notes = [record.made for record in saved.records(folder).values()]
+    notes = [record.made for record in saved.read_records(folder).values()]
     sizes = _collect_positive(notes, "parameters")
     rates = _collect_positive(notes, "frames_per_second")
     devices = {str(note.get("device")) for note in notes if "frames_per_second" in note}
     cost: dict[str, Any] = {"parameters": sizes[0]} if sizes else {}
     if rates and len(devices) == 1:
-        cost |= {"fps": statistics.median(rates), "device": printable(*devices)}
+        cost |= {"fps": statistics.median(rates), "device": escape_unprintable(*devices)}
     return cost
 
 
@@ -114,7 +115,7 @@ def _collect_positive(notes: Sequence[Mapping[str, Any]], key: str) -> list[floa
     return [n for n in numbers if isinstance(n, int | float) and 0 < n < math.inf]
 
 
-def values(methods: Mapping[str, Any], video: str, key: str) -> list[float]:
+def collect_video_scores(methods: Mapping[str, Any], video: str, key: str) -> list[float]:
     """Return the scores of a video by the methods that have one."""
     rows = (scored["videos"].get(video, {}) for scored in methods.values())
     return [row[key] for row in rows if row.get(key) is not None]
@@ -125,14 +126,14 @@ def _list_videos(methods: Mapping[str, Any]) -> list[str]:
     return list(dict.fromkeys(video for scored in methods.values() for video in scored["videos"]))
 
 
-def ranked(methods: Mapping[str, Any], key: str) -> list[str]:
+def rank_videos(methods: Mapping[str, Any], key: str) -> list[str]:
     """Return the videos with a value of metric `key`, best mean over the methods first."""
-    by_video = {video: values(methods, video, key) for video in _list_videos(methods)}
+    by_video = {video: collect_video_scores(methods, video, key) for video in _list_videos(methods)}
     means = {video: statistics.fmean(numbers) for video, numbers in by_video.items() if numbers}
     return sorted(means, key=means.__getitem__, reverse=not METRICS[key].less)
 
 
-def quoted(file: Path, datasets: Collection[str]) -> dict[str, list[dict[str, Any]]]:
+def read_published_scores(file: Path, datasets: Collection[str]) -> dict[str, list[dict[str, Any]]]:
     """Return dataset -> rows with `name`, `source` and `total`, quoted from papers in a CSV file.
 
         method,dataset,source,max_f,mae
@@ -144,10 +145,10 @@ def quoted(file: Path, datasets: Collection[str]) -> dict[str, list[dict[str, An
     Raises DataError for a file of another form, for a dataset that is not among `datasets`, and
     for scores outside 0..1.
     """
-    lines = list(text.rows(text.read_text(file)))
+    lines = list(text.split_rows(text.read_text(file)))
     title = lines[0][1] if lines else ""
     separator = max(",;\t", key=title.count)
-    titles = [name.lower() for name in text.cells(title, separator)]
+    titles = [name.lower() for name in text.split_cells(title, separator)]
     if missing := [name for name in REQUIRED_COLUMNS if name not in titles]:
         expected = ", ".join(REQUIRED_COLUMNS)
         raise DataError(f"{file}: has no column {missing[0]}. Expected: {expected} and metrics.")
@@ -165,8 +166,8 @@ def quoted(file: Path, datasets: Collection[str]) -> dict[str, list[dict[str, An
             expected = ", ".join(datasets)
             raise DataError(f"{place}: {row['dataset']} is not on this page. Expected: {expected}.")
         about: dict[str, Any] = {
-            "name": printable(row["method"]),
-            "source": printable(row["source"]),
+            "name": escape_unprintable(row["method"]),
+            "source": escape_unprintable(row["source"]),
             "total": {},
         }
         for name, value in row.items():

@@ -20,10 +20,10 @@ from vsodpipe.datasets import mask_survey
 from vsodpipe.io import images
 from vsodpipe.io.memory import Image
 from vsodpipe.manifest import mask_reading
-from vsodpipe.report.scores import ranked, values
-from vsodpipe.runtime.progress import Reporter, printable
+from vsodpipe.report.scores import collect_video_scores, rank_videos
+from vsodpipe.runtime.progress import Reporter, escape_unprintable
 from vsodpipe.score import match_maps, tables
-from vsodpipe.score.frames import FrameToScore, Rules, fitted, read
+from vsodpipe.score.frames import FrameToScore, Rules, read_pair, resize_map
 from vsodpipe.score.metrics.boundary import binarise, region_similarity
 from vsodpipe.score.protocols import METRICS
 
@@ -55,7 +55,7 @@ FALSE_NEGATIVE = (40, 150, 255)
 
 
 @dataclass(frozen=True)
-class Choice:
+class ChosenVideo:
     """A video to show, with the reasons."""
 
     dataset: str
@@ -64,17 +64,17 @@ class Choice:
     """`best`, `worst`, `most different`; the first one decides which frame is shown first."""
 
 
-def choose(result: Mapping[str, Any]) -> tuple[list[Choice], int]:
+def choose_videos(result: Mapping[str, Any]) -> tuple[list[ChosenVideo], int]:
     """Return the videos to show, and the number of others omitted because of `MAX_STRIPS`.
 
     Videos are ranked by the first metric of the protocol, averaged over the methods, and by its
     range over the methods. Datasets take turns.
     """
     of_datasets = []
-    for dataset, methods in tables.datasets(result).items():
+    for dataset, methods in tables.group_by_dataset(result).items():
         key = next(iter(methods.values()))["protocol"]["headline"][0]
-        order = ranked(methods, key)
-        spread = {video: np.ptp(values(methods, video, key)) for video in order}
+        order = rank_videos(methods, key)
+        spread = {video: np.ptp(collect_video_scores(methods, video, key)) for video in order}
         apart = sorted((v for v in order if spread[v] > 0), key=lambda v: -spread[v])
         kinds = {
             "worst": order[::-1][: min(WORST_VIDEOS, (len(order) + 1) // 2)],
@@ -85,9 +85,9 @@ def choose(result: Mapping[str, Any]) -> tuple[list[Choice], int]:
         reasons: dict[str, list[str]] = {}
         for kind, video in (pair for turn in turns for pair in turn if pair):
             reasons.setdefault(video, []).append(kind)
-        of_datasets.append([Choice(dataset, v, tuple(why)) for v, why in reasons.items()])
+        of_datasets.append([ChosenVideo(dataset, v, tuple(why)) for v, why in reasons.items()])
     everything = [c for turn in zip_longest(*of_datasets) for c in turn if c]
-    places = {dataset: place for place, dataset in enumerate(tables.datasets(result))}
+    places = {dataset: place for place, dataset in enumerate(tables.group_by_dataset(result))}
     chosen = sorted(everything[:MAX_STRIPS], key=lambda choice: places[choice.dataset])
     return chosen, len(everything) - len(chosen)
 
@@ -96,7 +96,7 @@ class _VideoReader:
     """The frames of a video that the protocol counts and every method has a map for."""
 
     def __init__(
-        self, choice: Choice, folders: Sequence[match_maps.Folder], methods: Mapping[str, Any]
+        self, choice: ChosenVideo, folders: Sequence[match_maps.Folder], methods: Mapping[str, Any]
     ) -> None:
         source = folders[0].source
         split = folders[0].split
@@ -109,8 +109,8 @@ class _VideoReader:
         frames = frames[1:-1] if trims else frames
         self.frames = [f for f in frames if all((video.name, f.name) in m for m in self._maps)]
         self.has_flow = any(frame.flow is not None for frame in self.frames)
-        gt = mask_reading.reading(split, source.root)
-        maps = (mask_survey.survey(list(files.values()), maps=True) for files in self._maps)
+        gt = mask_reading.get_mask_reading(split, source.root)
+        maps = (mask_survey.survey_masks(list(files.values()), maps=True) for files in self._maps)
         self._rules = [Rules(resize=True, masks=gt, maps=survey.reading) for survey in maps]
 
     def read_pair(self, method: int, frame: int) -> tuple[Image, NDArray[np.bool_]]:
@@ -118,8 +118,8 @@ class _VideoReader:
         entry = self.frames[frame]
         video = self._choice.video
         files = self._source.path(str(entry.gt)), str(self._maps[method][video, entry.name])
-        prediction, gt = read(FrameToScore(video, *files, self._rules[method]))
-        return fitted(prediction, gt.shape), gt
+        prediction, gt = read_pair(FrameToScore(video, *files, self._rules[method]))
+        return resize_map(prediction, gt.shape), gt
 
     def compute_j(self, method: int, frame: int) -> float:
         """Return J of a frame, as `vsodpipe eval` defines it."""
@@ -139,10 +139,10 @@ class _VideoReader:
         for method in range(len(self._maps)):
             prediction, gt = self.read_pair(method, frame)
             yield _encode_thumbnail(prediction)
-            yield _encode_thumbnail(errors(image, binarise(prediction), gt))
+            yield _encode_thumbnail(render_errors(image, binarise(prediction), gt))
 
 
-def strips(
+def build_strips(
     result: Mapping[str, Any], folders: Sequence[match_maps.Folder], reporter: Reporter
 ) -> tuple[list[dict[str, Any]], list[list[list[str]]], list[str]]:
     """Return the data and thumbnails of each strip, and notes on what is omitted.
@@ -150,7 +150,7 @@ def strips(
     Thumbnails are base64 WebP, for each frame in the order of the strip's `layers`. Raises
     DataError if an image cannot be read.
     """
-    chosen, beyond = choose(result)
+    chosen, beyond = choose_videos(result)
     notes = (
         [f"{beyond} more videos are not shown (limit: {MAX_STRIPS} per page)."] if beyond else []
     )
@@ -165,7 +165,7 @@ def strips(
     about = []
     thumbnails = []
     used = 0
-    scores = tables.datasets(result)
+    scores = tables.group_by_dataset(result)
     with reporter.task("report: images", len(chosen), "video") as counter:
         for number, choice in enumerate(chosen):
             methods = scores[choice.dataset]
@@ -193,7 +193,7 @@ def strips(
 
 
 def _build_strip(
-    choice: Choice,
+    choice: ChosenVideo,
     methods: Mapping[str, Any],
     folders: Sequence[match_maps.Folder],
     reader: _VideoReader,
@@ -206,21 +206,21 @@ def _build_strip(
     thumbnails = [list(reader.encode_layers(plotted[place])) for place in frames]
     layers = ["frame", "mask", *(["flow"] if reader.has_flow else [])]
     about = {
-        "dataset": printable(choice.dataset),
-        "video": printable(choice.video),
+        "dataset": escape_unprintable(choice.dataset),
+        "video": escape_unprintable(choice.video),
         "reasons": choice.reasons,
         "metric": key,
         "heading": METRICS[key].heading,
         "layers": layers,
         "methods": [
             {
-                "name": printable(folder.method),
+                "name": escape_unprintable(folder.method),
                 "value": methods[folder.method]["videos"].get(choice.video, {}).get(key),
                 "j": [round(value, 4) for value in values],
             }
             for folder, values in zip(folders, j, strict=True)
         ],
-        "names": [printable(reader.frames[frame].name) for frame in plotted],
+        "names": [escape_unprintable(reader.frames[frame].name) for frame in plotted],
         "shown": frames,
         "opens": frames.index(opens),
         "frames": len(reader.frames),
@@ -236,7 +236,7 @@ def _choose_first_frame(reason: str, j: NDArray[np.float64]) -> int:
     return int(mean.argmin() if reason == "worst" else mean.argmax())
 
 
-def errors(image: Image, prediction: NDArray[np.bool_], gt: NDArray[np.bool_]) -> Image:
+def render_errors(image: Image, prediction: NDArray[np.bool_], gt: NDArray[np.bool_]) -> Image:
     """Return the frame (H, W, 3) in grey, with false positives orange and false negatives blue.
 
     Correct foreground is bright, the background dark.

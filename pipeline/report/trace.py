@@ -14,7 +14,7 @@ from vsodpipe.datasets import folders
 from vsodpipe.errors import DataError, VsodpipeError, counted, few
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io import derived, fingerprints
-from vsodpipe.io.files import near, read_bytes, read_json
+from vsodpipe.io.files import read_bytes, read_json, shorten_path
 from vsodpipe.manifest import current
 from vsodpipe.manifest.open import FILES, open_manifest
 from vsodpipe.manifest.schema import Source, Split
@@ -36,7 +36,7 @@ class Step:
     """What has changed since, if anything."""
 
 
-def trace(path: Path) -> list[Step]:
+def trace_provenance(path: Path) -> list[Step]:
     """Return the steps behind a file or folder written by vsodpipe, starting with the result.
 
     Raises DataError for anything else.
@@ -88,11 +88,13 @@ def _read_report_scores(file: Path) -> dict[str, Any]:
 
 
 def _trace_scores(result: Mapping[str, Any], file: Path) -> Iterator[Step]:
-    for method, scored, folder, changed in saved.compared(result, file):
+    for method, scored, folder, changed in saved.compare_with_files(result, file):
         key = scored["protocol"]["headline"][0]
-        numbers = f"{METRICS[key].heading} {tables.number(scored['total'][key])}"
+        numbers = f"{METRICS[key].heading} {tables.format_metric(scored['total'][key])}"
         about = f"{method} on {folder.split.dataset}: {numbers}"
-        about = ", ".join([about, f"protocol {scored['protocol']['name']}", *tables.notes(scored)])
+        about = ", ".join(
+            [about, f"protocol {scored['protocol']['name']}", *tables.list_notes(scored)]
+        )
         fault = f"{few(changed)} have changed: run vsodpipe eval again" if changed else None
         yield Step("scores", str(file), about, fault)
         yield from _trace_maps(folder.path)
@@ -100,7 +102,9 @@ def _trace_scores(result: Mapping[str, Any], file: Path) -> Iterator[Step]:
 
 
 def _trace_maps(path: Path) -> Iterator[Step]:
-    notes = {file.parent: derived.read(file) for file in sorted(path.rglob(folders.MAPS_RECORD))}
+    notes = {
+        file.parent: derived.read_record(file) for file in sorted(path.rglob(folders.MAPS_RECORD))
+    }
     groups: dict[tuple[Path, str], dict[Path, derived.Record]] = {}
     for folder, record in notes.items():
         if record is not None:
@@ -113,16 +117,16 @@ def _trace_maps(path: Path) -> Iterator[Step]:
         about += f", CRF {crf}" if (crf := first.settings.get("crf")) else ""
         sources = []
         if name := first.made.get("manifest"):
-            sources.append(open_manifest(name if "://" in name else near(folder / name)))
+            sources.append(open_manifest(name if "://" in name else shorten_path(folder / name)))
         changed = [
             video
             for source in sources
             for video in _find_changed_videos(source, place.name, records)
         ]
         fault = f"frames or flow of {few(changed)} have changed since: run vsodpipe test again"
-        yield Step("maps", str(near(place)), about, fault if changed else None)
+        yield Step("maps", str(shorten_path(place)), about, fault if changed else None)
         if at := first.made.get("checkpoint"):
-            yield from _trace_weights(near(folder / at), first.settings["weights_sha256"])
+            yield from _trace_weights(shorten_path(folder / at), first.settings["weights_sha256"])
         for source in sources:
             if place.name in source.names():
                 yield from _trace_dataset(source, source.split(place.name))
@@ -135,8 +139,8 @@ def _find_changed_videos(
     if dataset not in source.names():
         return []
     split = source.split(dataset)
-    frames = current.frames(source, split)
-    contents = current.contents(source, split)
+    frames = current.hash_frames(source, split)
+    contents = current.fingerprint_videos(source, split)
     changed = []
     for folder, record in records.items():
         sides = {f"{key} pictures": digest for key, digest in contents.get(folder.name, {}).items()}
@@ -155,7 +159,7 @@ def _trace_weights(file: Path, expected: str | None = None) -> Iterator[Step]:
     about = [
         saved_weights.model,
         f"stage {saved_weights.stage.name}",
-        trained.unfinished(saved_weights),
+        trained.describe_unfinished(saved_weights),
     ]
     differs = expected and trained.weights_sha256(saved_weights.state_dict) != expected
     fault = "are newer than the maps: run vsodpipe test again" if differs else None
@@ -164,7 +168,7 @@ def _trace_weights(file: Path, expected: str | None = None) -> Iterator[Step]:
     if recipe.is_file():
         yield Step("recipe", str(recipe), "")
     if name := saved_weights.provenance.get("manifest"):
-        yield from _trace_training(saved_weights, near(saved.located(name, file)))
+        yield from _trace_training(saved_weights, shorten_path(saved.resolve_path(name, file)))
 
 
 def _trace_training(found: checkpoint.Checkpoint, manifest: Path) -> Iterator[Step]:
@@ -172,8 +176,10 @@ def _trace_training(found: checkpoint.Checkpoint, manifest: Path) -> Iterator[St
     noted = found.provenance.get("trained_on", {}).get(found.stage.name, {})
     try:
         source = open_manifest(manifest)
-        latest = {name: trained.videos(source, source.split(name)) for name in noted}
-        lost = [v for name, old in noted.items() for v in derived.differences(old, latest[name])]
+        latest = {name: trained.fingerprint_videos(source, source.split(name)) for name in noted}
+        lost = [
+            v for name, old in noted.items() for v in derived.list_changed_keys(old, latest[name])
+        ]
         fault = f"{few(lost)} have changed since the training" if lost else None
     except VsodpipeError as error:
         fault = str(error)
@@ -183,12 +189,12 @@ def _trace_training(found: checkpoint.Checkpoint, manifest: Path) -> Iterator[St
 
 def _trace_dataset(source: Source, split: Split) -> Iterator[Step]:
     """Yield the manifest, flow and frames of a dataset."""
-    fault = current.outdated(source, [split.dataset])
+    fault = current.describe_outdated(source, [split.dataset])
     about = f"{split.dataset}: {counted(len(split.videos), 'video')}"
     yield Step("manifest", str(source.file), about, fault)
     if split.flow is not None:
-        yield Step("flow", split.dataset, flow_record.describe(split.flow))
-    root = source.root if "://" in source.root else near(Path(source.root))
+        yield Step("flow", split.dataset, flow_record.describe_metadata(split.flow))
+    root = source.root if "://" in source.root else shorten_path(Path(source.root))
     yield Step("frames", f"{root}/{split.dataset}", counted(split.frames, "frame"))
 
 
@@ -198,7 +204,7 @@ def _trace_store(path: Path) -> Iterator[Step]:
     source = open_manifest(store.dataset, data=path.parent)
     split = source.split(store.dataset)
     try:
-        fit.choose(source, split)
+        fit.choose_store(source, split)
     except DataError as error:
         fault = str(error)
     yield Step("store", str(path), f"{store.dataset}: {counted(len(store), 'frame')}", fault)
@@ -207,13 +213,15 @@ def _trace_store(path: Path) -> Iterator[Step]:
 
 def _trace_flow(folder: Path) -> Step:
     """Return a flow folder, compared with the frames beside it."""
-    record = flow_record.read(folder) or {}
+    record = flow_record.read_metadata(folder) or {}
     source = record.get("source", {})
     fault = None
-    beside = folders.frames_of(folder.parent) or folder.with_name(folder.name.partition("_FLOW")[0])
-    frames = {file.stem: file for file in folders.pictures(beside)} if beside != folder else {}
+    beside = folders.find_frame_folder(folder.parent) or folder.with_name(
+        folder.name.partition("_FLOW")[0]
+    )
+    frames = {file.stem: file for file in folders.list_images(beside)} if beside != folder else {}
     if frames and source:
-        digests = dict(zip(frames, fingerprints.digests([*frames.values()]), strict=True))
-        if changed := derived.differences(source, digests):
+        digests = dict(zip(frames, fingerprints.compute_digests([*frames.values()]), strict=True))
+        if changed := derived.list_changed_keys(source, digests):
             fault = f"made from other frames: {few(changed)}. Run vsodpipe flow again"
-    return Step("flow", str(folder), flow_record.describe(record), fault)
+    return Step("flow", str(folder), flow_record.describe_metadata(record), fault)

@@ -80,7 +80,7 @@ def write_maps(
         require_flow(split, source.root)
     folder = maps / split.dataset
     record = derived.Record("vsodpipe run", {}, _hash_inputs(baseline, source, split))
-    with derived.draft(
+    with derived.build_result(
         folder / RECORD,
         record,
         lambda: _hash_inputs(baseline, source, split),
@@ -100,7 +100,7 @@ def write_maps(
 
 def _hash_inputs(baseline: Baseline, source: Source, split: Split) -> dict[str, str]:
     """Return video -> hash of what its maps depend on: size, frame names, and flow if used."""
-    flow = current.contents(source, split, ("flow",) if baseline.needs_flow else ())
+    flow = current.fingerprint_videos(source, split, ("flow",) if baseline.needs_flow else ())
     hashes = {}
     for video in split.videos:
         inputs = (video.size, [frame.name for frame in video.frames], flow[video.name])

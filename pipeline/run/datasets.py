@@ -84,14 +84,14 @@ def _has_masks(dataset: Dataset) -> bool:
 
 def _list_splits(group: str, root: Path) -> dict[str, str]:
     """Return dataset -> split for a group in the data root: DAVIS_train -> train for davis."""
-    cards = catalogue.cards(root)
+    cards = catalogue.load_cards(root)
     groups = {name: group_in(cards, name) for name in catalogue.present(root)}
     return {name: split for name, (key, split) in groups.items() if key == group and split}
 
 
 def _list_training_splits(word: str, root: Path) -> list[str]:
     """Return the datasets that `--with word` adds: a training split, or those of a group."""
-    group = group_in(catalogue.cards(root), word)[0]
+    group = group_in(catalogue.load_cards(root), word)[0]
     splits = _list_splits(group, root)
     if not splits:
         raise _explain_missing(group, root, "import")
@@ -103,7 +103,7 @@ def _list_training_splits(word: str, root: Path) -> list[str]:
 
 def _explain_missing(name: str, root: Path, command: str) -> UsageError:
     """Return the error for a dataset that is not in the data root; `command` can import it."""
-    cards = catalogue.cards(root)
+    cards = catalogue.load_cards(root)
     if name.lower() in cards:
         words = shell("vsodpipe", command, name.lower(), "DOWNLOAD", *catalogue.data_option(root))
         return UsageError(f"{name} is not imported in {root}. Name its download: {words}")

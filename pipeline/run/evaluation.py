@@ -37,7 +37,7 @@ def load_evaluations(
 ) -> list[Evaluation] | None:
     """Return the saved results for the maps in `places`; None unless all are still valid."""
     evaluations = []
-    for folder in match_maps.find(places, [source]):
+    for folder in match_maps.find_folders(places, [source]):
         scores = saved.load(folder, EvalOptions().of(folder), reporter)  # those of a run
         scores = scores or _load_scores(locate_scores(method, options), folder, reporter)
         if scores is None:
@@ -60,7 +60,7 @@ def evaluate_maps(
     (scores,) = result["methods"].values()
     return [
         Evaluation(method, folder, scores["datasets"][folder.split.dataset])
-        for folder in match_maps.find(places, [source])
+        for folder in match_maps.find_folders(places, [source])
     ]
 
 
@@ -71,6 +71,6 @@ def _load_scores(file: Path, folder: Folder, reporter: Reporter) -> dict[str, An
     with suppress(DataError, KeyError, TypeError, ValueError, AttributeError):  # missing or corrupt
         (method,) = read_json(file)["methods"].values()
         candidate = method["datasets"][folder.split.dataset]
-        if candidate["protocol"] == protocol and candidate["record"] == saved.record(folder):
+        if candidate["protocol"] == protocol and candidate["record"] == saved.build_record(folder):
             scores = candidate
-    return scores and {**scores, "notes": saved.notes(folder, reporter)}
+    return scores and {**scores, "notes": saved.collect_notes(folder, reporter)}

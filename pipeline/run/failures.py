@@ -14,6 +14,6 @@ def describe_failure(error: Exception) -> str:
         if os.environ.get("VSODPIPE_DEBUG"):
             traceback.print_exception(error)
         reason = f"{type(error).__name__}: {error} (VSODPIPE_DEBUG=1 shows the traceback)."
-        if place := own_code.line_of(error):
+        if place := own_code.locate_error(error):
             reason = f"{place}: {reason}"
     return " ".join(reason.split())

@@ -41,12 +41,12 @@ def choose_flow(options: RunOptions, splits: Splits, root: Path) -> FlowChoice:
         settings = _read_settings(started[0], root)
         reason = f"as the flow that {started[0].name} has"
     elif options.engine is None and options.weights is None:
-        if devices.resolve(options.device) == "cpu":
+        if devices.resolve_device(options.device) == "cpu":
             settings = {"engine": CPU_ENGINE}
             default = flow_job.JobOptions.engine
             reason = f"as {default} takes hours on a CPU; to use it: --engine {default}"
     settings |= options.engine_options
-    engine = own_code.absolute(settings.get("engine", flow_job.JobOptions.engine))
+    engine = own_code.make_spec_absolute(settings.get("engine", flow_job.JobOptions.engine))
     if datasets and "device" in flows.options(engine):
         settings["device"] = options.device
     jobs = (

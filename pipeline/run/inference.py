@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from vsodpipe.datasets.catalogue import Dataset
 from vsodpipe.datasets.folders import MAPS_RECORD
 from vsodpipe.io import derived
-from vsodpipe.io.fingerprints import digests
+from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.manifest.schema import Source
 from vsodpipe.predict import job as predict_job
 from vsodpipe.run import training
@@ -15,11 +15,15 @@ from vsodpipe.runtime.progress import Reporter
 
 def count_missing_maps(network: Network, datasets: Sequence[Dataset]) -> int:
     """Return the number of frames without a saliency map from the final weights of `network`."""
-    digest = digests([training.locate_weights(network)])[0] if training.is_trained(network) else ""
+    digest = (
+        compute_digests([training.locate_weights(network)])[0]
+        if training.is_trained(network)
+        else ""
+    )
     missing = 0
     for dataset in datasets:
         for video in dataset.videos:
-            record = derived.read(network.maps / dataset.name / video.name / MAPS_RECORD)
+            record = derived.read_record(network.maps / dataset.name / video.name / MAPS_RECORD)
             if record is None or record.made.get("checkpoint_digest") != digest:
                 missing += len(video.frames)
     return missing

@@ -37,8 +37,8 @@ def run(options: RunOptions, reporter: Reporter) -> Outcome:
     A network that fails is listed under `failed`, and makes a fault of the outcome. Raises the
     errors of `plan.make_plan` and of the steps that all networks share.
     """
-    cluster.check(options.cluster)
-    devices.resolve(options.device)
+    cluster.check_cluster(options.cluster)
+    devices.resolve_device(options.device)
     is_archive = options.source is not None and Path(options.source).is_file()
     if is_archive and not options.dry_run:
         _import_download(options, reporter)  # an archive can be planned only when it is unpacked

@@ -20,7 +20,7 @@ from vsodpipe.runtime.progress import Reporter
 
 def name_manifest(options: RunOptions, splits: Splits) -> Path:
     """Return the file of a new manifest: davis.json, or davis-duts.json with DUTS_train."""
-    cards = catalogue.cards(options.root)
+    cards = catalogue.load_cards(options.root)
     extra = sorted({group_in(cards, dataset.name)[0] for dataset in splits.extra})
     return options.manifests / f"{'-'.join([splits.group, *extra])}.json"
 
@@ -82,7 +82,7 @@ def _is_current(source: Source, splits: Splits, root: Path) -> bool:
         source.root == os.path.realpath(root)
         and set(source.names()) == set(datasets)
         and all(_is_complete(split, datasets[split.dataset]) for split in source.manifest.datasets)
-        and current.outdated(source) is None
+        and current.describe_outdated(source) is None
     )
 
 

@@ -22,7 +22,7 @@ from vsodpipe.run import baselines, evaluation, inference, manifests, training, 
 from vsodpipe.run.datasets import Splits, find_splits, has_videos
 from vsodpipe.run.flow import choose_flow
 from vsodpipe.run.options import Network, RunOptions
-from vsodpipe.runtime.progress import Reporter, duration
+from vsodpipe.runtime.progress import Reporter, format_duration
 
 State = Literal["done", "begun", "to do"]
 
@@ -77,7 +77,7 @@ def _plan_with_import(options: RunOptions, download: str, reporter: Reporter) ->
 
 def _link_other_datasets(options: RunOptions, root: Path) -> None:
     """Link all of the data root into `root`, except the datasets that the import writes."""
-    cards = catalogue.cards(options.root)
+    cards = catalogue.load_cards(options.root)
     for path in options.root.iterdir() if options.root.is_dir() else ():
         if group_in(cards, path.name)[0] != options.name.lower():
             (root / path.name).symlink_to(path.resolve())
@@ -163,9 +163,9 @@ def _plan_training(network: Network, timing: trial.Timing) -> Step:
         noun = "stage" if len(network.stages) == 1 else "stages"
         detail = f"{noun} {', '.join(stage.name for stage in network.stages)}"
     if training.is_trained(network):
-        return Step(name, "done", detail + (f", took {duration(spent)}" if spent else ""))
+        return Step(name, "done", detail + (f", took {format_duration(spent)}" if spent else ""))
     if spent is not None:
-        detail += f", {duration(spent)} so far"
+        detail += f", {format_duration(spent)} so far"
     if any(stage.data.features for stage in network.stages):
         detail += "; plus, once, packing stores and caching features"
     elif any(stage.data.source == "store" for stage in network.stages):
@@ -213,4 +213,4 @@ def format_plan(steps: Sequence[Step], *, is_timed: bool) -> list[str]:
 def _format_time(step: Step) -> str:
     if step.state == "done":
         return ""
-    return "?" if step.seconds is None else f"about {duration(max(step.seconds, 1))}"
+    return "?" if step.seconds is None else f"about {format_duration(max(step.seconds, 1))}"

@@ -14,7 +14,7 @@ from vsodpipe.report.scores import read_cost
 from vsodpipe.run import papers, training
 from vsodpipe.run.evaluation import Evaluation
 from vsodpipe.run.options import Network
-from vsodpipe.runtime.progress import duration
+from vsodpipe.runtime.progress import format_duration
 from vsodpipe.runtime.tables import make_table
 from vsodpipe.score import tables
 from vsodpipe.score.protocols import METRICS
@@ -58,7 +58,7 @@ def describe_baseline(evaluation: Evaluation) -> Row:
         dataset=evaluation.folder.split.dataset,
         protocol=protocol,
         scores=scores,
-        notes=tuple(tables.notes(evaluation.scores)),
+        notes=tuple(tables.list_notes(evaluation.scores)),
         maps=str(evaluation.folder.root),
     )
 
@@ -118,21 +118,21 @@ def _group_by_dataset(rows: Sequence[Row]) -> list[list[Row]]:
 def _format_title(rows: Sequence[Row]) -> str:
     first = rows[0]
     frames = counted(first.scores["frames"], "frame")
-    return f"{tables.printable(first.dataset)}, {frames}, protocol {first.protocol}"
+    return f"{tables.escape_name(first.dataset)}, {frames}, protocol {first.protocol}"
 
 
 def _format_cells(row: Row) -> list[str]:
     paper = "-"
     if row.paper is not None:
         key, value = next(iter(row.paper.scores.items()))
-        paper = f"{METRICS[key].heading} {tables.number(value)}"
+        paper = f"{METRICS[key].heading} {tables.format_metric(value)}"
     return [
-        tables.printable(row.method),
-        tables.printable(row.backbone or "-"),
-        *(tables.number(row.scores.get(key)) for key in METRIC_COLUMNS),
+        tables.escape_name(row.method),
+        tables.escape_name(row.backbone or "-"),
+        *(tables.format_metric(row.scores.get(key)) for key in METRIC_COLUMNS),
         _format_count(row.trained_parameters),
         _format_count(row.frozen_parameters),
-        "-" if row.training_seconds is None else duration(row.training_seconds),
+        "-" if row.training_seconds is None else format_duration(row.training_seconds),
         "-" if row.frames_per_second is None else f"{row.frames_per_second:.1f}",
         paper,
     ]

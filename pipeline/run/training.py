@@ -71,9 +71,9 @@ def _choose_network(word: str, options: RunOptions, splits: Splits) -> Network:
         run = options.folder / word
         maps = run / f"stage2-{task}" / "maps"
         return Network(name=word, model=word, run=run, maps=maps, task=task)
-    if own_code.parse(word) is None and word not in models.names():
+    if own_code.parse_file_spec(word) is None and word not in models.names():
         raise unknown("network", word, (*models.names(), A2S_V2))
-    name = own_file.find_one(word)
+    name = own_file.register_network(word)
     run = options.folder / name
     names = options.stage or _choose_stage_names(name, run, options)
     stages = choose_stages(name, names, options.assignments, options.backbone_weights)
@@ -82,7 +82,7 @@ def _choose_network(word: str, options: RunOptions, splits: Splits) -> Network:
 
 def _wants_cpu_stages(options: RunOptions) -> bool:
     """Return whether new runs take the stages for a CPU, which have a backbone of their own."""
-    return devices.resolve(options.device) == "cpu" and options.backbone_weights is None
+    return devices.resolve_device(options.device) == "cpu" and options.backbone_weights is None
 
 
 def _choose_stage_names(model: str, run: Path, options: RunOptions) -> tuple[str, ...]:
@@ -115,7 +115,7 @@ def read_origin(network: Network) -> Origin | None:
     """Return the manifest that the training of `network` began with; None if it has not begun."""
     for run in list_runs(network)[:1]:
         if metadata := read_metadata(run):
-            file = saved.located(str(metadata.get("manifest")), run / "run.json")
+            file = saved.resolve_path(str(metadata.get("manifest")), run / "run.json")
             return Origin(file, str(metadata.get("manifest_sha256")))
     return None
 
@@ -160,7 +160,9 @@ def check_run(network: Network, source: Source) -> None:
     if origin.sha256 != source.sha256():
         raise explain_other_data(network)
     if network.stages:
-        stages = run_folder.resumed(network.run, own_file.find_one(network.model), source)
+        stages = run_folder.read_saved_stages(
+            network.run, own_file.register_network(network.model), source
+        )
         if difference := continuing.compare_recipes(stages, network.stages):
             raise _explain_misfit(network, f"has other settings ({difference})")
 

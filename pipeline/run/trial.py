@@ -96,7 +96,7 @@ def time_networks(
 def _is_measurable(network: Network) -> bool:
     """Return whether a trial works: a2s-v2 chooses its stages itself, and downloads must wait."""
     if network.run is None:
-        return default.is_at_hand(network.model)
+        return default.is_available_offline(network.model)
     return bool(network.stages) or training.is_trained(network)
 
 

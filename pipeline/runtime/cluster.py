@@ -18,7 +18,7 @@ from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from vsodpipe.errors import UsageError, VsodpipeError, counted
-from vsodpipe.runtime.cores import core_count
+from vsodpipe.runtime.cores import count_cores
 from vsodpipe.runtime.signals import ignore_interrupt
 
 if TYPE_CHECKING:
@@ -175,7 +175,7 @@ def _run_with_progress(function: Callable[..., R], topic: str, number: int, item
     return result
 
 
-def worker_number() -> int | None:
+def get_worker_number() -> int | None:
     """Return the number at the end of this worker's name, None if there is none.
 
     Workers of `local:N` are named 0 to N-1, those of `dask worker --name NAME --nworkers N` NAME-0
@@ -191,13 +191,13 @@ def worker_number() -> int | None:
     return int(match[1]) if match and "://" not in name else None  # not the port of an address
 
 
-def cores_and_workers(cluster: str) -> tuple[int | None, int]:
+def divide_cores(cluster: str) -> tuple[int | None, int]:
     """Return the cores per worker and N for `local:N`; None and 1 for other clusters."""
     workers = parse_local_workers(cluster)
-    return (None, 1) if workers is None else (max(1, core_count() // workers), workers)
+    return (None, 1) if workers is None else (max(1, count_cores() // workers), workers)
 
 
-def check(cluster: str | None) -> None:
+def check_cluster(cluster: str | None) -> None:
     """Raise UsageError for a `cluster` that `map_unordered` does not accept."""
     if cluster is not None:
         parse_local_workers(cluster)

@@ -32,32 +32,32 @@ _OUT_OF_MEMORY_MESSAGES = (
 """Parts of the messages of failed allocations that torch raises as a plain RuntimeError."""
 
 
-def count(kind: str) -> int:
+def count_devices(kind: str) -> int:
     """Return how many devices of type `kind`, such as "cuda", torch can use."""
     if kind == "mps":
         return int(torch.backends.mps.is_available())
     return torch.xpu.device_count() if kind == "xpu" else torch.cuda.device_count()
 
 
-def best() -> str:
+def find_best_device() -> str:
     """Return the device of `auto`: a GPU if there is one, else the CPU."""
-    return next((kind for kind in ACCELERATORS if count(kind)), "cpu")
+    return next((kind for kind in ACCELERATORS if count_devices(kind)), "cpu")
 
 
-def resolve(name: str | torch.device) -> str:
+def resolve_device(name: str | torch.device) -> str:
     """Return the torch device `name` as a string; `auto` selects a GPU if there is one.
 
     Raises UsageError for a device that this machine does not have.
     """
     if name == "auto":
-        return best()
+        return find_best_device()
     try:
         device = torch.device(str(name))
     except RuntimeError:
         device = torch.device("meta")
     if device.type not in ("cpu", *ACCELERATORS):
         raise UsageError(f"unknown device {name!r}. Known: {KNOWN_DEVICES}.")
-    if device.type != "cpu" and (device.index or 0) >= (available := count(device.type)):
+    if device.type != "cpu" and (device.index or 0) >= (available := count_devices(device.type)):
         kind = device.type.upper()
         raise UsageError(
             f"device {name}: this machine has {available} {kind} devices. Use --device cpu."
@@ -65,7 +65,7 @@ def resolve(name: str | torch.device) -> str:
     return str(name)
 
 
-def send(tensor: torch.Tensor, device: torch.device | str) -> torch.Tensor:
+def copy_to_device(tensor: torch.Tensor, device: torch.device | str) -> torch.Tensor:
     """Copy a host `tensor` to `device`; on CUDA asynchronously, from pinned memory.
 
     The caller must not overwrite its memory before the copy has run.

@@ -57,7 +57,7 @@ class DownloadError(Exception):
         """Seconds to wait before the next one; None for exponential backoff."""
 
 
-def sha256(file: Path) -> str:
+def compute_sha256(file: Path) -> str:
     """Return the SHA-256 of a file; a process reads an unchanged file only once."""
     status = file.stat()
     return _compute_sha256_cached(file, status.st_ino, status.st_size, status.st_mtime_ns)
@@ -69,7 +69,7 @@ def _compute_sha256_cached(file: Path, *_identity: int) -> str:
         return hashlib.file_digest(stream, "sha256").hexdigest()
 
 
-def retry(download: Callable[[int], T], endpoint: str, folder: Path, variable: str) -> T:
+def retry_download(download: Callable[[int], T], endpoint: str, folder: Path, variable: str) -> T:
     """Return `download(attempt)`, with attempts counted from 0; transient errors are retried.
 
     It loads from `endpoint` into the cache `folder`, which the environment `variable` chooses.
@@ -107,7 +107,7 @@ def diagnose_failure(error: Exception, endpoint: str, folder: Path, variable: st
     if _has_errno([cause for cause in causes if getattr(cause, "filename", "")], _NOT_WRITABLE):
         remedy = f"Set {variable} to a folder that you can write to."
         return DownloadError(f"the cache {folder} cannot be written: {reason}", remedy)
-    status = http_status(error)
+    status = find_http_status(error)
     if status in _TRANSIENT_STATUSES:
         cause = f"{endpoint} answered HTTP {status}, {_TRANSIENT_STATUSES[status]}"
         return DownloadError(cause, retry_remedy, ATTEMPTS, _read_retry_after(causes))
@@ -123,7 +123,7 @@ def diagnose_failure(error: Exception, endpoint: str, folder: Path, variable: st
     return DownloadError(f"cannot connect to {endpoint}: {reason}", offline_remedy)
 
 
-def http_status(error: BaseException) -> int | None:
+def find_http_status(error: BaseException) -> int | None:
     """Return the HTTP status behind an error; None if the server did not answer with one."""
     response = _find_response(_list_causes(error))
     if response is None:

@@ -22,7 +22,7 @@ _POLL_SECONDS = 0.05
 
 
 @contextmanager
-def exclusive(path: Path, say: Callable[[str], None] = lambda _: None) -> Iterator[None]:
+def hold_lock(path: Path, say: Callable[[str], None] = lambda _: None) -> Iterator[None]:
     """Hold an exclusive lock on `path`, an existing folder or file, during the block.
 
     While another process holds it, wait and name that process with `say`. If `path` is replaced in
@@ -39,13 +39,15 @@ def exclusive(path: Path, say: Callable[[str], None] = lambda _: None) -> Iterat
         release()
 
 
-def exclusive_or(path: Path, error: Callable[[str], Exception]) -> AbstractContextManager[None]:
+def hold_lock_or_raise(
+    path: Path, error: Callable[[str], Exception]
+) -> AbstractContextManager[None]:
     """Like `hold_lock`, but raise `error(holder)` instead of waiting."""
 
     def refuse(_: str) -> None:
         raise error(describe_holder(path))
 
-    return exclusive(path, refuse)
+    return hold_lock(path, refuse)
 
 
 def _acquire_lock(path: Path, wait: bool = False) -> Release | None:

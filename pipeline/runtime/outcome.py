@@ -21,7 +21,7 @@ class Outcome:
     fault: str = ""
     """Why the command fails in spite of its result, such as problems that a check found."""
 
-    def tell(self, reporter: Reporter) -> None:
+    def print_summary(self, reporter: Reporter) -> None:
         """Print the lines and the next step."""
         for line in self.lines:
             reporter.say(line)

@@ -22,15 +22,15 @@ _local_modules: set[str] = set()
 """Modules that the last file imported from them."""
 
 
-def parse(word: str) -> tuple[Path, str | None] | None:
+def parse_file_spec(word: str) -> tuple[Path, str | None] | None:
     """Return the file and name if `word` is `FILE.py` or `FILE.py:NAME`, else None."""
     match = _FILE_SPEC.fullmatch(word)
     return (Path(match["file"]), match["name"] or None) if match else None
 
 
-def absolute(word: str) -> str:
+def make_spec_absolute(word: str) -> str:
     """Make the path in `FILE.py` or `FILE.py:NAME` absolute; return other words unchanged."""
-    parsed = parse(word)
+    parsed = parse_file_spec(word)
     if parsed is None:
         return word
     file, name = parsed
@@ -42,7 +42,7 @@ def is_own_module(name: str) -> bool:
     return name.startswith(_PREFIX) or name.partition(".")[0] in _local_modules
 
 
-def load(file: Path) -> ModuleType:
+def import_file(file: Path) -> ModuleType:
     """Run a file and return it as a module, with the imports of its repository.
 
     It can import the modules beside it, relatively or not, and those of the folders above it. It
@@ -173,7 +173,7 @@ def _format_error_line(error: BaseException, file: Path) -> str:
     return f", line {lines[-1]}" if lines else ""
 
 
-def line_of(error: BaseException) -> str:
+def locate_error(error: BaseException) -> str:
     """Return "FILE, line N" for the innermost frame of `error` in a user's file, else ""."""
     user_files = {
         getattr(m, "__file__", None) for n, m in sys.modules.items() if n.startswith(_PREFIX)

@@ -7,7 +7,7 @@ from typing import Any
 from vsodpipe.errors import VsodpipeError
 
 
-def found(group: str, kind: str, own: Iterable[str]) -> dict[str, EntryPoint]:
+def find_entry_points(group: str, kind: str, own: Iterable[str]) -> dict[str, EntryPoint]:
     """Return the entry points of `group` by name, without loading them.
 
     `own` are the names of vsodpipe itself. Raises VsodpipeError if two packages offer a `kind`
@@ -32,7 +32,7 @@ def get_package_name(point: EntryPoint) -> str:
     return point.dist.name if point.dist else point.value
 
 
-def load(point: EntryPoint, kind: str) -> Any:
+def load_entry_point(point: EntryPoint, kind: str) -> Any:
     """Import and return what an entry point names. Raises VsodpipeError if that fails."""
     try:
         return point.load()
@@ -43,7 +43,7 @@ def load(point: EntryPoint, kind: str) -> Any:
         ) from error
 
 
-def unsuitable(point: EntryPoint, kind: str, expected: str) -> VsodpipeError:
+def make_type_error(point: EntryPoint, kind: str, expected: str) -> VsodpipeError:
     """Return the error for an entry point that names something else than `expected`."""
     return VsodpipeError(
         f"{kind} {point.name} of package {get_package_name(point)}: expected {expected}, "

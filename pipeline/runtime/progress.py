@@ -27,7 +27,7 @@ class Counter:
     """The progress of a task; `advance` counts units, with a note such as the current loss."""
 
     def __init__(self, title: str, total: int, unit: str, done: int) -> None:
-        self.title = printable(title)
+        self.title = escape_unprintable(title)
         self.total = total
         self.unit = unit
         self.done = self.resumed_at = done
@@ -40,7 +40,7 @@ class Counter:
     def advance(self, units: int = 1, note: str = "") -> None:
         """Count `units` more as done."""
         self.done += units
-        self.note = printable(note)
+        self.note = escape_unprintable(note)
         is_due = time.monotonic() - self.printed >= self.every
         # the reporter shows the end
         if not self.every or (is_due and self.done < self.total):
@@ -63,7 +63,7 @@ class Counter:
         speed = f"{rate if is_fast else 1 / rate:.{digits}f} "
         speed += f"{self.unit}/s" if is_fast else f"s/{self.unit}"
         seconds = (self.total - self.done) / rate
-        return f"{speed}, {duration(seconds)} left" if self.done < self.total else speed
+        return f"{speed}, {format_duration(seconds)} left" if self.done < self.total else speed
 
     def record(self) -> dict[str, Any]:
         """Return the progress as JSON values.
@@ -96,11 +96,11 @@ class Reporter:
     def say(self, text: str) -> None:
         """Print a line, unless quiet."""
         if not self.quiet:
-            self.console.print(escape(printable(text)))
+            self.console.print(escape(escape_unprintable(text)))
 
     def warn(self, text: str) -> None:
         """Print a warning, even when quiet."""
-        self.console.print(f"[yellow]warning:[/] {escape(printable(text))}")
+        self.console.print(f"[yellow]warning:[/] {escape(escape_unprintable(text))}")
 
     @contextmanager
     def task(self, title: str, total: int, unit: str, done: int = 0) -> Iterator[Counter]:
@@ -157,12 +157,12 @@ class _StatusColumn(progress.ProgressColumn):
         return Text(f"{counter.status()}  {counter.note}")
 
 
-def is_first_process() -> bool:
+def is_main_process() -> bool:
     """Return whether this is the only process, or rank 0 of torchrun."""
     return os.environ.get("WORLD_SIZE", "1") == "1" or os.environ["RANK"] == "0"
 
 
-def printable(text: str) -> str:
+def escape_unprintable(text: str) -> str:
     """Escape control characters, which a terminal would execute, in untrusted `text`."""
     if text.isprintable():
         return text
@@ -170,7 +170,7 @@ def printable(text: str) -> str:
     return "".join(characters)
 
 
-def duration(seconds: float) -> str:
+def format_duration(seconds: float) -> str:
     """Return `seconds` in readable form: `8 s`, `3 min`, `2 h 5 min`, `4 days`."""
     if seconds < 90:
         return f"{seconds:.0f} s"

@@ -11,15 +11,15 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from types import FrameType
 
-NOTICES = (signal.SIGUSR1,) if hasattr(signal, "SIGUSR1") else ()
+PREEMPTION_SIGNALS = (signal.SIGUSR1,) if hasattr(signal, "SIGUSR1") else ()
 """Signals with which schedulers announce the end of a job; Windows has none."""
-STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, *NOTICES)
+STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, *PREEMPTION_SIGNALS)
 DOUBLE_TAP_SECONDS = 0.5
 """Seconds within which a second Ctrl-C belongs to the first: a double tap, or a launcher that
 passes on what the terminal has sent already."""
 
 
-class CtrlC:
+class InterruptHandler:
     """Handles Ctrl-C for a whole process, so that a double tap does not cut its clean-up short."""
 
     def __init__(self) -> None:
@@ -35,7 +35,7 @@ class CtrlC:
             raise KeyboardInterrupt
         os._exit(self.exit_code)
 
-    def ending(self, exit_code: int) -> None:
+    def mark_finished(self, exit_code: int) -> None:
         """Note that the command is over, and ignore Ctrl-C while it prints its error."""
         self.pressed = time.monotonic()
         self.exit_code = exit_code
@@ -49,7 +49,7 @@ class Stop:
 
 
 @contextmanager
-def stopping(say: Callable[[str], None]) -> Iterator[Stop]:
+def catch_stop_signals(say: Callable[[str], None]) -> Iterator[Stop]:
     """Yield a Stop that the first signal sets; a second Ctrl-C or SIGTERM interrupts at once.
 
     A scheduler's notice may come twice, or be followed by its SIGTERM, without preventing the save.
@@ -67,10 +67,12 @@ def stopping(say: Callable[[str], None]) -> Iterator[Stop]:
     def request_stop(number: int, frame: FrameType | None) -> None:
         is_repeated = stop.requested
         stop.requested = True
-        restore_handlers([signal.SIGINT] if number in NOTICES else [signal.SIGINT, signal.SIGTERM])
+        restore_handlers(
+            [signal.SIGINT] if number in PREEMPTION_SIGNALS else [signal.SIGINT, signal.SIGTERM]
+        )
         if is_repeated:
             return
-        if isinstance(ctrl_c := handlers[signal.SIGINT], CtrlC):
+        if isinstance(ctrl_c := handlers[signal.SIGINT], InterruptHandler):
             ctrl_c.pressed = time.monotonic()  # so that a double tap does not prevent the saving
         say("stopping after this step; everything is saved (press Ctrl-C again to stop at once)")
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from vsodpipe.errors import DataError
 from vsodpipe.io import archive
-from vsodpipe.io.fingerprints import digests
+from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.runtime.progress import Reporter
 
 SUFFIX = "_FILES"
@@ -31,12 +31,14 @@ def unpack(file: Path, reporter: Reporter) -> Path:
         )
     folder = file.with_name(file.name + SUFFIX)
     if not os.access(folder if folder.exists() else file.parent, os.W_OK):
-        folder = Path(tempfile.gettempdir(), f"vsodpipe-{digests([file])[0][-16:]}", folder.name)
+        folder = Path(
+            tempfile.gettempdir(), f"vsodpipe-{compute_digests([file])[0][-16:]}", folder.name
+        )
     # the inner folder has the name of the archive, which may be that of the method or the dataset
-    target = folder / archive.stem(file)
+    target = folder / archive.strip_suffixes(file)
     if not target.exists():
         reporter.say(f"{file}: unpacking to {folder}")
-    archive.extract(file, target, reporter)
+    archive.extract_archive(file, target, reporter)
     return target
 
 
@@ -44,7 +46,7 @@ def find_origin(path: Path) -> Path | None:
     """Return the archive, without its suffix, that `path` was unpacked from; None if it was not."""
     for folder in (path, *path.parents):
         if folder.name.endswith(SUFFIX):
-            name = archive.stem(Path(folder.name.removesuffix(SUFFIX)))
+            name = archive.strip_suffixes(Path(folder.name.removesuffix(SUFFIX)))
             if (folder / name / archive.RECORD).is_file():
                 return folder.with_name(name)
     return None

@@ -12,7 +12,7 @@ import numpy as np
 import yaml
 
 from vsodpipe.errors import DataError
-from vsodpipe.io.text import name_key, read_text
+from vsodpipe.io.text import make_name_key, read_text
 
 LIST_PATHS = ("db_info.yml", "db_info.yaml", "Annotations/db_info.yml", "data/db_info.yaml")
 """Paths of the list in the download and the evaluation code."""
@@ -20,7 +20,7 @@ MAX_BYTES = 2**22
 """Size limit; the official list has 20 kB."""
 
 
-def read(path: Path) -> dict[str, tuple[str, ...]]:
+def read_attributes(path: Path) -> dict[str, tuple[str, ...]]:
     """Return the attributes of each video from the list, a file or a folder that contains it.
 
     Raises DataError if there is no valid list.
@@ -36,7 +36,7 @@ def read(path: Path) -> dict[str, tuple[str, ...]]:
         # the base loader builds only text, lists and dicts: `007` and `NO` stay as they are
         rows = yaml.load(read_text(file, limit=MAX_BYTES), yaml.BaseLoader)["sequences"]
         attributes = {
-            name_key(_require_text(row["name"])): _parse_attributes(row["attributes"])
+            make_name_key(_require_text(row["name"])): _parse_attributes(row["attributes"])
             for row in rows
         }
     except (yaml.YAMLError, TypeError, KeyError, ValueError, RecursionError) as error:

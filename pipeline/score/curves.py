@@ -27,7 +27,7 @@ def plot_curves(result: Mapping[str, Any], file: Path) -> None:
     """Plot the curves of all methods in `result` to `file`, with one row per dataset."""
     from matplotlib.figure import Figure
 
-    by_dataset = tables.datasets(result)
+    by_dataset = tables.group_by_dataset(result)
     figure = Figure(figsize=(9, 4.2 * len(by_dataset)), layout="constrained")
     rows = figure.subplots(len(by_dataset), 2, squeeze=False)
     for (dataset, methods), (left, right) in zip(by_dataset.items(), rows, strict=True):
@@ -50,7 +50,7 @@ def plot_curves(result: Mapping[str, Any], file: Path) -> None:
 
 def _escape_label(name: str) -> str:
     """Escape a name for matplotlib, which interprets $ and hides labels that start with _."""
-    text = tables.printable(name).replace("$", r"\$")
+    text = tables.escape_name(name).replace("$", r"\$")
     return f" {text}" if text.startswith("_") else text
 
 

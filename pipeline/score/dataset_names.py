@@ -36,7 +36,7 @@ def index_by_folder_name(splits: Sequence[SourceSplit]) -> dict[str, SourceSplit
 
 def _list_aliases(dataset: str, root: Path) -> Iterator[str]:
     """Yield other names of `dataset`; `root` is the data root with the user's own cards."""
-    on_card = card.card_of(dataset, root)
+    on_card = card.find_card(dataset, root)
     if on_card is None:
         if dataset.endswith("_test"):
             yield dataset.removesuffix("_test")

@@ -1,6 +1,7 @@
 """Evaluate saliency maps against the ground truth of manifests, under named protocols.
 
-    folders = match_maps.find([Path("runs/RUN/maps")], [open_manifest("manifests/davis.json")])
+    source = open_manifest("manifests/davis.json")
+    folders = match_maps.find_folders([Path("runs/RUN/maps")], [source])
     result = evaluate(folders, EvalOptions(), reporter)
     result["methods"]["RUN"]["datasets"]["DAVIS_test"]["total"]["jf"]
 
@@ -17,7 +18,7 @@ from vsodpipe.datasets import mask_survey
 from vsodpipe.errors import DataError, few
 from vsodpipe.manifest import mask_reading
 from vsodpipe.manifest.schema import Video
-from vsodpipe.runtime.cores import core_count
+from vsodpipe.runtime.cores import count_cores
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import frames as score_frames
 from vsodpipe.score import match_maps, protocols, saved
@@ -85,7 +86,7 @@ def collected(
         method = result["methods"].setdefault(folder.method, empty)
         method["datasets"][folder.split.dataset] = scored[folder.path]
     for folder in {folder.split.dataset: folder for folder in folders}.values():
-        if count := saved.of_videos(folder):
+        if count := saved.count_official_videos(folder):
             reporter.warn(
                 f"{folder.split.dataset}: {folder.source.file} has {len(folder.split.videos)} of "
                 f"its {count} videos."
@@ -103,8 +104,8 @@ def by_folder(
         frames, details[folder.path] = _list_frames(folder, options, reporter)
         queue += [(folder.path, frame) for frame in frames]
     for split, root in {f.split.dataset: (f.split, f.source.root) for f in folders}.values():
-        mask_reading.tell(split, root, reporter)
-    totals = _sum_videos(folders, queue, options.workers or core_count(), reporter)
+        mask_reading.report_masks(split, root, reporter)
+    totals = _sum_videos(folders, queue, options.workers or count_cores(), reporter)
     for dataset, path in {folder.split.dataset: folder.path for folder in folders}.items():
         empty = [name for name, part in totals[path].items() if part.scored and not part.full]
         if empty:
@@ -158,9 +159,11 @@ def _list_frames(
     masks = _select_masks_with_maps(folder, masks, options.partial, reporter)
     _report_matching(folder, reporter)
     matched = folder.matched
-    maps = mask_survey.survey(list(matched.files.values()), maps=True)
-    mask_survey.say(str(folder.path), [maps], reporter, "maps")
-    rules = Rules.of(protocol, mask_reading.reading(split, source.root), maps.reading)
+    maps = mask_survey.survey_masks(list(matched.files.values()), maps=True)
+    mask_survey.report_surveys(str(folder.path), [maps], reporter, "maps")
+    rules = Rules.from_protocol(
+        protocol, mask_reading.get_mask_reading(split, source.root), maps.reading
+    )
     frames = [
         FrameToScore(title[0], source.path(gt), str(matched.files[title]), rules)
         for title, gt in masks.items()
@@ -168,11 +171,11 @@ def _list_frames(
     _refuse_ground_truth(folder, frames)
     usual = protocols.of(split.dataset, folder.cards).name
     details = {
-        "coverage": saved.coverage(folder, protocol.frames, masks),
+        "coverage": saved.measure_coverage(folder, protocol.frames, masks),
         "card_protocol": usual if usual != protocol.name else None,
-        "of_videos": saved.of_videos(folder),
-        "notes": saved.notes(folder, reporter),
-        "record": saved.record(folder),
+        "of_videos": saved.count_official_videos(folder),
+        "notes": saved.collect_notes(folder, reporter),
+        "record": saved.build_record(folder),
     }
     return frames, {key: value for key, value in details.items() if value}
 
@@ -182,7 +185,7 @@ def _select_masks_with_maps(
 ) -> dict[Title, str]:
     """Return the `masks` that have a map. Raises DataError if some have none, unless `partial`."""
     matched = folder.matched
-    lacking = match_maps.missing(matched, masks)
+    lacking = match_maps.describe_missing(matched, masks)
     if not lacking:
         return masks
     present = {title: gt for title, gt in masks.items() if title in matched.files}
@@ -204,7 +207,7 @@ def _report_matching(folder: Folder, reporter: Reporter) -> None:
     matched = folder.matched
     if matched.assumed:
         reporter.say(f"note: {folder.path}: {matched.assumed}")
-    if late := match_maps.one_late(matched, folder.split):
+    if late := match_maps.find_shifted_videos(matched, folder.split):
         reporter.warn(
             f"{folder.path}: {few(late)}: only the first frame has no map. If the maps "
             "are numbered from 1 and the frames from 0, these scores are wrong."

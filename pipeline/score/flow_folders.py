@@ -16,16 +16,16 @@ from vsodpipe.errors import DataError, few
 from vsodpipe.flows import Flow, pairs, vector_files
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.files import STEPS
-from vsodpipe.flows.formats import FORMS
+from vsodpipe.flows.formats import FLOW_FORMATS
 from vsodpipe.io import images
-from vsodpipe.io.text import name_key
+from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.progress import Reporter
 
 _FLOW_FOLDER = re.compile(
     r"(?:^|(?:\.\w{2,4})?_)(?:JPEG)?FLOWS?(?:_BACKWARD)?(?:_FLO|_RAW|_KITTI)?$"
 )
 """What `vsodpipe flow` adds to the name of a video, as in `clip.mp4_FLOW_FLO` or `FLOW_RAW`."""
-_BY_PRECISION = [FORMS[form].words for form in ("flo", "raw", "kitti")]
+_BY_PRECISION = [FLOW_FORMATS[form].words for form in ("flo", "raw", "kitti")]
 
 
 @dataclass(frozen=True)
@@ -57,10 +57,10 @@ class FlowFolder:
         """Return the frames without a partner, whose entries were filled by the tail rule."""
         if self.record.get("tail", "none") == "none":
             return set()
-        names = list(frame_names.numbers(self.fields))
+        names = list(frame_names.parse_frame_numbers(self.fields))
         direction, gap = self.pairing
         way: pairs.Way = "backward" if direction == "backward" else "forward"
-        first, last = pairs.window(len(names), way, gap, "none")
+        first, last = pairs.get_frame_range(len(names), way, gap, "none")
         return {*names[:first], *names[last:]}
 
 
@@ -76,10 +76,10 @@ def find_videos(root: Path, reporter: Reporter) -> dict[str, FlowFolder]:
     first_image = None
     for folder in _walk_folders(root, set()):
         if fields := _list_fields(folder):
-            flow = FlowFolder(folder, fields, flow_record.read(folder) or {})
+            flow = FlowFolder(folder, fields, flow_record.read_metadata(folder) or {})
             candidates.setdefault(_name_video(root, folder), []).append(flow)
         elif first_image is None:
-            first_image = min(folders.pictures(folder), default=None)
+            first_image = min(folders.list_images(folder), default=None)
     if not candidates:
         content = f"images such as {first_image}, which have no vectors" if first_image else "none"
         raise DataError(
@@ -100,7 +100,7 @@ def _walk_folders(folder: Path, seen: set[str]) -> Iterator[Path]:
     real = os.path.realpath(folder)
     if real not in seen:
         yield folder
-        for path in sorted(folders.entries(folder)):
+        for path in sorted(folders.list_entries(folder)):
             if path.suffix != ".zarr" and folders.is_folder(path):
                 yield from _walk_folders(path, seen | {real})
 
@@ -110,7 +110,7 @@ def _list_fields(folder: Path) -> dict[str, FlowField]:
     if (folder / "flow.zarr").is_dir():
         return _list_raw_fields(folder)
     fields: dict[str, FlowField] = {}
-    for file in sorted(folders.entries(folder)):
+    for file in sorted(folders.list_entries(folder)):
         if file.is_file() and vector_files.detect_format(file):
             if file.stem in fields:
                 raise DataError(f"{file}: frame {file.stem} has two flow files. Remove one.")
@@ -121,10 +121,10 @@ def _list_fields(folder: Path) -> dict[str, FlowField]:
 def _list_raw_fields(folder: Path) -> dict[str, FlowField]:
     from vsodpipe.flows import raw  # zarr takes half a second to import
 
-    names, array = raw.read(folder)
+    names, array = raw.open_raw_flow(folder)
 
     def read(number: int) -> tuple[Flow, NDArray[np.bool_]]:
-        steps = raw.entry(folder, array, number).transpose(1, 2, 0)
+        steps = raw.read_entry(folder, array, number).transpose(1, 2, 0)
         return np.divide(steps, STEPS, dtype=np.float32), np.ones(steps.shape[:2], np.bool_)
 
     return {
@@ -170,12 +170,12 @@ def pair_videos(
     Names are equal, or one ends in the other, as `480p/bear` and `bear`. Raises DataError if that
     leaves a choice.
     """
-    by_key = {name_key(name): flow for name, flow in predicted.items()}
-    truth_keys = set(map(name_key, truth))
+    by_key = {make_name_key(name): flow for name, flow in predicted.items()}
+    truth_keys = set(map(make_name_key, truth))
     spare = [key for key in by_key if key not in truth_keys]
     paired: dict[str, FlowFolder] = {}
     for name in truth:
-        key = name_key(name)
+        key = make_name_key(name)
         matches = (
             [key] if key in by_key else [path for path in spare if _has_same_ending(key, path)]
         )
@@ -207,10 +207,10 @@ def pair_frames(predicted: FlowFolder, truth: FlowFolder) -> dict[str, str]:
             f"{predicted.folder}: is {describe_pairing(predicted)}, but {truth.folder} is "
             f"{describe_pairing(truth)}. Compute it with the same --direction and --gap."
         )
-    match = frame_names.match(predicted.fields, truth.fields)
+    match = frame_names.match_names(predicted.fields, truth.fields)
     frames = {name: frame for name, frame in match.frames.items() if _has_same_numbers(name, frame)}
     tail = predicted.find_tail()
-    ordered = list(frame_names.numbers(predicted.fields))
+    ordered = list(frame_names.parse_frame_numbers(predicted.fields))
     opposite_end = ordered[:1] if predicted.pairing[0] == "forward" else ordered[-1:]
     matched = set(frames.values())
     if match.shift or (tail & matched and matched.isdisjoint(opposite_end)):
@@ -240,5 +240,5 @@ def describe_pairing(flow: FlowFolder) -> str:
 
 
 def _describe_range(flow: FlowFolder) -> str:
-    names = list(frame_names.numbers(flow.fields) or flow.fields)
+    names = list(frame_names.parse_frame_numbers(flow.fields) or flow.fields)
     return names[0] if len(names) == 1 else f"{names[0]} to {names[-1]}"

@@ -44,7 +44,9 @@ def choose_metrics(names: Sequence[str]) -> Sequence[Metric]:
 def make_terminal_tables(result: tables.Row, metrics: Sequence[Metric]) -> list[Table]:
     """Return the tables for the terminal."""
     return [
-        tables.table(t.title, t.rows, metrics, t.first, best=t.total is None, total=t.total)
+        tables.make_metric_table(
+            t.title, t.rows, metrics, t.first, best=t.total is None, total=t.total
+        )
         for t in _list_tables(result)
     ]
 
@@ -52,7 +54,7 @@ def make_terminal_tables(result: tables.Row, metrics: Sequence[Metric]) -> list[
 def as_markdown(result: tables.Row, metrics: Sequence[Metric]) -> str:
     """Return the tables in Markdown."""
     return "\n".join(
-        tables.markdown_table(t.title, t.rows, metrics, t.first, t.total)
+        tables.format_markdown_table(t.title, t.rows, metrics, t.first, t.total)
         for t in _list_tables(result)
     )
 
@@ -60,7 +62,8 @@ def as_markdown(result: tables.Row, metrics: Sequence[Metric]) -> str:
 def as_latex(result: tables.Row, metrics: Sequence[Metric]) -> str:
     """Return the tables for `booktabs`."""
     return "\n".join(
-        tables.latex_table(t.title, t.rows, metrics, t.first, t.total) for t in _list_tables(result)
+        tables.format_latex_table(t.title, t.rows, metrics, t.first, t.total)
+        for t in _list_tables(result)
     )
 
 
@@ -73,7 +76,7 @@ def as_csv(result: tables.Row, metrics: Sequence[Metric]) -> str:
     for method, scored in result["methods"].items():
         total = "total" if "total" not in scored["videos"] else "total of all videos"
         for video, row in [*scored["videos"].items(), (total, scored["total"])]:
-            names = map(tables.csv_text, (method, video))
+            names = map(tables.escape_csv, (method, video))
             numbers = [f"{row[key]:.6f}" for key in keys]
             writer.writerow([*names, row["frames"], *numbers, row.get("missing_frames", "")])
     return out.getvalue()

@@ -17,7 +17,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.datasets import masks
-from vsodpipe.datasets.masks import PLAIN, Reading
+from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.io.images import check_size
 from vsodpipe.runtime.signals import end_with_parent, ignore_interrupt
@@ -42,13 +42,18 @@ class Rules:
     resize: bool = False
     a2s: bool = False
     """Whether to use the definitions of the A2S-v2 script."""
-    masks: Reading = PLAIN
+    masks: MaskEncoding = WHITE_ON_BLACK
     """How mask files are read."""
-    maps: Reading = PLAIN
+    maps: MaskEncoding = WHITE_ON_BLACK
     """How the files of saliency maps are read."""
 
     @classmethod
-    def of(cls, protocol: Protocol, masks: Reading = PLAIN, maps: Reading = PLAIN) -> Self:
+    def from_protocol(
+        cls,
+        protocol: Protocol,
+        masks: MaskEncoding = WHITE_ON_BLACK,
+        maps: MaskEncoding = WHITE_ON_BLACK,
+    ) -> Self:
         """Return the rules of a protocol."""
         return cls(
             skip_empty=protocol.frames == "non-empty",
@@ -139,15 +144,15 @@ def use_one_thread() -> Iterator[None]:
 
 def evaluate_frame(frame: FrameToScore) -> FrameTotals:
     """Return the metrics of `frame`. Raises DataError if its files are unsuitable."""
-    return evaluate_map(*read(frame), frame.rules)
+    return evaluate_map(*read_pair(frame), frame.rules)
 
 
 def is_copy(frame: FrameToScore) -> bool | None:
     """Return whether a map equals its mask, None if the mask is empty."""
-    prediction, gt = read(frame)
+    prediction, gt = read_pair(frame)
     if not gt.any():
         return None
-    scores = frame_scores(fitted(prediction, gt.shape), gt, frozenset({"mae", "j"}))
+    scores = frame_scores(resize_map(prediction, gt.shape), gt, frozenset({"mae", "j"}))
     return scores.mae == 0 or scores.j == 1
 
 
@@ -157,7 +162,7 @@ def evaluate_map(prediction: NDArray[np.uint8], gt: NDArray[np.bool_], rules: Ru
     if empty and rules.skip_empty:
         return FrameTotals(empty=1)
     resized = prediction.shape != gt.shape
-    prediction = fitted(prediction, gt.shape)
+    prediction = resize_map(prediction, gt.shape)
     scores = frame_scores(prediction, gt, OF_MASKS if rules.a2s else ALL)
     if rules.a2s:
         scores = replace(a2s_scores(prediction, gt), j=scores.j, f_boundary=scores.f_boundary)
@@ -176,18 +181,18 @@ def evaluate_map(prediction: NDArray[np.uint8], gt: NDArray[np.bool_], rules: Ru
     )
 
 
-def read(frame: FrameToScore) -> tuple[NDArray[np.uint8], NDArray[np.bool_]]:
+def read_pair(frame: FrameToScore) -> tuple[NDArray[np.uint8], NDArray[np.bool_]]:
     """Return map and mask. Raises DataError if their sizes differ, unless maps are resized."""
     rules = frame.rules
-    prediction = masks.read_soft(frame.map, rules.maps)
-    gt = masks.read(frame.gt, rules.masks)
+    prediction = masks.read_soft_mask(frame.map, rules.maps)
+    gt = masks.read_mask(frame.gt, rules.masks)
     if not rules.resize:
         remedy = "Write maps at the original size, or use --resize."
         check_size(frame.map, prediction.shape, gt.shape, "pixels like its mask", remedy)
     return prediction, gt
 
 
-def fitted(prediction: NDArray[np.uint8], size: tuple[int, ...]) -> NDArray[np.uint8]:
+def resize_map(prediction: NDArray[np.uint8], size: tuple[int, ...]) -> NDArray[np.uint8]:
     """Return a map at `size` (H, W), resized bilinearly if necessary."""
     if prediction.shape == size:
         return prediction

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.datasets.folders import run_of
+from vsodpipe.datasets.folders import find_run_folder
 from vsodpipe.errors import UsageError, shell
 from vsodpipe.manifest.open import open_manifest
 from vsodpipe.runtime.outcome import Outcome
@@ -78,11 +78,13 @@ def run(options: ScoreOptions, reporter: Reporter) -> Outcome:
     if options.curves is not None:
         curves.check_plot_file(options.curves)
     metrics = [protocols.metric(name) for name in options.metric]
-    video_attributes = attributes.read(options.attributes) if options.attributes else None
+    video_attributes = (
+        attributes.read_attributes(options.attributes) if options.attributes else None
+    )
     sources = [
         open_manifest(place, reporter, masks_as=options.masks_as) for place in options.manifest
     ]
-    folders = match_maps.find(options.folders, sources, reporter)
+    folders = match_maps.find_folders(options.folders, sources, reporter)
     if options.compare and len({folder.split.dataset for folder in folders}) == len(folders):
         raise UsageError("--compare needs maps of at least two methods for the same dataset.")
     used = [options.of(folder) for folder in folders]
@@ -94,13 +96,13 @@ def run(options: ScoreOptions, reporter: Reporter) -> Outcome:
     if video_attributes is not None:
         attributes.add_attribute_means(result, video_attributes)
     if options.compare:
-        result["comparison"] = significance.compare(result, metrics)
+        result["comparison"] = significance.compare_methods(result, metrics)
     files = saved.save(result)
     if options.curves is not None:
         curves.plot_curves(result, options.curves)
         files.append(options.curves)
     manifests = [word for place in options.manifest for word in ("--manifest", place)]
-    places = [run_of(folder) or folder for folder in options.folders]
+    places = [find_run_folder(folder) or folder for folder in options.folders]
     report = shell("vsodpipe", "report", *places, *manifests, *options.words)
     return Outcome(
         result,
@@ -139,4 +141,4 @@ def _format_result(result: dict[str, Any], form: str, metrics: Sequence[Metric])
     if form == "json":
         return (json.dumps(result, indent=1),)
     comparisons = significance.make_terminal_tables(result.get("comparison", {}))
-    return *tables.terminal(result, metrics), *comparisons
+    return *tables.make_terminal_tables(result, metrics), *comparisons

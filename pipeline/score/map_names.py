@@ -8,7 +8,7 @@ from pathlib import Path, PurePosixPath
 
 from vsodpipe.datasets import frame_names
 from vsodpipe.errors import DataError
-from vsodpipe.io.text import name_key
+from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest.schema import Frame, Split
 
 Title = tuple[str, str]
@@ -88,11 +88,11 @@ def pair_with_frames(folder: Path, candidates: Candidates) -> Iterator[tuple[str
     Raises DataError, which names `folder`, if the maps are numbered from another start.
     """
     maps = candidates.maps
-    best = frame_names.Match({}, ())
+    best = frame_names.NameMatch({}, ())
     titles: dict[str, Title] = {}
     for count in (1, 2, 3):  # names of frames, of masks, of images
         by_stem = {_list_stems(f)[:count][-1]: title for title, f in candidates.frames.items()}
-        matching = frame_names.match(by_stem, maps, stills=not candidates.is_one_video)
+        matching = frame_names.match_names(by_stem, maps, stills=not candidates.is_one_video)
         if len(matching.frames) > len(best.frames) or (best.shift and not matching.shift):
             best = matching
             titles = by_stem
@@ -128,4 +128,4 @@ def make_key(name: str, official: Callable[[str], str]) -> str:
 
 def normalise_name(name: str) -> str:
     """Normalise a name: `Select-0616` becomes `select_0616`."""
-    return re.sub(r"[-_ ]+", "_", name_key(name)).lower()
+    return re.sub(r"[-_ ]+", "_", make_name_key(name)).lower()

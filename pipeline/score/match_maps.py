@@ -48,13 +48,13 @@ class Folder:
     @cached_property
     def card(self) -> Card | None:
         """The card of the dataset, None if it has none."""
-        owner = card.card_of(self.split.dataset, self.cards)
+        owner = card.find_card(self.split.dataset, self.cards)
         return owner[0] if owner else None
 
     @cached_property
     def matched(self) -> "Matched":
         """The maps, matched to frames."""
-        return match(self.path, self.split, self.cards)
+        return match_frames(self.path, self.split, self.cards)
 
 
 @dataclass(frozen=True)
@@ -68,7 +68,7 @@ class Matched:
     """A note on how a map was matched, if names of maps have more text than video and frame."""
 
 
-def find(
+def find_folders(
     paths: Sequence[Path], sources: Sequence[Source], reporter: Reporter | None = None
 ) -> list[Folder]:
     """Return the folders of maps below `paths`, for the datasets of the manifests `sources`.
@@ -124,17 +124,17 @@ def _check_no_frames(folder: Folder) -> None:
         )
 
 
-def match(folder: Path, split: Split, root: Path | None = None) -> Matched:
+def match_frames(folder: Path, split: Split, root: Path | None = None) -> Matched:
     """Match the maps below `folder` to frames; `root` is the data root with the user's own cards.
 
     Raises DataError if several maps match a frame, such as a .png and a .jpg, and if maps are
     numbered from 1 but frames from 0.
     """
-    described = card.card_of(split.dataset, root)
-    official = described[0].official if described else str
+    described = card.find_card(split.dataset, root)
+    official = described[0].get_official_name if described else str
     names = {
         name: map_names.make_key(name, official)
-        for name in _list_images(file_tree.of_folder(folder))
+        for name in _list_images(file_tree.scan_folder(folder))
         if os.path.isfile(folder / name)  # no pipes or broken links
     }
     matched: dict[Title, str] = {}
@@ -169,7 +169,7 @@ def _describe_assumption(matched: Mapping[Title, str], keys: Mapping[str, str]) 
     return ""
 
 
-def missing(matched: Matched, wanted: Collection[Title]) -> str:
+def describe_missing(matched: Matched, wanted: Collection[Title]) -> str:
     """Return a message on missing maps for `wanted` frames, or an empty text."""
     lacking = [title for title in wanted if title not in matched.files]
     total = Counter(video for video, _ in wanted)
@@ -181,7 +181,7 @@ def missing(matched: Matched, wanted: Collection[Title]) -> str:
     return f"{len(lacking)} of {len(wanted)} maps are missing: {few([*names])}" if lacking else ""
 
 
-def one_late(matched: Matched, split: Split) -> list[str]:
+def find_shifted_videos(matched: Matched, split: Split) -> list[str]:
     """Return the videos in which only the first frame has no map.
 
     These may be maps made from flow, which has one frame less, and numbered from 1.
@@ -224,7 +224,7 @@ def _find_map_folders(
 
 
 def _list_subfolders(folder: Path) -> list[Path]:
-    return sorted(filter(Path.is_dir, folders.entries(folder)))
+    return sorted(filter(Path.is_dir, folders.list_entries(folder)))
 
 
 def _name_methods(roots: Collection[Path]) -> dict[Path, str]:
@@ -233,7 +233,9 @@ def _name_methods(roots: Collection[Path]) -> dict[Path, str]:
     counts = Counter(origins.values())
     # an archive with a single method is named by itself, not by a folder such as `results`
     packed = {root: origin for root, origin in origins.items() if origin and counts[origin] == 1}
-    places = {root: (packed.get(root) or folders.run_of(root) or root).parts for root in roots}
+    places = {
+        root: (packed.get(root) or folders.find_run_folder(root) or root).parts for root in roots
+    }
     if len(set(places.values())) < len(places):  # such as a.zip beside a
         places = {root: root.parts for root in roots}
     names: dict[Path, str] = {}

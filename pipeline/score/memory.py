@@ -9,7 +9,7 @@ from numpy.typing import NDArray
 
 from vsodpipe.errors import DataError, few
 from vsodpipe.io.images import check_size
-from vsodpipe.io.memory import to_array, to_levels
+from vsodpipe.io.memory import quantise_maps, to_array
 from vsodpipe.score import protocols
 from vsodpipe.score.averages import average_videos
 from vsodpipe.score.frames import FrameTotals, Rules, evaluate_map, use_one_thread
@@ -33,7 +33,7 @@ class Scores:
     def __init__(self, protocol: str = "davis16", *, resize: bool = False) -> None:
         self.protocol = protocols.get(protocol)
         self.resize = resize
-        self._rules = Rules.of(self.protocol)
+        self._rules = Rules.from_protocol(self.protocol)
         self.reset()
 
     def reset(self) -> None:
@@ -52,7 +52,7 @@ class Scores:
 
         Raises DataError for invalid values, shapes or names.
         """
-        maps = to_levels("preds", _to_stack("preds", preds))
+        maps = quantise_maps("preds", _to_stack("preds", preds))
         masks = _binarise_masks(_to_stack("target", target))
         names = [video] * len(maps) if isinstance(video, str) else video
         if not isinstance(names, Iterable) or not all(isinstance(name, str) for name in names):

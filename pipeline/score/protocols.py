@@ -91,7 +91,7 @@ def of(dataset: str, root: Path | None = None) -> Protocol:
 
     `root` is the data root with the user's own cards. Raises UsageError for an unknown protocol.
     """
-    on_card = card.card_of(dataset, root)
+    on_card = card.find_card(dataset, root)
     name = on_card[0].protocol or WITHOUT_CARD if on_card else WITHOUT_CARD
     if on_card and name not in PROTOCOLS:
         raise unknown(f"protocol in {on_card[0].file}:", name, PROTOCOLS)

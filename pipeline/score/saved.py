@@ -12,14 +12,14 @@ from typing import Any
 
 from vsodpipe import __version__
 from vsodpipe.datasets import card
-from vsodpipe.datasets.folders import MAPS_RECORD, run_of
+from vsodpipe.datasets.folders import MAPS_RECORD, find_run_folder
 from vsodpipe.errors import DataError, VsodpipeError, few
 from vsodpipe.io import derived, fingerprints
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import read_json, write_bytes
 from vsodpipe.manifest import current
 from vsodpipe.manifest.open import open_manifest
-from vsodpipe.runtime.progress import Reporter, printable
+from vsodpipe.runtime.progress import Reporter, escape_unprintable
 from vsodpipe.score import match_maps, tables
 from vsodpipe.score.match_maps import Folder, Title
 from vsodpipe.score.protocols import Frames, Protocol
@@ -31,7 +31,7 @@ def save(result: Mapping[str, Any]) -> list[Path]:
     """Write scores.json to the run folder of each method; return the files."""
     written = []
     for method, scores in result["methods"].items():
-        if (run := run_of(Path(scores["maps"]))) is not None:
+        if (run := find_run_folder(Path(scores["maps"]))) is not None:
             own = {**result, "methods": {method: scores}}
             own.pop("comparison", None)
             write_bytes(run / NAME, json.dumps(own, indent=1).encode() + b"\n")
@@ -44,7 +44,7 @@ def load(folder: Folder, protocol: Protocol, reporter: Reporter) -> dict[str, An
 
     Raises DataError if the frames have changed since the maps were made.
     """
-    run = run_of(folder.root)
+    run = find_run_folder(folder.root)
     file = run / NAME if run else None
     if file is None or not file.is_file():
         return None
@@ -57,52 +57,57 @@ def load(folder: Folder, protocol: Protocol, reporter: Reporter) -> dict[str, An
         json.dumps(scores, allow_nan=False)  # raises for NaN
     except (DataError, KeyError, TypeError, ValueError, AttributeError):
         return None
-    if not is_same_protocol or not is_complete or scores["record"] != record(folder):
+    if not is_same_protocol or not is_complete or scores["record"] != build_record(folder):
         return None
-    return {**scores, "notes": notes(folder, reporter)}
+    return {**scores, "notes": collect_notes(folder, reporter)}
 
 
-def compared(
+def compare_with_files(
     result: Mapping[str, Any], file: Path
 ) -> Iterator[tuple[str, Mapping[str, Any], Folder, list[str]]]:
     """Yield method, scores, maps, and which of maps and masks have changed since the evaluation.
 
     `result` is what `vsodpipe eval` wrote into `file`. Raises DataError if either is missing.
     """
-    sources = [open_manifest(located(name, file)) for name in result["manifests"]]
-    for dataset, methods in tables.datasets(result).items():
+    sources = [open_manifest(resolve_path(name, file)) for name in result["manifests"]]
+    for dataset, methods in tables.group_by_dataset(result).items():
         for method, scored in methods.items():
-            folders = match_maps.find([located(scored["maps"], file)], sources)
+            folders = match_maps.find_folders([resolve_path(scored["maps"], file)], sources)
             (folder,) = (candidate for candidate in folders if candidate.split.dataset == dataset)
-            inputs = record(folder)["inputs"]
-            yield method, scored, folder, derived.differences(scored["record"]["inputs"], inputs)
+            inputs = build_record(folder)["inputs"]
+            yield (
+                method,
+                scored,
+                folder,
+                derived.list_changed_keys(scored["record"]["inputs"], inputs),
+            )
 
 
-def faults(file: Path) -> dict[tuple[str, str], str]:
+def find_outdated(file: Path) -> dict[tuple[str, str], str]:
     """Return (method, dataset) -> why the scores in a scores.json are outdated.
 
     Raises DataError if maps or manifest are missing.
     """
     outdated = {}
-    for method, _, folder, changed in compared(read_json(file), file):
+    for method, _, folder, changed in compare_with_files(read_json(file), file):
         place = method, folder.split.dataset
         if changed:
             outdated[place] = f"{' and '.join(changed)} have changed: run vsodpipe eval again"
             continue
         try:
-            notes(folder, Reporter(quiet=True))
+            collect_notes(folder, Reporter(quiet=True))
         except DataError:
             outdated[place] = "frames have changed since the maps were made: test again"
     return outdated
 
 
-def located(name: str, file: Path) -> Path:
+def resolve_path(name: str, file: Path) -> Path:
     """Return the path `name` of the result in `file`, from here or from a parent of `file`."""
     candidates = [Path(name), *(folder / name for folder in file.absolute().parents)]
     return next((path for path in candidates if path.exists()), Path(name))
 
 
-def record(folder: Folder) -> dict[str, Any]:
+def build_record(folder: Folder) -> dict[str, Any]:
     """Return the provenance of the metrics of `folder`, as JSON values.
 
     Masks at a URL are not read, so these metrics are always computed again.
@@ -117,13 +122,15 @@ def record(folder: Folder) -> dict[str, Any]:
     if "://" not in folder.source.root:
         maps = {"/".join(title): file for title, file in folder.matched.files.items()}
         groups = [maps, {name: Path(file) for name, file in masks.items()}]
-        inputs = dict(zip(("maps", "masks"), fingerprints.fingerprints(groups), strict=True))
+        inputs = dict(
+            zip(("maps", "masks"), fingerprints.compute_fingerprints(groups), strict=True)
+        )
     return asdict(
         Record("vsodpipe eval", {"version": __version__, "masks": folder.split.masks}, inputs)
     )
 
 
-def coverage(folder: Folder, rule: Frames, scored: Collection[Title]) -> dict[str, int]:
+def measure_coverage(folder: Folder, rule: Frames, scored: Collection[Title]) -> dict[str, int]:
     """Return how many videos and frames were `scored` out of all, or {} if none is missing.
 
     All frames count, unless the card says that only some have masks.
@@ -145,26 +152,26 @@ def coverage(folder: Folder, rule: Frames, scored: Collection[Title]) -> dict[st
     return {} if complete else counts
 
 
-def of_videos(folder: Folder) -> int | None:
+def count_official_videos(folder: Folder) -> int | None:
     """Return the number of videos on the card, None if none is missing here."""
-    described = card.card_of(folder.split.dataset, folder.cards)
+    described = card.find_card(folder.split.dataset, folder.cards)
     count = described[0].splits[described[1]].count if described else None
     return count if count and count > len(folder.split.videos) else None
 
 
-def records(folder: Folder) -> dict[str, Record]:
+def read_records(folder: Folder) -> dict[str, Record]:
     """Return the records of the maps, by video."""
     names = [video.name for video in folder.split.videos]
-    by_video = {name: derived.read(folder.path / name / MAPS_RECORD) for name in names}
+    by_video = {name: derived.read_record(folder.path / name / MAPS_RECORD) for name in names}
     return {name: entry for name, entry in by_video.items() if entry is not None}
 
 
-def notes(folder: Folder, reporter: Reporter) -> list[str]:
+def collect_notes(folder: Folder, reporter: Reporter) -> list[str]:
     """Return remarks on the results, from the records of the maps.
 
     Raises DataError if the maps come from different weights, or if the frames have changed since.
     """
-    by_video = records(folder)
+    by_video = read_records(folder)
     if not by_video:
         return []
     first = next(iter(by_video.values()))
@@ -181,7 +188,7 @@ def notes(folder: Folder, reporter: Reporter) -> list[str]:
             f"{again}"
         )
     unfinished = (entry.made.get("unfinished") for entry in by_video.values())
-    remarks = [printable(str(part)) for part in unfinished if part]
+    remarks = [escape_unprintable(str(part)) for part in unfinished if part]
     seen = [name for name, entry in by_video.items() if entry.made.get("trained_on")]
     if seen:
         remarks.append(f"trained on {len(seen)} of these {len(folder.split.videos)} videos")
@@ -208,7 +215,7 @@ def _find_newer_weights(folder: Folder, by_video: Mapping[str, Record]) -> Path 
     file = Path(os.path.normpath(folder.path / name / str(first.made.get("checkpoint", ""))))
     if not file.is_file():
         return None
-    if first.made.get("checkpoint_digest") == fingerprints.digests([file])[0]:
+    if first.made.get("checkpoint_digest") == fingerprints.compute_digests([file])[0]:
         return None
     from vsodpipe.models import checkpoint, trained  # torch takes seconds to import
 
@@ -231,7 +238,7 @@ def _find_changed_videos(folder: Folder, by_video: Mapping[str, Record]) -> list
     part = folder.split.model_copy(update={"videos": tuple(present)})
     return [
         name
-        for name, frames in current.frames(folder.source, part).items()
+        for name, frames in current.hash_frames(folder.source, part).items()
         if any(
             by_video[name].inputs.get(frame, digest) != digest for frame, digest in frames.items()
         )

@@ -25,19 +25,19 @@ _BATCHES = 100
 """They are sampled in this many batches, which bounds the memory."""
 
 
-def compare(result: Mapping[str, Any], chosen: Sequence[Metric] = ()) -> dict[str, Any]:
+def compare_methods(result: Mapping[str, Any], chosen: Sequence[Metric] = ()) -> dict[str, Any]:
     """Compare the first method of each dataset with the others.
 
     Each row has the metric, the means over the common videos, their difference (first minus other),
     the numbers of videos on which the first is better and worse, and p.
     """
     pairs: dict[str, Any] = {}
-    for dataset, methods in tables.datasets(result).items():
+    for dataset, methods in tables.group_by_dataset(result).items():
         (first, scored), *rivals = methods.items()
         for name, rival in rivals:
             compared = (
                 _compare_metric(metric, scored["videos"], rival["videos"])
-                for metric in tables.columns(scored, chosen)
+                for metric in tables.choose_columns(scored, chosen)
             )
             rows = [row for row in compared if row is not None]
             pairs.setdefault(dataset, []).append({"first": first, "other": name, "rows": rows})
@@ -69,11 +69,13 @@ def make_terminal_tables(comparison: Mapping[str, Any]) -> list[Table]:
     result = []
     for dataset, pairs in comparison.items():
         for pair in pairs:
-            name, first, second = map(tables.printable, (dataset, pair["first"], pair["other"]))
+            name, first, second = map(tables.escape_name, (dataset, pair["first"], pair["other"]))
             headings = ("first", "other", "difference", "better", "worse", "p")
             table = make_table(f"{name}: {first} vs {second}, per video", ["metric"], headings)
             for row in pair["rows"]:
-                numbers = (tables.number(row[key]) for key in ("first", "other", "difference"))
+                numbers = (
+                    tables.format_metric(row[key]) for key in ("first", "other", "difference")
+                )
                 counts = (str(row["better"]), str(row["worse"]))
                 table.add_row(row["heading"], *numbers, *counts, f"{row['p']:.4f}")
             result.append(table)

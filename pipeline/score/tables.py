@@ -27,7 +27,7 @@ Scored = dict[str, dict[str, Any]]
 """Method -> its result for a dataset."""
 
 
-def datasets(result: Row) -> dict[str, Scored]:
+def group_by_dataset(result: Row) -> dict[str, Scored]:
     """Return dataset -> method -> scores, in the order of the result."""
     by_dataset: dict[str, Scored] = {}
     for method, of_method in result["methods"].items():
@@ -36,39 +36,41 @@ def datasets(result: Row) -> dict[str, Scored]:
     return by_dataset
 
 
-def columns(scored: Row, chosen: Sequence[Metric] = ()) -> list[Metric]:
+def choose_columns(scored: Row, chosen: Sequence[Metric] = ()) -> list[Metric]:
     """Return the columns of a table: the chosen metrics, else those of the protocol."""
     keys = [metric.key for metric in chosen] or scored["protocol"]["headline"]
     return [METRICS[key] for key in keys]
 
 
-def terminal(result: Row, chosen: Sequence[Metric] = ()) -> list[Table]:
+def make_terminal_tables(result: Row, chosen: Sequence[Metric] = ()) -> list[Table]:
     """Return the tables for the terminal: per video and in total, with methods side by side."""
     tables = []
-    for dataset, methods in datasets(result).items():
+    for dataset, methods in group_by_dataset(result).items():
         first = next(iter(methods.values()))
-        metrics = columns(first, chosen)
+        metrics = choose_columns(first, chosen)
         title = _make_title(dataset, methods)
         if len(methods) > 1:
-            tables.append(table(title, _label_totals(methods), metrics, "method", best=True))
+            tables.append(
+                make_metric_table(title, _label_totals(methods), metrics, "method", best=True)
+            )
             if _has_videos(first):
                 tables.append(_compare_per_video(metrics[0], methods))
         else:
             videos = first["videos"] if _has_videos(first) else {}
             classes = first.get("classes", {}).items()
             rows = [*videos.items(), *((f"class {name}", row) for name, row in classes)]
-            title = ", ".join([title, *notes(first)])
-            tables.append(table(title, rows, metrics, total=first["total"]))
+            title = ", ".join([title, *list_notes(first)])
+            tables.append(make_metric_table(title, rows, metrics, total=first["total"]))
         if "attributes" in first:
             for method, scored in methods.items():
                 means = scored["attributes"].items()
                 rows = [(f"{name} ({row['videos']})", row) for name, row in means]
-                title = f"{dataset} by attribute, {printable(method)}"
-                tables.append(table(title, rows, metrics, "attribute (videos)"))
+                title = f"{dataset} by attribute, {escape_name(method)}"
+                tables.append(make_metric_table(title, rows, metrics, "attribute (videos)"))
     return tables
 
 
-def table(
+def make_metric_table(
     title: str,
     rows: Rows,
     metrics: Sequence[Metric],
@@ -77,17 +79,17 @@ def table(
     total: Row | None = None,
 ) -> Table:
     """Return a table with one row per name, and the `total` set apart."""
-    result = make_table(printable(title), [first], [metric.heading for metric in metrics])
+    result = make_table(escape_name(title), [first], [metric.heading for metric in metrics])
     for name, cells in _rank_cells(rows, metrics):
         texts = (f"[bold]{text}[/]" if best and rank == 1 else text for text, rank in cells)
-        result.add_row(escape(printable(name)), *texts)
+        result.add_row(escape(escape_name(name)), *texts)
     if total is not None:
         result.add_section()
         result.add_row("total", *_format_row(total, metrics))
     return result
 
 
-def coverage(scored: Row) -> str:
+def describe_coverage(scored: Row) -> str:
     """Return how much of a dataset was evaluated, as text, empty if all of it."""
     counts = scored.get("coverage")
     if not counts:
@@ -96,9 +98,9 @@ def coverage(scored: Row) -> str:
     return f"{videos}, {counts['frames']} of {counts['of_frames']} frames"
 
 
-def notes(scored: Row) -> list[str]:
+def list_notes(scored: Row) -> list[str]:
     """Return remarks on the results of a dataset, such as `epoch 2 of 400`."""
-    return [*filter(None, [coverage(scored)]), *scored.get("notes", ())]
+    return [*filter(None, [describe_coverage(scored)]), *scored.get("notes", ())]
 
 
 def as_csv(result: Row, chosen: Sequence[Metric] = ()) -> str:
@@ -109,45 +111,45 @@ def as_csv(result: Row, chosen: Sequence[Metric] = ()) -> str:
     """
     sets = [
         (dataset, method, scored)
-        for dataset, methods in datasets(result).items()
+        for dataset, methods in group_by_dataset(result).items()
         for method, scored in methods.items()
     ]
     every = [row for _, _, scored in sets for row in (*scored["videos"].values(), scored["total"])]
     candidates = [metric.key for metric in chosen] or METRICS
     keys = [key for key in candidates if any(key in row for row in every)]
-    remarks = {"coverage": coverage, "notes": lambda s: "; ".join(s.get("notes", ()))}
+    remarks = {"coverage": describe_coverage, "notes": lambda s: "; ".join(s.get("notes", ()))}
     remarks = {name: of for name, of in remarks.items() if any(of(s) for _, _, s in sets)}
     out = io.StringIO()
     writer = csv.writer(out, lineterminator="\n")
     writer.writerow(["method", "dataset", "protocol", "video", "frames", *keys, *remarks])
     for dataset, method, scored in sets:
-        start = [*map(csv_text, (method, dataset)), scored["protocol"]["name"]]
+        start = [*map(escape_csv, (method, dataset)), scored["protocol"]["name"]]
         total = "total" if "total" not in scored["videos"] else "total of all videos"
         for video, row in [*scored["videos"].items(), (total, scored["total"])]:
             numbers = ["" if row.get(key) is None else f"{row[key]:.6f}" for key in keys]
             texts = [of(scored) if row is scored["total"] else "" for of in remarks.values()]
-            writer.writerow([*start, csv_text(video), row["frames"], *numbers, *texts])
+            writer.writerow([*start, escape_csv(video), row["frames"], *numbers, *texts])
     return out.getvalue()
 
 
 def as_markdown(result: Row, chosen: Sequence[Metric] = ()) -> str:
     """Return one Markdown table per dataset, with the best values in bold."""
-    return "\n".join(markdown_table(*content) for content in _list_totals(result, chosen))
+    return "\n".join(format_markdown_table(*content) for content in _list_totals(result, chosen))
 
 
 def as_latex(result: Row, chosen: Sequence[Metric] = ()) -> str:
     """Return one `booktabs` table per dataset: best values bold, second best underlined."""
-    return "\n".join(latex_table(*content) for content in _list_totals(result, chosen))
+    return "\n".join(format_latex_table(*content) for content in _list_totals(result, chosen))
 
 
 def _list_totals(result: Row, chosen: Sequence[Metric]) -> Iterator[tuple[str, Rows, list[Metric]]]:
     """Yield the title, the totals of all methods, and the columns of each dataset."""
-    for dataset, methods in datasets(result).items():
-        metrics = columns(next(iter(methods.values())), chosen)
+    for dataset, methods in group_by_dataset(result).items():
+        metrics = choose_columns(next(iter(methods.values())), chosen)
         yield _make_title(dataset, methods), _label_totals(methods), metrics
 
 
-def markdown_table(
+def format_markdown_table(
     title: str,
     rows: Rows,
     metrics: Sequence[Metric],
@@ -169,7 +171,7 @@ def markdown_table(
     return "\n".join(lines) + "\n"
 
 
-def latex_table(
+def format_latex_table(
     title: str,
     rows: Rows,
     metrics: Sequence[Metric],
@@ -181,7 +183,7 @@ def latex_table(
     arrows = (r"$\downarrow$" if metric.less else r"$\uparrow$" for metric in metrics)
     headings = (f"{m.latex or m.heading}~{a}" for m, a in zip(metrics, arrows, strict=True))
     lines = [
-        f"% {printable(title)}; \\usepackage{{booktabs}}",
+        f"% {escape_name(title)}; \\usepackage{{booktabs}}",
         f"\\begin{{tabular}}{{l{'c' * len(metrics)}}}",
         "\\toprule",
         " & ".join([first.capitalize(), *headings]) + r" \\",
@@ -196,15 +198,15 @@ def latex_table(
 
 
 def _format_row(row: Row, metrics: Sequence[Metric]) -> list[str]:
-    return [number(row.get(metric.key)) for metric in metrics]
+    return [format_metric(row.get(metric.key)) for metric in metrics]
 
 
-def printable(name: str) -> str:
+def escape_name(name: str) -> str:
     """Return a name on one line, with control characters escaped."""
-    return " ".join(progress.printable(name).split())
+    return " ".join(progress.escape_unprintable(name).split())
 
 
-def number(value: float | None) -> str:
+def format_metric(value: float | None) -> str:
     """Format a metric for a table; a dash for None."""
     return "-" if value is None else f"{value:.{DIGITS}f}"
 
@@ -218,7 +220,7 @@ def _make_title(dataset: str, methods: Scored) -> str:
     of = f" of {first['of_videos']}" if "of_videos" in first else ""
     usual = f" instead of {first['card_protocol']}" if "card_protocol" in first else ""
     return (
-        f"{printable(dataset)}, {count}{of} {kind}, protocol {protocol['name']}{usual}, "
+        f"{escape_name(dataset)}, {count}{of} {kind}, protocol {protocol['name']}{usual}, "
         f"frames: {protocol['frames']}"
     )
 
@@ -231,20 +233,23 @@ def _has_videos(scored: Row) -> bool:
 def _label_totals(methods: Scored) -> list[tuple[str, Row]]:
     """Return name and total of each method, with remarks behind the name."""
     return [
-        (f"{method} ({', '.join(notes(scored))})" if notes(scored) else method, scored["total"])
+        (
+            f"{method} ({', '.join(list_notes(scored))})" if list_notes(scored) else method,
+            scored["total"],
+        )
         for method, scored in methods.items()
     ]
 
 
 def _compare_per_video(metric: Metric, methods: Scored) -> Table:
     """Return a table of one metric per video, with one column per method."""
-    names = [escape(printable(method)) for method in methods]
+    names = [escape(escape_name(method)) for method in methods]
     result = make_table(f"{metric.heading} per video", ["video"], names)
     for video in dict.fromkeys(video for s in methods.values() for video in s["videos"]):
         rows = [(name, scored["videos"].get(video, {})) for name, scored in methods.items()]
         cells = [cell for _, (cell,) in _rank_cells(rows, [metric])]
         texts = (f"[bold]{text}[/]" if rank == 1 else text for text, rank in cells)
-        result.add_row(escape(printable(video)), *texts)
+        result.add_row(escape(escape_name(video)), *texts)
     return result
 
 
@@ -258,22 +263,22 @@ def _rank_cells(
     ranks = []
     for metric in metrics:
         values = {row[metric.key] for _, row in rows if row.get(metric.key) is not None}
-        order = dict.fromkeys(map(number, sorted(values, reverse=not metric.less)))
+        order = dict.fromkeys(map(format_metric, sorted(values, reverse=not metric.less)))
         ranks.append(dict(zip(order, (1, 2), strict=False)) if len(rows) > 1 else {})
     for name, row in rows:
-        texts = [number(row.get(metric.key)) for metric in metrics]
+        texts = [format_metric(row.get(metric.key)) for metric in metrics]
         yield name, [(text, rank.get(text, 0)) for text, rank in zip(texts, ranks, strict=True)]
 
 
-def csv_text(name: str) -> str:
+def escape_csv(name: str) -> str:
     """Return a name that a spreadsheet does not take for a formula."""
-    text = progress.printable(name)
+    text = progress.escape_unprintable(name)
     return f"'{text}" if text.startswith(("=", "+", "-", "@")) else text
 
 
 def _escape_markdown(name: str) -> str:
     """Escape everything in a name that Markdown or HTML would interpret."""
-    text = re.sub(r"([\\`*\[\]<>&|~$])", r"\\\1", printable(name))
+    text = re.sub(r"([\\`*\[\]<>&|~$])", r"\\\1", escape_name(name))
     return re.sub(r"(?<![^\W_])_|_(?![^\W_])", r"\_", text)  # inside a word it is plain text
 
 
@@ -287,7 +292,7 @@ def _escape_latex(name: str) -> str:
         ">": r"\textgreater{}",
         "|": r"\textbar{}",
     }
-    text = "".join(names.get(c, f"\\{c}" if c in "&%$#_{}" else c) for c in printable(name))
+    text = "".join(names.get(c, f"\\{c}" if c in "&%$#_{}" else c) for c in escape_name(name))
     text = text.replace("--", "-{}-")  # which would become a dash
     # a row that begins with [ or * would be an option of the row above
     return f"{{}}{text}" if text.startswith(("[", "*")) else text

@@ -93,7 +93,7 @@ class Server:
             return UsageError(f"{self.url}: {reason} Set VSODPIPE_TOKEN.")
         return UsageError(reason)
 
-    def job(self, path: str, body: Any = None) -> int:
+    def post_job_request(self, path: str, body: Any = None) -> int:
         """Send a POST request; return the id of the job in the response. Raises UsageError."""
         with self.open("POST", path, body) as answer:
             text = answer.read()
@@ -119,7 +119,7 @@ class Server:
                     ) from error
                 time.sleep(1)
 
-    def send(self, file: Path, arguments: dict[str, Any], reporter: Reporter) -> int:
+    def upload_video(self, file: Path, arguments: dict[str, Any], reporter: Reporter) -> int:
         """Upload a video for a prediction with these arguments; return its job."""
         size = file.stat().st_size
         about = {"name": file.name, "bytes": size, "predict": arguments}
@@ -143,9 +143,11 @@ class Server:
                 counter.advance(upload["offset"] - counter.done)
         return int(upload["job"])
 
-    def fetch(self, job: int, folder: Path, force: bool, reporter: Reporter) -> list[str]:
+    def download_results(
+        self, job: int, folder: Path, force: bool, reporter: Reporter
+    ) -> list[str]:
         """Write the results of a prediction into `folder`; return their paths."""
-        from vsodpipe.io.files import replacing
+        from vsodpipe.io.files import replace_atomically
 
         def download(url: str, file: Path) -> None:
             with self.open("GET", url) as answer, open(file, "wb") as copy:
@@ -164,7 +166,7 @@ class Server:
                     f"results are also at {self.url}/#job-{job}"
                 )
         for file, target in zip(files, targets, strict=True):
-            with replacing(target) as draft, tempfile.TemporaryDirectory() as unpacked:
+            with replace_atomically(target) as draft, tempfile.TemporaryDirectory() as unpacked:
                 is_folder = file["name"].endswith(".zip")
                 copy = Path(unpacked, "zip") if is_folder else draft
                 self.retry(reporter, partial(download, file["url"], copy))
@@ -173,7 +175,7 @@ class Server:
                     shutil.copytree(Path(unpacked, target.name), draft)
         return [str(target) for target in targets]
 
-    def events(self, job: int, after: str) -> Iterator[tuple[str, dict[str, Any], str]]:
+    def stream_events(self, job: int, after: str) -> Iterator[tuple[str, dict[str, Any], str]]:
         """Yield (event, data, id) of a job until the stream ends. Raises OSError if it breaks."""
         with self.open("GET", f"/api/events?job={job}", **{"Last-Event-ID": after}) as answer:
             fields: dict[str, str] = {}
@@ -188,7 +190,7 @@ class Server:
                 fields = {}
 
 
-def run(
+def run_remote_job(
     server: Server, kind: str, arguments: dict[str, Any], reporter: Reporter, *, show: bool
 ) -> None:
     """Run a command as a job on a server until it ends; with `show`, print its output.
@@ -196,11 +198,11 @@ def run(
     Raises VsodpipeError if it failed, and Interrupted if the user leaves it.
     """
     with _explain_unreachable(server):
-        job = server.job("/api/jobs", {"kind": kind, "arguments": arguments})
+        job = server.post_job_request("/api/jobs", {"kind": kind, "arguments": arguments})
     _wait_for_job(server, job, reporter, lines=True, show=show)
 
 
-def predict(
+def predict_remotely(
     server: Server,
     files: Sequence[Path],
     arguments: dict[str, Any],
@@ -211,11 +213,13 @@ def predict(
     written = {}
     for file in files:
         with _explain_unreachable(server):
-            job = server.send(file, arguments, reporter)
+            job = server.upload_video(file, arguments, reporter)
         _wait_for_job(server, job, reporter, lines=False)  # they name paths of the server
         folder = file.parent if out is None else out
         folder.mkdir(parents=True, exist_ok=True)
-        written[str(file)] = server.fetch(job, folder, bool(arguments.get("force")), reporter)
+        written[str(file)] = server.download_results(
+            job, folder, bool(arguments.get("force")), reporter
+        )
         for path in written[str(file)]:
             reporter.say(f"wrote {path}")
         reporter.say(f"To share it: {server.url}/#job-{job}")
@@ -264,7 +268,7 @@ def _follow_job(server: Server, job: int, reporter: Reporter, lines: bool) -> di
 
     def show_events() -> dict[str, Any]:
         nonlocal after
-        for event, data, place in server.events(job, after):
+        for event, data, place in server.stream_events(job, after):
             after = place or after
             view.show(event, data)
             if event == "job" and data["ended"] is not None:
@@ -337,7 +341,7 @@ def _ask_to_cancel(server: Server, job: int) -> None:
         sys.stderr.write(f"\nLeave job {job} running on {server.url}? [Y/n] ")
         sys.stderr.flush()
         if sys.stdin.readline().strip().lower() in ("n", "no"):
-            server.job(f"/api/jobs/{job}/cancel")
+            server.post_job_request(f"/api/jobs/{job}/cancel")
             return
     raise Interrupted(
         f"job {job} keeps running. Run the same command to follow it again, or cancel it with: "

@@ -12,7 +12,7 @@ from typer import Option
 from vsodpipe.cli.app import DataOption, app, print_json
 from vsodpipe.errors import UsageError, unknown
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.service.jobs.kinds import KINDS, json_name
+from vsodpipe.service.jobs.kinds import KINDS, get_json_name
 
 ServerOption = Annotated[
     str | None,
@@ -63,7 +63,7 @@ def serve(
         raise UsageError(
             f"serve: {error.name} is not installed. Run: pip install 'vsodpipe[serve]'"
         ) from error
-    clusters.check(cluster)
+    clusters.check_cluster(cluster)
     root = catalogue.data_root(data)
     if data is None and not root.exists():
         root.mkdir(parents=True)
@@ -76,7 +76,7 @@ def serve(
             manifests=Path("manifests").absolute(),
             host=host,
             port=port,
-            token=remote.token(),
+            token=remote.read_token(),
             cluster=cluster,
             watch=None if watch is None else watch.absolute(),
             engine=engine,
@@ -104,18 +104,18 @@ def _wrap_with_server_option(function: Callable[..., None]) -> Callable[..., Non
         kind = str(ctx.info_name)
         options = _collect_given_options(ctx, values)
         reporter = Reporter(options.pop("quiet", False))
-        connection = client.Server(server, remote.token())
+        connection = client.Server(server, remote.read_token())
         if kind == "predict" and (files := _find_local_files(options["names"], reporter)):
             arguments = {k: v for k, v in options.items() if k not in ("names", "out", "json")}
             folder = Path(options["out"]) if "out" in options else None
-            written = client.predict(connection, files, arguments, folder, reporter)
+            written = client.predict_remotely(connection, files, arguments, folder, reporter)
             if "json" in options:
                 print_json(written)
             return
         show = "json" in options or KINDS[kind].prints
         if not KINDS[kind].prints:  # these always return JSON
             options.pop("json", None)
-        client.run(connection, kind, options, reporter, show=show)
+        client.run_remote_job(connection, kind, options, reporter, show=show)
 
     signature = inspect.signature(function, eval_str=True)
     kind = inspect.Parameter.KEYWORD_ONLY
@@ -131,9 +131,9 @@ def _wrap_with_server_option(function: Callable[..., None]) -> Callable[..., Non
 
 def _find_local_files(names: list[str], reporter: Reporter) -> list[Path]:
     """Return the videos if they are files of this machine. Raises UsageError if only some are."""
-    from vsodpipe.datasets.select import originals
+    from vsodpipe.datasets.select import drop_results_and_proxies
 
-    paths = originals([Path(name) for name in names], reporter)
+    paths = drop_results_and_proxies([Path(name) for name in names], reporter)
     files = [path for path in paths if path.is_file()]
     if files and len(files) < len(paths):
         missing = next(path for path in paths if path not in files)
@@ -152,7 +152,7 @@ def _collect_given_options(ctx: typer.Context, values: dict[str, Any]) -> dict[s
         if parameter.name in values and source is not None and source.name == "COMMANDLINE":
             value = values[parameter.name]
             is_list = isinstance(value, (list, tuple))
-            options[json_name(parameter)] = (
+            options[get_json_name(parameter)] = (
                 [_to_json_value(v) for v in value] if is_list else _to_json_value(value)
             )
     return options

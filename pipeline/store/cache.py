@@ -18,7 +18,7 @@ from typing import TypeVar
 
 from vsodpipe.errors import DataError
 from vsodpipe.io import remote
-from vsodpipe.io.files import one_line, remove
+from vsodpipe.io.files import remove, summarise_error
 from vsodpipe.runtime import locks
 
 T = TypeVar("T")
@@ -54,11 +54,11 @@ def retry(fetch: Callable[[], T], url: str) -> T:
         except FileNotFoundError as error:
             raise not_found_error(url) from error
         except Exception as error:  # each remote file system has its own exceptions
-            if refused := remote.refused(url, error):
+            if refused := remote.diagnose_refusal(url, error):
                 raise refused from error
             if attempt + 1 == ATTEMPTS:
                 raise DataError(
-                    f"{url}: cannot be read after {ATTEMPTS} attempts: {one_line(error)}. "
+                    f"{url}: cannot be read after {ATTEMPTS} attempts: {summarise_error(error)}. "
                     "Check the connection and run again."
                 ) from error
             # random, so that many readers do not retry at the same moment
@@ -105,7 +105,7 @@ class ShardCache:
 
     def _download(self, url: str, path: Path) -> None:
         """Download `url` in parallel parts to a temporary file, then rename it to `path`."""
-        system, where = remote.filesystem(url)
+        system, where = remote.open_filesystem(url)
         size: int | None = retry(lambda: system.size(where), url)
         first = b""
         if size is None:  # a server may send a file without telling its size
@@ -122,7 +122,7 @@ class ShardCache:
                 handle, partial = tempfile.mkstemp(".partial", path.name, self.folder)
                 stack.callback(remove, Path(partial))
                 file = stack.enter_context(open(handle, "wb"))
-                stack.enter_context(locks.exclusive(Path(partial)))  # marks it as in use
+                stack.enter_context(locks.hold_lock(Path(partial)))  # marks it as in use
                 file.truncate(size)
                 file.write(first)
             writing = threading.Lock()
@@ -162,7 +162,9 @@ class ShardCache:
                 cached.append((status.st_mtime, status.st_size, file))
                 age = abs(time.time() - status.st_mtime)  # abs: the clock may have been set back
                 if file.suffix == ".partial" and age > STALE_SECONDS:
-                    with locks.exclusive_or(file, BlockingIOError):  # left by a killed process
+                    with locks.hold_lock_or_raise(
+                        file, BlockingIOError
+                    ):  # left by a killed process
                         file.unlink()
                         cached.pop()
         total = sum(bytes_ for _, bytes_, _ in cached)

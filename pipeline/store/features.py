@@ -114,7 +114,7 @@ class FeatureArray:
             raise self._corruption_error(file, "a frame is missing")
         if number not in self._indices:
             size = self._sizes[number]
-            start = size - shards.index_bytes(self.layout.shard_frames)
+            start = size - shards.count_index_bytes(self.layout.shard_frames)
             (index,) = self._files.read_ranges([(file, start, size)])
             self._indices[number] = shards.parse_index(index, self._files.path(file), size)
         start, length = self._indices[number][row].tolist()

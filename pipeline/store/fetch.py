@@ -129,7 +129,7 @@ class Files:
         if not self.is_local:
             self._fetch_ranges([("", 0, 1)])  # finds out whether the server sends parts
             if self.cache is None:
-                system, path = remote.filesystem(self.url)
+                system, path = remote.open_filesystem(self.url)
                 return system.open(path, "rb")
         file = self._open_new_file("")  # closes when it goes out of scope
         return os.fdopen(os.dup(file.descriptor), "rb")
@@ -195,7 +195,7 @@ class Files:
         absent: list[str] = []
 
         def fetch() -> None:
-            system, base = remote.filesystem(self.url)
+            system, base = remote.open_filesystem(self.url)
             todo = [n for n in range(len(wanted)) if n not in received]
             paths = [f"{base}/{wanted[n][0]}" if wanted[n][0] else base for n in todo]
             starts = [wanted[n][1] for n in todo]

@@ -19,7 +19,7 @@ from typing import Any
 import numpy as np
 
 from vsodpipe.errors import DataError
-from vsodpipe.io.files import one_line
+from vsodpipe.io.files import summarise_error
 from vsodpipe.store import schema, shards
 from vsodpipe.store.fetch import Files
 from vsodpipe.store.zarr_format import name_shard_file
@@ -70,7 +70,7 @@ def _label_dimensions(dataset: Any, dimensions: Sequence[str]) -> None:
 
 def _copy_chunks(dataset: Any, group: schema.SizeGroup, folder: Path) -> None:
     """Copy the encoded frames of an array from its zarr shards in `folder` to HDF5 chunks."""
-    length = shards.index_bytes(group.shard)
+    length = shards.count_index_bytes(group.shard)
     for number in range(group.shards):
         path = folder / name_shard_file(dataset.name[1:], number)
         data = path.read_bytes()
@@ -162,7 +162,7 @@ def _open_file(files: Files) -> Iterator[Any]:
         raise
     except Exception as error:  # damaged files raise anything in h5py
         raise DataError(
-            f"{files.url}: not an HDF5 store ({one_line(error)}). {schema.REPACK}"
+            f"{files.url}: not an HDF5 store ({summarise_error(error)}). {schema.REPACK}"
         ) from error
 
 

@@ -61,7 +61,7 @@ def describe(store: Store) -> dict[str, Any]:
     }
 
 
-def lines(description: dict[str, Any]) -> list[str]:
+def format_description(description: dict[str, Any]) -> list[str]:
     """Return the result of `describe` as lines of text."""
     sizes = ", ".join(f"{count} of {size}" for size, count in description["sizes"].items())
     text = [
@@ -151,7 +151,7 @@ def write_preview(file: Path, store: Store) -> int:
     rows = [
         _make_preview_row(store, video, index) for video, index in _select_preview_frames(store)
     ]
-    manifest_preview.save(file, rows)
+    manifest_preview.save_sheet(file, rows)
     return len(rows)
 
 
@@ -173,4 +173,4 @@ def _make_preview_row(store: Store, video: int, frame: int) -> manifest_preview.
         others["flow u, v"] = flow_to_picture(flow)
     names = store.dataset, store.videos[video], store.frames(video)[frame]
     mask = arrays["gt"] == 1 if "gt" in arrays else None
-    return manifest_preview.row(names, arrays["img"], mask, others)
+    return manifest_preview.make_row(names, arrays["img"], mask, others)

@@ -17,7 +17,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.errors import DataError, unknown
-from vsodpipe.io.files import one_line
+from vsodpipe.io.files import summarise_error
 from vsodpipe.manifest.schema import one_part, plain
 from vsodpipe.store import containers, schema, shards, zarr_format
 from vsodpipe.store.features import FeatureArray, FeatureLayout
@@ -343,7 +343,7 @@ class Store:
                     shards.decode_into(chunk, run.codec, outs[run.key][slot])
                 except ValueError as error:
                     raise shards.corruption_error(
-                        self._files.path(run.file), one_line(error)
+                        self._files.path(run.file), summarise_error(error)
                     ) from error
 
     def _plan_reads(self, keys: Iterable[str], group: int, frames: NDArray[np.int64]) -> list[_Run]:
@@ -389,7 +389,9 @@ class Store:
         ranges = []
         for (_, shard), pixels in unread.items():
             size = pixels.sizes[shard]
-            ranges.append((pixels.files[shard], size - shards.index_bytes(pixels.shard), size))
+            ranges.append(
+                (pixels.files[shard], size - shards.count_index_bytes(pixels.shard), size)
+            )
         indices = self._files.read_ranges(ranges)
         for ((_, shard), pixels), data in zip(unread.items(), indices, strict=True):
             path = self._files.path(pixels.files[shard])

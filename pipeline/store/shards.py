@@ -98,7 +98,7 @@ def build_shard(chunks: Sequence[bytes | None], capacity: int) -> bytes:
     return b"".join([*present, table, crc32c(table).to_bytes(CRC_BYTES, "little")])
 
 
-def index_bytes(capacity: int) -> int:
+def count_index_bytes(capacity: int) -> int:
     """Return the size in bytes of the index of a shard with `capacity` frames."""
     return INDEX_ENTRY_BYTES * capacity + CRC_BYTES
 

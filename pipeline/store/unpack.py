@@ -7,7 +7,7 @@ import numpy as np
 from vsodpipe.datasets import catalogue, folders
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.files import STEPS, write_flo
-from vsodpipe.flows.formats import FORMS
+from vsodpipe.flows.formats import FLOW_FORMATS
 from vsodpipe.io import derived, images
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
@@ -27,7 +27,7 @@ def unpack(store: Store, out: Path, reporter: Reporter, *, force: bool = False) 
     """
     target = out / store.dataset
     record = derived.Record("vsodpipe unpack", {}, {"store": store.fingerprint})
-    with derived.draft(
+    with derived.build_result(
         target / RECORD,
         record,
         lambda: {"store": Store(store.url).fingerprint},
@@ -38,7 +38,7 @@ def unpack(store: Store, out: Path, reporter: Reporter, *, force: bool = False) 
         if folder is None:
             reporter.say(f"{target}: already exists, from the same store")
             return target
-        owner = catalogue.card_of(store.dataset, catalogue.cards_root(str(out)))
+        owner = catalogue.find_card(store.dataset, catalogue.cards_root(str(out)))
         stills = owner is not None and owner[0].kind == "image"
         with reporter.task(f"unpack {store.dataset}", len(store), "frame") as counter:
             for video, name in enumerate(store.videos):
@@ -86,6 +86,6 @@ def _write_flow_metadata(store: Store, key: str, folder: Path, is_jpeg: bool) ->
     if record is not None:
         form = "flo" if key == "flow" else "jpg" if is_jpeg else "png"
         settings = {k: v for k, v in record.items() if k != "fingerprint"}
-        settings |= {"format": FORMS[form].words, "store": store.fingerprint}
-        note = flow_record.note(flow_record.make(settings))
+        settings |= {"format": FLOW_FORMATS[form].words, "store": store.fingerprint}
+        note = flow_record.make_derived_record(flow_record.add_fingerprint(settings))
         (folder / folders.FLOW_RECORD).write_bytes(note.dump())

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 
 from vsodpipe.errors import DataError
-from vsodpipe.io.files import one_line
+from vsodpipe.io.files import summarise_error
 from vsodpipe.store import schema, shards
 from vsodpipe.store.fetch import Files
 
@@ -109,7 +109,7 @@ def load(files: Files) -> schema.Parts:
     try:
         root = json.loads(bytes(data))
     except (ValueError, RecursionError) as error:
-        raise schema.corrupt(where, f"not JSON, {one_line(error)}") from error
+        raise schema.corrupt(where, f"not JSON, {summarise_error(error)}") from error
     attributes = root.get("attributes") if isinstance(root, dict) else None
     about = schema.check_attributes(attributes, files.url)
     pixels = {

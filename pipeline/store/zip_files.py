@@ -17,7 +17,7 @@ from typing import Any
 from numpy.typing import NDArray
 
 from vsodpipe.errors import DataError, unwritable
-from vsodpipe.io.files import one_line, remove
+from vsodpipe.io.files import remove, summarise_error
 from vsodpipe.store.fetch import Files, Range, make_temporary_folder
 from vsodpipe.store.shards import Data, corruption_error
 from vsodpipe.store.zarr_format import ROOT
@@ -66,7 +66,9 @@ class ZipFiles(Files):
             with self.open_stream() as raw, zipfile.ZipFile(raw) as archive:
                 members = archive.infolist()
         except (zipfile.BadZipFile, NotImplementedError, OSError, ValueError) as error:
-            raise corruption_error(self.url, f"not a zip archive ({one_line(error)})") from error
+            raise corruption_error(
+                self.url, f"not a zip archive ({summarise_error(error)})"
+            ) from error
         roots = [m.filename for m in members if m.filename.rpartition("/")[2] == ROOT]
         if not roots:
             raise DataError(f"{self.url}: not a store: it has no {ROOT}. Unzip it first.")
@@ -165,7 +167,7 @@ class ZipFiles(Files):
                 try:
                     out.write(inflater.decompress(part, member.file_size - out.tell() + 1))
                 except zlib.error as error:
-                    raise corruption_error(self.path(name), one_line(error)) from error
+                    raise corruption_error(self.path(name), summarise_error(error)) from error
                 if out.tell() > member.file_size:
                     break
             if out.tell() != member.file_size:

@@ -22,7 +22,7 @@ from vsodpipe.stream.readers import (
     Sample,
     compose_stored_flow,
     describe_array,
-    is_zero,
+    is_zero_flow,
     load_clip,
     read_stored,
     to_tensors,
@@ -319,7 +319,7 @@ def _find_zero_keys(reader: Reader, data: Data) -> set[str]:
     return {
         key
         for key in (*data.aux_inputs, "flow")
-        if is_zero(key, reader, data) or (key in data.aux_inputs and not reader.holds(key))
+        if is_zero_flow(key, reader, data) or (key in data.aux_inputs and not reader.holds(key))
     }
 
 

@@ -31,7 +31,7 @@ from vsodpipe.stream.batch import BatchBuilder
 from vsodpipe.stream.collate import Batch, BatchSample, Fields, split_batch
 from vsodpipe.stream.prefetch import create_shard_window
 from vsodpipe.stream.random_state import keep_random_state
-from vsodpipe.stream.readers import Reader, is_zero
+from vsodpipe.stream.readers import Reader, is_zero_flow
 from vsodpipe.stream.sample_table import SampleTable, Visit
 from vsodpipe.stream.sources import Place
 from vsodpipe.stream.user_transform import Transform, TransformRunner
@@ -182,7 +182,7 @@ class VideoDataset(Dataset[dict[str, Any]]):
         readers = sources.open_readers(source, split)
         for reader in readers:
             needed = [key for key in selection.KEYS if key in data.inputs or key == "img"]
-            needed = [key for key in needed if not is_zero(key, reader, data)]
+            needed = [key for key in needed if not is_zero_flow(key, reader, data)]
             selection.choose_keys([reader], needed, data.flow)
         sources.check_current(readers, with_flow=True)
         dataset = cls.__new__(cls)

@@ -22,7 +22,7 @@ from vsodpipe.store.reader import Store
 from vsodpipe.stream import buffers
 from vsodpipe.stream import order as stream_order
 from vsodpipe.stream.dataset import VideoDataset
-from vsodpipe.stream.readers import Reader, Sample, is_zero
+from vsodpipe.stream.readers import Reader, Sample, is_zero_flow
 from vsodpipe.stream.sample_table import Visit
 
 Item = tuple[int, int, int]
@@ -156,7 +156,7 @@ def needs_flow(stage: Stage, split: Split) -> bool:
     Still images may have none, and flow vectors come from a store or are computed on the fly.
     """
     data = stage.data
-    return data.takes_flow and data.flow == "picture" and not is_zero("flow", split, data)
+    return data.takes_flow and data.flow == "picture" and not is_zero_flow("flow", split, data)
 
 
 def loader(clips: Clips, epoch: int, start: int, workers: int) -> Iterator[Sample]:

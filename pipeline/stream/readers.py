@@ -32,7 +32,7 @@ WHITE = np.uint8(255)
 
 
 class Reader(Protocol):
-    """A dataset that can be read frame by frame: `Files` or `Store`."""
+    """A dataset that can be read frame by frame: `FileReader` or `Store`."""
 
     @property
     def dataset(self) -> str: ...
@@ -47,7 +47,7 @@ class Reader(Protocol):
     def read(self, video: int, frame: int, key: str) -> NDArray[Any]: ...
 
 
-class Files:
+class FileReader:
     """The files of a dataset in a manifest, decoded on demand."""
 
     def __init__(self, source: Source, split: Split) -> None:
@@ -55,8 +55,8 @@ class Files:
         self.split = split
 
     @cached_property
-    def _reading(self) -> masks.Reading:
-        return mask_reading.reading(self.split, self.source.root)
+    def _reading(self) -> masks.MaskEncoding:
+        return mask_reading.get_mask_reading(self.split, self.source.root)
 
     @property
     def dataset(self) -> str:
@@ -106,8 +106,8 @@ class Files:
         if key != "gt":
             array = images.read_image(path)
         else:
-            levels = masks.read_soft(path, self._reading)
-            array = levels if soft else (levels > masks.CUT).view(np.uint8)
+            levels = masks.read_soft_mask(path, self._reading)
+            array = levels if soft else (levels > masks.THRESHOLD).view(np.uint8)
         like = f"as in {self.source.file}"
         remedy = "Update the manifest: vsodpipe manifest."
         images.check_size(path, array.shape[:2], self.size(video), like, remedy)
@@ -122,13 +122,13 @@ def find_usable_frames(reader: Reader, labels: bool) -> list[list[bool]]:
 
 def list_cuts(reader: Reader) -> list[Sequence[int]]:
     """Return the frames of each video that begin a new shot, as far as they are known."""
-    if isinstance(reader, Files):
+    if isinstance(reader, FileReader):
         return [video.cuts or () for video in reader.split.videos]
     videos = range(len(reader.videos))
     return [reader.cuts(video) if isinstance(reader, Store) else () for video in videos]
 
 
-def is_zero(key: str, reader: Reader | Split, data: Data) -> bool:
+def is_zero_flow(key: str, reader: Reader | Split, data: Data) -> bool:
     """Return whether `key` is flow that the recipe replaces by 0, as for still images."""
     return key == "flow" and data.without_flow == "zero" and reader.is_still
 
@@ -158,7 +158,7 @@ def load_clip(
         out = {key: np.empty(*describe_array(key, flow, (len(frames), *size))) for key in keys}
         read_stored(reader, rows, out, flow, soft=soft)
         return to_tensors(out)
-    if flow == "vectors" and "flow" in keys and isinstance(reader, Files):
+    if flow == "vectors" and "flow" in keys and isinstance(reader, FileReader):
         raise DataError(
             f"{reader.dataset}: flow vectors need a store. Make one with vsodpipe pack --flow raw."
         )
@@ -170,7 +170,7 @@ def load_clip(
             if key == "gt" and not annotated[frame]:
                 decoded.append(np.zeros(arrays["img"].shape[1:3], np.uint8))
             elif key == "gt" and soft:
-                assert isinstance(reader, Files)
+                assert isinstance(reader, FileReader)
                 decoded.append(reader.read(video, frame, key, soft=True))
             else:
                 decoded.append(reader.read(video, frame, key))
@@ -274,5 +274,5 @@ def open_reader(
     """
     split = source.split(dataset)
     if kind != "store":
-        return Files(source, split)
-    return fit.choose(source, split, cache, cache_bytes)
+        return FileReader(source, split)
+    return fit.choose_store(source, split, cache, cache_bytes)

@@ -83,10 +83,10 @@ class SampleTable:
             valid = valid[shot.start : shot.stop]
         anchor = frame - shot.start
         if self.frame_step is not None:
-            clip = sampling.clip(valid, anchor, data.clip, self.frame_step)
+            clip = sampling.select_clip(valid, anchor, data.clip, self.frame_step)
             frame = shot[clip.frames[0]]
         elif data.sample == "group":
-            clip = sampling.clip(valid, anchor, data.clip, 1)
+            clip = sampling.select_clip(valid, anchor, data.clip, 1)
         else:
             steps = data.frame_steps.get(self._readers[number].dataset, (1,))
             clip = sampling.sample_training_clip(valid, anchor, data.clip, steps, rng)
@@ -139,7 +139,7 @@ class SampleTable:
                 continue
             if data.sample == "group":
                 cuts = self._cuts[number][video]
-                starts = sampling.group_starts(frames, data.clip, cuts)[::stride]
+                starts = sampling.find_group_starts(frames, data.clip, cuts)[::stride]
             else:
                 starts = sampling.find_anchors(frames, stride)
             anchors += [(number, video, frame) for frame in starts]

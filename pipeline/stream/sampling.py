@@ -53,11 +53,11 @@ def sample_training_clip(
     video, it is shifted back to fit.
     """
     if all(annotated):
-        return clip(annotated, anchor, length, steps[rng.sample_below(len(steps))])
-    return clip(annotated, anchor - rng.sample_below(length), length, 1)
+        return select_clip(annotated, anchor, length, steps[rng.sample_below(len(steps))])
+    return select_clip(annotated, anchor - rng.sample_below(length), length, 1)
 
 
-def clip(annotated: Sequence[bool], start: int, length: int, step: int) -> ClipFrames:
+def select_clip(annotated: Sequence[bool], start: int, length: int, step: int) -> ClipFrames:
     """Return `length` frames from `start`, `step` apart; those without a mask are not valid.
 
     A clip that would leave the video is shifted back, too large a step is reduced, and a video
@@ -71,12 +71,14 @@ def clip(annotated: Sequence[bool], start: int, length: int, step: int) -> ClipF
     return ClipFrames(tuple(min(f, count - 1) for f in numbers), valid)
 
 
-def group_starts(annotated: Sequence[bool], length: int, cuts: Sequence[int] = ()) -> list[int]:
+def find_group_starts(
+    annotated: Sequence[bool], length: int, cuts: Sequence[int] = ()
+) -> list[int]:
     """Return the first frames of the windows of each shot that have any ground truth."""
     return [
         first + window.start
         for first, end in pairwise((0, *cuts, len(annotated)))
-        for window in windows(end - first, length)
+        for window in split_into_windows(end - first, length)
         if any(annotated[first + frame] for frame in window)
     ]
 
@@ -90,7 +92,7 @@ def sample_references(count: int, number: int, rng: np.random.Generator) -> tupl
     return tuple(int(f) for f in np.concatenate(rounds)[:number]) if rounds else ()
 
 
-def even_references(count: int, number: int) -> tuple[int, ...]:
+def select_even_references(count: int, number: int) -> tuple[int, ...]:
     """Return `number` evenly spaced frames of a video of `count`, for testing.
 
     As in DPA's release, they are multiples of count // number, so a video shorter than `number`
@@ -99,7 +101,7 @@ def even_references(count: int, number: int) -> tuple[int, ...]:
     return tuple(i * (count // number) for i in range(number))
 
 
-def windows(count: int, length: int, step: int = 1) -> list[range]:
+def split_into_windows(count: int, length: int, step: int = 1) -> list[range]:
     """Return windows of `length` frames, `step` apart, that cover `count` frames.
 
     The last ones are shifted back to be full. In a short video, all windows are shorter.

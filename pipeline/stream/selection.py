@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from vsodpipe.errors import DataError, UsageError, few, names_of, shell, unknown
 from vsodpipe.manifest.schema import require_flow
 from vsodpipe.store.reader import Store
-from vsodpipe.stream.readers import Files, Reader, name_stored_array
+from vsodpipe.stream.readers import FileReader, Reader, name_stored_array
 
 KEYS = ("img", "flow", "gt", "occlusion", "depth", "thermal")
 """The keys of a sample that are read from the data."""
@@ -45,7 +45,7 @@ def choose_keys(
 
 def _check_flow(reader: Reader, flow: str) -> None:
     """Raise an error unless all frames have flow of the requested kind."""
-    if isinstance(reader, Files):
+    if isinstance(reader, FileReader):
         require_flow(reader.split, reader.source.root)
         forms = {"picture"}
     elif isinstance(reader, Store):

@@ -13,7 +13,7 @@ from vsodpipe.manifest.open import FILES, open_manifest
 from vsodpipe.store.containers import detect_container
 from vsodpipe.store.pack import fit, for_stage
 from vsodpipe.store.reader import Store
-from vsodpipe.stream.readers import Files, Reader
+from vsodpipe.stream.readers import FileReader, Reader
 
 Place = str | os.PathLike[str]
 
@@ -59,17 +59,17 @@ def is_store(place: Place) -> bool:
 def check_current(readers: Sequence[Reader], *, with_flow: bool) -> None:
     """Raise DataError if a manifest is outdated; its flow only matters `with_flow`."""
     for reader in readers:
-        if isinstance(reader, Files) and current.at_hand(reader.source, reader.split):
+        if isinstance(reader, FileReader) and current.has_local_files(reader.source, reader.split):
             split = reader.split if with_flow else reader.split.model_copy(update={"flow": None})
             manifest = reader.source.manifest.model_copy(update={"datasets": (split,)})
-            current.check(replace(reader.source, manifest=manifest))
+            current.check_up_to_date(replace(reader.source, manifest=manifest))
 
 
 def read_weights(readers: Sequence[Reader]) -> list[float]:
     """Return the weight of each dataset in its manifest; validation and test data have 1."""
     return [
         reader.split.weight or 1.0
-        if isinstance(reader, Files) and reader.split.split not in ("val", "test")
+        if isinstance(reader, FileReader) and reader.split.split not in ("val", "test")
         else 1.0
         for reader in readers
     ]
@@ -80,10 +80,10 @@ def _open_splits(source: Place | Store) -> list[tuple[str | None, Reader]]:
     if isinstance(source, Store) or is_store(source):
         store = source if isinstance(source, Store) else Store(str(source))
         fit.check_against_dataset(store)
-        return [(group_in(card.cards(catalogue.data_root(None)), store.dataset)[1], store)]
+        return [(group_in(card.load_cards(catalogue.data_root(None)), store.dataset)[1], store)]
     opened = open_manifest(os.fspath(source))
     splits = opened.manifest.datasets
     root = for_stage.open_root_store(opened)
     if root is not None and root.videos == [video.name for video in splits[0].videos]:
         return [(splits[0].split, root)]
-    return [(split.split, Files(opened, split)) for split in splits]
+    return [(split.split, FileReader(opened, split)) for split in splits]

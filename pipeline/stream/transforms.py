@@ -152,12 +152,14 @@ def _to_float(key: str, value: Tensor, data: Data) -> Tensor:
     if not _is_normalised(key, data):
         # a tensor, as CUDA would replace division by a number with a multiplication
         return value.float().div_(torch.full((), 255.0, device=value.device))
-    scale, shift = (row[:, None, None] for row in _affine(data.mean, data.std, 1, value.device))
+    scale, shift = (
+        row[:, None, None] for row in _compute_scale_and_shift(data.mean, data.std, 1, value.device)
+    )
     return value.float() * scale + shift
 
 
 @lru_cache
-def _affine(
+def _compute_scale_and_shift(
     mean: tuple[float, ...], std: tuple[float, ...], pixels: int, device: torch.device
 ) -> tuple[Tensor, Tensor]:
     """Return `a` and `b` such that x * a + b is (x / 255 - mean) / std, for a row of pixels.
@@ -181,7 +183,7 @@ def write_floats(key: str, image: Tensor, out: Tensor, data: Data) -> None:
     if is_binary(key, data.masks == "soft"):
         return
     if _is_normalised(key, data):
-        scale, shift = _affine(data.mean, data.std, out.shape[1], out.device)
+        scale, shift = _compute_scale_and_shift(data.mean, data.std, out.shape[1], out.device)
         rows.mul_(scale).add_(shift)
     else:
         rows.div_(255.0)

@@ -28,7 +28,7 @@ from vsodpipe.synthetic.subjects import (
     sample_reflections,
 )
 
-LEAST = 0.01
+MIN_OBJECT_SHARE = 0.01
 """Minimum share of an image that its object must cover."""
 MIN_OVERLAP = 2
 """Minimum overlap of the two halves of an object in pixels, so that no gap opens between them."""
@@ -56,7 +56,7 @@ def photo(picture: Image, mask: Mask) -> Photo | None:
         mask: The mask of its object, uint8 (H, W) from 0 to 255.
     """
     inside = (mask > 127).astype(np.uint8)
-    if inside.mean() < LEAST:
+    if inside.mean() < MIN_OBJECT_SHARE:
         return None
     hole = cv2.dilate((mask > 10).astype(np.uint8), np.ones((9, 9), np.uint8))
     small, gap = (

@@ -37,7 +37,7 @@ class _StaticObject(NamedTuple):
 
 
 @cache
-def _bank() -> Bank:
+def _get_texture_bank() -> Bank:
     return fill_bank(np.empty(BANK, np.uint8))
 
 
@@ -56,7 +56,9 @@ def training_clip(
     """
     rng = np.random.default_rng([seed, number])
     while True:
-        frames, mask = _sample_clip(rng, _bank() if textures is None else textures, number % 2 == 0)
+        frames, mask = _sample_clip(
+            rng, _get_texture_bank() if textures is None else textures, number % 2 == 0
+        )
         if MIN_OBJECT_SHARE < mask.mean() < MAX_OBJECT_SHARE:
             break
     if rng.random() < 0.5:

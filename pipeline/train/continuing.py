@@ -26,8 +26,8 @@ def compare_recipes(saved: Sequence[recipe.Stage], asked: Sequence[recipe.Stage]
     for old_stage, new_stage in zip(saved, asked, strict=True):
         old = recipe.to_dict(old_stage)
         new = recipe.to_dict(new_stage)
-        if changed := derived.differences(old, new):
-            return few([derived.change(key, old, new) for key in changed])
+        if changed := derived.list_changed_keys(old, new):
+            return few([derived.describe_change(key, old, new) for key in changed])
     return None
 
 
@@ -39,7 +39,7 @@ def compare_initial_weights(job: Job, run: Path) -> str | None:
     if not files or not job.init:
         same = not files and not job.init
     elif all(path.exists() for path in job.init):
-        digests = [run_folder.sha256(file) for file in run_folder.initial_files(job)]
+        digests = [run_folder.hash_file(file) for file in run_folder.locate_initial_weights(job)]
         same = digests == [entry.get("sha256") for entry in files]
     else:  # a run that has started no longer needs them
         same = all(any(Path(e["file"]).is_relative_to(path) for path in job.init) for e in files)
@@ -54,7 +54,7 @@ def find_interrupted(job: Job) -> Path | None:
         with suppress(VsodpipeError, OSError):  # a run of something else, or a damaged one
             if (run / "checkpoints" / f"{job.stages[-1].name}.pt").exists():
                 continue
-            stages = run_folder.resumed(run, job.model, job.source)
+            stages = run_folder.read_saved_stages(run, job.model, job.source)
             if not (compare_recipes(stages, job.stages) or compare_initial_weights(job, run)):
                 return run
     return None
@@ -68,7 +68,7 @@ def list_idle_runs(record: str) -> Iterator[Path]:
             started.append((file.stat().st_mtime_ns, file.parent))
     for _, run in sorted(started, reverse=True):
         try:
-            with locks.exclusive_or(run, BlockingIOError):
+            with locks.hold_lock_or_raise(run, BlockingIOError):
                 pass
         except OSError:
             continue

@@ -9,19 +9,19 @@ import torch
 
 from vsodpipe import models
 from vsodpipe.datasets import mask_survey
-from vsodpipe.datasets.masks import PLAIN, Reading
+from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError
 from vsodpipe.io import images
 from vsodpipe.manifest import current, mask_reading
 from vsodpipe.manifest.schema import Source, Split, require_flow
 from vsodpipe.models import frozen
 from vsodpipe.models.recipe import Data, Stage
-from vsodpipe.runtime.devices import send
+from vsodpipe.runtime.devices import copy_to_device
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import loader, transforms
 from vsodpipe.stream.loader import Clips
-from vsodpipe.stream.readers import Files, Sample
+from vsodpipe.stream.readers import FileReader, Sample
 from vsodpipe.train import stores
 from vsodpipe.train.distributed import Distributed
 from vsodpipe.train.run_folder import Job
@@ -35,7 +35,7 @@ def apply_training_inputs(model: str, stage: Stage) -> Stage:
     return replace(stage, data=replace(stage.data, inputs=inputs))
 
 
-def stage_data(stage: Stage, source: Source, *, strict: bool = False) -> StageData:
+def select_data(stage: Stage, source: Source, *, strict: bool = False) -> StageData:
     """Return the data of `stage` in a manifest.
 
     Raises DataError if the manifest has none of the recipe's datasets, or with `strict` not all of
@@ -53,7 +53,7 @@ def stage_data(stage: Stage, source: Source, *, strict: bool = False) -> StageDa
     training, validation = split_off_validation(stage, source, datasets)
     splits = [source.split(name) for name in datasets]
     aux_splits = {
-        key: [split for split in splits if Files(source, split).holds(key)]
+        key: [split for split in splits if FileReader(source, split).holds(key)]
         for key in stage.data.aux_inputs
     }
     if aux_splits and not any(aux_splits.values()):
@@ -117,17 +117,17 @@ def check_current(source: Source, stages: Sequence[StageData]) -> None:
     """Raise DataError if the manifest is outdated for the data in use."""
     names = {name for data in stages for name in data.datasets}
     names |= {split.dataset for data in stages for split in data.validation}
-    local = [name for name in sorted(names) if current.at_hand(source, source.split(name))]
-    current.check(source, local)
+    local = [name for name in sorted(names) if current.has_local_files(source, source.split(name))]
+    current.check_up_to_date(source, local)
 
 
-def describe(stage: Stage, data: StageData) -> list[str]:
+def describe_data(stage: Stage, data: StageData) -> list[str]:
     """Describe the training and validation data of a stage as lines of text."""
     lacking = f" (not in the manifest: {', '.join(data.lacking)})" if data.lacking else ""
     notes = [f"trains on {', '.join(data.datasets)}{lacking}"]
     for key in stage.data.aux_inputs:
         splits = [data.training.split(name) for name in data.datasets]
-        having = [s.dataset for s in splits if Files(data.training, s).holds(key)]
+        having = [s.dataset for s in splits if FileReader(data.training, s).holds(key)]
         notes.append(f"{key} for the loss: {', '.join(having) or 'none'}")
     if data.left_out:
         every = _format_datasets_option([*data.datasets, *data.left_out])
@@ -159,18 +159,18 @@ def report_masks(stage: Stage, clips: Clips, data: StageData, reporter: Reporter
     for reader in clips.readers if stage.data.labels else ():
         split = data.training.split(reader.dataset)
         if not isinstance(reader, Store):
-            mask_reading.tell(split, data.training.root, reporter)
+            mask_reading.report_masks(split, data.training.root, reporter)
             continue
         annotated = reader.masked()
-        chosen = images.spaced(annotated, mask_survey.FRAMES)
+        chosen = images.spaced(annotated, mask_survey.SAMPLE_SIZE)
         shares = [float(np.mean(reader.read(*place, "gt"))) for place in chosen]
-        reading = Reading.parse(split.masks) if split.masks else PLAIN
+        reading = MaskEncoding.parse(split.masks) if split.masks else WHITE_ON_BLACK
         exact = len(chosen) == len(annotated)
         survey = mask_survey.Survey(reading, float(np.mean(shares)), len(chosen), exact)
-        mask_survey.say(split.dataset, [survey], reporter)
+        mask_survey.report_surveys(split.dataset, [survey], reporter)
 
 
-def clips(
+def open_clips(
     stage: Stage,
     data: StageData,
     job: Job,
@@ -191,7 +191,9 @@ def clips(
     )
     # files are listed without the held-out videos; a store has them all
     readers = [
-        Files(data.training, data.training.split(r.dataset)) if isinstance(r, Files) else r
+        FileReader(data.training, data.training.split(r.dataset))
+        if isinstance(r, FileReader)
+        else r
         for r in readers
     ]
     # the store that is a manifest's root may hold more videos than the manifest lists
@@ -208,13 +210,17 @@ def clips(
     )
 
 
-def on_device(batch: Sample, device: torch.device, model: str, data: Data) -> Sample:
+def move_to_device(batch: Sample, device: torch.device, model: str, data: Data) -> Sample:
     """Move the batch to `device`, with float images, as network `model` expects it.
 
     `annotated` holds the numbers of the frames with a mask. They are counted here, on the host,
     because counting them on a GPU would make the host wait. `flipped` stays on the host.
     """
-    sent = {k: send(v, device) for k, v in batch.items() if torch.is_tensor(v) and k != "flipped"}
+    sent = {
+        k: copy_to_device(v, device)
+        for k, v in batch.items()
+        if torch.is_tensor(v) and k != "flipped"
+    }
     sent |= {key: value.float() for key, value in frozen.select_features(sent).items()}
     sample = loader.fed(model, {**batch, **transforms.to_float(sent, data)})
-    return {**sample, "annotated": send(batch["valid"].flatten().nonzero()[:, 0], device)}
+    return {**sample, "annotated": copy_to_device(batch["valid"].flatten().nonzero()[:, 0], device)}

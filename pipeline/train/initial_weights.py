@@ -44,7 +44,7 @@ def check_transfers(job: run_folder.Job) -> None:
             )
 
 
-def begin(job: run_folder.Job, number: int, before: StateDict | None) -> nn.Module:
+def initialise_network(job: run_folder.Job, number: int, before: StateDict | None) -> nn.Module:
     """Return the initial network of stage `number`; `before` has the weights of the previous stage.
 
     Raises UsageError if required weights are missing, and WeightsError for those of another.
@@ -58,7 +58,9 @@ def begin(job: run_folder.Job, number: int, before: StateDict | None) -> nn.Modu
         states = [checkpoint.read(file, job.model).state_dict for file in files]
     elif number == 0 and job.init:
         others = getattr(models.load(job.model), "TAKES", ())
-        saved = [checkpoint.read(f, job.model, others) for f in run_folder.initial_files(job)]
+        saved = [
+            checkpoint.read(f, job.model, others) for f in run_folder.locate_initial_weights(job)
+        ]
         _check_init_stages(stage, saved)
         states = [item.state_dict for item in saved]
         is_plain = saved[0].is_plain
@@ -82,7 +84,7 @@ def begin(job: run_folder.Job, number: int, before: StateDict | None) -> nn.Modu
         if transfer:
             state = _find_transfer(job.model, stage)(states, network.state_dict())
         what = f"the weights for stage {stage.name} do not fit the network"
-        torch_file.fill(network, state, what, remedy)
+        torch_file.load_checked_state_dict(network, state, what, remedy)
     return network
 
 
@@ -113,7 +115,7 @@ def build_encoder(
     names = [stage.name for stage in stages[first : number + 1]]
     if saved is not None and saved.stage.name in names:
         return frozen.require_encoder(restore_network(job, number, saved))
-    return frozen.require_encoder(begin(job, first, None))
+    return frozen.require_encoder(initialise_network(job, first, None))
 
 
 def _check_init_stages(stage: recipe.Stage, saved: Sequence[checkpoint.Checkpoint]) -> None:

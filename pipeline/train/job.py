@@ -21,6 +21,6 @@ def run(options: TrainOptions, reporter: Reporter) -> Outcome:
         from vsodpipe.train.a2s import chain  # other trainings need not load the CRF and evaluation
 
         return chain.run(options, reporter)
-    if own_code.parse(options.model) is None and options.model not in models.names():
+    if own_code.parse_file_spec(options.model) is None and options.model not in models.names():
         raise unknown("model", options.model, (*models.names(), A2S_V2))
     return train_network(options, reporter)

@@ -24,7 +24,7 @@ from vsodpipe.models import checkpoint, recipe
 from vsodpipe.models.recipe import Stage
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.runtime.signals import Stop, stopping
+from vsodpipe.runtime.signals import Stop, catch_stop_signals
 from vsodpipe.stream.loader import Clips, Sample, StreamState, loader
 from vsodpipe.train import data as train_data
 from vsodpipe.train import (
@@ -62,7 +62,7 @@ def train(job: Job, reporter: Reporter, *, resume: bool = False) -> Path:
         initial_weights.check_transfers(job)
     loggers.check_installed(job.logs)
     stages = [train_data.apply_training_inputs(job.model, stage) for stage in job.stages]
-    data = [train_data.stage_data(stage, job.source, strict=job.strict_data) for stage in stages]
+    data = [train_data.select_data(stage, job.source, strict=job.strict_data) for stage in stages]
     train_data.check_current(job.source, data)
     saved = checkpoint.read(job.last, job.model) if resume else None
     position = Position(**saved.training["position"]) if saved else Position()
@@ -87,7 +87,7 @@ def train(job: Job, reporter: Reporter, *, resume: bool = False) -> Path:
     state = _load_state(job, position, saved)
     if saved is not None and "stream" in saved.training:  # raises if the sample order differs
         clips[position.stage].resume(StreamState(**saved.training["stream"]))
-    provenance = saved.provenance if saved else run_folder.provenance(job, data, clips)
+    provenance = saved.provenance if saved else run_folder.build_provenance(job, data, clips)
     runs = _plan_stages(job, data, clips, provenance, reporter)
     _train_in_run_folder(runs, position, state, resume=resume)
     return job.last
@@ -103,7 +103,7 @@ def _open_clips(
 ) -> Clips:
     """Return the training samples of stage `number`; its stores are packed first if need be."""
     began_with_files = saved.provenance.get("stages_from_files", ()) if saved else ()
-    return train_data.clips(
+    return train_data.open_clips(
         stage,
         data,
         job,
@@ -118,9 +118,11 @@ def _load_state(job: Job, position: Position, saved: checkpoint.Checkpoint | Non
     """Return the training state at `position`: new, between two stages, or within a stage."""
     number = position.stage
     if saved is None:
-        return _start_stage(job, 0, initial_weights.begin(job, 0, None))
+        return _start_stage(job, 0, initial_weights.initialise_network(job, 0, None))
     if saved.stage.name != job.stages[number].name:
-        return _start_stage(job, number, initial_weights.begin(job, number, saved.state_dict))
+        return _start_stage(
+            job, number, initial_weights.initialise_network(job, number, saved.state_dict)
+        )
     state = _start_stage(job, number, initial_weights.restore_network(job, number, saved))
     state.load_state_dict(saved.training)
     return state
@@ -165,24 +167,24 @@ def _train_in_run_folder(
     first = runs[0]
     job = first.job
     with ExitStack() as stack:
-        stack.enter_context(run_folder.held(job))
+        stack.enter_context(run_folder.lock_run_folder(job))
         if job.ranks.is_main and not resume:
             run_folder.check_new(job.run)  # again, now that the folder is locked
             # save before the first step, so that a run killed there can be resumed
             saving.save_last(first, state, Position())
-            run_folder.start(job, first.provenance)
+            run_folder.write_metadata(job, first.provenance)
         job.ranks.barrier()
         if job.ranks.is_main:
             config = {stage.name: recipe.to_dict(stage) for stage in job.stages}
             opened = stack.enter_context(loggers.open_loggers(job.logs, job.run, config))
             first.loggers.extend(opened)
             if resume:
-                run_folder.cut_events(job.run, [stage.name for stage in job.stages], position)
+                run_folder.truncate_events(job.run, [stage.name for stage in job.stages], position)
         try:
             _run_stages(runs, position, state)
         except Exception as error:
             if job.ranks.is_main and not (resume or distributed.is_rank_lost(error)):
-                run_folder.remove_unless_begun(job.run)
+                run_folder.remove_unless_started(job.run)
             raise
 
 
@@ -192,10 +194,12 @@ def _run_stages(runs: Sequence[StageRun], position: Position, state: TrainState)
         job = run.job
         if number > position.stage:
             job.ranks.barrier()  # until the checkpoints of earlier stages are written
-            network = initial_weights.begin(job, number, state.eval_network.state_dict())
+            network = initial_weights.initialise_network(
+                job, number, state.eval_network.state_dict()
+            )
             state = _start_stage(job, number, network)
             position = Position(number)
-        lines = train_data.describe(run.stage, run.data)
+        lines = train_data.describe_data(run.stage, run.data)
         for line in (*lines, *stores.describe_readers(run.stage, run.clips.readers)):
             run.reporter.say(line)
         train_data.report_masks(run.stage, run.clips, run.data, run.reporter)
@@ -212,7 +216,7 @@ def _run_stage(run: StageRun, start: Position, state: TrainState) -> None:
     with (
         run.reporter.task(f"train {job.model} {stage.name}", total, "step", done) as counter,
         open(job.events, "a", encoding="utf-8") as events,
-        stopping(run.reporter.say) as stop,
+        catch_stop_signals(run.reporter.say) as stop,
     ):
         log = StepLog(run, state, events, counter, Throughput(stage.batch, state.device))
         trainer = _StageTrainer(run, state, log, stop, previews, first_step=done)
@@ -238,7 +242,9 @@ class _StageTrainer:
         """Train from `start` to the end of its epoch; then validate and save."""
         run = self.run
         epoch = start.epoch
-        batches = self.log.throughput.waiting(loader(run.clips, epoch, start.step, run.job.workers))
+        batches = self.log.throughput.time_batches(
+            loader(run.clips, epoch, start.step, run.job.workers)
+        )
         for step, batch in enumerate(batches, start.step):
             position = Position(start.stage, epoch, step)
             self._run_step(batch, position)
@@ -259,7 +265,9 @@ class _StageTrainer:
         state = self.state
         steps = self.run.clips.steps()
         stage_step = position.epoch * steps + position.step
-        lr = optimisers.rate_of(stage.optim, stage_step, steps * stage.epochs, position.epoch)
+        lr = optimisers.compute_learning_rate(
+            stage.optim, stage_step, steps * stage.epochs, position.epoch
+        )
         optimisers.set_learning_rate(state.optimiser, lr, position.epoch)
         accumulate_before = state.accumulate
         if stage_step == self.first_step:
@@ -269,8 +277,8 @@ class _StageTrainer:
         self.log.log_pending()  # the previous step, while the GPU computes this one
         if state.accumulate != accumulate_before:
             self.run.reporter.warn(micro_batches.describe_fallback(state, len(batch["key"])))
-            run_folder.note_accumulate(job, stage, state.accumulate)
-        measurements = {"lr": lr, **self.log.throughput.step()}
+            run_folder.record_accumulate(job, stage, state.accumulate)
+        measurements = {"lr": lr, **self.log.throughput.measure_step()}
         if state.accumulate != stage.accumulate:
             measurements["accumulate"] = state.accumulate
         self.log.pending = PendingStep(position, batch, loss, measurements)

@@ -12,7 +12,7 @@ Sample = dict[str, Any]
 
 def choose_sizes(stage: Stage, epoch: int, step: int) -> list[tuple[int, int]]:
     """Return the sizes (H, W) of a step; each gets its own optimiser step."""
-    sizes = [scaled(stage.data.size, scale) for scale in stage.scales]
+    sizes = [scale_size(stage.data.size, scale) for scale in stage.scales]
     if stage.scale_rule == "each":
         return sizes
     # a separate random stream from that of the samples, and the same on every rank
@@ -20,7 +20,7 @@ def choose_sizes(stage: Stage, epoch: int, step: int) -> list[tuple[int, int]]:
     return [sizes[int(rng.integers(len(sizes)))]]
 
 
-def scaled(size: tuple[int, int], scale: float) -> tuple[int, int]:
+def scale_size(size: tuple[int, int], scale: float) -> tuple[int, int]:
     """Return (H, W) times `scale`, rounded to multiples of 32 unless `scale` is 1."""
     if scale == 1:
         return size

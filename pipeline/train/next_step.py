@@ -7,7 +7,7 @@ from pathlib import Path
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import shell
 from vsodpipe.flows import record as flow_record
-from vsodpipe.io.files import near
+from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models.recipe import Stage
 from vsodpipe.stream import loader
@@ -31,7 +31,7 @@ def propose_test(model: str, stage: Stage, source: Source, run: Path) -> str:
     if not lacking or not records or not is_rebuildable:
         return shell(*test)
     data = catalogue.data_option(source.root)
-    flow = shell("vsodpipe", "flow", *lacking, *data) + flow_record.options(records[0])
+    flow = shell("vsodpipe", "flow", *lacking, *data) + flow_record.format_options(records[0])
     return f"{flow} && {_propose_manifest(source)} && {shell(*test)}"
 
 
@@ -42,6 +42,6 @@ def _propose_manifest(source: Source) -> str:
             words = shlex.split(source.manifest.made_by)
             if words[:2] == ["vsodpipe", "manifest"]:  # never propose another command from a file
                 return shell(*words)
-    folder = near(Path(source.file).parent)
+    folder = shorten_path(Path(source.file).parent)
     out = () if folder == Path("manifests") else ("--out", folder)
     return shell("vsodpipe", "manifest", *out, *catalogue.data_option(source.root))

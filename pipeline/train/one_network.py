@@ -10,7 +10,7 @@ from vsodpipe.models import own_file
 from vsodpipe.models.choose import choose_stages, name_cpu_stages
 from vsodpipe.models.recipe import Stage
 from vsodpipe.runtime import cluster, devices
-from vsodpipe.runtime.cores import loader_threads
+from vsodpipe.runtime.cores import choose_loader_threads
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.pack.add_features import Compute
@@ -26,10 +26,10 @@ def train_network(options: TrainOptions, reporter: Reporter) -> Outcome:
     """
     if options.task is not None:
         raise UsageError("--task is only for a2s-v2. Use --stage for the tasks of a network.")
-    if options.resume and options.chooses:
+    if options.resume and options.changes_run:
         raise UsageError("--resume uses the saved recipe. Remove the options that change it.")
-    cluster.check(options.cluster)
-    device = distributed.assign_device(devices.resolve(options.device))
+    cluster.check_cluster(options.cluster)
+    device = distributed.assign_device(devices.resolve_device(options.device))
     with distributed.join_process_group(device) as ranks:
         reporter = reporter if ranks.is_main else Reporter(quiet=True)
         job, is_started = _prepare_job(options, device, ranks, reporter)
@@ -38,7 +38,7 @@ def train_network(options: TrainOptions, reporter: Reporter) -> Outcome:
         except KeyboardInterrupt:
             if not (job.run / "run.json").is_file():
                 raise
-            raise options.interrupted(job.run) from None
+            raise options.explain_interruption(job.run) from None
         except (RuntimeError, MemoryError) as error:
             if devices.is_out_of_memory(error):
                 raise _explain_out_of_memory(job) from error
@@ -66,14 +66,14 @@ def _prepare_job(
     options: TrainOptions, device: str, ranks: distributed.Distributed, reporter: Reporter
 ) -> tuple[Job, bool]:
     """Return the job, and whether its run was started before."""
-    name = own_file.find_one(options.model)
+    name = own_file.register_network(options.model)
     source = options.manifest
     if isinstance(source, str):
         source = open_manifest(source, reporter)
-    folder = options.folder(name)
+    folder = options.choose_folder(name)
     is_started = bool(options.resume) or (folder / "run.json").is_file()
     folder, is_started = ranks.broadcast((folder, is_started))
-    saved = run_folder.resumed(folder, name, source) if is_started else ()
+    saved = run_folder.read_saved_stages(folder, name, source) if is_started else ()
     stages = saved
     if not options.resume:
         names = _choose_stage_names(options, name, device, reporter, saved)
@@ -86,7 +86,7 @@ def _prepare_job(
         stages,
         run=folder,
         device=device,
-        workers=loader_threads(device) if options.workers is None else options.workers,
+        workers=choose_loader_threads(device) if options.workers is None else options.workers,
         init=tuple(options.init),
         ranks=ranks,
         logs=tuple(options.log),
@@ -102,7 +102,7 @@ def _prepare_job(
         job = replace(job, stages=saved)
     elif ranks.is_main and not (options.resume or options.run):
         if (interrupted := continuing.find_interrupted(job)) is not None:
-            options.name_interrupted(interrupted, reporter)
+            options.warn_of_interrupted_run(interrupted, reporter)
     return job, is_started
 
 
@@ -135,6 +135,6 @@ def _choose_stage_names(
     stages = [word for stage in models.load(model).CHAIN for word in ("--stage", stage)]
     reporter.say(
         f"No GPU in use, so {model} trains its stage {', '.join(names)}. The paper's recipe takes "
-        f"weeks on a CPU: {options.command('train', options.model, *stages)}"
+        f"weeks on a CPU: {options.format_command('train', options.model, *stages)}"
     )
     return names

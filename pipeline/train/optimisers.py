@@ -9,7 +9,9 @@ from vsodpipe.errors import UsageError, unknown
 from vsodpipe.models.recipe import Optim, ParameterGroup
 
 
-def make(network: nn.Module, options: Optim, *, scaled: bool = False) -> torch.optim.Optimizer:
+def build_optimiser(
+    network: nn.Module, options: Optim, *, scaled: bool = False
+) -> torch.optim.Optimizer:
     """Return the optimiser; its groups have `factor` and `from_epoch` for their learning rate.
 
     Biases and norm weights have no weight decay unless the recipe enables it. Parameters of frozen
@@ -62,7 +64,7 @@ def set_learning_rate(optimiser: torch.optim.Optimizer, lr: float, epoch: int) -
         group["lr"] = lr * group["factor"] if epoch >= group["from_epoch"] else 0.0
 
 
-def rate_of(options: Optim, step: int, total: int, epoch: int) -> float:
+def compute_learning_rate(options: Optim, step: int, total: int, epoch: int) -> float:
     """Return the learning rate at `step` of `total` in `epoch`, counted from 0.
 
     Cosine and poly start at `lr` and end at `min_lr`. As in A2S-v2, linear decreases at once.

@@ -49,12 +49,12 @@ class TrainOptions:
         return any((*choice, self.recipe))
 
     @property
-    def chooses(self) -> bool:
+    def changes_run(self) -> bool:
         """Whether an option changes the recipe or the run folder, which `resume` does not allow."""
         choice = (self.stage, self.file, self.assignments, self.backbone_weights, self.task)
         return any((*choice, self.init, self.run, self.strict_data))
 
-    def folder(self, name: str) -> Path:
+    def choose_folder(self, name: str) -> Path:
         """Return the run folder; the default is runs/NAME-TIME, numbered if that exists."""
         if chosen := self.resume or self.run:
             return chosen
@@ -66,12 +66,12 @@ class TrainOptions:
             folder = continuing.RUNS / f"{stem}-{number}"
         return folder
 
-    def command(self, *words: str) -> str:
+    def format_command(self, *words: str) -> str:
         """Return the shell command `vsodpipe WORDS` with the same manifest."""
         file = self.manifest.file if isinstance(self.manifest, Source) else self.manifest
         return shell("vsodpipe", *words, "--manifest", file)
 
-    def interrupted(self, folder: Path) -> Interrupted:
+    def explain_interruption(self, folder: Path) -> Interrupted:
         """Return the error for Ctrl-C, which says how to continue the run in `folder`."""
         return Interrupted(f"interrupted. {self.explain_resuming(folder)}")
 
@@ -79,9 +79,11 @@ class TrainOptions:
         """Return a sentence that says how to continue the run in `folder`."""
         if self.from_python:
             return f"Call fit with run={str(folder)!r} to continue."
-        return f"Continue with: {self.command('train', self.model)} {shell('--resume', folder)}"
+        return (
+            f"Continue with: {self.format_command('train', self.model)} {shell('--resume', folder)}"
+        )
 
-    def name_interrupted(self, folder: Path, reporter: Reporter) -> None:
+    def warn_of_interrupted_run(self, folder: Path, reporter: Reporter) -> None:
         """Warn that a new run starts although the one in `folder` could be continued."""
         reporter.warn(
             f"starting a new run, but {folder} is an interrupted run of the same recipe and data. "

@@ -13,7 +13,7 @@ from torch import Tensor, nn
 from vsodpipe import models
 from vsodpipe.errors import Interrupted, UsageError, check_path, check_whole, names_of, shell
 from vsodpipe.models import contract, own_file, recipe
-from vsodpipe.runtime.progress import Reporter, is_first_process
+from vsodpipe.runtime.progress import Reporter, is_main_process
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.sources import is_store
 from vsodpipe.train import job
@@ -81,7 +81,7 @@ def fit(
         workers=threads,
         device=device,
     )
-    reporter = Reporter(quiet or not is_first_process())
+    reporter = Reporter(quiet or not is_main_process())
     try:
         return Path(job.run(options, reporter).value["run"])
     except Interrupted as error:
@@ -125,11 +125,11 @@ def _register_network(network: Any, loss: Callable[[Any, Tensor], Tensor] | None
         kind = type(network).__name__
         raise UsageError(f"network: expected a class, got an instance. Pass {kind}, not {kind}().")
     if isinstance(network, type) and issubclass(network, nn.Module):
-        models.register(network.__name__, contract.of_class(network, loss=loss))
+        models.register(network.__name__, contract.wrap_class(network, loss=loss))
         return network.__name__
     if not isinstance(network, (str, os.PathLike)):
         raise UsageError(f"network: expected a subclass of nn.Module or a file, got {network!r}.")
-    name = own_file.find_one(os.fspath(network))
+    name = own_file.register_network(os.fspath(network))
     model = models.load(name)
     if not isinstance(model, contract.ModuleModel):
         raise UsageError(

@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 from torch import Tensor
 from torch.nn import functional as F
 
-from vsodpipe.runtime.devices import send
+from vsodpipe.runtime.devices import copy_to_device
 from vsodpipe.train.distributed import Distributed
 
 LABEL_SCALE = 0.6
@@ -47,7 +47,7 @@ class RefinedLabels:
                 continue
             (height, width), bits = self._refined[name]
             mask = np.unpackbits(bits, count=height * width).reshape(1, 1, height, width)
-            label = send(torch.from_numpy(mask), gt.device).to(gt.dtype)
+            label = copy_to_device(torch.from_numpy(mask), gt.device).to(gt.dtype)
             if sample["flipped"][number]:
                 label = label.flip(-1)
             gt[number] = F.interpolate(label, gt.shape[-2:], mode="nearest-exact")[0]

@@ -106,7 +106,7 @@ def _has_contents(run: Path) -> bool:
     return bool(names) and ("checkpoints" not in names or not names.issubset(_FIRST_FILES))
 
 
-def initial_files(job: Job) -> list[Path]:
+def locate_initial_weights(job: Job) -> list[Path]:
     """Return the checkpoints of `--init` for the first stage.
 
     A stage with `init_from` needs one for each, in that order, or a single one of the stage itself.
@@ -126,7 +126,9 @@ def initial_files(job: Job) -> list[Path]:
     return [checkpoint.locate(file) for file in files]
 
 
-def provenance(job: Job, selections: Sequence[StageData], clips: Sequence[Clips]) -> dict[str, Any]:
+def build_provenance(
+    job: Job, selections: Sequence[StageData], clips: Sequence[Clips]
+) -> dict[str, Any]:
     """Return the provenance of a run: manifest, flow, videos, initial weights.
 
     The zero flow of still images is left out.
@@ -137,15 +139,17 @@ def provenance(job: Job, selections: Sequence[StageData], clips: Sequence[Clips]
     init: Any = recipe.to_dict(job.stages[0].network).get("backbone_weights") or "random"
     trained_on = {}
     if job.init:
-        paths = initial_files(job)
-        files = [{"file": str(path), "sha256": sha256(path)} for path in paths]
+        paths = locate_initial_weights(job)
+        files = [{"file": str(path), "sha256": hash_file(path)} for path in paths]
         init = files[0] if len(files) == 1 else files
         trained_on[trained.INITIAL_WEIGHTS] = trained.read_training_videos(paths)
     elif (file := checkpoint.locate_pretrained(job.stages[0])) is not None:
-        init = {"pretrained": job.stages[0].pretrained, "sha256": sha256(file)}
+        init = {"pretrained": job.stages[0].pretrained, "sha256": hash_file(file)}
     for stage, data in zip(job.stages, selections, strict=True):
         own_splits = [data.training.split(name) for name in data.datasets]
-        trained_on[stage.name] = {s.dataset: trained.videos(job.source, s) for s in own_splits}
+        trained_on[stage.name] = {
+            s.dataset: trained.fingerprint_videos(job.source, s) for s in own_splits
+        }
     own = models.code(job.model)
     return {
         **({"network": own} if own else {}),
@@ -186,8 +190,10 @@ def _hash_frames_and_masks(source: Source, selections: Sequence[StageData]) -> d
     hashes = {}
     for name in dict.fromkeys(name for data in selections for name in data.datasets):
         split = source.split(name)
-        if current.at_hand(source, split):
-            contents = json.dumps(current.contents(source, split, ("img", "gt")), sort_keys=True)
+        if current.has_local_files(source, split):
+            contents = json.dumps(
+                current.fingerprint_videos(source, split, ("img", "gt")), sort_keys=True
+            )
             hashes[name] = hashlib.sha256(contents.encode()).hexdigest()[:16]
     return hashes
 
@@ -224,8 +230,8 @@ def check_unchanged(
         )
     stores = _describe_stores(clips)
     old = origin.get("stores", stores)
-    if repacked := derived.differences(old, stores):
-        changes = few([derived.change(name, old, stores) for name in repacked])
+    if repacked := derived.list_changed_keys(old, stores):
+        changes = few([derived.describe_change(name, old, stores) for name in repacked])
         raise DataError(
             f"{job.run}: the stores were packed in another way when this run began: {changes}. "
             f"Pack them as before, or start a new run; --init {shell(job.run)} takes over its "
@@ -243,8 +249,8 @@ def check_recipe(job: Job, saved: checkpoint.Checkpoint, reporter: Reporter) -> 
         reporter.warn(f"{own['file']} has changed since this run began; using the new version.")
     old = recipe.to_dict(saved.stage)
     new = next(recipe.to_dict(stage) for stage in job.stages if stage.name == saved.stage.name)
-    if changed := derived.differences(old, new):
-        changes = few([derived.change(key, old, new) for key in changed])
+    if changed := derived.list_changed_keys(old, new):
+        changes = few([derived.describe_change(key, old, new) for key in changed])
         raise UsageError(
             f"{job.run}: recipe.toml has changed since this run was trained: {changes}. "
             "Restore it, or start a new run: "
@@ -252,7 +258,7 @@ def check_recipe(job: Job, saved: checkpoint.Checkpoint, reporter: Reporter) -> 
         )
 
 
-def start(job: Job, origin: dict[str, Any]) -> None:
+def write_metadata(job: Job, origin: dict[str, Any]) -> None:
     """Write `recipe.toml` and `run.json`."""
     text = {stage.name: recipe.to_dict(stage) for stage in job.stages}
     write_bytes(job.run / "recipe.toml", recipe.to_toml(text).encode())
@@ -268,7 +274,7 @@ def start(job: Job, origin: dict[str, Any]) -> None:
     write_bytes(job.run / "run.json", json.dumps(note, indent=1).encode() + b"\n")
 
 
-def note_accumulate(job: Job, stage: recipe.Stage, accumulate: int) -> None:
+def record_accumulate(job: Job, stage: recipe.Stage, accumulate: int) -> None:
     """Record in `run.json` that a stage ran out of memory and now has more micro-batches."""
     if job.ranks.is_main:
         note = read_json(job.run / "run.json")
@@ -276,7 +282,7 @@ def note_accumulate(job: Job, stage: recipe.Stage, accumulate: int) -> None:
         write_bytes(job.run / "run.json", json.dumps(note, indent=1).encode() + b"\n")
 
 
-def resumed(run: Path, model: str, source: Source) -> tuple[recipe.Stage, ...]:
+def read_saved_stages(run: Path, model: str, source: Source) -> tuple[recipe.Stage, ...]:
     """Return the saved stages of a run folder.
 
     Raises DataError if `run` is not a valid run folder, or has another model or manifest.
@@ -303,7 +309,7 @@ def resumed(run: Path, model: str, source: Source) -> tuple[recipe.Stage, ...]:
 
 
 @contextmanager
-def held(job: Job) -> Iterator[None]:
+def lock_run_folder(job: Job) -> Iterator[None]:
     """Create the run folder and lock it during the block.
 
     The lock ends with the process. Raises UsageError if another process trains in the folder.
@@ -316,11 +322,11 @@ def held(job: Job) -> Iterator[None]:
     def explain_busy(holder: object) -> UsageError:
         return UsageError(f"{job.run}: {holder} is training in it. Wait for it, or stop it.")
 
-    with locks.exclusive_or(job.run, explain_busy):
+    with locks.hold_lock_or_raise(job.run, explain_busy):
         yield
 
 
-def remove_unless_begun(run: Path) -> None:
+def remove_unless_started(run: Path) -> None:
     """Remove the folder of a failed run, unless it has logged a step or a bad batch."""
     events = run / "events.jsonl"
     has_steps = events.is_file() and events.stat().st_size > 0
@@ -328,7 +334,7 @@ def remove_unless_begun(run: Path) -> None:
         remove(run)
 
 
-def cut_events(run: Path, stages: list[str], position: Position) -> None:
+def truncate_events(run: Path, stages: list[str], position: Position) -> None:
     """Remove rows of `events.jsonl` that a resumed run will repeat."""
     file = run / "events.jsonl"
     rows = []
@@ -344,6 +350,6 @@ def cut_events(run: Path, stages: list[str], position: Position) -> None:
     write_bytes(file, "".join(rows).encode())
 
 
-def sha256(file: Path) -> str:
+def hash_file(file: Path) -> str:
     """Return the SHA-256 of the contents of `file`."""
     return hashlib.sha256(file.read_bytes()).hexdigest()

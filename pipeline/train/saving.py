@@ -59,4 +59,4 @@ def _describe_progress(run: StageRun, position: Position, *, ended: bool) -> dic
     names = [stage.name for stage in run.job.stages]
     later_stages = names[names.index(run.stage.name) + 1 :]
     epoch = position.epoch + position.step / run.clips.steps()
-    return trained.progress(epoch, run.stage.epochs, later_stages, ended=ended)
+    return trained.describe_progress(epoch, run.stage.epochs, later_stages, ended=ended)

@@ -89,7 +89,7 @@ def _describe_overlap(data: StageData) -> str:
     """Return how many validation videos and frames are also trained on; "" if none are."""
     source = data.training
     training = [source.split(name) for name in data.datasets]
-    fingerprints = {split.dataset: trained.videos(source, split) for split in training}
+    fingerprints = {split.dataset: trained.fingerprint_videos(source, split) for split in training}
     shared_videos = 0
     shared_frames = 0
     for split in data.validation:

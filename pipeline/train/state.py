@@ -127,7 +127,7 @@ def create_state(
         network = nn.SyncBatchNorm.convert_sync_batchnorm(network)
     network.to(target).train()
     frozen.freeze_encoder(network)
-    optimiser = optimisers.make(network, stage.optim, scaled=scaler.is_enabled())
+    optimiser = optimisers.build_optimiser(network, stage.optim, scaled=scaler.is_enabled())
     average = deepcopy(network).eval().requires_grad_(False) if stage.ema else None
     forward = cast(nn.Module, torch.compile(network)) if compiled else network
     if ranks.world > 1:

@@ -59,7 +59,7 @@ def _compute_gradients(
     state.optimiser.zero_grad(set_to_none=True)
     losses = []
     for number, (share, micro_batch) in enumerate(parts, 1):
-        sample = train_data.on_device(micro_batch, state.device, job.model, state.stage.data)
+        sample = train_data.move_to_device(micro_batch, state.device, job.model, state.stage.data)
         sample = multiscale.resize_batch(sample, size, state.stage)
         if state.labels is not None:
             sample = state.labels.apply(sample)
@@ -88,7 +88,7 @@ def _compute_loss(model: str, state: TrainState, sample: Sample, epoch: int) -> 
     with state.autocast:
         output = state.forward(*(sample[key] for key in stage.data.inputs), **cached)
     if state.labels is not None and epoch >= state.labels.start:
-        logits = outputs.saliency(output, len(sample["gt"]), state.probabilities)
+        logits = outputs.extract_logits(output, len(sample["gt"]), state.probabilities)
         state.labels.collect(sample, logits)
     sample = {**sample, "probabilities": state.probabilities}
     return module.loss(output, sample, stage.loss_weights)
@@ -125,7 +125,7 @@ def agree_on_micro_batches(job: Job, state: TrainState, batch: Sample, position:
         return
     stage = state.stage
     if not stage.sync_bn:  # with it, no rank can run the network alone
-        size = multiscale.scaled(stage.data.size, max(stage.scales))
+        size = multiscale.scale_size(stage.data.size, max(stage.scales))
         local = replace(state, forward=state.network)
         undo = _prepare_undo(job, state, position)
         # as much as the optimiser will allocate in its first step
@@ -153,7 +153,7 @@ def detect_probabilities(
         return outputs.are_probabilities(
             network,
             lambda sample: network(*(sample[key] for key in data.inputs)),
-            train_data.on_device(micro_batch, state.device, model, data),
+            train_data.move_to_device(micro_batch, state.device, model, data),
             say,
         )
 

@@ -5,7 +5,7 @@ from pathlib import Path
 from torch import nn
 
 from vsodpipe.errors import DataError
-from vsodpipe.io.files import near
+from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Stage
 from vsodpipe.runtime.progress import Reporter
@@ -13,7 +13,7 @@ from vsodpipe.store.pack import fit, for_stage
 from vsodpipe.store.pack import job as pack_job
 from vsodpipe.store.pack.add_features import add_features
 from vsodpipe.store.reader import Store
-from vsodpipe.stream.readers import Files, Reader
+from vsodpipe.stream.readers import FileReader, Reader
 from vsodpipe.train.run_folder import Job
 
 
@@ -49,13 +49,13 @@ def open_readers(
         stores = [_find_intact_store(job, stage, source, split, reporter) for split in splits]
         if all(store is not None for store in stores):
             return [store for store in stores if store is not None]
-    return [Files(source, split) for split in splits]
+    return [FileReader(source, split) for split in splits]
 
 
 def describe_readers(stage: Stage, readers: tuple[Reader, ...]) -> list[str]:
     """Return a line that names the stores of a stage; none if it reads files."""
     urls = [reader.url for reader in readers if isinstance(reader, Store)]
-    names = ", ".join(url if "://" in url else str(near(Path(url))) for url in urls)
+    names = ", ".join(url if "://" in url else str(shorten_path(Path(url))) for url in urls)
     return [f"stage {stage.name}: streams from {names}"] if urls else []
 
 
@@ -79,7 +79,7 @@ def _require_store(job: Job, stage: Stage, source: Source, split: Split) -> Stor
         if (store := _find_store(job, stage, source, split)) is not None:
             return store
     root = for_stage.open_root_store(source, job.cache, job.cache_bytes)
-    return root or fit.choose(source, split, job.cache, job.cache_bytes)
+    return root or fit.choose_store(source, split, job.cache, job.cache_bytes)
 
 
 def _warn_of_lost_detail(store: Store, stage: Stage, reporter: Reporter) -> None:

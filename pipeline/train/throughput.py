@@ -10,10 +10,10 @@ import psutil
 import torch
 
 from vsodpipe.errors import counted
-from vsodpipe.runtime.progress import duration
+from vsodpipe.runtime.progress import format_duration
 
 T = TypeVar("T")
-KEPT = 0.95
+MEAN_DECAY = 0.95
 """Decay of the running means."""
 FORECAST_STEPS = 6
 """Steps after which time and memory are forecast; the first one, which warms up, does not count."""
@@ -34,7 +34,7 @@ class Throughput:
         self._first_steps: list[float] | None = []
         """Seconds of each step so far; None after the forecast."""
 
-    def waiting(self, batches: Iterable[T]) -> Iterator[T]:
+    def time_batches(self, batches: Iterable[T]) -> Iterator[T]:
         """Yield the batches, and measure the waiting time."""
         self._began = time.monotonic()
         for batch in batches:
@@ -42,12 +42,12 @@ class Throughput:
             yield batch
             self._began = time.monotonic()
 
-    def step(self) -> dict[str, float]:
+    def measure_step(self) -> dict[str, float]:
         """Return seconds and memory (GB) of the step that just ended."""
         took = time.monotonic() - self._began
         if self._first_steps is not None:
             self._first_steps.append(took)
-        decay = KEPT if self._step_mean else 0.0
+        decay = MEAN_DECAY if self._step_mean else 0.0
         self._step_mean = decay * self._step_mean + (1 - decay) * took
         self._wait_mean = decay * self._wait_mean + (1 - decay) * self._waited
         return {
@@ -71,10 +71,11 @@ class Throughput:
         memory = self._measure_peak_memory()
         text = (
             f"runs on {self._name_device()}, needs about {memory:.1f} GB of memory and "
-            f"{duration(step_seconds * steps)} for {counted(steps, 'more step')}"
+            f"{format_duration(step_seconds * steps)} for {counted(steps, 'more step')}"
         )
         if later_steps:
-            text += f"; the later stages about {duration(step_seconds * later_steps)} at this rate"
+            later = format_duration(step_seconds * later_steps)
+            text += f"; the later stages about {later} at this rate"
         return text
 
     def _name_device(self) -> str:

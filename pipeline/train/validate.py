@@ -19,11 +19,11 @@ from vsodpipe.errors import UsageError
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models import outputs
 from vsodpipe.models.recipe import Augment, Stage
-from vsodpipe.predict.inference.frame_predictor import FramePredictor, Saliency, evaluating
+from vsodpipe.predict.inference.frame_predictor import FramePredictor, Saliency, eval_mode
 from vsodpipe.runtime.background import run_behind
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score.metrics.frame import FrameScores, frame_scores
-from vsodpipe.stream.readers import Files, Sample
+from vsodpipe.stream.readers import FileReader, Sample
 from vsodpipe.train import data as train_data
 from vsodpipe.train.distributed import Distributed
 from vsodpipe.train.run_folder import Job
@@ -48,13 +48,13 @@ def compute_metrics(
     """
     videos = [(split, number) for split in splits for number in range(len(split.videos))]
     own = []
-    with evaluating(state.eval_network) as network:
+    with eval_mode(state.eval_network) as network:
         device = str(state.device)
         stop = threading.Event()
         predictor = FramePredictor(job.model, network, state.stage, device, 0, None, stop, say)
         for split, number in videos[job.ranks.rank :: job.ranks.world]:
             own.append(
-                (split.dataset, _evaluate_video(predictor, Files(job.source, split), number))
+                (split.dataset, _evaluate_video(predictor, FileReader(job.source, split), number))
             )
     by_dataset: dict[str, list[dict[str, float]]] = {}
     for dataset, row in (item for part in job.ranks.gather(own) for item in part):
@@ -80,7 +80,7 @@ def is_better(stage: Stage, metrics: dict[str, float], best: float | None) -> bo
     return value < best if stage.validate.metric == "mae" else value > best
 
 
-def _evaluate_video(predictor: FramePredictor, files: Files, video: int) -> dict[str, float]:
+def _evaluate_video(predictor: FramePredictor, files: FileReader, video: int) -> dict[str, float]:
     """Return the mean metrics over the annotated frames of a video; empty if there are none."""
     annotated = files.annotated(video)
     frames: list[FrameScores] = []
@@ -103,7 +103,7 @@ def choose_previews(
 ) -> list[tuple[str, Sample]]:
     """Return name and sample of the first training clip of a few videos, without augmentation."""
     unaugmented = replace(stage, augment=Augment(), data=replace(stage.data, features=False))
-    clips = train_data.clips(unaugmented, data, job, Distributed(), reporter)
+    clips = train_data.open_clips(unaugmented, data, job, Distributed(), reporter)
     firsts: dict[tuple[int, int], int] = {}
     for number, (reader, video, _) in enumerate(np.asarray(clips.anchors).tolist()):
         firsts.setdefault((reader, video), number)
@@ -117,12 +117,12 @@ def render_preview(model: str, state: TrainState, sample: Sample) -> NDArray[np.
     The ground truth is left out if the recipe uses no labels.
     """
     data = state.stage.data
-    batch = train_data.on_device(sample, state.device, model, data)
-    with evaluating(state.eval_network) as network, state.autocast:
+    batch = train_data.move_to_device(sample, state.device, model, data)
+    with eval_mode(state.eval_network) as network, state.autocast:
         logits = network(*(batch[key] for key in data.inputs))
     shape = batch["img"].shape[-2:]
     frames = len(batch["img"].flatten(0, -4))
-    first = outputs.saliency(logits, frames, state.probabilities)[:1].sigmoid().cpu()
+    first = outputs.extract_logits(logits, frames, state.probabilities)[:1].sigmoid().cpu()
     saliency = nn.functional.interpolate(first, shape, mode="bilinear")[0].expand(3, -1, -1)
     mean, std = (torch.tensor(values).view(3, 1, 1) for values in (data.mean, data.std))
     img = batch["img"].cpu().reshape(-1, 3, *shape)[0] * std + mean

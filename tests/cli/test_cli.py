@@ -215,7 +215,7 @@ def test_ctrl_c_shows_how_to_continue(
     def interrupted(*_: object, **__: object) -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(flow_job, "compute", interrupted)
+    monkeypatch.setattr(flow_job, "compute_dataset_flow", interrupted)
     code, _, err = vsodpipe("flow", "TINY_train", "--engine", "dis")
     assert code == 130 and "Run the same command again" in err
 
@@ -256,7 +256,7 @@ def test_trainings_of_the_same_second_have_folders_of_their_own(
     monkeypatch.setattr("time.strftime", lambda *_: "now")
     options = train_job.TrainOptions(model="dbsnet", manifest="tiny.json")
     for name in ("dbsnet-now", "dbsnet-now-2", "dbsnet-now-3"):
-        assert options.folder("dbsnet") == Path("runs", name)
+        assert options.choose_folder("dbsnet") == Path("runs", name)
         Path("runs", name).mkdir(parents=True)
 
 

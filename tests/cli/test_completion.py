@@ -63,10 +63,10 @@ def test_choices_equal_those_in_the_code() -> None:
         (choices.Frames, get_args(protocols.Frames)),
     ):
         assert get_args(choice) == tuple(known)
-    assert [*choices.FlowFormat] == [*flow_formats.FORMS]
+    assert [*choices.FlowFormat] == [*flow_formats.FLOW_FORMATS]
     assert {*choices.Log} == {*loggers.KINDS}
     assert offered("flow", "--tail", "b") == ["backward"]
-    assert offered("flow", "--format", "") == [*flow_formats.FORMS]
+    assert offered("flow", "--format", "") == [*flow_formats.FLOW_FORMATS]
 
 
 def test_data_sets_cards_and_stores(data_root: Path, monkeypatch: pytest.MonkeyPatch) -> None:

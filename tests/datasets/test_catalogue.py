@@ -19,11 +19,11 @@ def touch(root: Path, *names: str) -> None:
 
 
 def test_davis_card_has_the_official_counts() -> None:
-    card = catalogue.cards()["davis"]
+    card = catalogue.load_cards()["davis"]
     counts = {split: (len(s.videos), sum(s.videos.values())) for split, s in card.splits.items()}
     assert counts == {"train": (30, 2079), "test": (20, 1376)}
-    assert catalogue.card_of("DAVIS_test") == (card, "test")
-    assert catalogue.card_of("OTHER_test") is None
+    assert catalogue.find_card("DAVIS_test") == (card, "test")
+    assert catalogue.find_card("OTHER_test") is None
 
 
 @pytest.mark.parametrize(
@@ -160,8 +160,11 @@ def test_folders_that_cannot_be_read_are_named(
 
 def test_hidden_files_are_ignored(tmp_path: Path) -> None:
     touch(tmp_path, "v/00000.JPG", "v/._00000.JPG", "v/1.png")
-    assert [file.name for file in folders.frames(tmp_path / "v").values()] == ["00000.JPG", "1.png"]
-    assert folders.frames(tmp_path / "none") == {}
+    assert [file.name for file in folders.list_frames(tmp_path / "v").values()] == [
+        "00000.JPG",
+        "1.png",
+    ]
+    assert folders.list_frames(tmp_path / "none") == {}
 
 
 def test_still_images_are_recognised_by_their_card(tmp_path: Path) -> None:
@@ -197,7 +200,7 @@ def test_a_link_to_itself_is_ignored(tmp_path: Path) -> None:
     (tmp_path / "a/1.jpg").touch()
     (tmp_path / "a/round").symlink_to("round")
     (tmp_path / "a/up").symlink_to(tmp_path)
-    assert file_tree.of_folder(tmp_path) == {"": [], "a/": ["round", "1.jpg"]}
+    assert file_tree.scan_folder(tmp_path) == {"": [], "a/": ["round", "1.jpg"]}
 
 
 def test_missing_datasets_are_explained(tmp_path: Path) -> None:

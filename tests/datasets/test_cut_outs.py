@@ -39,7 +39,7 @@ def test_import_finds_stripes_of_the_background_colour(
     video = write_video(tmp_path / "clip", background, contrast, stripe, quality)
     import_own("mine", [video], tmp_path / "data", QUIET)
     for frame in catalogue.find("mine", tmp_path / "data").videos[0].frames:
-        mask = masks.read(frame.gt, masks.PLAIN)
+        mask = masks.read_mask(frame.gt, masks.WHITE_ON_BLACK)
         assert (mask & OBJECT).sum() / (mask | OBJECT).sum() > 0.99
 
 

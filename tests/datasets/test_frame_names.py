@@ -48,16 +48,16 @@ FRAMES = [f"{t:05d}" for t in range(12)]
     ],
 )
 def test_frames_are_in_the_order_of_the_video(names: list[str]) -> None:
-    assert list(frame_names.numbers(reversed(names))) == names
+    assert list(frame_names.parse_frame_numbers(reversed(names))) == names
 
 
 def test_the_number_is_the_part_that_differs() -> None:
-    assert frame_names.numbers(["v2_cam3_0007_l", "v2_cam3_0011_l"]) == {
+    assert frame_names.parse_frame_numbers(["v2_cam3_0007_l", "v2_cam3_0011_l"]) == {
         "v2_cam3_0007_l": 7,
         "v2_cam3_0011_l": 11,
     }
-    assert frame_names.numbers(["v2_cam3_0007"]) == {"v2_cam3_0007": 7}
-    assert frame_names.numbers(["cover"]) == {}
+    assert frame_names.parse_frame_numbers(["v2_cam3_0007"]) == {"v2_cam3_0007": 7}
+    assert frame_names.parse_frame_numbers(["cover"]) == {}
     assert not frame_names.are_times(["v2_007", "v2_011"])
     assert frame_names.are_times(["1.25", "2.50"]) and frame_names.are_times(["1706745599123"])
     assert frame_names.subsample_frames(["3", "5", "6", "9"], 3) == ["3", "6", "9"]
@@ -80,18 +80,18 @@ def test_the_number_is_the_part_that_differs() -> None:
 )
 def test_names_that_contain_those_of_the_frames(pattern: str) -> None:
     names = [pattern.format(t) for t in range(12)]
-    assert frame_names.match(FRAMES, names).frames == dict(zip(names, FRAMES, strict=True))
-    some = frame_names.match(FRAMES, names[4:9])
+    assert frame_names.match_names(FRAMES, names).frames == dict(zip(names, FRAMES, strict=True))
+    some = frame_names.match_names(FRAMES, names[4:9])
     assert some.frames == dict(zip(names[4:9], FRAMES[4:9], strict=True)) and not some.extra
-    late = frame_names.match(FRAMES, [pattern.format(t + 1) for t in range(12)])
+    late = frame_names.match_names(FRAMES, [pattern.format(t + 1) for t in range(12)])
     assert late.shift == 1 and list(late.frames.values()) == FRAMES
-    early = frame_names.match([f"{t + 1:05d}" for t in range(12)], names)
+    early = frame_names.match_names([f"{t + 1:05d}" for t in range(12)], names)
     assert early.shift == -1
 
 
 def test_ambiguous_dates_are_an_error() -> None:
     with pytest.raises(DataError, match="start with the day or the month"):
-        frame_names.numbers(["01-02-2025", "02-01-2025"])
+        frame_names.parse_frame_numbers(["01-02-2025", "02-01-2025"])
 
 
 def test_two_series_in_one_folder_are_recognised() -> None:
@@ -102,14 +102,16 @@ def test_two_series_in_one_folder_are_recognised() -> None:
 
 
 def test_ambiguous_names_have_no_frame() -> None:
-    assert frame_names.match(FRAMES, ["take2_0003"]).extra == ("take2_0003",), "2 or 3?"
-    assert frame_names.match(FRAMES, ["a1_02", "a2_01"]).extra == ("a1_02", "a2_01")
-    found = frame_names.match(FRAMES, [*FRAMES[:5], "sheet_7"])
+    assert frame_names.match_names(FRAMES, ["take2_0003"]).extra == ("take2_0003",), "2 or 3?"
+    assert frame_names.match_names(FRAMES, ["a1_02", "a2_01"]).extra == ("a1_02", "a2_01")
+    found = frame_names.match_names(FRAMES, [*FRAMES[:5], "sheet_7"])
     assert found.extra == ("sheet_7",), "one stray file among matching ones"
-    assert frame_names.match(["cat", "dog"], ["dog_sal", "cat_sal"]).frames["dog_sal"] == "dog"
-    assert frame_names.match(["a_1", "b_2"], ["c_2"], stills=True).extra == ("c_2",)
+    assert (
+        frame_names.match_names(["cat", "dog"], ["dog_sal", "cat_sal"]).frames["dog_sal"] == "dog"
+    )
+    assert frame_names.match_names(["a_1", "b_2"], ["c_2"], stills=True).extra == ("c_2",)
     times = ["10.125", "10.250", "11.375"]
-    assert frame_names.match(times, ["mask 10.250"]).frames == {"mask 10.250": "10.250"}
+    assert frame_names.match_names(times, ["mask 10.250"]).frames == {"mask 10.250": "10.250"}
 
 
 def test_files_that_do_not_match_are_named() -> None:
@@ -121,4 +123,4 @@ def test_files_that_do_not_match_are_named() -> None:
     with pytest.raises(DataError, match="frame 00001 has two files"):
         frame_names.pair_files(frames, [Path("00001.png"), Path("00001.bmp")], "mask")
     with pytest.raises(DataError, match="frame 1 appears twice"):
-        frame_names.in_order([Path("left_1.png"), Path("right_1.png"), Path("left_2.png")])
+        frame_names.sort_frames([Path("left_1.png"), Path("right_1.png"), Path("left_2.png")])

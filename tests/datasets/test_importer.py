@@ -9,7 +9,7 @@ from PIL import Image
 from helpers import files_below
 from vsodpipe.datasets import catalogue, folders, masks
 from vsodpipe.datasets.importing.official import import_dataset
-from vsodpipe.datasets.masks import PLAIN
+from vsodpipe.datasets.masks import WHITE_ON_BLACK
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
@@ -170,5 +170,5 @@ def test_real_davis(davis: Path, tmp_path: Path, quiet: Reporter) -> None:
     counts = {d.dataset: (d.videos, d.frames) for d in done}
     assert counts == {"DAVIS_train": (4, 210), "DAVIS_test": (2, 110)}
     dog = catalogue.find("DAVIS_test", tmp_path / "datasets").videos[1]
-    share = np.mean([masks.read(str(f.gt), PLAIN).mean() for f in dog.frames[:5]])
+    share = np.mean([masks.read_mask(str(f.gt), WHITE_ON_BLACK).mean() for f in dog.frames[:5]])
     assert 0.05 < share < 0.15

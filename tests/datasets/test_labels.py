@@ -17,7 +17,7 @@ from vsodpipe.datasets import catalogue, masks
 from vsodpipe.datasets.importing import image_names, label_files, polygons
 from vsodpipe.datasets.importing.data_folder import ImportSettings
 from vsodpipe.datasets.importing.own import import_own
-from vsodpipe.datasets.masks import PLAIN
+from vsodpipe.datasets.masks import WHITE_ON_BLACK
 from vsodpipe.errors import DataError
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
@@ -207,7 +207,9 @@ def imported(frames: Path, source: Path | None, *classes: str) -> list[np.ndarra
     quiet = Reporter(quiet=True)
     import_own("mine", [str(frames)], root, quiet, ImportSettings(masks=source, classes=classes))
     (video,) = catalogue.find("mine", root).videos
-    return [masks.read(frame.gt, PLAIN) if frame.gt else None for frame in video.frames]
+    return [
+        masks.read_mask(frame.gt, WHITE_ON_BLACK) if frame.gt else None for frame in video.frames
+    ]
 
 
 def check(found: Sequence[np.ndarray | None], right: Sequence[np.ndarray]) -> None:
@@ -380,7 +382,9 @@ def import_two_videos(frames, export):
     root, settings = frames.parent / "data", ImportSettings(masks=export)
     import_own("mine", [str(frames.parent / "videos")], root, Reporter(quiet=True), settings)
     videos = catalogue.find("mine", root).videos
-    return [[masks.read(f.gt, PLAIN) if f.gt else None for f in v.frames] for v in videos]
+    return [
+        [masks.read_mask(f.gt, WHITE_ON_BLACK) if f.gt else None for f in v.frames] for v in videos
+    ]
 
 
 def label_studio_project(file, location):

@@ -9,7 +9,7 @@ from numpy.typing import NDArray
 from PIL import Image
 
 from vsodpipe.datasets import mask_survey, mask_values, masks
-from vsodpipe.datasets.masks import Reading
+from vsodpipe.datasets.masks import MaskEncoding
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.runtime.progress import Reporter
 
@@ -159,12 +159,14 @@ def saved(folder: Path, make: Picture, frames: int = 8, suffix: str = ".png") ->
 @pytest.mark.parametrize("kind", KINDS)
 def test_every_object_is_foreground_and_void_is_not(tmp_path: Path, kind: str) -> None:
     files = saved(tmp_path, KINDS[kind])
-    found = mask_survey.survey(files)
+    found = mask_survey.survey_masks(files)
     for t, file in enumerate(files):
         first, second, _ = scene(t)
-        np.testing.assert_array_equal(masks.read(file, found.reading), first | second, str(found))
+        np.testing.assert_array_equal(
+            masks.read_mask(file, found.reading), first | second, str(found)
+        )
     assert found.foreground == pytest.approx(np.mean([scene(t)[0] | scene(t)[1] for t in range(8)]))
-    assert Reading.parse(str(found.reading)) == found.reading
+    assert MaskEncoding.parse(str(found.reading)) == found.reading
 
 
 def smooth(picture: Image.Image) -> Image.Image:
@@ -189,21 +191,24 @@ SOFT: dict[str, tuple[Picture, str]] = {
 def test_soft_edges_and_noise_are_not_objects(tmp_path: Path, kind: str) -> None:
     make, suffix = SOFT[kind]
     files = saved(tmp_path, make, suffix=suffix)
-    reading = mask_survey.survey(files).reading
+    reading = mask_survey.survey_masks(files).reading
     for t, file in enumerate(files):
         truth = scene(t)[0] | scene(t)[1]
-        found = masks.read(file, reading)
+        found = masks.read_mask(file, reading)
         assert (found & truth).sum() / (found | truth).sum() > 0.88, reading
     if kind.startswith("soft") and reading.by == "grey":
-        assert len(np.unique(masks.read_soft(files[1], reading))) > 4
+        assert len(np.unique(masks.read_soft_mask(files[1], reading))) > 4
 
 
 def test_empty_and_full_frames_follow_the_others(tmp_path: Path) -> None:
     files = saved(tmp_path, grey(1, 1))
     Image.fromarray(np.zeros((H, W), np.uint8)).save(files[0])
     Image.fromarray(np.ones((H, W), np.uint8)).save(files[5])
-    reading = mask_survey.survey(files).reading
-    assert masks.read(files[0], reading).mean() == 0 and masks.read(files[5], reading).mean() == 1
+    reading = mask_survey.survey_masks(files).reading
+    assert (
+        masks.read_mask(files[0], reading).mean() == 0
+        and masks.read_mask(files[5], reading).mean() == 1
+    )
 
 
 def test_ambiguous_masks_are_an_error_unless_an_option_is_given(tmp_path: Path) -> None:
@@ -212,18 +217,18 @@ def test_ambiguous_masks_are_an_error_unless_an_option_is_given(tmp_path: Path) 
     file = tmp_path / "0.png"
     Image.fromarray(values).save(file)
     with pytest.raises(DataError, match="--masks-as white or --masks-as black"):
-        mask_survey.survey([file])
+        mask_survey.survey_masks([file])
     for choice, share in (("white", (values > 0).mean()), ("black", (values == 0).mean())):
-        assert mask_survey.survey([file], choice=choice).foreground == share
+        assert mask_survey.survey_masks([file], choice=choice).foreground == share
     with pytest.raises(UsageError, match="expected one of white"):
-        mask_survey.survey([file], choice="red")
+        mask_survey.survey_masks([file], choice="red")
 
 
 def test_mixed_encodings_are_an_error(tmp_path: Path) -> None:
     (tmp_path / "a").mkdir()
     files = saved(tmp_path, grey(255, 255)) + saved(tmp_path / "a", grey(1, 1))
     with pytest.raises(DataError, match="but others are"):
-        mask_survey.survey(files)
+        mask_survey.survey_masks(files)
 
 
 MAPS: dict[str, tuple[Picture, int]] = {
@@ -243,7 +248,7 @@ MAPS: dict[str, tuple[Picture, int]] = {
 def test_levels_of_maps_are_probabilities(tmp_path: Path, kind: str) -> None:
     make, level = MAPS[kind]
     files = saved(tmp_path, make)
-    found = masks.read_soft(files[1], mask_survey.survey(files, maps=True).reading)
+    found = masks.read_soft_mask(files[1], mask_survey.survey_masks(files, maps=True).reading)
     assert np.unique(found[scene(1)[0]]).tolist() == [level]
 
 
@@ -258,12 +263,12 @@ def test_a_photograph_is_neither_mask_nor_map(tmp_path: Path, kind: str) -> None
     size = (854, 480) if kind == "many colours" else (128, 96)
     Image.fromarray(noise).resize(size, Image.Resampling.BICUBIC).save(tmp_path / "0.png")
     with pytest.raises(DataError, match="got a colour image"):
-        mask_survey.survey([tmp_path / "0.png"], maps=True)
+        mask_survey.survey_masks([tmp_path / "0.png"], maps=True)
     with pytest.raises(DataError, match="looks like a photograph"):
-        mask_survey.survey([tmp_path / "0.png"])
+        mask_survey.survey_masks([tmp_path / "0.png"])
     Image.open(tmp_path / "0.png").convert("L").save(tmp_path / "1.png")
     with pytest.raises(DataError, match="looks like a photograph"):
-        mask_survey.survey([tmp_path / "1.png"])
+        mask_survey.survey_masks([tmp_path / "1.png"])
 
 
 def test_a_dull_photograph_is_not_a_mask(tmp_path: Path) -> None:
@@ -272,7 +277,7 @@ def test_a_dull_photograph_is_not_a_mask(tmp_path: Path) -> None:
     picture = Image.fromarray(noise).resize((128, 96), Image.Resampling.BICUBIC)
     picture.save(tmp_path / "0.png")
     with pytest.raises(DataError, match="looks like a photograph"):
-        mask_survey.survey([tmp_path / "0.png"])
+        mask_survey.survey_masks([tmp_path / "0.png"])
 
 
 @pytest.mark.parametrize("least", [0, 3])
@@ -280,25 +285,25 @@ def test_dim_maps_are_not_object_numbers(tmp_path: Path, least: int) -> None:
     """Maps without an object have smooth levels near 0."""
     slope = np.broadcast_to(np.arange(128) // 16 + least, (96, 128)).astype(np.uint8)
     Image.fromarray(slope).save(tmp_path / "0.png")
-    reading = mask_survey.survey([tmp_path / "0.png"], maps=True).reading
-    assert (masks.read_soft(tmp_path / "0.png", reading) == slope).all()
+    reading = mask_survey.survey_masks([tmp_path / "0.png"], maps=True).reading
+    assert (masks.read_soft_mask(tmp_path / "0.png", reading) == slope).all()
 
 
 def test_void_of_16_bits(tmp_path: Path) -> None:
     labels = np.zeros((96, 128), np.uint16)
     labels[20:40, 20:40], labels[60:80, 20:40], labels[:3] = 1, 2, 2**16 - 1
     Image.fromarray(labels).save(tmp_path / "0.png")
-    reading = mask_survey.survey([tmp_path / "0.png"]).reading
-    assert (masks.read(tmp_path / "0.png", reading) == (labels % (2**16 - 1) > 0)).all()
+    reading = mask_survey.survey_masks([tmp_path / "0.png"]).reading
+    assert (masks.read_mask(tmp_path / "0.png", reading) == (labels % (2**16 - 1) > 0)).all()
 
 
 def test_a_colour_image_is_not_a_saliency_map(tmp_path: Path) -> None:
     """Matplotlib saves 0 and 1 in colour by default."""
     files = saved(tmp_path, colours((253, 231, 37), (253, 231, 37), (68, 1, 84)))
     with pytest.raises(DataError, match="in grey"):
-        mask_survey.survey(files, maps=True)
-    found = mask_survey.survey(files).reading
-    assert (masks.read(files[1], found) == (scene(1)[0] | scene(1)[1])).all()
+        mask_survey.survey_masks(files, maps=True)
+    found = mask_survey.survey_masks(files).reading
+    assert (masks.read_mask(files[1], found) == (scene(1)[0] | scene(1)[1])).all()
 
 
 def test_a_survey_opens_few_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -307,8 +312,8 @@ def test_a_survey_opens_few_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr(
         mask_survey, "compute_stats", lambda f: opened.append(f) or mask_values.compute_stats(f)
     )
-    found = mask_survey.survey([file] * 100_000)
-    assert len(opened) == mask_survey.FRAMES and not found.exact
+    found = mask_survey.survey_masks([file] * 100_000)
+    assert len(opened) == mask_survey.SAMPLE_SIZE and not found.exact
 
 
 def test_the_share_of_foreground_is_reported(
@@ -318,17 +323,21 @@ def test_the_share_of_foreground_is_reported(
         (palette(VOC, 1, 2), "data: masks: 2 objects by colour, 11 % foreground"),
         (grey(0, 0), "warning: data: masks: white on black, all empty"),
     ):
-        mask_survey.say("data", [mask_survey.survey(saved(tmp_path, make))], Reporter())
+        mask_survey.report_surveys(
+            "data", [mask_survey.survey_masks(saved(tmp_path, make))], Reporter()
+        )
         assert " ".join(capsys.readouterr().err.split()).startswith(words)
     # --masks-as is about the masks that maps are compared with
-    mask_survey.say("runs", [mask_survey.Survey(masks.PLAIN, 0.9, 1, True)], Reporter(), "maps")
+    mask_survey.report_surveys(
+        "runs", [mask_survey.Survey(masks.WHITE_ON_BLACK, 0.9, 1, True)], Reporter(), "maps"
+    )
     assert "write white objects on black" in " ".join(capsys.readouterr().err.split())
 
 
 @pytest.mark.parametrize("text", ["", "grey", "grey background=0 void=0", "grey background=99999"])
 def test_invalid_readings(text: str) -> None:
     with pytest.raises(ValueError, match="expected|cannot"):
-        Reading.parse(text)
+        MaskEncoding.parse(text)
 
 
 @pytest.mark.parametrize("ground", [0, 255])
@@ -349,7 +358,7 @@ def test_cut_outs_are_masks(tmp_path: Path, kind: str, ground: int) -> None:
         Image.fromarray(cut).save(files[-1], quality=95, subsampling=0)
         Image.fromarray(frame).save(frames[-1])
         shown.append(first | second)
-    reading = mask_survey.survey(files, pictures=frames).reading
+    reading = mask_survey.survey_masks(files, pictures=frames).reading
     for file, right in zip(files, shown, strict=True):
-        mask = masks.read(file, reading)
+        mask = masks.read_mask(file, reading)
         assert (mask & right).sum() / (mask | right).sum() > (0.95 if kind == "jpg" else 0.999)

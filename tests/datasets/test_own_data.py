@@ -17,7 +17,7 @@ from vsodpipe.datasets import card, catalogue, inventory, masks
 from vsodpipe.datasets.importing.data_folder import ImportedDataset, ImportSettings
 from vsodpipe.datasets.importing.official import import_dataset
 from vsodpipe.datasets.importing.own import import_own
-from vsodpipe.datasets.masks import PLAIN
+from vsodpipe.datasets.masks import WHITE_ON_BLACK
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.io import video as video_files
@@ -74,7 +74,7 @@ def test_video_files_of_a_folder(tmp_path: Path) -> None:
         error = np.abs(images.read_image(frame.img).astype(int) - decoded).mean()
         assert error < 2.5, "JPEG quality 95 loses little"
         if frame.gt:
-            assert (masks.read(frame.gt, PLAIN) == clip.gt[t]).all()
+            assert (masks.read_mask(frame.gt, WHITE_ON_BLACK) == clip.gt[t]).all()
 
 
 def test_a_second_import_keeps_existing_videos(tmp_path: Path) -> None:
@@ -114,7 +114,7 @@ def test_corrected_masks_are_imported(
             (picture if coded == "palette" else picture.point(lambda v: v * 255, "L")).save(file)
 
     def here() -> np.ndarray:
-        return masks.read(root / "mine/a/GT/00001.png", PLAIN)
+        return masks.read_mask(root / "mine/a/GT/00001.png", WHITE_ON_BLACK)
 
     write(flipped=False)
     own(root, tmp_path / "in")
@@ -205,7 +205,7 @@ def test_masks_of_single_objects_are_combined(tmp_path: Path) -> None:
     assert "2 masks per frame" in done.notes[1]
     for t, frame in enumerate(catalogue.find("mine", tmp_path / "data").videos[0].frames):
         assert frame.gt is not None
-        np.testing.assert_array_equal(masks.read(frame.gt, PLAIN), clip.gt[t] > 0)
+        np.testing.assert_array_equal(masks.read_mask(frame.gt, WHITE_ON_BLACK), clip.gt[t] > 0)
 
 
 @pytest.mark.parametrize("place", ["{}", "{}/GT", "480p/{}"])
@@ -403,7 +403,7 @@ def test_a_private_card(vsodpipe: Run, tmp_path: Path) -> None:
     assert "datasets/cards/lab.toml" in out and "present: expected 1 video, 4 frames" in out
     code, _, _ = vsodpipe("manifest", "lab", "-q")
     assert json.loads((tmp_path / "manifests/lab.json").read_text())["datasets"][0]["split"]
-    assert "lab" not in card.cards(), "other data roots do not have it"
+    assert "lab" not in card.load_cards(), "other data roots do not have it"
 
 
 def test_a_private_card_that_lists_no_video_takes_any(tmp_path: Path, quiet: Reporter) -> None:
@@ -437,12 +437,12 @@ def test_a_copy_of_a_built_in_card_may_have_other_comments(tmp_path: Path) -> No
     (tmp_path / "cards").mkdir()
     text = (ROOT / "datasets" / "cards" / "davis.toml").read_text(encoding="utf-8")
     (tmp_path / "cards" / "davis.toml").write_text(f"# of an older checkout\n{text}", "utf-8")
-    assert catalogue.cards(tmp_path) == catalogue.cards()
+    assert catalogue.load_cards(tmp_path) == catalogue.load_cards()
 
 
 def test_a_checkout_has_the_built_in_cards(tmp_path: Path) -> None:
     folder = ROOT / "datasets"
-    assert card.cards(folder) == card.cards() and len(card.cards()) > 20
+    assert card.load_cards(folder) == card.load_cards() and len(card.load_cards()) > 20
 
 
 H = 'name="A"\ntitle="A"\nhome="A"\n'
@@ -488,17 +488,17 @@ def test_the_stride_of_an_import_is_remembered(tmp_path: Path, quiet: Reporter) 
     root = tmp_path / "datasets"
     raw = lab(root)
     import_dataset("lab", raw, root, quiet, ImportSettings(stride=3))
-    (state,) = inventory.states(root, "lab")
+    (state,) = inventory.inspect_datasets(root, "lab")
     assert (state.state, state.frames, state.expected_frames) == ("present", 2, 2)
     (root / "Lab_train/one/RGB/3.jpg").unlink()
     (root / "Lab_train/one/GT/3.png").unlink()
-    (state,) = inventory.states(root, "lab")
+    (state,) = inventory.inspect_datasets(root, "lab")
     assert state.problem == "1 of 2 frames are missing"
     import_dataset("lab", raw, root, quiet, ImportSettings(force=True))
-    (state,) = inventory.states(root, "lab")
+    (state,) = inventory.inspect_datasets(root, "lab")
     assert (state.state, state.frames, state.expected_frames) == ("present", 4, 4)
     (root / "Lab_train/import.json").write_text("[]")
-    (state,) = inventory.states(root, "lab")
+    (state,) = inventory.inspect_datasets(root, "lab")
     assert "import.json: not a valid import record" in str(state.problem)
 
 
@@ -516,11 +516,17 @@ def test_masks_numbered_from_one(tmp_path: Path) -> None:
         assert f"a: masks are numbered {words}" in done.notes[-1]
         (video,) = catalogue.find("mine", tmp_path / mask.name / "data").videos
         for t, frame in enumerate(video.frames):
-            assert frame.gt is None or (masks.read(frame.gt, PLAIN) == clip.gt[t]).all()
+            assert (
+                frame.gt is None or (masks.read_mask(frame.gt, WHITE_ON_BLACK) == clip.gt[t]).all()
+            )
     done = own(tmp_path / "data", tmp_path / "b", masks=tmp_path / "m4")
     assert done.notes[-1].startswith("b: the masks are numbered from 1 and the frames from 0")
     frames = catalogue.find("mine", tmp_path / "data").videos[0].frames
-    assert all((masks.read(f.gt, PLAIN) == clip.gt[t]).all() for t, f in enumerate(frames) if f.gt)
+    assert all(
+        (masks.read_mask(f.gt, WHITE_ON_BLACK) == clip.gt[t]).all()
+        for t, f in enumerate(frames)
+        if f.gt
+    )
     (tmp_path / "m4/004.png").unlink()
     with pytest.raises(DataError, match="may belong to the first or the second frame"):
         own(tmp_path / "other", tmp_path / "a.avi", masks=tmp_path / "m4")
@@ -552,7 +558,7 @@ def test_a_failed_import_is_marked_as_unfinished(tmp_path: Path) -> None:
         own(root, *sources, masks=tmp_path / "m")
     with pytest.raises(DataError, match="the import did not finish"):
         catalogue.find("mine", root)
-    (state,) = (s for s in inventory.states(root) if s.dataset == "mine")
+    (state,) = (s for s in inventory.inspect_datasets(root) if s.dataset == "mine")
     assert state.state == "incomplete"
     own(root, *sources)
     assert list(held(root)) == ["a", "b"]

@@ -34,7 +34,7 @@ def mask(path: Path | None) -> list[int]:
 
 
 def test_every_card_has_a_miniature() -> None:
-    assert {raw.card for raw in RAW} == set(card.cards())
+    assert {raw.card for raw in RAW} == set(card.load_cards())
 
 
 @pytest.mark.parametrize("raw", RAW, ids=name)
@@ -48,7 +48,7 @@ def test_miniatures(raw: Raw, tmp_path: Path, quiet: Reporter) -> None:
     frames = [frame for video in found.videos for frame in video.frames]
     assert [frame.name for frame in frames] == [Path(raw.img.format(f)).stem for f in raw.frames]
     assert all(frame.img.is_symlink() for frame in frames)
-    is_image = card.cards()[raw.card].kind == "image"
+    is_image = card.load_cards()[raw.card].kind == "image"
     assert found.videos[0].name == raw.video and (is_image or len(found.videos) == 1)
     masked = [number_of(m) for m in raw.masked or raw.frames]
     there = [f for f in frames if f.gt is not None]
@@ -56,9 +56,9 @@ def test_miniatures(raw: Raw, tmp_path: Path, quiet: Reporter) -> None:
     for frame in there:
         assert frame.gt is not None and frame.gt.name == f"{frame.name}.png"
         assert mask(frame.gt) == [0, 1, 1, 1, 0, 0, 0, 0]
-    for kind in card.cards()[raw.card].auxiliary:
+    for kind in card.load_cards()[raw.card].auxiliary:
         assert all(getattr(frame, kind) is not None for frame in frames)
-    (state,) = [s for s in inventory.states(root) if s.dataset == raw.dataset]
+    (state,) = [s for s in inventory.inspect_datasets(root) if s.dataset == raw.dataset]
     assert (state.state, state.frames) == (
         "incomplete" if state.problem else "present",
         len(frames),
@@ -286,13 +286,13 @@ def test_states_of_the_data_root(tmp_path: Path, data_root: Path, quiet: Reporte
         if raw.dataset in ("DUTS_train", "DAVIS_train"):
             raw.write(tmp_path / "raw" / raw.card)
             import_dataset(raw.card, tmp_path / "raw" / raw.card, data_root, quiet)
-    states = {s.dataset: s for s in inventory.states(data_root)}
+    states = {s.dataset: s for s in inventory.inspect_datasets(data_root)}
     assert states["TINY_train"].card is None and states["TINY_train"].state == "present"
     assert states["DUTS_test"].state == "missing"
     assert states["DUTS_train"].problem == "10551 of 10553 frames are missing"
     assert states["DAVIS_train"].problem == "29 of 30 videos are missing"
     (tmp_path / "raw").rename(tmp_path / "moved")
-    states = {s.dataset: s for s in inventory.states(data_root)}
+    states = {s.dataset: s for s in inventory.inspect_datasets(data_root)}
     assert "are broken links" in str(states["DAVIS_train"].problem)
 
 
@@ -304,8 +304,8 @@ def test_the_command(vsodpipe: Run, data_root: Path, tmp_path: Path) -> None:
     assert json.loads(out)["datasets"]["TINY_test"]["frames"] == 5
     code, out, _ = vsodpipe("datasets", "FBMS_test")
     assert code == 0 and "vsodpipe import fbms" in out and "FBMS_test: missing" in out
-    for key, one in card.cards().items():
-        out = inventory.describe(one, data_root)
+    for key, one in card.load_cards().items():
+        out = inventory.describe_card(one, data_root)
         assert f"vsodpipe import {key}" in out and "missing" in out
         assert one.citation and f"cite        {one.citation}" in out
     code, out, _ = vsodpipe("datasets", "FBMS_test", "--json")
@@ -318,12 +318,12 @@ def test_cards_have_the_known_facts() -> None:
     totals = {"davsod": {"train": 61, "val": 46, "easy35": 35, "normal25": 25, "difficult20": 20}}
     totals |= {"fbms": {"train": 29, "test": 30}, "vos": {"train": 119, "val": 40, "test": 40}}
     for key, counts in totals.items():
-        assert {n: s.count for n, s in card.cards()[key].splits.items()} == counts
+        assert {n: s.count for n, s in card.load_cards()[key].splits.items()} == counts
     frames = {"fbms": 7306, "visal": 963, "mcl": 3689, "segtrack2": 1025}
     for key, count in frames.items():
-        assert card.cards()[key].splits["test"].frames == count
-    assert card.cards()["davsod"].splits["easy35"].frames == 5332
-    names = [c.dataset(s) for c in card.cards().values() for s in c.splits]
+        assert card.load_cards()[key].splits["test"].frames == count
+    assert card.load_cards()["davsod"].splits["easy35"].frames == 5332
+    names = [c.get_dataset_name(s) for c in card.load_cards().values() for s in c.splits]
     assert len(names) == len(set(names))
 
 

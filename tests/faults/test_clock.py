@@ -60,8 +60,8 @@ def mapped(source: Source, tmp_path: Path) -> Path:
 
 def mae(run: Path, source: Source, quiet: Reporter, *, saved: bool = True) -> float:
     """Return the MAE of a run's maps, from the saved scores or computed again."""
-    found = match_maps.find([run / "maps"], [source])
-    scores = report_scores.scores if saved else evaluate.evaluate
+    found = match_maps.find_folders([run / "maps"], [source])
+    scores = report_scores.load_or_evaluate if saved else evaluate.evaluate
     result = scores(found, EvalOptions(workers=1), quiet)
     return float(result["methods"]["run"]["datasets"]["TINY_test"]["total"]["mae"])
 
@@ -69,7 +69,7 @@ def mae(run: Path, source: Source, quiet: Reporter, *, saved: bool = True) -> fl
 def score(run: Path, source: Source, quiet: Reporter) -> None:
     """Score the maps like `vsodpipe eval`."""
     found = evaluate.evaluate(
-        match_maps.find([run / "maps"], [source]), EvalOptions(workers=1), quiet
+        match_maps.find_folders([run / "maps"], [source]), EvalOptions(workers=1), quiet
     )
     assert saved_scores.save(found) == [run / "scores.json"]
 
@@ -118,7 +118,7 @@ def test_files_being_downloaded_are_not_deleted(tmp_path: Path, clock: Clock) ->
         file.write_bytes(bytes(10))
         os.utime(file, (time.time() - age,) * 2)
     clock.ahead = 2
-    with locks.exclusive(busy):
+    with locks.hold_lock(busy):
         cache.fetch_file("memory://clock/file")
         assert sorted(tmp_path.glob("*.partial")) == [busy]
     cache.fetch_file("memory://clock/file", "again")
@@ -133,7 +133,7 @@ def test_jobs_never_end_before_they_start(tmp_path: Path, clock: Clock) -> None:
 
     home = Settings(tmp_path / "datasets", tmp_path / "runs", tmp_path / "manifests")
     queue = Queue(tmp_path / "jobs.sqlite")
-    asked = requests.check("flow", {"names": ["TINY_train"], "engine": "dis"}, home)
+    asked = requests.validate_request("flow", {"names": ["TINY_train"], "engine": "dis"}, home)
     numbers = []
     for hours in (0.0, -5.0):
         clock.ahead = hours
@@ -144,7 +144,7 @@ def test_jobs_never_end_before_they_start(tmp_path: Path, clock: Clock) -> None:
         queue.end(numbers[-1], "done", 0)
         job = queue.get(numbers[-1])
         assert job["created"] == job["started"] == job["ended"]
-    assert [job["id"] for job in queue.page(None, 9, None)] == numbers[::-1], (
+    assert [job["id"] for job in queue.list_jobs(None, 9, None)] == numbers[::-1], (
         "jobs are not in numerical order"
     )
     queue.close()

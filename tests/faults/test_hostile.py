@@ -35,8 +35,8 @@ from vsodpipe import models
 from vsodpipe.cli import main as cli_main
 from vsodpipe.datasets import card, mask_survey, masks
 from vsodpipe.datasets.importing import mask_rules
-from vsodpipe.datasets.importing.data_folder import recorded_stride
-from vsodpipe.datasets.masks import PLAIN
+from vsodpipe.datasets.importing.data_folder import read_stride
+from vsodpipe.datasets.masks import WHITE_ON_BLACK
 from vsodpipe.errors import WeightsError
 from vsodpipe.flows import files as flow_files
 from vsodpipe.flows import raw as flow_raw
@@ -152,11 +152,11 @@ def test_pictures_of_60000_pixels(kind: str, tmp_path: Path) -> None:
     readers: list[Callable[[], object]] = [
         lambda: images.image_size(file),
         lambda: images.read_image(file),
-        lambda: masks.read(file, PLAIN),
-        lambda: mask_survey.survey([file]),
+        lambda: masks.read_mask(file, WHITE_ON_BLACK),
+        lambda: mask_survey.survey_masks([file]),
         lambda: images.read_map(file),
-        lambda: mask_survey.survey([file], maps=True),
-        lambda: mask_rules.linked(PLAIN, (file,)),
+        lambda: mask_survey.survey_masks([file], maps=True),
+        lambda: mask_rules.linked(WHITE_ON_BLACK, (file,)),
         lambda: mask_rules.read("half", (file,), (9, 9)),
     ]
     for read in readers:
@@ -171,7 +171,7 @@ def test_a_picture_is_never_postscript(tmp_path: Path) -> None:
     for read in (
         images.image_size,
         images.read_image,
-        masks.is_plain,
+        masks.is_grey_png,
         images.read_map,
     ):
         refused(lambda read=read: read(file), "not an image")
@@ -208,9 +208,9 @@ def test_endless_nesting(tmp_path: Path) -> None:
     (tmp_path / "recipe.toml").write_bytes(b"")
     for name in ("flow.json", "import.json", "run.json", "m.json", "zarr.json"):
         (tmp_path / name).write_bytes(deep)
-    refused(lambda: flow_record.read(tmp_path), "not a JSON file")
-    refused(lambda: recorded_stride(tmp_path), "not a JSON file")
-    refused(lambda: report_runs.record(tmp_path), "not a JSON file")
+    refused(lambda: flow_record.read_metadata(tmp_path), "not a JSON file")
+    refused(lambda: read_stride(tmp_path), "not a JSON file")
+    refused(lambda: report_runs.read_run_record(tmp_path), "not a JSON file")
     refused(lambda: checkpoint.locate(tmp_path), "not a JSON file")
     refused(lambda: read_manifest(tmp_path / "m.json"), "not a JSON file")
     refused(lambda: reader.Store(str(tmp_path)), "not JSON")
@@ -218,11 +218,13 @@ def test_endless_nesting(tmp_path: Path) -> None:
     (tmp_path / "cards/x.toml").write_bytes(lists)
     (tmp_path / "r.toml").write_bytes(lists)
     (tmp_path / "a.yml").write_bytes(b"sequences: " + b"[" * 20_000)
-    refused(lambda: card.cards(tmp_path), "not a valid TOML file")
+    refused(lambda: card.load_cards(tmp_path), "not a valid TOML file")
     refused(
         lambda: choose_stages("dbsnet", [], [], None, tmp_path / "r.toml"), "not a valid TOML file"
     )
-    refused(lambda: score_attributes.read(tmp_path / "a.yml"), "expected the official list")
+    refused(
+        lambda: score_attributes.read_attributes(tmp_path / "a.yml"), "expected the official list"
+    )
     debug = models.stages("dbsnet")["debug"]
     refused(lambda: recipe.override(debug, ["optim.lr=" + "[" * NEST]), "expected float")
 
@@ -232,9 +234,9 @@ def test_malformed_events_are_skipped(tmp_path: Path) -> None:
     rows = ["[" * NEST, "[1]", '{"loss": 1' + "0" * 400 + ', "lr": 1, "stage": "a"}', "null", ""]
     text = "\n".join([json.dumps(good), *rows])
     (tmp_path / "events.jsonl").write_text(text)
-    (stage,) = report_runs.curves(tmp_path / "events.jsonl")
+    (stage,) = report_runs.read_curves(tmp_path / "events.jsonl")
     assert (stage["steps"], stage["loss"]) == (1, [0.5])
-    run_folder.cut_events(tmp_path, ["a"], run_folder.Position(0, 0, 1))
+    run_folder.truncate_events(tmp_path, ["a"], run_folder.Position(0, 0, 1))
     assert (tmp_path / "events.jsonl").read_text() == json.dumps(good) + "\n"
 
 
@@ -253,16 +255,18 @@ def test_yaml_aliases_cannot_grow_to_billions(tmp_path: Path) -> None:
     lines += [f"a{n}: &a{n} [{', '.join([f'*a{n - 1}'] * 10)}]" for n in range(1, 12)]
     lines += ["sequences:", "- name: *a11", "  attributes: [AC]"]
     (tmp_path / "a.yml").write_text("\n".join(lines))
-    refused(lambda: score_attributes.read(tmp_path / "a.yml"), "expected the official list")
+    refused(
+        lambda: score_attributes.read_attributes(tmp_path / "a.yml"), "expected the official list"
+    )
     with open(tmp_path / "a.yml", "wb") as file:
         file.truncate(score_attributes.MAX_BYTES + 1)
-    refused(lambda: score_attributes.read(tmp_path / "a.yml"), "larger than the limit")
+    refused(lambda: score_attributes.read_attributes(tmp_path / "a.yml"), "larger than the limit")
 
 
 def test_a_record_has_a_limit(tmp_path: Path) -> None:
     with open(tmp_path / "flow.json", "wb") as file:
         file.truncate(2**40)  # takes no space on the disk
-    refused(lambda: flow_record.read(tmp_path), "larger than the limit of 67108864 bytes")
+    refused(lambda: flow_record.read_metadata(tmp_path), "larger than the limit of 67108864 bytes")
 
 
 # ---- archives ----
@@ -283,7 +287,7 @@ def test_tar_headers_that_unpack_to_a_huge_size(tmp_path: Path) -> None:
             file = tmp_path / "x.tar.gz"
             file.write_bytes(gzip.compress(buffer.getvalue(), 1))
             assert io_archive.is_archive(file) is not first
-            refused(lambda file=file: io_archive.members(file), "damaged archive")
+            refused(lambda file=file: io_archive.list_members(file), "damaged archive")
 
 
 def test_zip_bombs(tmp_path: Path) -> None:
@@ -291,9 +295,9 @@ def test_zip_bombs(tmp_path: Path) -> None:
     with zipfile.ZipFile(file, "w", zipfile.ZIP_DEFLATED) as archive:
         archive.writestr("a.png", bytes(2**24))
     honest = file.read_bytes()
-    refused(lambda: io_archive.extract(file, out, Reporter(True)), "exceeds the size limit")
+    refused(lambda: io_archive.extract_archive(file, out, Reporter(True)), "exceeds the size limit")
     file.write_bytes(honest.replace(struct.pack("<I", 2**24), struct.pack("<I", 99)))
-    refused(lambda: io_archive.extract(file, out, Reporter(True)))
+    refused(lambda: io_archive.extract_archive(file, out, Reporter(True)))
     assert files_below(tmp_path) == {"x.zip"}
 
 
@@ -341,7 +345,7 @@ def test_names_in_a_store_cannot_lead_outside(
 
 def rename_frame(store: Path, name: str) -> None:
     """Rename every frame of a store, with a correct checksum."""
-    data = flow_raw.names_as_letters([name] * len(reader.Store(str(store)))).tobytes()
+    data = flow_raw.encode_names([name] * len(reader.Store(str(store)))).tobytes()
     crc = shards.crc32c(data).to_bytes(shards.CRC_BYTES, "little")
     (store / "frame_name/c/0/0").write_bytes(data + crc)
 
@@ -358,7 +362,7 @@ def test_a_chunk_that_claims_a_huge_size(packed: Path, length: int) -> None:
     opened = reader.Store(str(packed))
     file = packed / "gt/c/0/0/0"
     data = file.read_bytes()
-    size = shards.index_bytes(opened.groups[0].shard)
+    size = shards.count_index_bytes(opened.groups[0].shard)
     index = np.frombuffer(data[-size : -shards.CRC_BYTES], "<u8").copy().reshape(-1, 2)
     index[0] = 0, length
     table = index.tobytes()
@@ -452,8 +456,8 @@ def test_raw_flow_must_be_zarr_3(tmp_path: Path) -> None:
     """Arrays of format 2 can name any filter, and one of these loads pickles."""
     group = zarr.open_group(tmp_path / flow_raw.STORE, mode="w", zarr_format=2)
     group.create_array("flow", data=np.ones((1, 2, 4, 6), np.int16), chunks=(1, 2, 4, 6))
-    group.create_array("frame_name", data=flow_raw.names_as_letters(["0"]))
-    refused(lambda: flow_raw.read(tmp_path), "not readable as raw flow")
+    group.create_array("frame_name", data=flow_raw.encode_names(["0"]))
+    refused(lambda: flow_raw.open_raw_flow(tmp_path), "not readable as raw flow")
 
 
 @pytest.fixture
@@ -467,22 +471,22 @@ def raw_flow(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.usefixtures("raw_flow")
 def test_a_damaged_shard_of_raw_flow(tmp_path: Path) -> None:
-    names, array = flow_raw.read(tmp_path)
-    assert names == ["00000"] and (flow_raw.entry(tmp_path, array, 0) == 64).all()
+    names, array = flow_raw.open_raw_flow(tmp_path)
+    assert names == ["00000"] and (flow_raw.read_entry(tmp_path, array, 0) == 64).all()
     (shard,) = (f for f in (tmp_path / flow_raw.STORE / "flow/c").rglob("*") if f.is_file())
     shard.write_bytes(shard.read_bytes()[:-1] + b"x")
-    refused(lambda: flow_raw.entry(tmp_path, array, 0), "corrupt flow")
+    refused(lambda: flow_raw.read_entry(tmp_path, array, 0), "corrupt flow")
 
 
 @pytest.mark.usefixtures("raw_flow")
 def test_raw_flow_that_claims_terabytes(tmp_path: Path) -> None:
-    assert flow_raw.is_whole(tmp_path)
+    assert flow_raw.is_complete(tmp_path)
     file = tmp_path / flow_raw.STORE / "frame_name/zarr.json"
     node = json.loads(file.read_text())
     node["shape"] = [2**20, 2**20]
     node["chunk_grid"]["configuration"]["chunk_shape"] = [2**20, 2**20]
     file.write_text(json.dumps(node))
-    refused(lambda: flow_raw.read(tmp_path), "Delete it and run vsodpipe flow again")
+    refused(lambda: flow_raw.open_raw_flow(tmp_path), "Delete it and run vsodpipe flow again")
 
 
 @pytest.mark.usefixtures("raw_flow")
@@ -491,7 +495,7 @@ def test_raw_flow_in_shards_of_nothing(tmp_path: Path) -> None:
     node = json.loads(file.read_text())
     node["shape"][0] = node["chunk_grid"]["configuration"]["chunk_shape"][0] = 0
     file.write_text(json.dumps(node))
-    refused(lambda: flow_raw.read(tmp_path), "Delete it and run vsodpipe flow again")
+    refused(lambda: flow_raw.open_raw_flow(tmp_path), "Delete it and run vsodpipe flow again")
 
 
 # ---- weights ----
@@ -502,7 +506,7 @@ def test_tensors_of_terabytes(tmp_path: Path) -> None:
     file = tmp_path / "x.pt"
     torch.save({"a": torch.zeros(1).expand(2**40)}, file)
     with little_memory():
-        found = identify.examine(file)
+        found = identify.identify_weights(file)
         assert found.parameters == 2**40 and not found.loads
     old = io.BytesIO()
     torch.save({"a": torch.zeros(4)}, old, _use_new_zipfile_serialization=False)
@@ -529,7 +533,7 @@ def test_weights_that_unpack_to_a_huge_size(tmp_path: Path) -> None:
     assert file.stat().st_size < 2**14
     refused(lambda: checkpoint.load(file), "torch.save never writes")
     refused(lambda: _hub.read_state_dict(file), "torch.save never writes")
-    refused(lambda: weights.find("raft_small", file), "expected a state dict")
+    refused(lambda: weights.load_weights("raft_small", file), "expected a state dict")
 
 
 def test_masks_with_huge_region_numbers(tmp_path: Path) -> None:
@@ -537,7 +541,7 @@ def test_masks_with_huge_region_numbers(tmp_path: Path) -> None:
     colours = np.zeros((2, 3, 3), np.uint8)
     colours[1, 2] = 1, 2, 3
     file.write_bytes(images.encode_png(colours))
-    found = mask_rules._regions(file)
+    found = mask_rules._read_regions(file)
     assert found.dtype == np.int32 and found[1, 2] == 65536 + 2 * 256 + 3 and not found[0].any()
     dat = tmp_path / "xDef.dat"
     dat.write_text(f"Scale of region 0:\n{'9' * 5000}\nTotal number of labelled frames: 1")

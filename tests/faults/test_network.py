@@ -9,7 +9,7 @@ import pytest
 
 from faults.proxy import Proxy, proxy
 from helpers.slow import slow_except
-from helpers.stores import pack_train, same_bytes, small_shards
+from helpers.stores import have_same_files, pack_train, use_small_shards
 from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.manifest.schema import Source
 from vsodpipe.store import cache as store_cache
@@ -39,7 +39,7 @@ def between(server: tuple[str, int], monkeypatch: pytest.MonkeyPatch) -> Iterato
     """A proxy in front of an empty bucket."""
     import s3fs
 
-    small_shards(monkeypatch)
+    use_small_shards(monkeypatch)
     monkeypatch.setattr(store_cache, "FIRST_WAIT", 0.01)
     monkeypatch.setattr("botocore.retryhandler.delay_exponential", lambda **_: 0.01)
     for name in ("ACCESS_KEY_ID", "SECRET_ACCESS_KEY"):
@@ -87,7 +87,7 @@ def test_a_store_survives_a_bad_network(
     assert between.done.count(what) > 3, "the proxy caused too few errors"
     assert not [*(tmp_path / "cache").glob("*.partial")]
     between.plan = lambda _: "pass"
-    assert same_bytes(copied(tmp_path / "copy"), Path(plain))
+    assert have_same_files(copied(tmp_path / "copy"), Path(plain))
 
 
 @pytest.mark.parametrize("requests", slow_except([20], [4, 9, 16, 20, 30]))
@@ -107,7 +107,7 @@ def test_pack_continues_after_a_lost_connection(
 
     assert s3fs.S3FileSystem().find("bucket/t.zarr/img"), "the frames written before are lost"
     pack_train(source, URL)
-    assert same_bytes(copied(tmp_path / "copy"), Path(plain))
+    assert have_same_files(copied(tmp_path / "copy"), Path(plain))
 
 
 @pytest.mark.parametrize("requests", slow_except([5], [2, 5, 8, 11]))
@@ -123,7 +123,7 @@ def test_pack_with_force_continues_after_a_lost_connection(
         pack_train(source, URL, force=True)
     between.plan = lambda _: "pass"
     pack_train(source, URL, force=True)
-    assert same_bytes(copied(tmp_path / "copy"), Path(plain))
+    assert have_same_files(copied(tmp_path / "copy"), Path(plain))
 
 
 def test_a_store_that_does_not_answer_gives_one_line(

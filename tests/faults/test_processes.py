@@ -79,7 +79,7 @@ def test_a_rank_that_dies(
         assert "another process died" in err, err
         assert f"--resume {run}" in err
     monkeypatch.setattr(networks, "__path__", [*networks.__path__, str(EXTRA)])
-    stages = run_folder.resumed(run, "plainnet", source)
+    stages = run_folder.read_saved_stages(run, "plainnet", source)
     job = run_folder.Job("plainnet", source, stages, run, "cpu", 0)
     train_loop.train(job, Reporter(quiet=True), resume=True)  # in one process, with the same result
     train_loop.train(replace(job, run=tmp_path / "whole"), Reporter(quiet=True))

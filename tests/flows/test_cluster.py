@@ -82,7 +82,7 @@ def expected(root: Path, quiet: Reporter) -> dict[str, bytes]:
     """The flow of an uninterrupted run in this process; its files are deleted afterwards."""
     engine = flows.create("dis", preset="ultrafast")
     dataset = catalogue.find("S", root)
-    flow_job.compute(dataset, engine, FlowOptions(), quiet)
+    flow_job.compute_dataset_flow(dataset, engine, FlowOptions(), quiet)
     found = flow_of(root)
     assert len(found) == 6 + 9 + 5 + 3
     for video in dataset.videos:
@@ -106,7 +106,9 @@ def test_a_killed_worker_is_replaced_and_nothing_is_lost_or_counted_twice(
     dataset = catalogue.find("S", Path("."))
     # the only worker, whose replacement may take as long as it needs
     with dask.config.set({"distributed.deploy.lost-worker-timeout": "1ms"}):
-        done = flow_job.compute(dataset, engine, FlowOptions(), quiet, where="local:1", spec=spec)
+        done = flow_job.compute_dataset_flow(
+            dataset, engine, FlowOptions(), quiet, where="local:1", spec=spec
+        )
     assert (tmp_path / "marker").exists(), "no worker died"
     assert flow_of(root) == plain
     assert not [name for name in files_below(root) if "partial" in name]
@@ -152,7 +154,7 @@ def test_an_existing_scheduler_and_a_damaged_frame(
 )
 def test_invalid_addresses(where: str) -> None:
     with pytest.raises(UsageError, match=f"--cluster {where}: expected local:N"):
-        cluster.check(where)
+        cluster.check_cluster(where)
 
 
 def test_no_scheduler_answers(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -198,7 +200,7 @@ def test_kill_and_continue(root: Path, plugin: Path, quiet: Reporter, forks: Zyg
     os.kill(job, signal.SIGKILL)  # only the command; its worker must notice
     forks.wait(job)
     engine = flows.create("dis", preset="ultrafast")
-    flow_job.compute(catalogue.find("S", root), engine, FlowOptions(), quiet)
+    flow_job.compute_dataset_flow(catalogue.find("S", root), engine, FlowOptions(), quiet)
     assert flow_of(root) == plain
     assert not [name for name in files_below(root) if "partial" in name]
     assert gone(job)
@@ -224,7 +226,7 @@ def test_two_commands_at_once_wait_for_each_other(root: Path, quiet: Reporter) -
         "with locks.hold_lock(Path(sys.argv[1]), print): print('mine')"
     )
     place = video.frames[0].img.parent
-    with locks.exclusive(place):
+    with locks.hold_lock(place):
         other = subprocess.Popen(
             [sys.executable, "-u", "-c", code, str(place)], stdout=subprocess.PIPE, text=True
         )
@@ -246,8 +248,8 @@ def test_workers_of_one_machine_share_its_memory(monkeypatch: pytest.MonkeyPatch
 
     monkeypatch.setattr(flows, "create", create)
     monkeypatch.setattr(workers, "_get_memory_budget", lambda: 12.0)
-    assert cluster.cores_and_workers("tcp://host:1") == (None, 1)
-    cores, count = cluster.cores_and_workers("local:4")
+    assert cluster.divide_cores("tcp://host:1") == (None, 1)
+    cores, count = cluster.divide_cores("local:4")
     assert cores is not None and cores >= 1 and count == 4
     workers.get_engine(EngineSpec("raft_small", {"device": "cpu"}, None, 4))
     assert chosen["raft_small"] == {"device": "cpu", "memory": 3.0}

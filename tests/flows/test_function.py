@@ -106,4 +106,4 @@ def test_a_checkpoint_never_runs_code(
     for record in ({"engine": "evil.py"}, {"engine": "evil", "source": "1"}):
         saved.provenance["flow_records"] = {"TINY_train": {"engine": record}}
         with pytest.raises(VsodpipeError, match="--engine FILE.py"):
-            flow_settings.engine(saved, None, {})
+            flow_settings.choose_engine(saved, None, {})

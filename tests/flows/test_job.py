@@ -67,7 +67,7 @@ def test_every_frame_has_flow_by_the_tail_rule(
 ) -> None:
     dataset = catalogue.find("S", root)
     options = FlowOptions(tail=tail)  # type: ignore[arg-type]
-    flow_job.compute(dataset, Difference(), options, quiet)
+    flow_job.compute_dataset_flow(dataset, Difference(), options, quiet)
     folder = root / "S/a/FLOW"
     for name, difference in (("00000", 10.0), ("00001", 20.0)):
         np.testing.assert_allclose(colour_of(folder / f"{name}.jpg"), expected(difference), atol=6)
@@ -77,7 +77,7 @@ def test_every_frame_has_flow_by_the_tail_rule(
         np.testing.assert_allclose(colour_of(folder / "00002.jpg"), [255, 255, 255])
     else:
         np.testing.assert_allclose(colour_of(folder / "00002.jpg"), expected(last), atol=6)
-    record = flow_record.read(folder)
+    record = flow_record.read_metadata(folder)
     assert record is not None and record["tail"] == tail
     assert record["engine"] == {"engine": "difference"}
 
@@ -94,14 +94,16 @@ def test_an_interrupted_run_continues_with_equal_bytes(root: Path, quiet: Report
                 yield flow
 
     with pytest.raises(KeyboardInterrupt):
-        flow_job.compute(catalogue.find("S", root), Interrupted(), FlowOptions(), quiet)
+        flow_job.compute_dataset_flow(
+            catalogue.find("S", root), Interrupted(), FlowOptions(), quiet
+        )
     assert (root / "S/a/FLOW/flow.json").exists() and not (root / "S/b/FLOW").exists()
     assert not [name for name in files_below(root) if "partial" in name]
-    flow_job.compute(catalogue.find("S", root), Difference(), FlowOptions(), quiet)
+    flow_job.compute_dataset_flow(catalogue.find("S", root), Difference(), FlowOptions(), quiet)
     resumed = {n: (root / n).read_bytes() for n in files_below(root) if (root / n).is_file()}
     for video in ("a", "b"):
         remove(root / "S" / video / "FLOW")
-    flow_job.compute(catalogue.find("S", root), Difference(), FlowOptions(), quiet)
+    flow_job.compute_dataset_flow(catalogue.find("S", root), Difference(), FlowOptions(), quiet)
     assert resumed == {n: (root / n).read_bytes() for n in resumed}
 
 
@@ -112,9 +114,9 @@ def test_flow_belongs_to_its_frames(
 
     def kept(place: Path) -> int:
         found = catalogue.find("S", place)
-        return flow_job.compute(found, Difference(), FlowOptions(), Reporter()).kept
+        return flow_job.compute_dataset_flow(found, Difference(), FlowOptions(), Reporter()).kept
 
-    flow_job.compute(catalogue.find("S", root), Difference(), FlowOptions(), quiet)
+    flow_job.compute_dataset_flow(catalogue.find("S", root), Difference(), FlowOptions(), quiet)
     copy = root / "copy"
     shutil.copytree(root / "S", copy / "S", copy_function=shutil.copyfile)
     assert kept(copy) == kept(root) == 2
@@ -135,10 +137,10 @@ def test_a_chosen_folder_keeps_the_flow_of_another_video(root: Path, quiet: Repo
     out = root / "flows"
 
     def into_out(video: str, **options: bool) -> None:
-        dataset = flow_video.with_flow_in(
+        dataset = flow_video.redirect_flow(
             catalogue.find(str(root / "S" / video / "RGB"), root), out
         )
-        flow_job.compute(dataset, Difference(), FlowOptions(), quiet, **options)
+        flow_job.compute_dataset_flow(dataset, Difference(), FlowOptions(), quiet, **options)
 
     into_out("a")
     before = {file: file.read_bytes() for file in out.iterdir()}
@@ -153,7 +155,9 @@ def test_missing_frames_are_reported(root: Path, capsys: pytest.CaptureFixture[s
     frames = root / "S/a/RGB"
     for number in range(5, 9):
         shutil.copy(next(frames.iterdir()), frames / f"{number:05d}.jpg")
-    flow_job.compute(catalogue.find("S", root), Difference(), FlowOptions(), Reporter(quiet=True))
+    flow_job.compute_dataset_flow(
+        catalogue.find("S", root), Difference(), FlowOptions(), Reporter(quiet=True)
+    )
     assert "frames are missing: a has none between" in capsys.readouterr().err
 
 
@@ -161,25 +165,27 @@ def test_files_of_others_are_never_replaced(root: Path, quiet: Reporter) -> None
     mine = root / "S/b/FLOW/00000.jpg"
     write_bytes(mine, b"mine")
     with pytest.raises(DataError, match="did not write"):
-        flow_job.compute(catalogue.find("S", root), Difference(), FlowOptions(), quiet, force=True)
+        flow_job.compute_dataset_flow(
+            catalogue.find("S", root), Difference(), FlowOptions(), quiet, force=True
+        )
     assert mine.read_bytes() == b"mine" and not (root / "S/a/FLOW").exists()
     remove(root / "S/b/FLOW")
     frames = root / "S/a/RGB"
     alone = catalogue.find(str(frames), root)
     for place in (frames, frames.parent, root):
         with pytest.raises(DataError, match="did not write"):
-            flow_job.compute(
-                flow_video.with_flow_in(alone, place), Difference(), FlowOptions(), quiet
+            flow_job.compute_dataset_flow(
+                flow_video.redirect_flow(alone, place), Difference(), FlowOptions(), quiet
             )
     assert len(list(frames.iterdir())) == 3
 
 
 def test_an_interrupted_force_continues(root: Path, quiet: Reporter) -> None:
-    flow_job.compute(catalogue.find("S", root), Difference(), FlowOptions(), quiet)
+    flow_job.compute_dataset_flow(catalogue.find("S", root), Difference(), FlowOptions(), quiet)
     dataset, other = catalogue.find("S", root), FlowOptions(tail="zero")
     first = replace(dataset, videos=dataset.videos[:1])
-    flow_job.compute(first, Difference(), other, quiet, force=True)
-    done = flow_job.compute(dataset, Difference(), other, quiet, force=True)
+    flow_job.compute_dataset_flow(first, Difference(), other, quiet, force=True)
+    done = flow_job.compute_dataset_flow(dataset, Difference(), other, quiet, force=True)
     assert done.kept == 1
 
 
@@ -189,7 +195,7 @@ def test_a_damaged_frame_in_the_middle_leaves_no_flow_of_its_video(
     frame = root / "S/b/RGB/00001.jpg"
     frame.write_bytes(frame.read_bytes()[:-60])
     with pytest.raises(DataError, match="damaged image") as error:
-        flow_job.compute(catalogue.find("S", root), Difference(), FlowOptions(), quiet)
+        flow_job.compute_dataset_flow(catalogue.find("S", root), Difference(), FlowOptions(), quiet)
     assert str(frame) in str(error.value)
     assert (root / "S/a/FLOW/flow.json").exists()
     assert {p.name for p in (root / "S/b").iterdir()} == {"RGB"}
@@ -199,9 +205,9 @@ def test_one_frame_has_no_flow(root: Path, quiet: Reporter) -> None:
     (root / "S/b/RGB/00001.jpg").unlink()
     dataset = catalogue.find("S", root)
     with pytest.raises(DataError, match="expected at least 2 frames"):
-        flow_job.compute(dataset, Difference(), FlowOptions(), quiet)
+        flow_job.compute_dataset_flow(dataset, Difference(), FlowOptions(), quiet)
     assert not (root / "S/a/FLOW").exists(), "flow was written before the error"
-    flow_job.compute(dataset, Difference(), FlowOptions(tail="zero"), quiet)
+    flow_job.compute_dataset_flow(dataset, Difference(), FlowOptions(tail="zero"), quiet)
     assert {p.name for p in (root / "S/b/FLOW").iterdir()} == {"00000.jpg", "flow.json"}
 
 
@@ -221,38 +227,38 @@ def test_a_video_file(tmp_path: Path, quiet: Reporter) -> None:
     writer.release()
     dataset = catalogue.find(str(file), tmp_path)
     engine = flows.create("dis")
-    done = flow_job.compute(dataset, engine, FlowOptions(), quiet)
+    done = flow_job.compute_dataset_flow(dataset, engine, FlowOptions(), quiet)
     assert done.frames == 4
     assert {p.name for p in (tmp_path / "clip.avi_FLOW").iterdir()} == {
         *(f"{t:05d}.jpg" for t in range(4)),
         "flow.json",
     }
-    elsewhere = flow_video.with_flow_in(dataset, tmp_path / "out")
-    flow_job.compute(elsewhere, engine, FlowOptions(), quiet)
+    elsewhere = flow_video.redirect_flow(dataset, tmp_path / "out")
+    flow_job.compute_dataset_flow(elsewhere, engine, FlowOptions(), quiet)
     assert (tmp_path / "out" / "00003.jpg").is_file()
 
 
 def test_each_video_has_its_own_folder_below_out(root: Path, quiet: Reporter) -> None:
-    dataset = flow_video.with_flow_in(catalogue.find("S", root), root / "out")
-    flow_job.compute(dataset, Difference(), FlowOptions(), quiet)
+    dataset = flow_video.redirect_flow(catalogue.find("S", root), root / "out")
+    flow_job.compute_dataset_flow(dataset, Difference(), FlowOptions(), quiet)
     assert (root / "out/a/00002.jpg").is_file() and (root / "out/b/flow.json").is_file()
-    assert flow_job.compute(dataset, Difference(), FlowOptions(), quiet).kept == 2
+    assert flow_job.compute_dataset_flow(dataset, Difference(), FlowOptions(), quiet).kept == 2
 
 
 def test_a_folder_that_cannot_be_written_is_named(root: Path, quiet: Reporter) -> None:
     (root / "file").write_text("a file")
     dataset = replace(catalogue.find("S", root), root=root)
     with pytest.raises(DataError, match="cannot be written"):
-        flow_job.compute(
-            flow_video.with_flow_in(dataset, root / "file"), Difference(), FlowOptions(), quiet
+        flow_job.compute_dataset_flow(
+            flow_video.redirect_flow(dataset, root / "file"), Difference(), FlowOptions(), quiet
         )
 
 
 def test_only_missing_formats_are_computed(root: Path, quiet: Reporter) -> None:
-    flow_job.compute(catalogue.find("S", root), Difference(), FlowOptions(), quiet)
+    flow_job.compute_dataset_flow(catalogue.find("S", root), Difference(), FlowOptions(), quiet)
     stamp = (root / "S/a/FLOW/00000.jpg").stat().st_mtime_ns
     both = FlowOptions(formats=("flo", "jpg"))
-    done = flow_job.compute(catalogue.find("S", root), Difference(), both, quiet)
+    done = flow_job.compute_dataset_flow(catalogue.find("S", root), Difference(), both, quiet)
     assert (done.kept, done.frames, done.computed) == (0, 5, 5)
     assert [folder.name for folder in done.folders] == ["FLOW", "FLOW_FLO"] * 2
     assert (root / "S/a/FLOW/00000.jpg").stat().st_mtime_ns == stamp
@@ -262,7 +268,7 @@ def test_only_missing_formats_are_computed(root: Path, quiet: Reporter) -> None:
         "flow.json",
     }
     remove(root / "S/b/FLOW_FLO")
-    done = flow_job.compute(catalogue.find("S", root), Difference(), both, quiet)
+    done = flow_job.compute_dataset_flow(catalogue.find("S", root), Difference(), both, quiet)
     assert (done.kept, done.computed) == (1, 2)
 
 
@@ -270,7 +276,7 @@ def test_the_summary_and_the_warning_of_still_frames(root: Path, quiet: Reporter
     warned: list[str] = []
     quiet.warn = warned.append  # type: ignore[method-assign]
     dataset = catalogue.find("S", root)
-    done = flow_job.compute(dataset, Difference(), FlowOptions(), quiet)
+    done = flow_job.compute_dataset_flow(dataset, Difference(), FlowOptions(), quiet)
     assert done.largest == pytest.approx(np.hypot(30, 100), abs=0.1) and done.still == 0
     assert "the largest motion is 104.4 px" in flow_job.format_summary(done)[1]
     assert not warned
@@ -280,8 +286,8 @@ def test_the_summary_and_the_warning_of_still_frames(root: Path, quiet: Reporter
         write_bytes(root / f"still/{t}.jpg", images.encode_jpeg(noise))
     dataset = catalogue.find(str(root / "still"), root)
     for options in (FlowOptions(), FlowOptions(colour="radius:4"), FlowOptions(formats=("flo",))):
-        out = flow_video.with_flow_in(dataset, root / f"out {options.colour} {options.formats[0]}")
-        assert flow_job.compute(out, flows.create("dis"), options, quiet).still == 3
+        out = flow_video.redirect_flow(dataset, root / f"out {options.colour} {options.formats[0]}")
+        assert flow_job.compute_dataset_flow(out, flows.create("dis"), options, quiet).still == 3
     assert len(warned) == 1 and warned[0].startswith("3 of 3 frames have less than 1 px of motion")
 
 
@@ -296,7 +302,7 @@ def test_an_estimate_writes_nothing_and_is_about_right(root: Path, quiet: Report
     assert set(plan.written) == {"jpg forward", "jpg backward", "flo forward", "flo backward"}
     assert plan.written["flo forward"] == flow_estimate.FormatEstimate(5, 5 * (16 * 24 * 8 + 12))
     assert plan.seconds is not None and plan.seconds > 0 and plan.measured == 1
-    flow_job.compute(dataset, engine, options, quiet)
+    flow_job.compute_dataset_flow(dataset, engine, options, quiet)
     flo = [*root.glob("S/*/FLOW_FLO/*.flo")]
     assert sum(file.stat().st_size for file in flo) == plan.written["flo forward"].bytes
     plan = flow_estimate.estimate_job(catalogue.find("S", root), engine, options, force=False)
@@ -310,12 +316,12 @@ def test_an_estimate_needs_no_download(
 ) -> None:
     """It finds existing flow all the same, though it only knows the start of the weights' hash."""
     monkeypatch.setenv("TORCH_HOME", str(root / "torch"))
-    monkeypatch.setattr(weights, "_fetched", lambda *_: pytest.fail("downloads weights"))
+    monkeypatch.setattr(weights, "_fetch_pretrained", lambda *_: pytest.fail("downloads weights"))
     options = flow_job.JobOptions(
         names=["S"], engine="raft_small", updates=1, data=root, dry_run=True
     )
     assert flow_job.run(options, quiet).value["computed"] == 5
     engine = flows.create("raft_small", updates=1, untrained=True)
     engine.fingerprint["weights_sha256"] = str(engine.fingerprint["weights_sha256"]).ljust(64, "0")
-    flow_job.compute(catalogue.find("S", root), engine, FlowOptions(), quiet)
+    flow_job.compute_dataset_flow(catalogue.find("S", root), engine, FlowOptions(), quiet)
     assert flow_job.run(options, quiet).value["computed"] == 0

@@ -40,13 +40,13 @@ def test_masks_belong_to_their_flow(tmp_path, direction, gap, tail):
     write_frames(tmp_path / "S/a/RGB")
     options = FlowOptions(tail, formats=("flo",), direction=direction, gap=gap, occlusion=True)
     dataset = catalogue.find("S", tmp_path)
-    flow_job.compute(dataset, flows.create(slide), options, Reporter(quiet=True))
-    for way in options.ways:
+    flow_job.compute_dataset_flow(dataset, flows.create(slide), options, Reporter(quiet=True))
+    for way in options.directions:
         name = "FLOW" if way == "forward" else "FLOW_BACKWARD"
         masks = tmp_path / f"S/a/{name}_OCCLUSION"
         files = sorted((tmp_path / f"S/a/{name}_FLO").glob("*.flo"))
         assert [file.stem for file in files] == sorted(file.stem for file in masks.glob("*.png"))
-        assert flow_record.read(masks)["direction"] == way
+        assert flow_record.read_metadata(masks)["direction"] == way
         for file in files:
             flow = read_flo(file)
             target = np.arange(WIDTH) + flow[..., 0]
@@ -66,10 +66,10 @@ def test_masks_are_no_videos_and_no_ground_truth(vsodpipe, tmp_path, frames):
         write_frames(root / frames.format(video))
     command = ("flow", root / "S", "--engine", "dis", "--preset", "ultrafast", "--json")
     assert vsodpipe(*command)[0] == 0
-    before = select.find([str(root / "S")], root), catalogue.present(root)
+    before = select.find_videos([str(root / "S")], root), catalogue.present(root)
     code, out, _ = vsodpipe(*command, "--occlusion")
     assert code == 0 and sum("_OCCLUSION" in folder for folder in json.loads(out)["folders"]) == 2
-    assert (select.find([str(root / "S")], root), catalogue.present(root)) == before
+    assert (select.find_videos([str(root / "S")], root), catalogue.present(root)) == before
     assert json.loads(vsodpipe(*command, "--occlusion")[1])["computed"] == 0
     if before[1]:
         assert vsodpipe("manifest", "--data", root, "--out", tmp_path / "manifests")[0] == 0

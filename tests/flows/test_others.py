@@ -127,8 +127,8 @@ def test_the_remedy_suits_the_location_of_the_data(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "data root/A").mkdir(parents=True)
-    assert "vsodpipe flow A --data '" in flow_record.remedy("A", tmp_path / "data root")
-    assert "vsodpipe import" in flow_record.remedy("B", tmp_path / "data root")
-    assert "vsodpipe import" in flow_record.remedy("B", "https://example.org/data")
+    assert "vsodpipe flow A --data '" in flow_record.format_remedy("A", tmp_path / "data root")
+    assert "vsodpipe import" in flow_record.format_remedy("B", tmp_path / "data root")
+    assert "vsodpipe import" in flow_record.format_remedy("B", "https://example.org/data")
     monkeypatch.setenv("VSODPIPE_DATA", str(tmp_path / "data root"))
-    assert flow_record.remedy("A", "x") == "Run: vsodpipe flow A, then vsodpipe manifest."
+    assert flow_record.format_remedy("A", "x") == "Run: vsodpipe flow A, then vsodpipe manifest."

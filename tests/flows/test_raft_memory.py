@@ -164,19 +164,21 @@ def test_memory_limits_of_containers_are_used(monkeypatch: pytest.MonkeyPatch) -
     monkeypatch.setattr(free_memory, "_read_text", lambda file: texts.get(file.as_posix(), ""))
     free = SimpleNamespace(available=8_000_000_000)
     monkeypatch.setattr(psutil, "virtual_memory", lambda: free)
-    assert raft_memory.budget("cpu", None) == 540_000_000
-    assert raft_memory.budget("cpu", 0.25) == GIB // 4
+    assert raft_memory.get_memory_budget("cpu", None) == 540_000_000
+    assert raft_memory.get_memory_budget("cpu", 0.25) == GIB // 4
     texts["/sys/fs/cgroup/memory.max"] = "max\n"
-    assert raft_memory.budget("cpu", None) == 7_200_000_000
+    assert raft_memory.get_memory_budget("cpu", None) == 7_200_000_000
     job = "/sys/fs/cgroup/system.slice/slurmstepd.scope/job_7"
     texts["/proc/self/cgroup"] = "0::/system.slice/slurmstepd.scope/job_7/step_0/task_0\n"
     texts[f"{job}/memory.max"], texts[f"{job}/memory.current"] = "4000000000\n", "2000000000\n"
-    assert raft_memory.budget("cpu", None) == 1_800_000_000, "the limit of a Slurm job"
+    assert raft_memory.get_memory_budget("cpu", None) == 1_800_000_000, "the limit of a Slurm job"
     texts["/proc/self/cgroup"] = "9:cpu,cpuacct:/\n4:memory:/slurm/uid_0/job_8\n0::/\n"
     texts["/sys/fs/cgroup/memory/slurm/memory.limit_in_bytes"] = "1000000000\n"
-    assert raft_memory.budget("cpu", None) == 900_000_000, "the limit of a parent, version 1"
+    assert raft_memory.get_memory_budget("cpu", None) == 900_000_000, (
+        "the limit of a parent, version 1"
+    )
     texts.clear()
-    assert raft_memory.budget("cpu", None) > 0
+    assert raft_memory.get_memory_budget("cpu", None) > 0
 
 
 # Running out of memory despite the plan

@@ -60,7 +60,7 @@ def write_frames(root, seed=0):
 
 def compute(root, options, engine=None):
     dataset = catalogue.find("S", root)
-    return flow_job.compute(dataset, engine or Counting(), options, Reporter())
+    return flow_job.compute_dataset_flow(dataset, engine or Counting(), options, Reporter())
 
 
 def interrupt(root, options, pairs):
@@ -84,7 +84,7 @@ def test_every_format_direction_gap_and_tail_continues(tmp_path, direction, gap,
     assert [path.name for path in root.glob("S/a/[!.]*")] == ["RGB"]
     engine = Counting()
     summary = compute(root, options, engine)
-    tail_pairs = gap * len(options.ways) if tail == "backward" else 0
+    tail_pairs = gap * len(options.directions) if tail == "backward" else 0
     assert engine.pairs == FRAMES - gap - PAIRS + tail_pairs
     assert summary.frames == flow_video.count_entries(FRAMES, options)
     assert summary.computed <= summary.frames - PAIRS

@@ -68,7 +68,7 @@ def write(
 
 def run(video: VideoFiles, options: FlowOptions, engine: object = None) -> WrittenFlow:
     engine = engine or Levels()
-    todo = flow_video.outputs(video, engine.fingerprint, options)  # type: ignore[attr-defined]
+    todo = flow_video.list_outputs(video, engine.fingerprint, options)  # type: ignore[attr-defined]
     done = write(video, engine, options, todo, nothing)
     assert all(flow_video.is_done(video, output) for output in todo)
     return done
@@ -117,7 +117,7 @@ def test_every_direction_gap_and_tail(tmp_path: Path, gap: int, tail: str, count
         assert done.entries == flow_video.count_entries(count, options)
         for way, name in (("forward", "FLOW_FLO"), ("backward", "FLOW_BACKWARD_FLO")):
             wanted = expected(LEVELS[:count], way, gap, tail)
-            assert pairs(tmp_path / "S/a" / name) == (wanted if way in options.ways else {})
+            assert pairs(tmp_path / "S/a" / name) == (wanted if way in options.directions else {})
             assert done.entries == len(wanted)
 
 
@@ -125,7 +125,7 @@ def test_both_directions_in_all_formats_are_computed_once(tmp_path: Path) -> Non
     video, engine = made_video(tmp_path), Levels()
     options = FlowOptions(formats=("raw", "kitti", "jpg", "flo"), direction="both")
     steps: list[None] = []
-    todo = flow_video.outputs(video, engine.fingerprint, options)
+    todo = flow_video.list_outputs(video, engine.fingerprint, options)
     write(video, engine, options, todo, lambda: steps.append(None))
     assert engine.calls == 2 * 4 + 2 and len(steps) == 5
     assert [output.folder.name for output in todo] == [
@@ -134,13 +134,13 @@ def test_both_directions_in_all_formats_are_computed_once(tmp_path: Path) -> Non
     ]
     kinds = set()
     for output in todo:
-        record = flow_record.read(output.folder)
+        record = flow_record.read_metadata(output.folder)
         assert record is not None and record["direction"] == output.way
         assert ("colour" in record) == (output.form == "jpg")
         kinds.add(record["fingerprint"])
     assert len(kinds) == 8
     folder, way = tmp_path / "S/a", expected(LEVELS, "backward", 1, "backward")
-    names, array = flow_raw.read(folder / "FLOW_BACKWARD_RAW")
+    names, array = flow_raw.open_raw_flow(folder / "FLOW_BACKWARD_RAW")
     assert names == list(way)
     for t, (name, (source, target)) in enumerate(way.items()):
         kitti, valid = read_kitti(folder / f"FLOW_BACKWARD_KITTI/{name}.png")
@@ -150,14 +150,14 @@ def test_both_directions_in_all_formats_are_computed_once(tmp_path: Path) -> Non
     assert len(list((folder / "FLOW_BACKWARD").glob("*.jpg"))) == 5
     # each direction alone finds its finished folder
     for direction in ("forward", "backward"):
-        alone = flow_video.outputs(video, engine.fingerprint, FlowOptions(direction=direction))
+        alone = flow_video.list_outputs(video, engine.fingerprint, FlowOptions(direction=direction))
         assert flow_video.is_done(video, alone[0])
 
 
 def test_only_missing_flow_is_written(tmp_path: Path) -> None:
     video, engine = made_video(tmp_path), Levels()
     options = FlowOptions(formats=("jpg", "flo"), direction="both")
-    todo = flow_video.outputs(video, engine.fingerprint, options)[3:]
+    todo = flow_video.list_outputs(video, engine.fingerprint, options)[3:]
     write(video, engine, options, todo, nothing)
     assert {p.name for p in (tmp_path / "S/a").iterdir()} == {"RGB", "FLOW_BACKWARD_FLO"}
     assert engine.calls == 5
@@ -167,12 +167,14 @@ def test_only_missing_flow_is_written(tmp_path: Path) -> None:
 def test_the_default_record_is_unchanged() -> None:
     """Folders that version 1 wrote, before there were other formats, stay valid."""
     video = VideoFiles("a", Path("a/FLOW"))
-    (output,) = flow_video.outputs(video, {"engine": "dis"}, FlowOptions())
+    (output,) = flow_video.list_outputs(video, {"engine": "dis"}, FlowOptions())
     record = {
         **{"version": 1, "engine": {"engine": "dis"}, "direction": "forward", "gap": 1},
         **{"tail": "backward", "colour": "frame", "format": "jpeg 95 4:4:4"},
     }
-    assert output.record == flow_record.make(record) and list(output.record)[:-1] == list(record)
+    assert output.record == flow_record.add_fingerprint(record) and list(output.record)[
+        :-1
+    ] == list(record)
     for thing in (output, FlowOptions(), WrittenFlow(1, 2.0, 3)):
         assert pickle.loads(pickle.dumps(thing)) == thing
 
@@ -193,7 +195,7 @@ def test_formats_have_folders_side_by_side(
     (video,) = catalogue.find("S", tmp_path).videos
     assert video.flow_folder == tmp_path / "S" / folders[0]
     options = FlowOptions(formats=("raw", "png"))
-    found = [output.folder for output in flow_video.outputs(video, {}, options)]
+    found = [output.folder for output in flow_video.list_outputs(video, {}, options)]
     assert found == [tmp_path / "S" / folder for folder in folders]
 
 
@@ -206,10 +208,10 @@ def test_formats_below_out(tmp_path: Path) -> None:
 
     def moved(*videos: VideoFiles, several: bool) -> VideoFiles:
         dataset = Dataset("clips", tmp_path, videos)
-        return flow_video.with_flow_in(dataset, out, several).videos[0]
+        return flow_video.redirect_flow(dataset, out, several).videos[0]
 
     def places(video: VideoFiles, options: FlowOptions) -> list[str]:
-        return [str(output.folder) for output in flow_video.outputs(video, {}, options)]
+        return [str(output.folder) for output in flow_video.list_outputs(video, {}, options)]
 
     assert places(video, two)[1] == str(tmp_path / "clip.mp4_FLOW_FLO")
     one = moved(video, several=False)
@@ -313,7 +315,7 @@ def test_raw_flow_in_several_shards(tmp_path: Path, monkeypatch: pytest.MonkeyPa
             folder = tmp_path / "S/a/FLOW_RAW"
             if way == "backward":
                 folder = tmp_path / "S/a/FLOW_BACKWARD_RAW"
-            names, array = flow_raw.read(folder)
+            names, array = flow_raw.open_raw_flow(folder)
             first = way == "backward" and tail == "none"
             assert names == [f"f{t + 3:03d}" for t in range(first, first + count)]
             assert array.shape == (count, 2, 16, 24) and array.shards == (2, 2, 16, 24)
@@ -329,11 +331,11 @@ def test_raw_flow_without_a_shard_is_unfinished(tmp_path: Path) -> None:
     video = made_video(tmp_path)
     options = FlowOptions(formats=("raw",))
     run(video, options)
-    (output,) = flow_video.outputs(video, Levels.fingerprint, options)
+    (output,) = flow_video.list_outputs(video, Levels.fingerprint, options)
     (tmp_path / "S/a/FLOW_RAW/flow.zarr/flow/c/0/0/0/0").unlink()
     assert not flow_video.is_done(video, output)
     with pytest.raises(DataError, match="0 of 1 flow shards"):
-        flow_raw.read(output.folder)
+        flow_raw.open_raw_flow(output.folder)
 
 
 def test_too_few_flows_write_nothing(tmp_path: Path) -> None:
@@ -382,7 +384,7 @@ def test_an_error_ends_all_threads_and_leaves_no_files(
     else:
         advance = step
     before = set(threading.enumerate())
-    (output,) = flow_video.outputs(video, engine.fingerprint, FlowOptions())
+    (output,) = flow_video.list_outputs(video, engine.fingerprint, FlowOptions())
     wanted = VsodpipeError if isinstance(error, OSError) else type(error)
     with pytest.raises(wanted):
         write(video, engine, FlowOptions(), [output], advance)

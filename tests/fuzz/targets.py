@@ -29,8 +29,8 @@ from fuzz.engine import Parser
 from vsodpipe import models
 from vsodpipe.datasets import card, catalogue, mask_survey, masks
 from vsodpipe.datasets.importing import mask_rules
-from vsodpipe.datasets.importing.data_folder import recorded_stride
-from vsodpipe.datasets.masks import PLAIN
+from vsodpipe.datasets.importing.data_folder import read_stride
+from vsodpipe.datasets.masks import WHITE_ON_BLACK
 from vsodpipe.flows import files as flow_files
 from vsodpipe.flows import raw as flow_raw
 from vsodpipe.flows import record as flow_record
@@ -135,8 +135,8 @@ def card_toml(folder: Path) -> Made:
     assert texts
 
     def read(file: Path) -> None:
-        (made,) = [c for c in card.cards(folder).values() if c.file]
-        made.official("bear"), made.names(), made.auxiliary, card.facts(made)
+        (made,) = [c for c in card.load_cards(folder).values() if c.file]
+        made.get_official_name("bear"), made.list_videos(), made.auxiliary, card.card_to_dict(made)
 
     (folder / "cards").mkdir()
     # no other card has these splits
@@ -183,7 +183,7 @@ def attributes_yaml(folder: Path) -> Made:
     text = (
         b"sequences:\n- name: bear\n  attributes: [AC, BC]\n- {name: bus, attributes: &a [OCC]}\n"
     )
-    return [text], through(folder / "db_info.yml", attributes.read)
+    return [text], through(folder / "db_info.yml", attributes.read_attributes)
 
 
 # ---- records ----
@@ -192,21 +192,23 @@ def attributes_yaml(folder: Path) -> Made:
 @target(*TREE, b'"settings"')
 def flow_json(folder: Path) -> Made:
     """flow.json beside flow."""
-    good = flow_record.make({"engine": {"engine": "dis", "preset": "medium"}, "tail": "backward"})
+    good = flow_record.add_fingerprint(
+        {"engine": {"engine": "dis", "preset": "medium"}, "tail": "backward"}
+    )
 
     def read(file: Path) -> None:
-        if record := flow_record.read(folder):
-            flow_record.describe(record)
-            flow_record.common("X", {"a": record, "b": good}, "")
+        if record := flow_record.read_metadata(folder):
+            flow_record.describe_metadata(record)
+            flow_record.get_common_metadata("X", {"a": record, "b": good}, "")
 
-    return [flow_record.note(good).dump()], through(folder / "flow.json", read)
+    return [flow_record.make_derived_record(good).dump()], through(folder / "flow.json", read)
 
 
 @target(*TREE, b'"stride"')
 def import_json(folder: Path) -> Made:
     """import.json of a data set."""
     good = json.dumps({"card": "davis", "source": "/x", "stride": 2}).encode()
-    return [good], through(folder / "import.json", lambda file: recorded_stride(folder))
+    return [good], through(folder / "import.json", lambda file: read_stride(folder))
 
 
 @target(*TREE, b'"stages"', b'"initial_weights"', b'{"file": 1}')
@@ -220,8 +222,8 @@ def run_json(folder: Path) -> Made:
 
     def read(file: Path) -> None:
         checkpoint.locate(folder)
-        report_runs.described(folder)
-        report_runs.fingerprints([], [], [folder])
+        report_runs.describe_run(folder)
+        report_runs.list_fingerprints([], [], [folder])
         reproduce.list_commands([], [], [folder], [])
 
     return [json.dumps(one).encode() for one in both], through(folder / "run.json", read)
@@ -234,8 +236,8 @@ def events_jsonl(folder: Path) -> Made:
     good = "".join(json.dumps({**row, "step": n}) + "\n" for n in range(3)).encode()
 
     def read(file: Path) -> None:
-        report_runs.curves(file)
-        run_folder.cut_events(folder, ["debug"], run_folder.Position(0, 0, 2))
+        report_runs.read_curves(file)
+        run_folder.truncate_events(folder, ["debug"], run_folder.Position(0, 0, 2))
 
     return [good], through(folder / "events.jsonl", read)
 
@@ -291,15 +293,15 @@ def picture(folder: Path) -> Made:
             lambda: images.image_size(file),
             lambda: images.read_image(file),
             lambda: images.decode_image(file, data, luma=True),
-            lambda: masks.read(file, PLAIN),
-            lambda: mask_survey.survey([file]),
+            lambda: masks.read_mask(file, WHITE_ON_BLACK),
+            lambda: mask_survey.survey_masks([file]),
             lambda: images.read_map(file),
-            lambda: mask_survey.survey([file], maps=True),
-            lambda: mask_rules.linked(PLAIN, (file,)),
-            lambda: mask_rules._regions(file),
+            lambda: mask_survey.survey_masks([file], maps=True),
+            lambda: mask_rules.linked(WHITE_ON_BLACK, (file,)),
+            lambda: mask_rules._read_regions(file),
             *(
                 lambda rule=rule: mask_rules.read(rule, (file,), (9, 12))
-                for rule in (PLAIN, *card.RULES[2:-1])
+                for rule in (WHITE_ON_BLACK, *card.MASK_RULES[2:-1])
             ),
         ]
         refused = None
@@ -391,8 +393,8 @@ def _unpacking(folder: Path, file: Path) -> Callable[[Path], None]:
         inside.mkdir(exist_ok=True)
         try:
             if io_archive.is_archive(file):
-                io_archive.members(file)
-                io_archive.extract(file, inside / "out", QUIET)
+                io_archive.list_members(file)
+                io_archive.extract_archive(file, inside / "out", QUIET)
         finally:
             held = {path.name for path in folder.iterdir()}, {p.name for p in inside.iterdir()}
             assert held[0] <= {file.name, "inside"} and held[1] <= {"out"}, f"outside: {held}"
@@ -529,7 +531,7 @@ def store_offsets(folder: Path) -> Made:
 @target(b"\xff" * 16)
 def store_shard(folder: Path) -> Made:
     """A shard of a store: frames and index, with correct checksums."""
-    length = shards.index_bytes(reader.Store(str(_packed(folder, ".zarr"))).groups[0].shard)
+    length = shards.count_index_bytes(reader.Store(str(_packed(folder, ".zarr"))).groups[0].shard)
     size = (folder / "t.zarr/gt/c/0/0/0").stat().st_size
     shutil.rmtree(folder / "t.zarr")
 
@@ -572,8 +574,8 @@ def raw_flow(folder: Path) -> Made:
     file = folder / flow_raw.STORE / "flow/zarr.json"
 
     def read(file: Path) -> None:
-        names, array = flow_raw.read(folder)
-        flow_raw.entry(folder, array, 0)
+        names, array = flow_raw.open_raw_flow(folder)
+        flow_raw.read_entry(folder, array, 0)
 
     return [file.read_bytes()], through(file, read)
 
@@ -633,4 +635,4 @@ def weights_file(folder: Path) -> Made:
     """`vsodpipe inspect FILE`: any file from torch.save."""
     state = {"a.weight": torch.zeros(2, 3)}
     seeds = [_saved({"state_dict": state, "epoch": 3}), _saved({"model": {"net": state}})]
-    return seeds, through(folder / "x.pth", identify.examine)
+    return seeds, through(folder / "x.pth", identify.identify_weights)

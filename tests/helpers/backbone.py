@@ -44,8 +44,8 @@ class ColourTracker(nn.Module):
 
 def use(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let `objects` work without its downloads."""
-    monkeypatch.setattr(_downloads, "weights", lambda *hub_ids: None)
-    monkeypatch.setattr(_dinov2, "backbone", lambda device: Colours().to(device))
+    monkeypatch.setattr(_downloads, "fetch_weights", lambda *hub_ids: None)
+    monkeypatch.setattr(_dinov2, "load_backbone", lambda device: Colours().to(device))
     monkeypatch.setattr(sam2, "load_pretrained", lambda device: ColourTracker())
 
 
@@ -57,6 +57,6 @@ def set_traits(monkeypatch: pytest.MonkeyPatch, **traits) -> None:
 def download() -> None:
     """Get the real networks, or skip the test."""
     try:
-        _downloads.weights(*_downloads.ALL)
+        _downloads.fetch_weights(*_downloads.ALL)
     except WeightsError as error:
         pytest.skip(f"needs the hub: {error}")

@@ -7,7 +7,7 @@ from vsodpipe.models import Sampling
 from vsodpipe.models.recipe import Stage
 
 
-def debug_sample(stage: Stage, sampling: Sampling) -> dict[str, Tensor]:
+def make_debug_batch(stage: Stage, sampling: Sampling) -> dict[str, Tensor]:
     """Return a random batch of 2 samples for the debug stage."""
     frames = (stage.data.clip,) if sampling == "clip" else ()
     shape = (2, *frames, 3, *stage.data.size)

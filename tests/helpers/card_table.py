@@ -1,16 +1,18 @@
 """The table of cards in docs/datasets.md: `PYTHONPATH=tests python -m helpers.card_table`."""
 
 from vsodpipe.datasets import card
-from vsodpipe.datasets.inventory import size
+from vsodpipe.datasets.inventory import describe_size
 
 
 def markdown() -> str:
     lines = ["| card | dataset | content |", "| --- | --- | --- |"]
-    for one in card.cards().values():
+    for one in card.load_cards().values():
         is_image = one.kind == "image"
         splits = ", ".join(
-            f"`{one.dataset(name)}` ("
-            + size(one.kind, None if is_image else s.count, s.count if is_image else s.frames)
+            f"`{one.get_dataset_name(name)}` ("
+            + describe_size(
+                one.kind, None if is_image else s.count, s.count if is_image else s.frames
+            )
             + ")"
             for name, s in one.splits.items()
         )

@@ -22,7 +22,7 @@ from vsodpipe.models import checkpoint
 PARITY = Path(__file__).parents[1] / "parity"
 
 
-def fill(shapes: Mapping[str, tuple[int, ...]], gain: float = 1.0) -> dict[str, Tensor]:
+def generate_weights(shapes: Mapping[str, tuple[int, ...]], gain: float = 1.0) -> dict[str, Tensor]:
     """Return tensors for `shapes` (published key -> shape) that keep activations in range.
 
     Weights are normal with deviation gain / sqrt(fan_in), batch norm stays near the identity.
@@ -49,42 +49,44 @@ def fill(shapes: Mapping[str, tuple[int, ...]], gain: float = 1.0) -> dict[str, 
     return out
 
 
-def inputs(seed: int, *shape: int) -> Tensor:
+def make_input(seed: int, *shape: int) -> Tensor:
     """Return a float32 standard-normal tensor of `shape` on torch's default device."""
     values = np.random.default_rng(seed).standard_normal(shape).astype(np.float32)
     return torch.from_numpy(values).to(torch.get_default_device())
 
 
-def shapes(name: str, **options: Any) -> dict[str, tuple[int, ...]]:
+def get_published_shapes(name: str, **options: Any) -> dict[str, tuple[int, ...]]:
     """Return published key -> shape of network `name`."""
     names = checkpoint.published_names(name, **options)
     assert names is not None
     return {key: shape for key, (_, shape) in names.items()}
 
 
-def digest(name: str) -> str:
+def hash_key_table(name: str) -> str:
     """Return the SHA-256 of the whole key table, to compare with that of the published file."""
-    table = {key: list(shape) for key, shape in shapes(name).items()}
+    table = {key: list(shape) for key, shape in get_published_shapes(name).items()}
     return hashlib.sha256(json.dumps(table, sort_keys=True).encode()).hexdigest()
 
 
-def answers(name: str) -> dict[str, NDArray[Any]]:
+def load_reference(name: str) -> dict[str, NDArray[Any]]:
     """Return the published numbers of network `name`; maps are every 8th row and column."""
     with np.load(PARITY / f"{name}.npz") as held:
         return dict(held)
 
 
-def near(limit: float) -> float:
+def scale_tolerance(limit: float) -> float:
     """Return the difference allowed on torch's default device: GPUs sum in another order."""
     return limit if torch.get_default_device().type == "cpu" else 10 * limit
 
 
-def gap(maps: Tensor, expected: NDArray[Any]) -> float:
+def measure_error(maps: Tensor, expected: NDArray[Any]) -> float:
     """Return the largest absolute difference at every 8th row and column."""
     return float(np.abs(maps.detach()[..., ::8, ::8].cpu().numpy() - expected).max())
 
 
-def gradient_gaps(network: nn.Module, expected: dict[str, NDArray[Any]]) -> dict[str, float]:
+def measure_gradient_errors(
+    network: nn.Module, expected: dict[str, NDArray[Any]]
+) -> dict[str, float]:
     """Return published parameter name -> relative difference of the norm of its gradient."""
     name = type(network).__module__.rpartition(".")[2]
     table = checkpoint.published_names(name)
@@ -98,12 +100,12 @@ def gradient_gaps(network: nn.Module, expected: dict[str, NDArray[Any]]) -> dict
     return gaps
 
 
-def parameters(network: nn.Module, prefix: str = "") -> int:
+def count_parameters(network: nn.Module, prefix: str = "") -> int:
     """Return the number of parameters of modules whose names begin with `prefix`."""
     return sum(p.numel() for key, p in network.named_parameters() if key.startswith(prefix))
 
 
-def small(name: str) -> tuple[nn.Module, dict[str, Tensor]]:
+def build_debug_network(name: str) -> tuple[nn.Module, dict[str, Tensor]]:
     """Return the network of the debug stage, and its weights under the published keys."""
     network = models.load(name).build(models.stages(name)["debug"].network)
     keys = models.published_keys(name, network.state_dict())

@@ -23,7 +23,7 @@ from vsodpipe.manifest.build import build_manifests, split_of, write_manifest
 from vsodpipe.manifest.schema import Manifest, Source, read_manifest
 from vsodpipe.models import checkpoint, recipe
 from vsodpipe.runtime import devices, hints
-from vsodpipe.runtime.devices import ACCELERATORS, count
+from vsodpipe.runtime.devices import ACCELERATORS, count_devices
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import schema as store_schema
 from vsodpipe.store.pack import job as pack_job
@@ -43,7 +43,7 @@ def one_thread() -> None:
     os.environ["OMP_NUM_THREADS"] = "1"  # for child processes of tests
 
 
-HAS_GPU = any(map(count, ACCELERATORS))
+HAS_GPU = any(map(count_devices, ACCELERATORS))
 
 
 @pytest.fixture(autouse=True)
@@ -100,7 +100,7 @@ def forks(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Zygote]:
         yield zygote
 
 
-@pytest.fixture(params=["cpu", *(kind for kind in ACCELERATORS if count(kind))])
+@pytest.fixture(params=["cpu", *(kind for kind in ACCELERATORS if count_devices(kind))])
 def device(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> str:
     """Each available type of device, with convolutions in full float32."""
     monkeypatch.setattr(torch.backends.cudnn, "allow_tf32", False)
@@ -158,7 +158,9 @@ def flow_once(tmp_path_factory: pytest.TempPathFactory) -> Path:
     for name in ("TINY_train", "TINY_test"):
         engine = flows.create("dis", preset="ultrafast")
         options = flow_job.FlowOptions()
-        flow_job.compute(catalogue.find(name, root), engine, options, Reporter(quiet=True))
+        flow_job.compute_dataset_flow(
+            catalogue.find(name, root), engine, options, Reporter(quiet=True)
+        )
     return root
 
 

@@ -16,7 +16,7 @@ def once(factory: pytest.TempPathFactory, name: str, make: Callable[[Path], obje
         base = base.parent  # which all workers share
     folder, lock = base / name, base / f"{name}.lock"
     lock.touch()
-    with locks.exclusive(lock):
+    with locks.hold_lock(lock):
         if not folder.exists():
             partial = base / f"{name}-partial"
             partial.mkdir()

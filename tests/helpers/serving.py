@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from helpers import write_video
-from vsodpipe.io.files import locked
+from vsodpipe.io.files import lock_partial_folder
 
 
 @dataclass
@@ -143,7 +143,7 @@ class Stuck:
 
     def __init__(self, frames: Path) -> None:
         self._stack = ExitStack()
-        self._stack.enter_context(locked(frames.with_name("FLOW"), lambda _: None))
+        self._stack.enter_context(lock_partial_folder(frames.with_name("FLOW"), lambda _: None))
 
     def wait(self, *folders: Path, seconds: float = 120) -> None:
         """Wait until the flow of the other videos is finished."""

@@ -33,7 +33,7 @@ def read_batch(opened: reader.Store, key: str = "img") -> np.ndarray:
     return out
 
 
-def small_shards(monkeypatch: pytest.MonkeyPatch, frames: int = 4) -> None:
+def use_small_shards(monkeypatch: pytest.MonkeyPatch, frames: int = 4) -> None:
     """Make shards of this many RGB frames of SIZE."""
     monkeypatch.setattr(store_schema, "SHARD_BYTES", frames * 3 * SIZE[0] * SIZE[1])
 
@@ -51,7 +51,7 @@ def add_vectors(root: Path, form: str = "raw") -> None:
     engine = flows.create("dis", preset="ultrafast")
     dataset = catalogue.find("TINY_train", root)
     options = flow_job.FlowOptions(formats=(form,))
-    flow_job.compute(dataset, engine, options, Reporter(quiet=True))
+    flow_job.compute_dataset_flow(dataset, engine, options, Reporter(quiet=True))
 
 
 def add_feature_array(url: Path | str) -> str:
@@ -66,7 +66,7 @@ def add_feature_array(url: Path | str) -> str:
     return add_features(store, encoder, Data(), Compute(), Reporter(quiet=True)).name
 
 
-def same_bytes(one: Path, two: Path) -> bool:
+def have_same_files(one: Path, two: Path) -> bool:
     """Return whether two folders have the same files."""
     return _read_files(one) == _read_files(two)
 

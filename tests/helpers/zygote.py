@@ -184,7 +184,7 @@ def serve() -> None:
     from vsodpipe.cli.main import app
     from vsodpipe.datasets import card
     from vsodpipe.flows import colour
-    from vsodpipe.runtime.cores import core_count
+    from vsodpipe.runtime.cores import count_cores
 
     # one thread, since a fork does not copy the others and waiting for them would never end
     torch.set_num_threads(1)
@@ -196,9 +196,9 @@ def serve() -> None:
     # what children would otherwise do again and again
     Image.init()
     flows.names()
-    card._built_in()
-    colour._disc()
-    core_count()
+    card._load_built_in_cards()
+    colour._make_lookup_table()
+    count_cores()
     typer.main.get_command = functools.cache(typer.main.get_command)
     typer.main.get_command(app)
     gc.freeze()  # otherwise the first garbage collection of a child would copy the shared memory

@@ -35,7 +35,7 @@ def files(tmp_path: Path) -> dict[str, Path]:
 
 
 def fingerprint(files: dict[str, Path]) -> str:
-    return fingerprints.fingerprints([files])[0]
+    return fingerprints.compute_fingerprints([files])[0]
 
 
 def age(file: Path) -> None:
@@ -97,12 +97,12 @@ def test_a_missing_file_is_named(tmp_path: Path) -> None:
 def test_missing_files_are_made_again(tmp_path: Path) -> None:
     note, heard = tmp_path / "record.json", list[str]()
     write_bytes(note, WANTED.dump())
-    assert derived.keeps(note, WANTED)
-    assert not derived.keeps(note, WANTED, is_whole=lambda _: False, say=heard.append)
+    assert derived.can_reuse_result(note, WANTED)
+    assert not derived.can_reuse_result(note, WANTED, is_whole=lambda _: False, say=heard.append)
     assert heard == [f"{tmp_path}: recreating missing files."]
     write_bytes(note, b"[1]")
     with pytest.raises(DataError, match="not a record of results"):
-        derived.keeps(note, WANTED)
+        derived.can_reuse_result(note, WANTED)
 
 
 def test_an_interrupted_draft_goes_on_with_its_files(tmp_path: Path) -> None:
@@ -110,7 +110,7 @@ def test_an_interrupted_draft_goes_on_with_its_files(tmp_path: Path) -> None:
     note, left = tmp_path / "out" / "record.json", list[set[str]]()
 
     def attempt(record: Record, error: Exception | None = None) -> None:
-        with derived.draft(note, record, lambda: record.inputs, resume=True) as folder:
+        with derived.build_result(note, record, lambda: record.inputs, resume=True) as folder:
             assert folder is not None
             left.append({path.name for path in folder.iterdir()} - {derived.PLAN})
             (folder / str(len(left))).touch()
@@ -134,7 +134,9 @@ def test_an_interrupted_draft_goes_on_with_its_files(tmp_path: Path) -> None:
 def test_a_result_in_a_folder_without_write_access_is_used(tmp_path: Path) -> None:
     note = tmp_path / "out" / "record.json"
     write_bytes(note, WANTED.dump())
-    with derived.draft(note, WANTED, lambda: pytest.fail("reads the inputs again")) as folder:
+    with derived.build_result(
+        note, WANTED, lambda: pytest.fail("reads the inputs again")
+    ) as folder:
         assert folder is None
     assert files_below(tmp_path) == {"out", "out/record.json"}
 
@@ -145,10 +147,10 @@ def test_the_working_folder_is_not_replaced(
     monkeypatch.chdir(tmp_path)
     note = Path("record.json")
     with pytest.raises(DataError, match="is the folder you are in"):
-        with derived.draft(note, WANTED, lambda: WANTED.inputs):
+        with derived.build_result(note, WANTED, lambda: WANTED.inputs):
             pass
     write_bytes(note, WANTED.dump())
-    with derived.draft(note, WANTED, lambda: WANTED.inputs) as folder:
+    with derived.build_result(note, WANTED, lambda: WANTED.inputs) as folder:
         assert folder is None
 
 
@@ -159,15 +161,17 @@ def test_a_folder_that_the_user_chose_may_hold_the_result_of_another_input(tmp_p
         for digests in ("123", "124", "567")
     )
     write_bytes(note, first.dump())
-    assert not derived.keeps(note, corrected, chosen=True)
-    assert not derived.keeps(note, other), "the results of replaced frames were kept"
+    assert not derived.can_reuse_result(note, corrected, chosen=True)
+    assert not derived.can_reuse_result(note, other), "the results of replaced frames were kept"
     with pytest.raises(DataError, match="holds results for other inputs. Choose another folder"):
-        derived.keeps(note, other, chosen=True)
-    assert not derived.keeps(note, other, chosen=True, force=True)
+        derived.can_reuse_result(note, other, chosen=True)
+    assert not derived.can_reuse_result(note, other, chosen=True, force=True)
 
 
 def test_settings_inside_settings_are_named(tmp_path: Path) -> None:
     note = tmp_path / "record.json"
     write_bytes(note, Record("x", {"engine": {"name": "dis", "preset": "fast"}}, {}).dump())
     with pytest.raises(DataError, match='settings: preset "fast" instead of "medium". Use'):
-        derived.keeps(note, Record("x", {"engine": {"name": "dis", "preset": "medium"}}, {}))
+        derived.can_reuse_result(
+            note, Record("x", {"engine": {"name": "dis", "preset": "medium"}}, {})
+        )

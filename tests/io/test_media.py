@@ -13,7 +13,7 @@ from helpers.zygote import Zygote
 from vsodpipe.errors import DataError
 from vsodpipe.io import images
 from vsodpipe.io import video as video_files
-from vsodpipe.io.files import read_bytes, read_json, replacing
+from vsodpipe.io.files import read_bytes, read_json, replace_atomically
 
 GRID = np.arange(60 * 80 * 3, dtype=np.uint32).reshape(60, 80, 3).astype(np.uint8)
 
@@ -190,11 +190,11 @@ def test_files_that_are_not_json(tmp_path: Path, data: bytes) -> None:
 
 def test_replacing_leaves_no_temporary_files(tmp_path: Path) -> None:
     target = tmp_path / "a" / "file"
-    with pytest.raises(KeyboardInterrupt), replacing(target) as partial:
+    with pytest.raises(KeyboardInterrupt), replace_atomically(target) as partial:
         partial.write_text("half")
         raise KeyboardInterrupt
     assert not list(target.parent.iterdir())
-    with replacing(target) as partial:
+    with replace_atomically(target) as partial:
         partial.write_text("whole")
     assert target.read_text() == "whole"
     assert [p.name for p in target.parent.iterdir()] == ["file"]

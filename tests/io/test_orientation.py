@@ -53,7 +53,9 @@ def test_masks_are_upright(tmp_path: Path, mode: str, orientation: int) -> None:
         picture = Image.fromarray(mask // 255)
         picture.putpalette([0, 0, 0, 128, 0, 0])
     file = save(tmp_path / "m.png", picture.convert("1") if mode == "1" else picture, orientation)
-    np.testing.assert_array_equal(masks.read(file, mask_survey.survey([file]).reading), mask > 0)
+    np.testing.assert_array_equal(
+        masks.read_mask(file, mask_survey.survey_masks([file]).reading), mask > 0
+    )
 
 
 def test_a_store_holds_upright_frames(tmp_path: Path) -> None:

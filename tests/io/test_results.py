@@ -89,7 +89,7 @@ def draft(root: Path, reporter: Reporter, setting: int, force: bool) -> None:
 
     record = Record("vsodpipe test", {"setting": setting}, inputs())
     note = root / "result/record.json"
-    with derived.draft(note, record, inputs, force=force, say=reporter.say) as folder:
+    with derived.build_result(note, record, inputs, force=force, say=reporter.say) as folder:
         if folder is not None:
             with reporter.task("draft", 2, "file") as counter:
                 for name in "bc":
@@ -130,7 +130,9 @@ class Steady:
 
 def flow(root: Path, reporter: Reporter, setting: int, force: bool) -> None:
     options = FlowOptions(colour=f"radius:{setting}")
-    flow_job.compute(catalogue.find("S_train", root), Steady(), options, reporter, force=force)
+    flow_job.compute_dataset_flow(
+        catalogue.find("S_train", root), Steady(), options, reporter, force=force
+    )
 
 
 def pack(root: Path, reporter: Reporter, setting: int, force: bool) -> None:
@@ -163,7 +165,9 @@ KINDS = {
     ),
     "images of foreign flow": Kind(
         begin=write_frames_and_flows,
-        make=lambda root, reporter, *_: others.find(catalogue.find("S_train", root), reporter),
+        make=lambda root, reporter, *_: others.find_existing_flow(
+            catalogue.find("S_train", root), reporter
+        ),
         change=lambda root: write_flows(root, length=2),
         result="S_train/v/FLOW_COLOUR",
         settings=False,

@@ -148,7 +148,7 @@ def test_mp3_audio_can_be_copied(tmp_path: Path) -> None:
         tone.sample_rate = 44100
         file.mux(sound.encode(tone))
         file.mux([*picture.encode(), *sound.encode()])
-    copied = video_writer.sound(tmp_path / "a.mkv")
+    copied = video_writer.open_audio(tmp_path / "a.mkv")
     assert copied is not None
     copied.close()
 
@@ -169,7 +169,7 @@ def test_audio_starts_with_the_video_that_is_shown(tmp_path: Path) -> None:
         tone = av.AudioFrame.from_ndarray(np.zeros((1, 1024), np.float32), "fltp", "mono")
         tone.sample_rate = 48000
         file.mux([*packets, *sound.encode(tone), *sound.encode()])
-    copied = video_writer.sound(tmp_path / "a.mkv")
+    copied = video_writer.open_audio(tmp_path / "a.mkv")
     assert copied is not None
     first = next(copied.read_until(1))
     copied.close()

@@ -68,4 +68,4 @@ def test_toml(tmp_path):
 
 
 def test_accents_compare_equal():
-    assert text.name_key("Ba\u0308r") == text.name_key("B\u00e4r")
+    assert text.make_name_key("Ba\u0308r") == text.make_name_key("B\u00e4r")

@@ -23,7 +23,7 @@ QUIET = Reporter(quiet=True)
 
 
 def checked(*sources: Source, quick: bool = False) -> Verdict:
-    return manifest_check.check(sources, QUIET, quick=quick, threads=2)
+    return manifest_check.check_manifests(sources, QUIET, quick=quick, threads=2)
 
 
 def changed(source: Source, number: int, change: Callable[[Frame], Frame | None]) -> Source:
@@ -51,7 +51,9 @@ def replace_frame(file: Path, by: Path) -> None:
     """Replace a frame, and remove the record of the frames from its flow."""
     file.write_bytes(by.read_bytes())
     flow = file.parent.parent / "FLOW"
-    record = flow_record.note({**(flow_record.read(flow) or {}), "source": {}})
+    record = flow_record.make_derived_record(
+        {**(flow_record.read_metadata(flow) or {}), "source": {}}
+    )
     write_bytes(flow / "flow.json", record.dump())
 
 
@@ -196,7 +198,9 @@ def test_the_same_image_twice_in_a_video_is_a_warning(source: Source) -> None:
 
 def test_flow_of_another_kind(source: Source) -> None:
     file = Path(source.path("TINY_train/cube/FLOW/flow.json"))
-    file.write_bytes(flow_record.note({**flow_record.read(file.parent), "gap": 2}).dump())
+    file.write_bytes(
+        flow_record.make_derived_record({**flow_record.read_metadata(file.parent), "gap": 2}).dump()
+    )
     assert "gap=2" in the_one(checked(source, quick=True), "flow")
     file.unlink()
     assert str(file) in the_one(checked(source), "record")
@@ -248,7 +252,7 @@ def test_the_record_of_flow_behind_links(source: Source, tmp_path: Path) -> None
         link.symlink_to(source.path(path))
     assert flow_record.read_beside(
         tmp_path / "export/FLOW" / Path(flows[0]).name
-    ) == flow_record.read(Path(source.path(flows[0])).parent)
+    ) == flow_record.read_metadata(Path(source.path(flows[0])).parent)
     folder = Path(source.path(flows[0])).parent
     moved = folder.rename(tmp_path / "elsewhere")
     folder.mkdir()

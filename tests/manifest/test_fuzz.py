@@ -20,7 +20,7 @@ from vsodpipe.manifest import schema as manifest_schema
 from vsodpipe.manifest.build import relative_root, write_manifest
 from vsodpipe.manifest.open import open_manifest
 from vsodpipe.manifest.schema import Frame, Manifest, Split, Video, read_manifest
-from vsodpipe.runtime.progress import Reporter, printable
+from vsodpipe.runtime.progress import Reporter, escape_unprintable
 
 GOOD: dict[str, Any] = {
     "version": 1,
@@ -196,7 +196,7 @@ def test_links_may_lead_outside_but_paths_may_not(tmp_path: Path) -> None:
     os.symlink("round", tmp_path / "round")
     values = json.loads(file.read_text())
     file.write_text(json.dumps({**values, "root": "round"}))
-    verdict = manifest_check.check([read_manifest(file)], Reporter(quiet=True))
+    verdict = manifest_check.check_manifests([read_manifest(file)], Reporter(quiet=True))
     assert verdict.problems["missing"] == 1
     with pytest.raises(VsodpipeError, match="cannot be written"):
         write_manifest(made, tmp_path / "round", tmp_path)
@@ -206,7 +206,7 @@ def test_links_may_lead_outside_but_paths_may_not(tmp_path: Path) -> None:
 def test_no_escape_sequences_reach_the_terminal(
     tmp_path: Path, vsodpipe: Callable[..., tuple[int, str, str]]
 ) -> None:
-    assert printable("a\x1b[2Jb\nc é") == "a\\x1b[2Jb\nc é"
+    assert escape_unprintable("a\x1b[2Jb\nc é") == "a\\x1b[2Jb\nc é"
     values = copy.deepcopy(GOOD)
     values["datasets"][0]["flow"] = {"fingerprint": "\x1b[31m", "engine": {"engine": "\x1b[2J"}}
     for name in ("c/flow.json", "m.json"):

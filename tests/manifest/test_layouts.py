@@ -11,7 +11,7 @@ from PIL import Image
 
 from helpers import DAVIS, number_of
 from vsodpipe.datasets import catalogue, masks
-from vsodpipe.datasets.masks import PLAIN
+from vsodpipe.datasets.masks import WHITE_ON_BLACK
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io import images
@@ -53,8 +53,8 @@ def write_set(root: Path, name: str, videos: dict[str, list[str]], every: int = 
             picture(folder / "FLOW" / f"{stem}.jpg", level + 2)
             if place % every == 0:
                 mask(folder / "GT" / f"{stem}.png", level)
-        record = flow_record.make({"engine": {"engine": "dis"}, "tail": "backward"})
-        write_bytes(folder / "FLOW" / "flow.json", flow_record.note(record).dump())
+        record = flow_record.add_fingerprint({"engine": {"engine": "dis"}, "tail": "backward"})
+        write_bytes(folder / "FLOW" / "flow.json", flow_record.make_derived_record(record).dump())
 
 
 @pytest.fixture
@@ -81,7 +81,11 @@ def read_back(made: Manifest) -> Rows:
                 for path in (frame.img, frame.flow):
                     file = Path(made.root, path) if path else None
                     shown.append(int(images.read_image(file)[0, 0, 0]) if file else -1)
-                gt = int(masks.read(Path(made.root, frame.gt), PLAIN).sum()) if frame.gt else -1
+                gt = (
+                    int(masks.read_mask(Path(made.root, frame.gt), WHITE_ON_BLACK).sum())
+                    if frame.gt
+                    else -1
+                )
                 still = len(video.frames) == 1 and video.name == frame.name
                 key = frame.name if still else str(number_of(frame.name))
                 rows[video.name, key] = (shown[0], gt, shown[1])
@@ -483,7 +487,7 @@ def test_masks_are_what_the_loaders_expect(tmp_path: Path, quiet: Reporter) -> N
     written = [out / "TOY_test" / "v" / "GT" / f"v_{n:05d}.png" for n in range(4)]
     assert not any(file.is_symlink() for file in written)
     grey = [images.read_map(file) for file in written]
-    assert all(masks.is_plain(file) for file in written)
+    assert all(masks.is_grey_png(file) for file in written)
     assert [int((g == 255).sum()) for g in grey] == [64] * 4
     assert all(set(np.unique(g)) <= {0, 255} for g in grey)
     assert not layouts_export.run(["PLAIN_test"], "dpa", tmp_path / "plain", root, quiet).converted

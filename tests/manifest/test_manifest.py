@@ -138,7 +138,7 @@ def test_an_unpacked_download_is_left_out(
 def test_without_flow_of_the_last_frame(data_root: Path, tmp_path: Path, quiet: Reporter) -> None:
     engine = flows.create("dis", preset="ultrafast")
     options = flow_job.FlowOptions(tail="none")
-    flow_job.compute(catalogue.find("TINY_train", data_root), engine, options, quiet)
+    flow_job.compute_dataset_flow(catalogue.find("TINY_train", data_root), engine, options, quiet)
     (split,) = build_manifests(["TINY_train"], data_root, tmp_path, quiet)["tiny"].datasets
     for video in split.videos:
         assert [f.flow is None for f in video.frames] == [False] * (len(video.frames) - 1) + [True]
@@ -195,7 +195,11 @@ def test_missing_flow_is_named(with_flow: Path, tmp_path: Path, quiet: Reporter)
 
 def test_two_kinds_of_flow_in_a_split(with_flow: Path, tmp_path: Path, quiet: Reporter) -> None:
     file = with_flow / "TINY_train/cube/FLOW/flow.json"
-    file.write_bytes(flow_record.note({**flow_record.read(file.parent), "tail": "zero"}).dump())
+    file.write_bytes(
+        flow_record.make_derived_record(
+            {**flow_record.read_metadata(file.parent), "tail": "zero"}
+        ).dump()
+    )
     with pytest.raises(DataError, match="flow with different settings") as error:
         build_manifests([], with_flow, tmp_path, quiet)
     assert "tail=backward" in str(error.value) and "tail=zero" in str(error.value)

@@ -44,13 +44,13 @@ def test_accents_however_they_are_composed(vsodpipe: Run, tmp_path: Path) -> Non
     split = source.split(f"{mac}_train")
     assert [video.name for video in split.videos] == [typed]
     assert Path(source.path(split.videos[0].frames[0].img)).is_file()
-    assert current.outdated(source) is None
+    assert current.describe_outdated(source) is None
     write_video(tmp_path / f"maps/{typed}", 1, 2)
     shutil.rmtree(tmp_path / f"maps/{typed}/RGB")
-    found = match_maps.match(tmp_path / "maps", split)
+    found = match_maps.match_frames(tmp_path / "maps", split)
     assert {video for video, _ in found.files} == {typed}
     dataset = catalogue.find(f"{typed}_train", root)
-    assert len(select.only(dataset, [typed]).videos) == 1
-    assert frame_names.match([f"{mac}_1", f"{mac}_2"], [f"{typed}_1"]).frames == {
+    assert len(select.keep_videos(dataset, [typed]).videos) == 1
+    assert frame_names.match_names([f"{mac}_1", f"{mac}_2"], [f"{typed}_1"]).frames == {
         f"{typed}_1": f"{mac}_1"
     }

@@ -13,7 +13,16 @@ from numpy.typing import NDArray
 from torch import Tensor, nn
 from torch.nn import functional as F
 
-from helpers.fill import answers, digest, fill, gap, inputs, near, parameters, shapes
+from helpers.fill import (
+    count_parameters,
+    generate_weights,
+    get_published_shapes,
+    hash_key_table,
+    load_reference,
+    make_input,
+    measure_error,
+    scale_tolerance,
+)
 from vsodpipe import models
 from vsodpipe.errors import UsageError, WeightsError
 from vsodpipe.manifest.schema import Source
@@ -35,12 +44,12 @@ PARTS = {
 
 @pytest.fixture(scope="module")
 def expected() -> dict[str, NDArray[Any]]:
-    return answers("a2s")
+    return load_reference("a2s")
 
 
 @pytest.fixture(scope="module")
 def published() -> nn.Module:
-    built, report = checkpoint.load_published("a2s", fill(shapes("a2s")))
+    built, report = checkpoint.load_published("a2s", generate_weights(get_published_shapes("a2s")))
     assert report.tensors == 352 and report.problems == ()
     return built
 
@@ -61,28 +70,32 @@ def statistics(x: Tensor) -> NDArray[np.float64]:
 def test_keys_and_sizes_are_the_published_ones(
     network: nn.Module, expected: dict[str, NDArray[Any]]
 ) -> None:
-    assert digest("a2s") == str(expected["keys_sha256"])
-    assert {prefix: parameters(network, prefix) for prefix in PARTS} == PARTS
-    assert parameters(network) == 27_749_928
-    assert parameters(network) - parameters(network, "unused.") == 25_700_416
+    assert hash_key_table("a2s") == str(expected["keys_sha256"])
+    assert {prefix: count_parameters(network, prefix) for prefix in PARTS} == PARTS
+    assert count_parameters(network) == 27_749_928
+    assert count_parameters(network) - count_parameters(network, "unused.") == 25_700_416
 
 
 @torch.no_grad()
 def test_maps_and_features_as_published(
     network: a2s.A2S, expected: dict[str, NDArray[Any]]
 ) -> None:
-    img = inputs(1, 1, 3, 96, 128)
+    img = make_input(1, 1, 3, 96, 128)
     maps = network(img)
     assert list(maps) == ["saliency"] and maps["saliency"].shape == (1, 1, 96, 128)
-    assert gap(maps["saliency"], expected["final"]) < near(1e-4)
-    assert statistics(maps["saliency"]) == pytest.approx(expected["final/stats"], abs=near(1e-4))
-    features = network.features(img)
-    assert statistics(features) == pytest.approx(expected["feat/stats"], abs=near(1e-4))
+    assert measure_error(maps["saliency"], expected["final"]) < scale_tolerance(1e-4)
+    assert statistics(maps["saliency"]) == pytest.approx(
+        expected["final/stats"], abs=scale_tolerance(1e-4)
+    )
+    features = network.fuse_activations(img)
+    assert statistics(features) == pytest.approx(expected["feat/stats"], abs=scale_tolerance(1e-4))
     for name, x in zip(
         ("relu", *(f"layer{k}" for k in range(1, 5))), network.encoder.encode(img),
         strict=True,
     ):  # fmt: skip
-        assert statistics(x) == pytest.approx(expected[f"encoder.{name}"], abs=near(1e-4)), name
+        assert statistics(x) == pytest.approx(
+            expected[f"encoder.{name}"], abs=scale_tolerance(1e-4)
+        ), name
 
 
 @torch.no_grad()
@@ -91,11 +104,13 @@ def test_the_object_side_as_published(network: a2s.A2S, expected: dict[str, NDAr
     kept = weight.clone()
     weight -= 0.0278 * weight.abs()
     try:
-        found = network(inputs(1, 2, 3, 96, 128))["saliency"]
+        found = network(make_input(1, 2, 3, 96, 128))["saliency"]
     finally:
         weight.copy_(kept)
-    assert gap(found, expected["final_sign"]) < near(1e-4)
-    assert statistics(found) == pytest.approx(expected["final_sign/stats"], abs=near(1e-4))
+    assert measure_error(found, expected["final_sign"]) < scale_tolerance(1e-4)
+    assert statistics(found) == pytest.approx(
+        expected["final_sign/stats"], abs=scale_tolerance(1e-4)
+    )
 
 
 @pytest.mark.usefixtures("there")
@@ -105,7 +120,7 @@ def test_corners_decide_the_side() -> None:
     for count, each in enumerate(p[:, 0]):
         for number, (y, x) in enumerate(corners):
             each[y, x] = 1.0 if number < count else 0.0  # 0 is not above 0
-    assert a2s.side(p).flatten().tolist() == [1, 1, -1, -1, -1]
+    assert a2s.choose_foreground_sign(p).flatten().tolist() == [1, 1, -1, -1, -1]
 
 
 @pytest.mark.usefixtures("there")
@@ -154,9 +169,11 @@ def test_boundary_texture_as_published(
 ) -> None:
     for number, view in enumerate("12"):
         p = torch.as_tensor(expected[f"p{view}"])
-        assert int(losses.boundaries(p).sum()) == int(expected["boundary_pixels"][number])
-        found = losses.strangeness(p, pictures(expected, view, *names))
-        assert found.item() == pytest.approx(expected[f"boundary/{case}"][number], abs=near(1e-6))
+        assert int(losses.find_boundaries(p).sum()) == int(expected["boundary_pixels"][number])
+        found = losses.penalise_untextured_boundaries(p, pictures(expected, view, *names))
+        assert found.item() == pytest.approx(
+            expected[f"boundary/{case}"][number], abs=scale_tolerance(1e-6)
+        )
 
 
 def slow_boundary_texture(p: Tensor, stack: Tensor) -> Tensor:
@@ -179,7 +196,7 @@ def views() -> tuple[dict[str, Tensor], dict[str, Tensor]]:
     """Return logits of two views and smooth pictures, float64; depth of sample 0 is missing."""
 
     def smooth(seed: int, channels: int, factor: float, size: int) -> Tensor:
-        small = factor * inputs(seed, 2, channels, 6, 6).double()
+        small = factor * make_input(seed, 2, channels, 6, 6).double()
         return F.interpolate(small, (size, size), mode="bicubic")
 
     logits = {"saliency": smooth(1, 1, 2.0, 60), "view": smooth(2, 1, 2.0, 84)}
@@ -215,12 +232,12 @@ def test_the_loss_equals_its_equations(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.usefixtures("there")
 def test_confidence_changes_from_squares_to_distances() -> None:
     p = torch.tensor([0.5, 0.75, 1.0])
-    assert losses.confidence(p, 0.0).item() == pytest.approx(0.25 - (0.0625 + 0.25) / 3)
-    last = losses.confidence(p, 19 / 20).item()
+    assert losses.confidence_loss(p, 0.0).item() == pytest.approx(0.25 - (0.0625 + 0.25) / 3)
+    last = losses.confidence_loss(p, 19 / 20).item()
     power = 2 ** (1 / 20)
     assert last == pytest.approx(0.5**power - (0.25**power + 0.5**power) / 3)
     even = torch.full((4,), 0.5, requires_grad=True)
-    losses.confidence(even, 19 / 20).backward()  # type: ignore[no-untyped-call]
+    losses.confidence_loss(even, 19 / 20).backward()  # type: ignore[no-untyped-call]
     assert even.grad is not None and not even.grad.any()
 
 
@@ -256,7 +273,7 @@ def test_a_step_keeps_the_encoder_but_updates_its_statistics() -> None:
     stage = models.stages("a2s")["debug"]
     torch.manual_seed(0)
     net = models.load("a2s").build(stage.network)
-    optimiser = optimisers.make(net, stage.optim)
+    optimiser = optimisers.build_optimiser(net, stage.optim)
     before = {key: value.clone() for key, value in net.state_dict().items()}
     img = torch.rand(2, 3, 64, 96)
     a2s.objective(net, {"img": img}, stage, 0).backward()  # type: ignore[no-untyped-call]
@@ -295,7 +312,7 @@ def test_the_recipes_are_the_published_ones() -> None:
         assert (stage.epochs, stage.batch, stage.data.size) == (20, 8, (320, 320))
         assert (optim.kind, optim.lr, optim.momentum, optim.weight_decay) == ("sgd", 0.1, 0.9, 5e-4)
         assert optim.decay_all and optim.groups["encoder"].frozen == (name != "msra")
-    rates = [optimisers.rate_of(stages["c"].optim, step, 4, 0) for step in range(4)]
+    rates = [optimisers.compute_learning_rate(stages["c"].optim, step, 4, 0) for step in range(4)]
     assert rates == pytest.approx([0.1 * (0.2 + 0.8 * (1 - n / 4)) for n in (1, 2, 3, 4)])
     late = stages["msra"].optim.groups["encoder"]
     assert (late.lr, late.from_epoch) == (0.01, 2)
@@ -371,6 +388,6 @@ def test_a_cleaned_file_loads(tmp_path: Path) -> None:
         state = {prefix + k: v for k, v in held.items() if ".fc." not in k and ".se.gn." not in k}
         again, report = checkpoint.load_published("a2s", state, width=8)
         assert report.tensors == len(state) == len(held) - 10
-        img = inputs(1, 1, 3, 64, 96)
+        img = make_input(1, 1, 3, 64, 96)
         with torch.no_grad():
             assert torch.equal(again(img)["saliency"], net.eval()(img)["saliency"])

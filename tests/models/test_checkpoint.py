@@ -80,7 +80,7 @@ def test_endless_wrappers_and_other_contents(tmp_path: Path) -> None:
         assert checkpoint.plain_state(content) is None
     torch.save(endless, tmp_path / "x.pt")
     with pytest.raises(WeightsError, match="expected a state dict"):
-        identify.examine(tmp_path / "x.pt")
+        identify.identify_weights(tmp_path / "x.pt")
 
 
 def test_our_checkpoints_contain_recipe_and_versions(tmp_path: Path) -> None:

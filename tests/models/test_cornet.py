@@ -8,7 +8,16 @@ import torch
 from numpy.typing import NDArray
 from torch import Tensor, nn
 
-from helpers.fill import answers, digest, fill, gap, inputs, near, parameters, shapes
+from helpers.fill import (
+    count_parameters,
+    generate_weights,
+    get_published_shapes,
+    hash_key_table,
+    load_reference,
+    make_input,
+    measure_error,
+    scale_tolerance,
+)
 from vsodpipe import models
 from vsodpipe.errors import UsageError
 from vsodpipe.models import checkpoint
@@ -31,12 +40,14 @@ PARTS = {
 
 @pytest.fixture(scope="module")
 def expected() -> dict[str, NDArray[Any]]:
-    return answers("cornet")
+    return load_reference("cornet")
 
 
 @pytest.fixture(scope="module")
 def published() -> nn.Module:
-    built, report = checkpoint.load_published("cornet", fill(shapes("cornet")))
+    built, report = checkpoint.load_published(
+        "cornet", generate_weights(get_published_shapes("cornet"))
+    )
     assert report.tensors == 368 and report.problems == ()
     return built
 
@@ -54,26 +65,28 @@ def statistics(x: Tensor) -> list[float]:
 def test_keys_and_sizes_are_the_published_ones(
     network: nn.Module, expected: dict[str, NDArray[Any]]
 ) -> None:
-    assert digest("cornet") == str(expected["keys_sha256"])
-    assert {prefix: parameters(network, prefix) for prefix in PARTS} == PARTS
-    assert parameters(network) == 28_397_864
+    assert hash_key_table("cornet") == str(expected["keys_sha256"])
+    assert {prefix: count_parameters(network, prefix) for prefix in PARTS} == PARTS
+    assert count_parameters(network) == 28_397_864
 
 
 @torch.no_grad()
 def test_map_and_features_as_published(
     network: cornet.CORNet, expected: dict[str, NDArray[Any]]
 ) -> None:
-    img = inputs(1, 1, 3, 96, 128)
+    img = make_input(1, 1, 3, 96, 128)
     maps = network(img)
     assert list(maps) == ["saliency"] and maps["saliency"].shape == (1, 1, 96, 128)
-    assert gap(maps["saliency"], expected["final"]) < near(1e-4)
+    assert measure_error(maps["saliency"], expected["final"]) < scale_tolerance(1e-4)
     a = [f(x) for f, x in zip(network.adapters, encode(network.encoder, img), strict=True)]
     found = {f"decoder.adapter{level}": x for level, x in enumerate(a)}
     found["decoder.gb_conv"] = network.guide(a[4])
     found["decoder.region[0]"] = network.region(a[2], a[3], a[4])
     found["decoder.local[0]"] = network.local(a[0], a[1], found["decoder.gb_conv"])
     for name, x in found.items():
-        assert statistics(x) == pytest.approx(expected[name].tolist(), abs=near(1e-4)), name
+        assert statistics(x) == pytest.approx(expected[name].tolist(), abs=scale_tolerance(1e-4)), (
+            name
+        )
 
 
 @torch.no_grad()
@@ -91,9 +104,11 @@ def test_loss_as_published(expected: dict[str, NDArray[Any]]) -> None:
     sample = {"gt": torch.as_tensor(target).float(), "valid": torch.ones(2).bool()}
     value = cornet.loss({"saliency": logits}, sample)
     value.backward()  # type: ignore[no-untyped-call]
-    assert value.item() == pytest.approx(float(expected["total"]), abs=near(1e-6))
+    assert value.item() == pytest.approx(float(expected["total"]), abs=scale_tolerance(1e-6))
     assert logits.grad is not None
-    assert logits.grad.norm().item() == pytest.approx(float(expected["grad_norm"]), rel=near(1e-5))
+    assert logits.grad.norm().item() == pytest.approx(
+        float(expected["grad_norm"]), rel=scale_tolerance(1e-5)
+    )
 
 
 @pytest.mark.usefixtures("there")

@@ -154,7 +154,7 @@ def test_message_comes_from_the_row_and_column_of_the_other_stream() -> None:
     y, x = 1, 4
     cross = torch.zeros(5, 6, dtype=torch.bool)
     cross[y], cross[:, x] = True, True
-    for heard, other in zip(module.messages(a, m), (m, a), strict=True):
+    for heard, other in zip(module.pass_messages(a, m), (m, a), strict=True):
         (grad,) = torch.autograd.grad(heard[0, :, y, x].sum(), other, retain_graph=True)
         assert torch.equal(grad[0].ne(0).any(0), cross)
         assert not grad[1].any()

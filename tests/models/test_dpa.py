@@ -12,12 +12,22 @@ import torch
 from numpy.typing import NDArray
 from torch import Tensor, nn
 
-from helpers.fill import answers, digest, fill, gap, gradient_gaps, inputs, near, parameters, shapes
+from helpers.fill import (
+    count_parameters,
+    generate_weights,
+    get_published_shapes,
+    hash_key_table,
+    load_reference,
+    make_input,
+    measure_error,
+    measure_gradient_errors,
+    scale_tolerance,
+)
 from vsodpipe import models
 from vsodpipe.errors import UsageError, WeightsError
 from vsodpipe.models import checkpoint
 from vsodpipe.models.networks import _backbones, dpa, dpa_pretrain
-from vsodpipe.models.networks._blocks import resized
+from vsodpipe.models.networks._blocks import resize_aligned
 from vsodpipe.predict.inference import frame_predictor as predictor
 
 Numbers = dict[str, NDArray[Any]]
@@ -54,7 +64,7 @@ SIZES = {
 
 @pytest.fixture(scope="module")
 def weights() -> dict[str, Tensor]:
-    return fill(shapes("dpa"), 1.5)
+    return generate_weights(get_published_shapes("dpa"), 1.5)
 
 
 @pytest.fixture(scope="module")
@@ -71,7 +81,9 @@ def video(published_video: dpa.DPA, there: str) -> dpa.DPA:
 
 @pytest.fixture(scope="module")
 def published_image() -> dpa_pretrain.DPAPretrain:
-    network, report = checkpoint.load_published("dpa_pretrain", fill(shapes("dpa_pretrain"), 1.5))
+    network, report = checkpoint.load_published(
+        "dpa_pretrain", generate_weights(get_published_shapes("dpa_pretrain"), 1.5)
+    )
     assert isinstance(network, dpa_pretrain.DPAPretrain) and report.tensors == 276
     return network
 
@@ -83,7 +95,7 @@ def image(published_image: dpa_pretrain.DPAPretrain, there: str) -> dpa_pretrain
 
 @pytest.fixture(scope="module")
 def expected() -> Numbers:
-    return answers("dpa")
+    return load_reference("dpa")
 
 
 @pytest.fixture
@@ -98,8 +110,8 @@ def slim(there: str) -> dpa.DPA:
 
 
 def video_inputs(size: int = 144, references: int = 4) -> list[Tensor]:
-    frames = [inputs(seed, 1, 3, size, size) for seed in (1, 2)]
-    stacked = [inputs(seed, 1, 3 * references, size, size) for seed in (3, 4)]
+    frames = [make_input(seed, 1, 3, size, size) for seed in (1, 2)]
+    stacked = [make_input(seed, 1, 3 * references, size, size) for seed in (3, 4)]
     return [*frames, *(x.view(1, references, 3, size, size) for x in stacked)]
 
 
@@ -109,8 +121,8 @@ def map_gaps(logits: dict[str, Tensor], held: Numbers, prefix: str = "") -> dict
     The side maps are known at every 12th row and column.
     """
     size = logits["saliency"].shape[-2:]
-    maps = {name: resized(torch.sigmoid(logits[name].detach()), size) for name in MAPS}
-    gaps = {"saliency": gap(maps["saliency"], held[f"{prefix}final"])}
+    maps = {name: resize_aligned(torch.sigmoid(logits[name].detach()), size) for name in MAPS}
+    gaps = {"saliency": measure_error(maps["saliency"], held[f"{prefix}final"])}
     for number, name in enumerate(MAPS[:3]):
         if f"{prefix}map{number}" in held:
             sampled = maps[name][..., ::12, ::12].cpu().numpy()
@@ -142,15 +154,15 @@ def watch(network: nn.Module, names: dict[str, str]) -> dict[str, NDArray[Any]]:
 
 def check_losses(logits: dict[str, Tensor], held: Numbers) -> None:
     """Compare three losses; the gradients of the first stay in the network."""
-    soft = torch.sigmoid(2 * inputs(10, 1, 1, 144, 144))
+    soft = torch.sigmoid(2 * make_input(10, 1, 1, 144, 144))
     masks = {
-        "binary": (inputs(9, 1, 1, 144, 144) > 0).float(),
+        "binary": (make_input(9, 1, 1, 144, 144) > 0).float(),
         "soft": soft,
         "overshoot": 1.3 * soft - 0.15,
     }
     for name, gt in masks.items():
         value = dpa.loss(logits, {"gt": gt, "valid": torch.ones(1).bool()})
-        assert value.item() == pytest.approx(float(held[f"loss_{name}"]), abs=near(1e-6))
+        assert value.item() == pytest.approx(float(held[f"loss_{name}"]), abs=scale_tolerance(1e-6))
         if name == "binary":
             value.backward(retain_graph=True)  # type: ignore[no-untyped-call]
 
@@ -161,17 +173,17 @@ def check_losses(logits: dict[str, Tensor], held: Numbers) -> None:
 def test_keys_and_sizes_are_the_published_ones(
     video: dpa.DPA, image: dpa_pretrain.DPAPretrain, expected: Numbers
 ) -> None:
-    assert digest("dpa") == str(expected["keys_sha256"])
-    assert digest("dpa_pretrain") == str(answers("dpa_pretrain")["keys_sha256"])
-    assert {prefix: parameters(video, prefix) for prefix in SIZES} == SIZES
-    assert parameters(video) == sum(SIZES.values()) == 43_625_704
+    assert hash_key_table("dpa") == str(expected["keys_sha256"])
+    assert hash_key_table("dpa_pretrain") == str(load_reference("dpa_pretrain")["keys_sha256"])
+    assert {prefix: count_parameters(video, prefix) for prefix in SIZES} == SIZES
+    assert count_parameters(video) == sum(SIZES.values()) == 43_625_704
     assert sum(p.numel() for p in video.parameters() if p.requires_grad) == 40_200_420
-    assert parameters(image) == 20_205_862
+    assert count_parameters(image) == 20_205_862
     assert sum(p.numel() for p in image.parameters() if not p.requires_grad) == UNUSED
 
 
 def test_image_network_as_published(image: dpa_pretrain.DPAPretrain) -> None:
-    held = answers("dpa_pretrain")
+    held = load_reference("dpa_pretrain")
     inside = {
         "mid_DAM4": "rgb.ima.4",
         "mid_DAM5": "rgb.ima.5",
@@ -179,15 +191,15 @@ def test_image_network_as_published(image: dpa_pretrain.DPAPretrain) -> None:
         "mid_rgb_merge_co_45": "decoder.merge45",
     }
     seen = watch(image, inside)
-    logits = image(inputs(1, 1, 3, 144, 144))
+    logits = image(make_input(1, 1, 3, 144, 144))
     assert tuple(logits) == dpa_pretrain.HEADS
     assert [x.shape[-1] for x in logits.values()] == [144, 72, 36, 18]
     gaps = map_gaps(logits, held)
-    assert len(gaps) == 4 and max(gaps.values()) < near(1e-4)
+    assert len(gaps) == 4 and max(gaps.values()) < scale_tolerance(1e-4)
     for name in inside:
-        assert np.abs(seen[name] - held[name]).max() < near(2e-3), name
+        assert np.abs(seen[name] - held[name]).max() < scale_tolerance(2e-3), name
     check_losses(logits, held)
-    assert max(gradient_gaps(image, held).values()) < near(2e-3)
+    assert max(measure_gradient_errors(image, held).values()) < scale_tolerance(2e-3)
     bare = [key for key, p in image.named_parameters() if p.grad is None]
     assert bare and all(".unused." in key for key in bare)
     image.zero_grad()
@@ -203,12 +215,12 @@ def test_video_network_as_published(video: dpa.DPA, expected: Numbers) -> None:
     seen = watch(video, inside)
     logits = video(*video_inputs())
     gaps = map_gaps(logits, expected)
-    assert len(gaps) == 4 and max(gaps.values()) < near(5e-5)
+    assert len(gaps) == 4 and max(gaps.values()) < scale_tolerance(5e-5)
     for name in inside:
-        assert np.abs(seen[name] - expected[name]).max() < near(1e-3), name
+        assert np.abs(seen[name] - expected[name]).max() < scale_tolerance(1e-3), name
     check_losses(logits, expected)
     # the norms of the keys and squeezes would be 9 to 25 % larger through the attention (Q3)
-    assert max(gradient_gaps(video, expected).values()) < near(2e-3)
+    assert max(measure_gradient_errors(video, expected).values()) < scale_tolerance(2e-3)
     assert all((p.grad is not None) == p.requires_grad for p in video.parameters())
     video.zero_grad()
 
@@ -221,7 +233,7 @@ def test_the_network_of_the_paper_has_the_same_weights(
     full, report = checkpoint.load_published("dpa", weights, ima=True)
     assert report.tensors == 588
     gaps = map_gaps(full(*video_inputs()), expected, "full_")
-    assert set(gaps) == {"saliency", "side4"} and max(gaps.values()) < near(1e-4)
+    assert set(gaps) == {"saliency", "side4"} and max(gaps.values()) < scale_tolerance(1e-4)
     dead = {key for key, p in full.named_parameters() if not p.requires_grad}
     assert all(".unused." in key or ".ifa.value." in key for key in dead) and len(dead) == 28
 
@@ -231,21 +243,23 @@ def test_blocks_as_published(video: dpa.DPA, expected: Numbers) -> None:
     """Dilations of 12 and 18 need larger maps than those of the networks above."""
 
     def check(name: str, x: Tensor) -> None:
-        assert np.abs(sampled(x) - expected[f"block_{name}"]).max() < near(5e-5), name
+        assert np.abs(sampled(x) - expected[f"block_{name}"]).max() < scale_tolerance(5e-5), name
 
-    check("aspp", video.rgb.aspp(inputs(11, 1, 128, 40, 40)))
+    check("aspp", video.rgb.aspp(make_input(11, 1, 128, 40, 40)))
     rgb, flow = video.rgb.ima["5"], video.flow.ima["5"]
     assert isinstance(rgb, dpa_pretrain.InterModality)
     assert isinstance(flow, dpa_pretrain.InterModality)
-    maps = rgb.maps(inputs(14, 1, 128, 12, 12)), flow.maps(inputs(15, 1, 128, 12, 12))
+    maps = rgb.maps(make_input(14, 1, 128, 12, 12)), flow.maps(make_input(15, 1, 128, 12, 12))
     check("ima_corr_rgb", maps[0])
     check("ima_corr_flow", maps[1])
     refined = video.mutual["5"](*maps)
-    check("ima_rgb", rgb(inputs(12, 1, 512, 12, 12), refined[0]))
-    check("ima_flow", flow(inputs(13, 1, 512, 12, 12), refined[1]))
-    references = [inputs(seed, 1, 512, 12, 12) for seed in range(18, 22)]
+    check("ima_rgb", rgb(make_input(12, 1, 512, 12, 12), refined[0]))
+    check("ima_flow", flow(make_input(13, 1, 512, 12, 12), refined[1]))
+    references = [make_input(seed, 1, 512, 12, 12) for seed in range(18, 22)]
     kept = video.rgb.ifa.remember(references)
-    check("ifa", video.rgb.ifa(inputs(16, 1, 512, 12, 12), inputs(17, 1, 128, 12, 12), kept))
+    check(
+        "ifa", video.rgb.ifa(make_input(16, 1, 512, 12, 12), make_input(17, 1, 128, 12, 12), kept)
+    )
 
 
 @pytest.mark.usefixtures("there")
@@ -272,8 +286,8 @@ def test_maps_are_made_as_published_except_for_swapped_sides(expected: Numbers) 
 @torch.no_grad()
 @pytest.mark.parametrize("count", [1, 3])
 def test_cached_references_give_the_same_maps(slim: dpa.DPA, count: int) -> None:
-    img, flow = inputs(1, 2, 3, 40, 72), inputs(2, 2, 3, 40, 72)
-    ref_img, ref_flow = inputs(3, 1, count, 3, 40, 72), inputs(4, 1, count, 3, 40, 72)
+    img, flow = make_input(1, 2, 3, 40, 72), make_input(2, 2, 3, 40, 72)
+    ref_img, ref_flow = make_input(3, 1, count, 3, 40, 72), make_input(4, 1, count, 3, 40, 72)
     each = [ref.expand(2, -1, -1, -1, -1) for ref in (ref_img, ref_flow)]
     kept = slim.remember(ref_img, ref_flow)
     assert {k: v.shape for k, (v, _) in kept.items()} == dict.fromkeys(
@@ -292,8 +306,8 @@ def test_cached_references_give_the_same_maps(slim: dpa.DPA, count: int) -> None
 
 @torch.no_grad()
 def test_frames_of_a_batch_are_independent(slim: dpa.DPA) -> None:
-    batch = [inputs(seed, 2, *shape) for seed, shape in enumerate([(3, 48, 64)] * 2)]
-    batch += [inputs(seed, 2, 2, 3, 48, 64) for seed in (2, 3)]
+    batch = [make_input(seed, 2, *shape) for seed, shape in enumerate([(3, 48, 64)] * 2)]
+    batch += [make_input(seed, 2, 2, 3, 48, 64) for seed in (2, 3)]
     together = slim(*batch)["saliency"]
     alone = [slim(*(x[n : n + 1] for x in batch))["saliency"] for n in range(2)]
     assert together.shape == (2, 1, 48, 64)
@@ -306,7 +320,7 @@ def test_unrounded_values_are_available() -> None:
     net = models.create("dpa", width=8, real_values=True)
     assert isinstance(net, dpa.DPA)
     assert net.rgb.ifa.value.weight.requires_grad
-    kept = net.remember(inputs(1, 1, 2, 3, 32, 32), inputs(2, 1, 2, 3, 32, 32))
+    kept = net.remember(make_input(1, 1, 2, 3, 32, 32), make_input(2, 1, 2, 3, 32, 32))
     assert not torch.equal(*kept["rgb"])
     sum(v.sum() for _, v in kept.values()).backward()  # type: ignore[union-attr]
     assert net.flow.ifa.value.weight.grad is not None and net.flow.ifa.key.weight.grad is None
@@ -350,8 +364,8 @@ def test_initial_weights_are_the_published_ones() -> None:
     assert torch.cat(small).mean().abs() < 1e-4
     assert torch.cat(small).std() == pytest.approx(0.01, rel=0.01)
     assert not any(m.bias.any() for m in convs.values() if m.bias is not None)
-    x = network.rgb.vgg.fine(inputs(1, 1, 3, 64, 64))[-1]
-    deep = network.rgb.vgg.stage(5, network.rgb.vgg.stage(4, x))
+    x = network.rgb.vgg.encode_fine_levels(make_input(1, 1, 3, 64, 64))[-1]
+    deep = network.rgb.vgg.apply_stage(5, network.rgb.vgg.apply_stage(4, x))
     assert 0.2 < deep.std() < 5, "an untrained encoder loses its input"
 
 
@@ -417,7 +431,7 @@ def test_zero_features_keep_gradients_finite() -> None:
     x = torch.zeros(1, 8, 2, 2)
     x[..., 0, 0] = 1
     x.requires_grad_()
-    cosines = dpa_pretrain.cosine_map(torch.ones(1, 8, 8), x)
+    cosines = dpa_pretrain.compute_cosine_maps(torch.ones(1, 8, 8), x)
     assert cosines[0, 0].flatten().tolist() == pytest.approx([1, 0, 0, 0])
     cosines.sum().backward()  # type: ignore[no-untyped-call]
     assert x.grad is not None and x.grad.abs().max() < 100
@@ -432,7 +446,7 @@ def test_equal_map_and_mask_give_no_gradient() -> None:
 
 @torch.no_grad()
 def test_any_size_is_accepted(slim: dpa.DPA) -> None:
-    frame, references = inputs(1, 1, 3, 33, 47), inputs(2, 1, 1, 3, 51, 32)
+    frame, references = make_input(1, 1, 3, 33, 47), make_input(2, 1, 1, 3, 51, 32)
     maps = slim(frame, frame, references, references)
     shapes = [tuple(x.shape[-2:]) for x in maps.values()]
     assert shapes == [(33, 47), (16, 23), (8, 11), (4, 5)]

@@ -8,7 +8,17 @@ import torch
 from numpy.typing import NDArray
 from torch import nn
 
-from helpers.fill import answers, digest, fill, gap, gradient_gaps, inputs, near, parameters, shapes
+from helpers.fill import (
+    count_parameters,
+    generate_weights,
+    get_published_shapes,
+    hash_key_table,
+    load_reference,
+    make_input,
+    measure_error,
+    measure_gradient_errors,
+    scale_tolerance,
+)
 from vsodpipe import models
 from vsodpipe.errors import UsageError
 from vsodpipe.models import checkpoint, recipe
@@ -46,12 +56,14 @@ SIZES = {
 
 @pytest.fixture(scope="module")
 def expected() -> dict[str, NDArray[Any]]:
-    return answers("ianet")
+    return load_reference("ianet")
 
 
 @pytest.fixture(scope="module")
 def published() -> Iterator[nn.Module]:
-    built, report = checkpoint.load_published("ianet", fill(shapes("ianet")))
+    built, report = checkpoint.load_published(
+        "ianet", generate_weights(get_published_shapes("ianet"))
+    )
     assert report.tensors == 1168 and report.problems == ()
     yield built
 
@@ -64,36 +76,42 @@ def network(published: nn.Module, there: str) -> nn.Module:
 def test_keys_and_sizes_are_the_published_ones(
     network: nn.Module, expected: dict[str, NDArray[Any]]
 ) -> None:
-    assert digest("ianet") == str(expected["keys_sha256"])
-    assert {prefix: parameters(network, prefix) for prefix in SIZES} == SIZES
-    assert parameters(network) == 106_942_054
+    assert hash_key_table("ianet") == str(expected["keys_sha256"])
+    assert {prefix: count_parameters(network, prefix) for prefix in SIZES} == SIZES
+    assert count_parameters(network) == 106_942_054
     assert sum(p.numel() for p in network.parameters() if not p.requires_grad) == 1_209_759
 
 
 @torch.no_grad()
 def test_odd_sizes_as_published(network: nn.Module, expected: dict[str, NDArray[Any]]) -> None:
-    maps = network(inputs(11, 1, 3, 136, 184), inputs(12, 1, 3, 136, 184))
+    maps = network(make_input(11, 1, 3, 136, 184), make_input(12, 1, 3, 136, 184))
     assert list(maps) == list(ianet.HEADS)
     for number, logits in enumerate(maps.values()):
         assert logits.shape == (1, 1, 136, 184)
-        assert gap(logits, expected[f"odd_out{number}"]) < near(5e-5)
+        assert measure_error(logits, expected[f"odd_out{number}"]) < scale_tolerance(5e-5)
 
 
 def test_maps_losses_and_gradients_as_published(
     network: nn.Module, expected: dict[str, NDArray[Any]]
 ) -> None:
-    maps = network(inputs(1, 1, 3, 224, 224), inputs(2, 1, 3, 224, 224))
+    maps = network(make_input(1, 1, 3, 224, 224), make_input(2, 1, 3, 224, 224))
     for number, logits in enumerate(maps.values()):
-        assert gap(logits, expected[f"out{number}"]) < near(5e-5)
-    sample = {"gt": (inputs(3, 1, 1, 224, 224) > 0).float(), "valid": torch.ones(1).bool()}
+        assert measure_error(logits, expected[f"out{number}"]) < scale_tolerance(5e-5)
+    sample = {"gt": (make_input(3, 1, 1, 224, 224) > 0).float(), "valid": torch.ones(1).bool()}
     total, paper = ianet.loss(maps, sample), ianet.loss(maps, sample, ianet.PAPER_WEIGHTS)
-    assert total.item() == pytest.approx(float(expected["loss_total_code"]), abs=near(1e-5))
-    assert paper.item() == pytest.approx(float(expected["loss_total_paper"]), abs=near(1e-5))
+    assert total.item() == pytest.approx(
+        float(expected["loss_total_code"]), abs=scale_tolerance(1e-5)
+    )
+    assert paper.item() == pytest.approx(
+        float(expected["loss_total_paper"]), abs=scale_tolerance(1e-5)
+    )
     for name, value in zip(ianet.HEADS, expected["loss_heads"], strict=True):
         alone = {head: float(head == name) for head in ianet.HEADS}
-        assert ianet.loss(maps, sample, alone).item() == pytest.approx(float(value), abs=near(1e-5))
+        assert ianet.loss(maps, sample, alone).item() == pytest.approx(
+            float(value), abs=scale_tolerance(1e-5)
+        )
     total.backward()  # type: ignore[no-untyped-call]
-    assert max(gradient_gaps(network, expected).values()) < near(1e-3)
+    assert max(measure_gradient_errors(network, expected).values()) < scale_tolerance(1e-3)
     bare = [k for k, p in network.named_parameters() if p.grad is None]
     assert bare and all(key.startswith("unused.") for key in bare)
     network.zero_grad()
@@ -103,7 +121,7 @@ def test_maps_losses_and_gradients_as_published(
 @pytest.mark.usefixtures("there")
 def test_frames_of_a_batch_are_independent() -> None:
     net = models.create("ianet", width=8).eval()
-    img, flow = inputs(1, 3, 3, 40, 56), inputs(2, 3, 3, 40, 56)
+    img, flow = make_input(1, 3, 3, 40, 56), make_input(2, 3, 3, 40, 56)
     together = net(img, flow)["saliency"]
     alone = [net(i[None], f[None])["saliency"] for i, f in zip(img, flow, strict=True)]
     assert float((together - torch.cat(alone)).abs().max()) < 1e-5
@@ -138,4 +156,6 @@ def test_the_recipe_is_the_published_one(network: nn.Module) -> None:
         if key.startswith(tuple(f"{module}." for module in optim.groups))
     ]  # fmt: skip
     # the published group also has the unused stream decoder
-    assert sum(p.numel() for p in slow) == 53_194_882 - parameters(network, "unused.rgb_head.")
+    assert sum(p.numel() for p in slow) == 53_194_882 - count_parameters(
+        network, "unused.rgb_head."
+    )

@@ -8,7 +8,15 @@ import torch
 from numpy.typing import NDArray
 from torch import Tensor, nn
 
-from helpers.fill import answers, digest, fill, inputs, near, parameters, shapes
+from helpers.fill import (
+    count_parameters,
+    generate_weights,
+    get_published_shapes,
+    hash_key_table,
+    load_reference,
+    make_input,
+    scale_tolerance,
+)
 from vsodpipe import models
 from vsodpipe.errors import UsageError
 from vsodpipe.models import checkpoint
@@ -38,12 +46,14 @@ HEADS = ("saliency", "score1", "score2", "score_global")
 
 @pytest.fixture(scope="module")
 def expected() -> dict[str, NDArray[Any]]:
-    return answers("midnet")
+    return load_reference("midnet")
 
 
 @pytest.fixture(scope="module")
 def published() -> nn.Module:
-    built, report = checkpoint.load_published("midnet", fill(shapes("midnet"), gain=1.2))
+    built, report = checkpoint.load_published(
+        "midnet", generate_weights(get_published_shapes("midnet"), gain=1.2)
+    )
     assert report.tensors == 1018 and report.problems == ()
     return built
 
@@ -56,9 +66,9 @@ def network(published: nn.Module, there: str) -> nn.Module:
 def test_keys_and_sizes_are_the_published_ones(
     network: nn.Module, expected: dict[str, NDArray[Any]]
 ) -> None:
-    assert digest("midnet") == str(expected["keys_sha256"])
-    assert {prefix: parameters(network, prefix) for prefix in PARTS} == PARTS
-    assert parameters(network) == 79_751_892 == sum(PARTS.values())
+    assert hash_key_table("midnet") == str(expected["keys_sha256"])
+    assert {prefix: count_parameters(network, prefix) for prefix in PARTS} == PARTS
+    assert count_parameters(network) == 79_751_892 == sum(PARTS.values())
 
 
 @torch.no_grad()
@@ -75,19 +85,21 @@ def test_maps_as_published(network: nn.Module, expected: dict[str, NDArray[Any]]
         )
         for name, own in parts.items()
     ]
-    maps = network(inputs(1, 1, 3, 96, 128), inputs(2, 1, 3, 96, 128))
+    maps = network(make_input(1, 1, 3, 96, 128), make_input(2, 1, 3, 96, 128))
     for hook in hooks:
         hook.remove()
     assert tuple(maps) == HEADS
     for number, logits in enumerate(maps.values()):
         found = logits.cpu().numpy() if number == 3 else logits[..., ::4, ::4].cpu().numpy()
         assert found.shape == expected[f"sal{number}"].shape
-        assert np.abs(found - expected[f"sal{number}"]).max() < near(1e-4)
+        assert np.abs(found - expected[f"sal{number}"]).max() < scale_tolerance(1e-4)
     assert maps["saliency"].shape == (1, 1, 48, 64)
     for name, x in seen.items():
         y = x.cpu().double()
         statistics = [float(v) for v in (y.mean(), y.std(), y.min(), y.max())]
-        assert statistics == pytest.approx(expected[name].tolist(), rel=1e-4, abs=near(1e-4)), name
+        assert statistics == pytest.approx(
+            expected[name].tolist(), rel=1e-4, abs=scale_tolerance(1e-4)
+        ), name
 
 
 @torch.no_grad()
@@ -110,15 +122,15 @@ def test_loss_as_published(expected: dict[str, NDArray[Any]]) -> None:
     sample = {"gt": torch.as_tensor(target).float(), "valid": torch.ones(2).bool()}
     value = midnet.loss(logits, sample)
     value.backward()  # type: ignore[no-untyped-call]
-    assert value.item() == pytest.approx(float(expected["total"]), abs=near(1e-6))
+    assert value.item() == pytest.approx(float(expected["total"]), abs=scale_tolerance(1e-6))
     for number, x in enumerate(maps):
         assert x.grad is not None
         norm = float(expected[f"grad_norm{number}"])
-        assert x.grad.norm().item() == pytest.approx(norm, rel=near(1e-5))
+        assert x.grad.norm().item() == pytest.approx(norm, rel=scale_tolerance(1e-5))
     first = midnet.loss(logits, sample, {"score1": 0.0})
-    assert first.item() == pytest.approx(float(expected["term0"]), abs=near(1e-6))
+    assert first.item() == pytest.approx(float(expected["term0"]), abs=scale_tolerance(1e-6))
     other = midnet.loss(logits, sample, {"saliency": 0.0, "score1": 1.0})
-    assert other.item() == pytest.approx(float(expected["term1_raw"]), abs=near(1e-6))
+    assert other.item() == pytest.approx(float(expected["term1_raw"]), abs=scale_tolerance(1e-6))
 
 
 @pytest.mark.usefixtures("there")
@@ -159,8 +171,8 @@ def test_the_recipes_are_the_published_ones() -> None:
         assert all(name.endswith("_pseudo") for name in stage.data.datasets)
     stage = models.stages("midnet")["debug"]
     net = models.load("midnet").build(stage.network)
-    groups = optimisers.make(net, stage.optim).param_groups
+    groups = optimisers.build_optimiser(net, stage.optim).param_groups
     sizes = {group["factor"]: sum(p.numel() for p in group["params"]) for group in groups}
-    slow = parameters(net, "encoder.") + parameters(net, "encoder_aux.")
+    slow = count_parameters(net, "encoder.") + count_parameters(net, "encoder_aux.")
     learnt = sum(p.numel() for p in net.parameters() if p.requires_grad)
     assert sizes == {0.1: slow, 1.0: learnt - slow}

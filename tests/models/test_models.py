@@ -20,12 +20,12 @@ from safetensors.torch import save_file
 from torch import Tensor
 
 from helpers import skeleton
-from helpers.batches import debug_sample
+from helpers.batches import make_debug_batch
 from vsodpipe import models
 from vsodpipe.errors import UsageError, WeightsError
 from vsodpipe.models import networks
 from vsodpipe.models.networks import dbsnet
-from vsodpipe.models.networks._backbones import mobilevit
+from vsodpipe.models.networks._backbones import build_mobilevit
 from vsodpipe.models.networks.dbsnet import DBSNet
 from vsodpipe.models.recipe import Stage, from_dict, to_toml
 
@@ -117,7 +117,7 @@ def test_stages_are_complete(name: str) -> None:
 def test_debug_stage_starts_without_files_and_trains(name: str, device: str) -> None:
     model, stage = models.load(name), models.stages(name)["debug"]
     assert getattr(stage.network, "backbone_weights", None) is None
-    sample = {k: v.to(device) for k, v in debug_sample(stage, model.SAMPLING).items()}
+    sample = {k: v.to(device) for k, v in make_debug_batch(stage, model.SAMPLING).items()}
     net = model.build(stage.network).to(device)
     assert net.training
     logits = net(*(sample[key] for key in stage.data.inputs))
@@ -229,7 +229,7 @@ def test_classifier_file_loads_into_every_encoder(
 
 
 def test_file_of_the_encoder_alone_loads(tmp_path: Path) -> None:
-    encoder = mobilevit("mobilevit_xxs")
+    encoder = build_mobilevit("mobilevit_xxs")
     torch.save(encoder.state_dict(), tmp_path / "encoder.pth")
     net = tiny(backbone_weights=str(tmp_path / "encoder.pth"))
     assert loaded(net, encoder.state_dict())

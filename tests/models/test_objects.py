@@ -111,7 +111,7 @@ def test_a_square_crop_gets_as_many_rows_of_tokens_as_columns(
         sizes.append(tuple(side // 14 for side in patches.shape[2:]))
         return torch.zeros(1, 1152, *sizes[-1])
 
-    monkeypatch.setattr(_dinov2, "tokens", tokens)
+    monkeypatch.setattr(_dinov2, "extract_tokens", tokens)
     img, moving = (torch.rand(n, 192, 320) for n in (3, 1))
     square = RelativeCrop(0.5, 0.5, height=0.5, width=0.3)
     logits = coarse_mask.run_head(models.create("objects").head, img, moving, square)
@@ -250,7 +250,7 @@ def test_clips_are_rendered_where_no_image_has_an_object(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     bank = fill_bank(np.empty((3, *BANK[1:]), np.uint8))
-    monkeypatch.setattr(training, "_bank", lambda: bank)
+    monkeypatch.setattr(training, "_get_texture_bank", lambda: bank)
     img, gt = torch.rand(2, 1, 3, 60, 80), torch.zeros(2, 1, 1, 60, 80)
     torch.manual_seed(0)
     clips = animate_images({"img": img, "gt": gt, "size": [(60, 80)] * 2})

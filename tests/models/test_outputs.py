@@ -85,7 +85,7 @@ def test_the_map_is_that_of_the_network() -> None:
         ({"mask": one.sigmoid()}, True),
         (x.softmax(1), True),
     ):
-        logits = outputs.saliency(output, 2, is_probable)
+        logits = outputs.extract_logits(output, 2, is_probable)
         assert torch.allclose(logits.sigmoid(), right, atol=1e-5)
 
 
@@ -108,15 +108,15 @@ def test_what_is_assumed_is_said_once() -> None:
 )
 def test_outputs_that_are_refused(output: Any, said: str) -> None:
     with pytest.raises(VsodpipeError, match=said):
-        outputs.saliency(output, 2)
+        outputs.extract_logits(output, 2)
 
 
 def test_the_default_loss_reads_probabilities_and_the_own_one_gets_them() -> None:
     p, gt = torch.tensor([0.1, 0.8]).view(2, 1, 1, 1), torch.tensor([0.0, 1.0]).view(2, 1, 1, 1)
     sample = {"gt": gt, "valid": torch.ones(2).bool(), "probabilities": True}
     right = nn.functional.binary_cross_entropy(p, gt)
-    assert torch.isclose(contract.of_class(nn.Conv2d).loss({"out": p}, sample), right)
-    own = contract.of_class(nn.Conv2d, loss=lambda maps, gt: (maps["out"] - gt).abs().sum())
+    assert torch.isclose(contract.wrap_class(nn.Conv2d).loss({"out": p}, sample), right)
+    own = contract.wrap_class(nn.Conv2d, loss=lambda maps, gt: (maps["out"] - gt).abs().sum())
     assert torch.isclose(own.loss({"out": p}, sample), torch.tensor(0.3))
-    own = contract.of_class(nn.Conv2d, loss=lambda maps, gt: (maps[1] - gt).abs().sum())
+    own = contract.wrap_class(nn.Conv2d, loss=lambda maps, gt: (maps[1] - gt).abs().sum())
     assert torch.isclose(own.loss((gt, p), sample), torch.tensor(0.3))

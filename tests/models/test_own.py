@@ -47,7 +47,7 @@ def write(folder: Path, text: str, name: str = "mine.py") -> str:
 
 def test_a_class_defines_its_inputs_and_options(tmp_path: Path) -> None:
     file = write(tmp_path, net(takes="flow, img, scale=1", extra="frames_per_clip = 4"))
-    assert own_file.find(file) == ("Net",) and "Net" in models.names()
+    assert own_file.register_networks(file) == ("Net",) and "Net" in models.names()
     (stage,) = models.load("Net").STAGES
     assert (stage.data.inputs, stage.data.sample, stage.data.clip) == (("flow", "img"), "clip", 4)
     changed = recipe.override(stage, ["network.width=8", "network.kernel=[5, 5]"])
@@ -62,7 +62,7 @@ def test_a_class_defines_its_inputs_and_options(tmp_path: Path) -> None:
 
 def test_a_single_argument_of_any_name_gets_the_frame(tmp_path: Path) -> None:
     for takes, fed in (("x", "img"), ("x, debug=False", "img"), ("flow", "flow")):
-        own_file.find(write(tmp_path, net(takes=takes)))
+        own_file.register_networks(write(tmp_path, net(takes=takes)))
         assert models.load("Net").STAGES[0].data.inputs == (fed,)
 
 
@@ -70,7 +70,7 @@ def test_a_single_argument_of_any_name_gets_the_frame(tmp_path: Path) -> None:
 def test_loss_sees_annotated_frames_at_the_size_of_their_masks(tmp_path: Path) -> None:
     """For logits of any size, alone or in a dictionary; without a loss it is cross-entropy."""
     text = net() + "\ndef loss(logits, gt):\n    return (logits - gt).abs().mean()\n"
-    own_file.find(write(tmp_path, text))
+    own_file.register_networks(write(tmp_path, text))
     sample = {"gt": torch.ones(3, 1, 8, 8), "valid": torch.tensor([True, False, True])}
     logits = torch.tensor([1.0, 9.0, 3.0]).view(3, 1, 1, 1).expand(3, 1, 4, 4)
     assert models.load("Net").loss(logits, sample) == 1.0  # type: ignore[arg-type]
@@ -81,7 +81,7 @@ def test_loss_sees_annotated_frames_at_the_size_of_their_masks(tmp_path: Path) -
     nothing.backward()  # type: ignore[no-untyped-call]
     assert nothing == 0 and learning.grad is not None, "without annotated frames the loss is not 0"
 
-    own_file.find(write(tmp_path, net()))
+    own_file.register_networks(write(tmp_path, net()))
     plain = models.load("Net").loss
     assert plain(logits, none) == 0  # type: ignore[arg-type]
     expected = nn.functional.binary_cross_entropy_with_logits
@@ -108,27 +108,30 @@ def test_loss_sees_annotated_frames_at_the_size_of_their_masks(tmp_path: Path) -
 )
 def test_a_wrong_file_gives_one_line(tmp_path: Path, text: str, said: str) -> None:
     with pytest.raises(UsageError, match=said):
-        _ = models.load(own_file.find_one(write(tmp_path, text))).STAGES
+        _ = models.load(own_file.register_network(write(tmp_path, text))).STAGES
 
 
 def test_names_of_files_and_classes(tmp_path: Path) -> None:
     two = write(tmp_path, net("A") + net("B") + net("_Part"))
-    assert own_file.find(two) == ("A", "B") and own_file.find_one(f"{two}:B") == "B"
+    assert (
+        own_file.register_networks(two) == ("A", "B")
+        and own_file.register_network(f"{two}:B") == "B"
+    )
     with pytest.raises(UsageError, match=r"unknown network of .*'C'.* Known: A, B"):
-        own_file.find(f"{two}:C")
+        own_file.register_networks(f"{two}:C")
     with pytest.raises(UsageError, match="nowhere.py: no such file"):
-        own_file.find("nowhere.py")
+        own_file.register_networks("nowhere.py")
     with pytest.raises(UsageError, match="unknown model 'dbsnett'. Did you mean dbsnet"):
-        own_file.find("dbsnett")
+        own_file.register_networks("dbsnett")
     with pytest.raises(UsageError, match=r"network A: .*mine.py already has this name"):
-        own_file.find(write(tmp_path, net("A"), "other.py"))
+        own_file.register_networks(write(tmp_path, net("A"), "other.py"))
     with pytest.raises(UsageError, match="network dbsnet: vsodpipe"):
-        own_file.find(write(tmp_path, net("dbsnet"), "other.py"))
+        own_file.register_networks(write(tmp_path, net("dbsnet"), "other.py"))
 
 
 def test_a_file_can_import_modules_beside_it(tmp_path: Path) -> None:
     write(tmp_path, "from torch import nn\nclass Part(nn.Conv2d): pass\n", "own_parts.py")
-    own_file.find(write(tmp_path, "from own_parts import Part\n" + net(), "json.py"))
+    own_file.register_networks(write(tmp_path, "from own_parts import Part\n" + net(), "json.py"))
     import json
 
     assert json.loads("1") == 1 and models.create("Net").head.kernel_size == (3, 3)
@@ -162,13 +165,13 @@ def test_a_file_in_a_repository_can_import_all_of_it(tmp_path: Path, line: str) 
             (package / "__init__.py").write_text("")
         text = f"{HEAD}{line}\nclass Net{number}(nn.Module):\n    size = size\n"
         file = write(package, text, "net.py")
-        assert own_file.find(file) == (f"Net{number}",)
+        assert own_file.register_networks(file) == (f"Net{number}",)
         assert models.load(f"Net{number}").network.size == number  # type: ignore[attr-defined]
 
 
 def test_a_checkpoint_never_runs_code_by_itself(tmp_path: Path) -> None:
     file = write(tmp_path, net())
-    own_file.find(file)
+    own_file.register_networks(file)
     stage, network = models.load("Net").STAGES[0], models.create("Net")
     origin = {"network": models.code("Net")}
     checkpoint.save(tmp_path / "x.pt", "Net", stage, network, {}, origin)

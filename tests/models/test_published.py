@@ -9,7 +9,7 @@ import pytest
 import torch
 from torch import Tensor
 
-from helpers.fill import shapes, small
+from helpers.fill import build_debug_network, get_published_shapes
 from vsodpipe import models
 from vsodpipe.errors import WeightsError
 from vsodpipe.manifest.schema import Source
@@ -21,7 +21,7 @@ PUBLISHED = [name for name in models.names() if checkpoint.published_names(name)
 
 def hollow(name: str) -> dict[str, Tensor]:
     """Return a state dict with the published shapes that takes no memory: one expanded number."""
-    return {key: torch.zeros(()).expand(shape) for key, shape in shapes(name).items()}
+    return {key: torch.zeros(()).expand(shape) for key, shape in get_published_shapes(name).items()}
 
 
 @pytest.mark.parametrize("name", PUBLISHED)
@@ -35,14 +35,16 @@ def test_a_published_file_is_recognised(name: str, tmp_path: Path) -> None:
         )
     ):
         torch.save(content, tmp_path / f"{number}.pth")
-        report = identify.examine(tmp_path / f"{number}.pth")
+        report = identify.identify_weights(tmp_path / f"{number}.pth")
         assert (report.kind, report.network, report.problems) == ("published", name, ())
-        assert report.parameters == sum(math.prod(shape) for shape in shapes(name).values())
+        assert report.parameters == sum(
+            math.prod(shape) for shape in get_published_shapes(name).values()
+        )
 
 
 @pytest.mark.parametrize("name", PUBLISHED)
 def test_saved_and_loaded_it_is_the_same_network(name: str, tmp_path: Path) -> None:
-    network, published = small(name)
+    network, published = build_debug_network(name)
     checkpoint.save_published(network, tmp_path / "x.pth")
     held = torch.load(tmp_path / "x.pth", weights_only=True)
     if under := getattr(models.load(name), "PUBLISHED_UNDER", None):
@@ -57,7 +59,7 @@ def test_saved_and_loaded_it_is_the_same_network(name: str, tmp_path: Path) -> N
 
 
 def test_halved_weights_and_missing_counters_load() -> None:
-    network, published = small("ianet")
+    network, published = build_debug_network("ianet")
     state = {
         key: value.half() if value.is_floating_point() else value
         for key, value in published.items()

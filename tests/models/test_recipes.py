@@ -90,24 +90,28 @@ def test_the_stages_start_with_the_right_weights(source: Source, tmp_path: Path)
             tensor.fill_(value)
         file = run.last.with_name(f"{stage.name}.pt")
         checkpoint.save(file, "smcf", stage, network, {}, {})
-    begun = initial_weights.begin(run, 1, network.state_dict()).state_dict()
+    begun = initial_weights.initialise_network(run, 1, network.state_dict()).state_dict()
     assert all(torch.equal(value, origin[k]) for k, value in begun.items())
-    for key, value in initial_weights.begin(run, 2, None).state_dict().items():
+    for key, value in initial_weights.initialise_network(run, 2, None).state_dict().items():
         assert bool((value == (1 if key.startswith("rgb.") else 2)).all()), key
     alone = replace(run, stages=run.stages[2:], run=tmp_path / "other", init=(run.run,))
     pair = [run.last.with_name(f"{stage.name}.pt") for stage in run.stages[:2]]
     apart = replace(alone, init=tuple(pair))
-    begun = initial_weights.begin(apart, 0, None).state_dict()
-    assert run_folder.initial_files(alone) == pair == run_folder.initial_files(apart)
+    begun = initial_weights.initialise_network(apart, 0, None).state_dict()
+    assert (
+        run_folder.locate_initial_weights(alone) == pair == run_folder.locate_initial_weights(apart)
+    )
     for key, value in begun.items():
         assert bool((value == (1 if key.startswith("rgb.") else 2)).all()), key
     for wrong in (tuple(pair[::-1]), (pair[1],)):
         with pytest.raises(UsageError, match="has weights of stage pretrain_flow, .* in this"):
-            initial_weights.begin(replace(alone, init=wrong), 0, None)
+            initial_weights.initialise_network(replace(alone, init=wrong), 0, None)
     with pytest.raises(UsageError, match="got 3, but stage finetune needs"):
-        initial_weights.begin(replace(alone, init=(*pair, pair[0])), 0, None)
+        initial_weights.initialise_network(replace(alone, init=(*pair, pair[0])), 0, None)
     changed = replace(alone.stages[0], transfer="published")
-    begun = initial_weights.begin(replace(alone, stages=(changed,)), 0, None).state_dict()
+    begun = initial_weights.initialise_network(
+        replace(alone, stages=(changed,)), 0, None
+    ).state_dict()
     assert all(bool((value == 1).all()) for value in begun.values())
 
 
@@ -120,8 +124,8 @@ def test_still_images_train_ianet_with_zero_flow(
     made = made.model_copy(update={"datasets": tuple(map(as_stills, made.datasets))})
     bare = read_manifest(write_manifest(made, tmp_path, data_root)[0])
     given = job("ianet", bare, tmp_path / "run", "optim.step_epochs=[1]")
-    data = train_data.stage_data(given.stages[0], bare)
-    clips = train_data.clips(given.stages[0], data, given, given.ranks, quiet)
+    data = train_data.select_data(given.stages[0], bare)
+    clips = train_data.open_clips(given.stages[0], data, given, given.ranks, quiet)
     sample = loader.fed("ianet", next(loader.loader(clips, epoch=0, start=0, workers=0)))
     assert sample["flow"].shape == sample["img"].shape == (2, 3, 64, 64)
     assert not sample["flow"].any() and sample["valid"].shape == (2,)
@@ -175,19 +179,19 @@ def test_groups_of_smcf_cover_a_video(count: int, groups: int) -> None:
     data = models.stages("smcf")["finetune"].data
     assert data.sample == "group" and data.clip == data.predict_frames == 5
     annotated = [True] * count
-    starts = sampling.group_starts(annotated, data.clip)
-    made = [sampling.clip(annotated, start, data.clip, 1) for start in starts]
+    starts = sampling.find_group_starts(annotated, data.clip)
+    made = [sampling.select_clip(annotated, start, data.clip, 1) for start in starts]
     assert len(made) == groups and all(len(group.frames) == 5 for group in made)
     real = [f for g in made for f, valid in zip(g.frames, g.valid, strict=True) if valid]
     assert set(real) == set(range(count)) and len(real) == min(count, 5) * groups
-    predicted = sampling.windows(count, predictor.group_length(data))
+    predicted = sampling.split_into_windows(count, predictor.group_length(data))
     assert [list(g) for g in predicted] == [list(dict.fromkeys(g.frames)) for g in made]
 
 
 def test_optimisers_of_the_recipes() -> None:
     with torch.device("meta"):
         network = models.load("ianet").build(models.load("ianet").Options())
-    optimiser = optimisers.make(network, models.stages("ianet")["train"].optim)
+    optimiser = optimisers.build_optimiser(network, models.stages("ianet")["train"].optim)
     assert isinstance(optimiser, torch.optim.SGD)
     rest, slow = sorted(optimiser.param_groups, key=lambda group: -group["factor"])
     assert (rest["factor"], slow["factor"]) == (1.0, 0.1) and rest["nesterov"]

@@ -7,7 +7,17 @@ import pytest
 import torch
 from numpy.typing import NDArray
 
-from helpers.fill import answers, digest, fill, gap, gradient_gaps, inputs, near, parameters, shapes
+from helpers.fill import (
+    count_parameters,
+    generate_weights,
+    get_published_shapes,
+    hash_key_table,
+    load_reference,
+    make_input,
+    measure_error,
+    measure_gradient_errors,
+    scale_tolerance,
+)
 from vsodpipe.errors import UsageError
 from vsodpipe.models import checkpoint
 from vsodpipe.models.networks import smcf
@@ -42,13 +52,16 @@ STATISTICS = {
 
 @pytest.fixture(scope="module")
 def expected() -> dict[str, NDArray[Any]]:
-    return answers("smcf")
+    return load_reference("smcf")
 
 
 @pytest.fixture(scope="module")
 def published() -> Iterator[SMCF]:
     # as DataParallel saved it, inside a training script's dictionary
-    state = {f"module.{key}": value for key, value in fill(shapes("smcf"), gain=0.9).items()}
+    state = {
+        f"module.{key}": value
+        for key, value in generate_weights(get_published_shapes("smcf"), gain=0.9).items()
+    }
     built, report = checkpoint.load_published("smcf", {"epoch": 19, "state_dict": state})
     assert report.tensors == 2284 and report.problems == ()
     assert isinstance(built, SMCF)
@@ -63,7 +76,7 @@ def network(published: SMCF, there: str) -> SMCF:
 @pytest.fixture(scope="module")
 def narrow() -> SMCF:
     """A narrow network for groups of two."""
-    state = fill(shapes("smcf", width=8), gain=0.9)
+    state = generate_weights(get_published_shapes("smcf", width=8), gain=0.9)
     net, _ = checkpoint.load_published("smcf", state, width=8, group=2)
     assert isinstance(net, SMCF)
     return net
@@ -77,36 +90,36 @@ def tiny(narrow: SMCF, there: str) -> SMCF:
 def test_keys_and_sizes_are_the_published_ones(
     network: SMCF, expected: dict[str, NDArray[Any]]
 ) -> None:
-    assert digest("smcf") == str(expected["keys_sha256"])
-    assert {prefix: parameters(network, prefix) for prefix in SIZES} == SIZES
-    assert parameters(network) == 205_621_746
+    assert hash_key_table("smcf") == str(expected["keys_sha256"])
+    assert {prefix: count_parameters(network, prefix) for prefix in SIZES} == SIZES
+    assert count_parameters(network) == 205_621_746
     assert sum(p.numel() for p in network.parameters() if not p.requires_grad) == 18_885_952
 
 
 @torch.no_grad()
 def test_a_frame_alone_as_published(network: SMCF, expected: dict[str, NDArray[Any]]) -> None:
     """Fewer frames than a group form one group; no weight depends on its size."""
-    maps = network(inputs(11, 1, 3, 160, 96), inputs(12, 1, 3, 160, 96))
-    assert gap(maps["saliency"], expected["g1_pred_s"]) < near(5e-5)
-    assert gap(maps["pred_e"], expected["g1_pred_e"]) < near(5e-5)
+    maps = network(make_input(11, 1, 3, 160, 96), make_input(12, 1, 3, 160, 96))
+    assert measure_error(maps["saliency"], expected["g1_pred_s"]) < scale_tolerance(5e-5)
+    assert measure_error(maps["pred_e"], expected["g1_pred_e"]) < scale_tolerance(5e-5)
 
 
 def test_a_group_of_five_as_published(network: SMCF, expected: dict[str, NDArray[Any]]) -> None:
-    maps = network(inputs(1, 5, 3, 64, 64), inputs(2, 5, 3, 64, 64))
+    maps = network(make_input(1, 5, 3, 64, 64), make_input(2, 5, 3, 64, 64))
     assert list(maps) == ["saliency", "pred_e"]
     for name, numbers in STATISTICS.items():
         x = maps[name].detach()
         assert x.shape == (5, 1, 64, 64)
         found = [float(y) for y in (x.mean(), x.std(), x.min(), x.max())]
-        assert found == pytest.approx(numbers[:4], abs=near(1e-5))
-        assert float(x.abs().sum()) == pytest.approx(numbers[4], rel=near(1e-6))
-    sample = {"gt": (inputs(3, 5, 1, 64, 64) > 0).float(), "valid": torch.ones(5).bool()}
+        assert found == pytest.approx(numbers[:4], abs=scale_tolerance(1e-5))
+        assert float(x.abs().sum()) == pytest.approx(numbers[4], rel=scale_tolerance(1e-6))
+    sample = {"gt": (make_input(3, 5, 1, 64, 64) > 0).float(), "valid": torch.ones(5).bool()}
     total = smcf.loss(maps, sample)
     merged = smcf.loss(maps, sample, {"pred_e": 0.0})
-    assert merged.item() == pytest.approx(float(expected["loss_64"][0]), abs=near(1e-5))
-    assert total.item() == pytest.approx(float(expected["loss_64"][2]), abs=near(1e-5))
+    assert merged.item() == pytest.approx(float(expected["loss_64"][0]), abs=scale_tolerance(1e-5))
+    assert total.item() == pytest.approx(float(expected["loss_64"][2]), abs=scale_tolerance(1e-5))
     total.backward()  # type: ignore[no-untyped-call]
-    assert max(gradient_gaps(network, expected).values()) < near(1e-3)
+    assert max(measure_gradient_errors(network, expected).values()) < scale_tolerance(1e-3)
     bare = {k.partition(".")[0] for k, p in network.named_parameters() if p.grad is None}
     assert bare == {"merge", "unused"}
     network.zero_grad()
@@ -116,7 +129,7 @@ def test_a_group_of_five_as_published(network: SMCF, expected: dict[str, NDArray
 def test_only_the_frames_of_a_group_see_each_other(
     tiny: SMCF, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    img, flow = inputs(1, 4, 3, 64, 96), inputs(2, 4, 3, 64, 96)
+    img, flow = make_input(1, 4, 3, 64, 96), make_input(2, 4, 3, 64, 96)
     before = tiny(img, flow)["saliency"]
     img[1] = 0
     changed = (tiny(img, flow)["saliency"] - before).abs().amax((1, 2, 3))

@@ -127,7 +127,7 @@ def test_a_state_is_restored_from_a_file(tmp_path):
     state = past_of(square(30, 10, 30, 3))
     state.references[0] = state.last
     torch.save(state.serialise(), tmp_path / "state.pt")
-    values = torch_file.load(tmp_path / "state.pt")
+    values = torch_file.load_safely(tmp_path / "state.pt")
     restored = TrackingState.deserialise(values, torch.device("cpu"))
     for keyframe, original in zip(restored.keyframes, state.keyframes, strict=True):
         assert (keyframe.crop, keyframe.score) == (original.crop, original.score)

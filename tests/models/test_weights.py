@@ -48,7 +48,7 @@ def princeton(state: dict[str, torch.Tensor]) -> dict[str, torch.Tensor]:
 def test_a_flow_network_is_recognised_by_its_tensors(tmp_path: Path, keys: str) -> None:
     state = small()
     torch.save(princeton(state) if keys == "princeton" else state, tmp_path / "x.pth")
-    report = identify.examine(tmp_path / "x.pth")
+    report = identify.identify_weights(tmp_path / "x.pth")
     assert (report.kind, report.network, report.loads) == ("flow", "raft_small", True)
     assert report.origin == f"{keys}'s keys"
     assert report.parameters == 990_162  # the small network of the paper has 1.0 M
@@ -61,7 +61,7 @@ def test_reasons_why_a_file_does_not_load_are_listed(tmp_path: Path) -> None:
     del state["update_block.flow_head.conv2.bias"]
     state["classifier.weight"] = torch.zeros(3)
     torch.save({"state_dict": state}, tmp_path / "x.pth")
-    report = identify.examine(tmp_path / "x.pth")
+    report = identify.identify_weights(tmp_path / "x.pth")
     assert report.network == "raft_small" and not report.loads
     missing, unexpected, shape = report.problems
     assert missing == "1 tensors missing: update_block.flow_head.conv2.bias"
@@ -74,14 +74,14 @@ def test_a_checkpoint_of_our_own_training(tmp_path: Path) -> None:
     network = models.load("dbsnet").build(stage.network)
     file = tmp_path / "last.pt"
     checkpoint.save(file, "dbsnet", stage, network, {}, {"manifest": "abc"})
-    report = identify.examine(file)
+    report = identify.identify_weights(file)
     assert (report.kind, report.network, report.problems) == ("checkpoint", "dbsnet", ())
     assert report.origin == "vsodpipe train, stage debug"
     assert report.details["provenance"]["manifest"] == "abc"
     content: dict[str, Any] = torch.load(file, weights_only=True)
     content["state_dict"].popitem()
     torch.save(content, file)
-    (problem,) = identify.examine(file).problems
+    (problem,) = identify.identify_weights(file).problems
     assert "1 tensors missing" in problem
 
 
@@ -95,7 +95,7 @@ def test_files_without_weights(tmp_path: Path) -> None:
     (tmp_path / "text.pth").write_text("no weights")
     for name in ("code", "list", "text", "none"):
         with pytest.raises(WeightsError, match=f"{name}.pth: "):
-            identify.examine(tmp_path / f"{name}.pth")
+            identify.identify_weights(tmp_path / f"{name}.pth")
     assert not (tmp_path / "was-run").exists()
 
 

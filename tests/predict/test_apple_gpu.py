@@ -11,7 +11,7 @@ from torch import nn
 
 import vsodpipe as vp
 from helpers import backbone
-from helpers.batches import debug_sample
+from helpers.batches import make_debug_batch
 from helpers.fake_gpu import APPLE, apple
 from vsodpipe import models, synthetic
 from vsodpipe.errors import VsodpipeError
@@ -21,7 +21,7 @@ from vsodpipe.models.networks._objects import motion_prior, sam2
 
 @pytest.fixture(autouse=True)
 def forget_simulated_networks():
-    caches = (motion_prior.load_motion_network, _dinov2.backbone, sam2.load_pretrained)
+    caches = (motion_prior.load_motion_network, _dinov2.load_backbone, sam2.load_pretrained)
     yield
     for cached in caches:
         cached.cache_clear()
@@ -83,7 +83,7 @@ def test_flow_is_computed_in_the_thread_of_the_network():
 def test_networks_with_adaptive_pooling(name):
     stage = models.stages(name)["debug"]
     network = models.load(name).build(stage.network).eval()
-    sample = debug_sample(stage, models.load(name).SAMPLING)
+    sample = make_debug_batch(stage, models.load(name).SAMPLING)
     inputs = [torch.rand(sample[key].shape) for key in stage.data.inputs]
     with torch.no_grad():
         expected = network(*inputs)["saliency"]

@@ -28,7 +28,7 @@ WEIGHTS = b"weights" * 100
 SHA256 = hashlib.sha256(WEIGHTS).hexdigest()
 MAIN = "a" * 40
 DINO = _downloads.DINO
-TIMM = _backbones.hub_id("resnet34")
+TIMM = _backbones.name_hub_model("resnet34")
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -85,9 +85,9 @@ def hub(tmp_path, monkeypatch):
     monkeypatch.setattr(_downloads, "SHA256", dict.fromkeys(_downloads.ALL, SHA256))
     records = {
         name: SimpleNamespace(name="V", url=f"{server.url}/models/{name}-{SHA256[:8]}.pth")
-        for name in raft_weights.RECORDS
+        for name in raft_weights.DEFAULT_WEIGHTS
     }
-    monkeypatch.setattr(raft_weights, "RECORDS", records)
+    monkeypatch.setattr(raft_weights, "DEFAULT_WEIGHTS", records)
     thread = threading.Thread(target=server.serve_forever, args=(0.01,))
     thread.start()
     yield server
@@ -98,9 +98,11 @@ def hub(tmp_path, monkeypatch):
 
 
 FETCH = {
-    "pinned": lambda: _downloads.weights(DINO)[0],
+    "pinned": lambda: _downloads.fetch_weights(DINO)[0],
     "backbone": lambda: _backbones.fetch_timm(TIMM),
-    "raft": lambda: raft_weights._fetched("raft_small", raft_weights.RECORDS["raft_small"]),
+    "raft": lambda: raft_weights._fetch_pretrained(
+        "raft_small", raft_weights.DEFAULT_WEIGHTS["raft_small"]
+    ),
 }
 every_source = pytest.mark.parametrize("fetch", FETCH.values(), ids=FETCH)
 
@@ -189,7 +191,7 @@ def test_faults_of_the_disk_name_the_cache(hub, monkeypatch, error, words):
     warnings = []
     assert default.choose_network(warnings.append) == "motion"
     with pytest.raises(WeightsError, match=words) as caught:
-        _downloads.weights(*_downloads.ALL)
+        _downloads.fetch_weights(*_downloads.ALL)
     assert warnings[0].endswith(str(caught.value)) and constants.HF_HUB_CACHE in warnings[0]
     assert "connect" not in warnings[0].lower() and hub.pauses == []
 

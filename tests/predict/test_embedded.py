@@ -59,7 +59,7 @@ def offline(monkeypatch: pytest.MonkeyPatch) -> None:
 
     monkeypatch.setattr(_hub, "fetch", fetch)
     monkeypatch.setattr(_hub, "find_cached", lambda *_: None)
-    _dinov2.backbone.cache_clear()  # of tests before
+    _dinov2.load_backbone.cache_clear()  # of tests before
 
 
 @pytest.mark.usefixtures("offline")

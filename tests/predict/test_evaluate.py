@@ -16,7 +16,7 @@ from helpers.predictions import predictions
 from helpers.slow import slow_except
 from vsodpipe.datasets import masks
 from vsodpipe.datasets.importing.official import import_dataset
-from vsodpipe.datasets.masks import PLAIN
+from vsodpipe.datasets.masks import WHITE_ON_BLACK
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
@@ -129,7 +129,10 @@ def write_maps(source: Source, maps: Path, change: str = "") -> None:
     for split in source.manifest.datasets:
         for video in split.videos:
             for frame in video.frames:
-                mask = masks.read(source.path(str(frame.gt)), PLAIN).astype(np.uint8) * 255
+                mask = (
+                    masks.read_mask(source.path(str(frame.gt)), WHITE_ON_BLACK).astype(np.uint8)
+                    * 255
+                )
                 mask = 255 - mask if change == "inverted" else mask
                 file = maps / split.dataset / video.name / f"{frame.name}.png"
                 write_bytes(file, images.encode_png(mask))
@@ -137,7 +140,9 @@ def write_maps(source: Source, maps: Path, change: str = "") -> None:
 
 def scored(maps: Path, source: Source, reporter: Reporter, **options: Any) -> dict[str, Any]:
     """Return dataset -> scores of the only method below `maps`."""
-    result = evaluate.evaluate(finding.find([maps], [source]), EvalOptions(**options), reporter)
+    result = evaluate.evaluate(
+        finding.find_folders([maps], [source]), EvalOptions(**options), reporter
+    )
     (method,) = result["methods"].values()
     datasets: dict[str, Any] = method["datasets"]
     return datasets
@@ -215,7 +220,7 @@ def test_totals_of_real_davis_equal_the_reference(
     source = read_manifest(write_manifest(made, tmp_path / "m", root)[0])
     for video in source.split("A_test").videos:
         for index, frame in enumerate(video.frames):
-            mask = masks.read(source.path(str(frame.gt)), PLAIN)
+            mask = masks.read_mask(source.path(str(frame.gt)), WHITE_ON_BLACK)
             soft = predictions(mask, video.name, index)["soft"]
             file = tmp_path / "maps/A_test" / video.name / f"{frame.name}.png"
             write_bytes(file, images.encode_png(soft))

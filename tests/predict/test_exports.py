@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 from vsodpipe.datasets.catalogue import VideoFiles
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
-from vsodpipe.io.files import partial_of
+from vsodpipe.io.files import get_partial_path
 from vsodpipe.predict.inference.frame_pass import PredictedFrame
 from vsodpipe.predict.inputs import video_source
 from vsodpipe.predict.outputs import exports, regions
@@ -112,7 +112,7 @@ def test_films_with_wide_pixels_keep_their_shape(tmp_path: Path, form: str) -> N
 
 
 def test_a_draft_of_a_killed_run_is_replaced(tmp_path: Path) -> None:
-    partial_of(tmp_path / f"clip{SUFFIXES['matte']}").write_bytes(b"half a video")
+    get_partial_path(tmp_path / f"clip{SUFFIXES['matte']}").write_bytes(b"half a video")
     path = write(tmp_path, "matte")
     assert list(tmp_path.iterdir()) == [path]
 

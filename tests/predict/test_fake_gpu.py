@@ -10,11 +10,11 @@ import pytest
 from torch import Tensor, nn
 from torch._subclasses import FakeTensorMode
 
-from helpers.batches import debug_sample
+from helpers.batches import make_debug_batch
 from helpers.fake_gpu import GPU, place, present, watched
 from vsodpipe import models
 from vsodpipe.models.recipe import Stage
-from vsodpipe.predict.inference.frame_predictor import FramePredictor, ReferenceEncoder, evaluating
+from vsodpipe.predict.inference.frame_predictor import FramePredictor, ReferenceEncoder, eval_mode
 
 
 class Read(Exception):
@@ -34,7 +34,7 @@ def test_maps_have_one_device_and_no_waiting(name: str, monkeypatch: pytest.Monk
     with FakeTensorMode(), present():
         place(network)
         predictor = FramePredictor(name, network, stage, "cuda:0", 2, None, Event(), print)
-        clips = debug_sample(stage, "clip")
+        clips = make_debug_batch(stage, "clip")
         samples = [{key: clips[key][n] for key in ("img", "flow") if key in clips} for n in (0, 1)]
         references = [clips[key].to(GPU) for key in stage.data.inputs if key.startswith("ref_")]
         with watched(), pytest.raises(Read):
@@ -46,6 +46,6 @@ def asked(network: nn.Module, stage: Stage, references: list[Tensor]) -> Callabl
     own = [key for key in stage.data.inputs if not key.startswith("ref_")]
     if not isinstance(network, ReferenceEncoder):
         return lambda batch: network(*(batch[key] for key in own), *references)
-    with evaluating(network):
+    with eval_mode(network):
         kept = network.remember(*(x[:1] for x in references))
     return lambda batch: network.segment(*(batch[key] for key in own), kept)

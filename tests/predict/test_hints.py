@@ -59,7 +59,9 @@ def test_without_masks_there_is_nothing_to_evaluate(saved, source, tmp_path, qui
 
 
 def test_repeated_frames_beside_stored_flow_are_named(saved, source, tmp_path, capsys, monkeypatch):
-    monkeypatch.setattr(manifest_maps.current, "check", lambda _: None)  # of the changed frames
+    monkeypatch.setattr(
+        manifest_maps.current, "check_up_to_date", lambda _: None
+    )  # of the changed frames
     source = with_frames(source, lambda f: (f[0], replace(f[1], img=f[0].img), *f[2:]))
     manifest_maps.predict(saved, source, ["TINY_test"], tmp_path / "m", "cpu", Reporter(True))
     assert "TINY_test: bars or repeated frames in dice" in capsys.readouterr().err
@@ -71,4 +73,7 @@ def test_a_file_of_weights_selects_its_engine(saved, tmp_path):
     for engine, options in (("raft_large", {}), ("dis", {}), ("raft_small", {"updates": 7})):
         records = {"A": {"engine": {"engine": engine, "updates": 7}}}
         trained = replace(saved, provenance={"flow_records": records})
-        assert flow_settings.engine(trained, None, chosen) == ("raft_small", options | chosen)
+        assert flow_settings.choose_engine(trained, None, chosen) == (
+            "raft_small",
+            options | chosen,
+        )

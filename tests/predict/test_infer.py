@@ -32,7 +32,7 @@ from vsodpipe.predict.inference import frame_predictor
 from vsodpipe.predict.inference.frame_predictor import FramePredictor
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stream import sampling as stream_sampling
-from vsodpipe.stream.readers import Files
+from vsodpipe.stream.readers import FileReader
 
 Run = Callable[..., tuple[int, str, str]]
 
@@ -155,7 +155,7 @@ def test_references_are_encoded_once_per_video(
         if isinstance(module, nn.Conv2d):
             nn.init.kaiming_normal_(module.weight)
     kept = Counting(network.to(device))
-    files = Files(source, source.split("TINY_train"))
+    files = FileReader(source, source.split("TINY_train"))
 
     def maps(asked: nn.Module, batch: int) -> list[NDArray[np.float32]]:
         given = FramePredictor("dpa", asked, stage, device, batch, None, threading.Event(), print)

@@ -49,7 +49,7 @@ def flow(source: Source, colour: str = "frame", force: bool = False) -> None:
     engine = flows.create("dis", preset="ultrafast")
     found = catalogue.find("TINY_train", Path(source.root))
     quiet = Reporter(quiet=True)
-    flow_job.compute(found, engine, FlowOptions(colour=colour), quiet, force=force)
+    flow_job.compute_dataset_flow(found, engine, FlowOptions(colour=colour), quiet, force=force)
 
 
 def mirror(source: Source, video: int) -> None:
@@ -120,9 +120,9 @@ def test_training_videos_are_reported_and_recorded(
     """Copies of the training videos are recognised under other names."""
     warned: list[str] = []
     quiet.warn = warned.append  # type: ignore[method-assign]
-    (known,) = trained.videos(source, source.split("TINY_test")).values()
+    (known,) = trained.fingerprint_videos(source, source.split("TINY_test")).values()
     saved.provenance["trained_on"] = {saved.stage.name: {"cars": {"copy": known}}}
-    saved.training["progress"] = trained.progress(2, 400, [], ended=False)
+    saved.training["progress"] = trained.describe_progress(2, 400, [], ended=False)
     manifest_maps.predict(saved, source, ["TINY_test"], tmp_path / "maps", "cpu", quiet)
     assert len(warned) == 2 and "unfinished training: epoch 2 of 400" in warned[0]
     assert "trained on 1 of these 1 videos (dice)" in warned[1]

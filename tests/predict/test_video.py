@@ -84,7 +84,7 @@ def record(colour: str = "frame", **changes: Any) -> dict[str, Any]:
     engine = flows.create("dis", preset="ultrafast")
     video = catalogue.VideoFiles("v", Path("v_FLOW"))
     options = FlowOptions(colour=colour, **changes)
-    return flow_video.outputs(video, engine.fingerprint, options)[0].record
+    return flow_video.list_outputs(video, engine.fingerprint, options)[0].record
 
 
 def write_film(
@@ -393,7 +393,7 @@ def test_pictures_are_those_of_the_flow_command(
     ]
     clip_source = video_source.open_video(dataset.videos[0])
     for look in looks:
-        flow_job.compute(dataset, engine, look, quiet, force=True)
+        flow_job.compute_dataset_flow(dataset, engine, look, quiet, force=True)
         folder = dataset.videos[0].flow_folder
         expected = [io_images.read_image(f) for f in sorted(folder.glob(f"*.{look.formats[0]}"))]
         for is_stored in (True, False):
@@ -433,24 +433,27 @@ def test_flow_is_computed_as_in_training(tmp_path: Path) -> None:
     assert flow_settings.choose_options(saved, "video", "zero") == replace(
         wanted, colour="video", tail="zero"
     )
-    assert flow_settings.engine(saved, None, {}) == ("dis", {"preset": "ultrafast"})
-    assert flow_settings.engine(saved, None, {"preset": "fast"}) == ("dis", {"preset": "fast"})
-    assert flow_settings.engine(saved, "raft_small", {}) == ("raft_small", {})
+    assert flow_settings.choose_engine(saved, None, {}) == ("dis", {"preset": "ultrafast"})
+    assert flow_settings.choose_engine(saved, None, {"preset": "fast"}) == (
+        "dis",
+        {"preset": "fast"},
+    )
+    assert flow_settings.choose_engine(saved, "raft_small", {}) == ("raft_small", {})
     old = replace(saved, provenance={})
     assert flow_settings.choose_options(old, None, None) == FlowOptions()
-    assert flow_settings.engine(old, None, {}) == ("raft_large", {})
+    assert flow_settings.choose_engine(old, None, {}) == ("raft_large", {})
     raft = {"engine": "raft_large", "weights": "C_T_V1", "weights_sha256": "0", "updates": 7}
     for weights, expected in (("C_T_V1", "C_T_V1"), ("raft-things.pth", None)):
         note = {"flow_records": {"A": {"engine": {**raft, "weights": weights}}}}
         other = replace(saved, provenance=note)
         if expected:
             options = {"updates": 7, "weights": expected}
-            assert flow_settings.engine(other, None, {}) == ("raft_large", options)
+            assert flow_settings.choose_engine(other, None, {}) == ("raft_large", options)
         else:
             with pytest.raises(UsageError, match="raft-things.pth. Add that file with --weights"):
-                flow_settings.engine(other, None, {})
+                flow_settings.choose_engine(other, None, {})
     on_gpu = {"flow_records": {"A": {"engine": {**raft, "precision": "tf32"}}}}
-    found = flow_settings.engine(replace(saved, provenance=on_gpu), None, {})[1]
+    found = flow_settings.choose_engine(replace(saved, provenance=on_gpu), None, {})[1]
     assert found["precision"] == "fp32", "wrong precision on a machine without a GPU"
     backward = {"flow_records": {"A": {"engine": {}, "direction": "backward"}}}
     with pytest.raises(UsageError, match="backward flow"):
@@ -563,7 +566,7 @@ def test_the_object_is_tinted_and_outlined() -> None:
     image = np.full((40, 60, 3), 100, np.uint8)
     saliency = np.zeros((40, 60), np.uint8)
     saliency[10:30, 20:40] = 255
-    drawn = overlay.painted(image, saliency)
+    drawn = overlay.paint_saliency(image, saliency)
     assert (drawn[0, 0] == 55).all(), "the background is not dimmed"
     assert drawn[20, 30, 0] > 150 > drawn[20, 30, 2], "the object is not tinted"
     assert (drawn[10, 30] > 200).all(), "no white outline"

@@ -179,9 +179,9 @@ def test_routes_and_their_arguments_exist(surface: dict[str, Any], tmp_path: Pat
     testclient = pytest.importorskip("starlette.testclient", reason="no extra serve here")
     from helpers.routed import settings_of
     from vsodpipe.service.jobs.hub import Hub
-    from vsodpipe.service.server.app import create
+    from vsodpipe.service.server.app import create_app
 
-    client = testclient.TestClient(create(settings_of(tmp_path), Hub()), "http://localhost")
+    client = testclient.TestClient(create_app(settings_of(tmp_path), Hub()), "http://localhost")
     document = client.get("/openapi.json").json()
     for name, rows in surface["http"].items():
         if name.startswith("/"):

@@ -127,7 +127,7 @@ def test_numbers_equal_those_of_eval(vsodpipe: Run, made: Source, tmp_path: Path
 def test_quoted_scores_that_cannot_be_right(tmp_path: Path, row: str, words: str) -> None:
     (tmp_path / "q.csv").write_text(f"method,dataset,source,jf,parameters\n{row}\n")
     with pytest.raises(DataError, match=re.escape(words)):
-        report_scores.quoted(tmp_path / "q.csv", ["DAVIS_test"])
+        report_scores.read_published_scores(tmp_path / "q.csv", ["DAVIS_test"])
 
 
 def test_quoted_scores_from_a_spreadsheet(tmp_path: Path) -> None:
@@ -139,15 +139,17 @@ def test_quoted_scores_from_a_spreadsheet(tmp_path: Path) -> None:
     ]
     for separator in "\t;,":
         (tmp_path / "q.csv").write_text("\r\n".join(map(separator.join, rows)))
-        (row,) = report_scores.quoted(tmp_path / "q.csv", ["DAVIS_test"])["DAVIS_test"]
+        (row,) = report_scores.read_published_scores(tmp_path / "q.csv", ["DAVIS_test"])[
+            "DAVIS_test"
+        ]
         assert row == {"name": "x", "source": "y", "total": {"mae": 0.5}}
 
 
 def test_strips_show_the_best_and_worst_videos(made: Source) -> None:
-    folders = match_maps.find([Path(made.root).parent / "all"], [made])
+    folders = match_maps.find_folders([Path(made.root).parent / "all"], [made])
     quiet = Reporter(quiet=True)
-    result = report_scores.scores(folders, EvalOptions(), quiet)
-    about, thumbnails, notes = report_strips.strips(result, folders, quiet)
+    result = report_scores.load_or_evaluate(folders, EvalOptions(), quiet)
+    about, thumbnails, notes = report_strips.build_strips(result, folders, quiet)
     assert [(s["video"], s["reasons"]) for s in about] == [
         ("goat", ("worst", "most different")),
         ("camel", ("best", "most different")),
@@ -174,7 +176,7 @@ def test_errors_are_coloured() -> None:
     image = np.full((1, 4, 3), 100, np.uint8)
     prediction = np.array([[True, True, False, False]])
     gt = np.array([[True, False, True, False]])
-    hit, false, missed, nothing = report_strips.errors(image, prediction, gt)[0].astype(int)
+    hit, false, missed, nothing = report_strips.render_errors(image, prediction, gt)[0].astype(int)
     assert hit[0] == hit[1] == hit[2] == 155 and nothing.tolist() == [40, 40, 40]
     assert false[0] > false[1] > false[2] and missed[2] > missed[1] > missed[0]
 
@@ -237,17 +239,17 @@ def test_equal_results_give_equal_pages(vsodpipe: Run, made: Source, tmp_path: P
 
 
 def test_a_page_stays_small(made: Source, monkeypatch: pytest.MonkeyPatch) -> None:
-    folders = match_maps.find([Path(made.root).parent / "all"], [made])
+    folders = match_maps.find_folders([Path(made.root).parent / "all"], [made])
     quiet = Reporter(quiet=True)
-    result = report_scores.scores(folders, EvalOptions(), quiet)
-    _, whole, _ = report_strips.strips(result, folders, quiet)
+    result = report_scores.load_or_evaluate(folders, EvalOptions(), quiet)
+    _, whole, _ = report_strips.build_strips(result, folders, quiet)
     used = sum(len(text) for strip in whole for frame in strip for text in frame)
     monkeypatch.setattr(report_strips, "MAX_THUMBNAIL_BYTES", used - 1)
-    about, thumbnails, notes = report_strips.strips(result, folders, quiet)
+    about, thumbnails, notes = report_strips.build_strips(result, folders, quiet)
     assert len(thumbnails) == len(about) == 2 and "1 more videos are not shown" in notes[0]
     monkeypatch.setattr(report_strips, "MAX_STRIPS", 1)
     monkeypatch.setattr(report_strips, "MAX_METHODS", 1)
-    about, thumbnails, notes = report_strips.strips(result, folders, quiet)
+    about, thumbnails, notes = report_strips.build_strips(result, folders, quiet)
     assert len(thumbnails) == 1 and len(about[0]["methods"]) == 1
     assert notes[0].startswith("2 more videos")
     assert "first 1 methods have images; 1 more" in notes[1]
@@ -327,7 +329,7 @@ def test_the_test_of_maps_outside_a_run(vsodpipe: Run, made: Source, tmp_path: P
 
 
 def test_what_a_network_costs(made: Source) -> None:
-    (folder,) = match_maps.find([Path(made.root).parent / "all" / "good"], [made])
+    (folder,) = match_maps.find_folders([Path(made.root).parent / "all" / "good"], [made])
     assert report_scores.read_cost(folder) == {}, "a number for maps from elsewhere"
     for video, fps in (("camel", 20.0), ("goat", 30.0), ("<b>x", float("nan"))):
         about = {"parameters": 5000, "device": "cpu", "frames_per_second": fps}

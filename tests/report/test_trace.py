@@ -64,7 +64,7 @@ def test_every_result_leads_back_to_its_frames(
     write_bytes(tmp_path / "moved/datasets/TINY_test/dice/GT/00002.png", images.encode_png(mask))
     write_bytes(root / "TINY_test/dice/GT/00002.png", images.encode_png(mask))
     assert "masks have changed" in str(steps("moved/run")["scores"])
-    (words,) = saved_scores.faults(tmp_path / "moved/run/scores.json").values()
+    (words,) = saved_scores.find_outdated(tmp_path / "moved/run/scores.json").values()
     assert words == "masks have changed: run vsodpipe eval again", (
         "differs from the message on the page of the service"
     )

@@ -14,7 +14,7 @@ from vsodpipe import models
 from vsodpipe.flows import colour
 from vsodpipe.io import images
 from vsodpipe.manifest.schema import Source
-from vsodpipe.report.scores import quoted
+from vsodpipe.report.scores import read_published_scores
 from vsodpipe.run import baselines, papers
 from vsodpipe.run.options import Network
 from vsodpipe.runtime.progress import Reporter
@@ -51,7 +51,7 @@ BASELINES = ["all foreground", "centre blob", "flow magnitude"]
 def networks(data_root: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Three networks beside the data root: one works, one can be interrupted, one fails."""
     monkeypatch.setattr(models, "_registered", {})
-    monkeypatch.setattr("vsodpipe.score.evaluate.core_count", lambda: 1)
+    monkeypatch.setattr("vsodpipe.score.evaluate.count_cores", lambda: 1)
     for name, fault in (("First", ""), ("Second", CTRL_C), ("Broken", "1 / 0")):
         (tmp_path / f"{name.lower()}.py").write_text(NETWORK.format(name=name, fault=fault))
 
@@ -186,6 +186,6 @@ def test_papers_are_quoted_for_their_own_task_and_dataset(tmp_path: Path) -> Non
     assert papers.find_quote(video, "ECSSD_test") is None
     quotes = [papers.find_quote(network, "DAVIS_test") for network in (video, ianet)]
     (tmp_path / "papers.csv").write_text(papers.format_csv(quotes))
-    first, second = quoted(tmp_path / "papers.csv", ["DAVIS_test"])["DAVIS_test"]
+    first, second = read_published_scores(tmp_path / "papers.csv", ["DAVIS_test"])["DAVIS_test"]
     assert first["total"] == {"adaptive_f": 0.751, "adaptive_e": 0.913, "mae": 0.042}
     assert second["total"]["s_measure"] == 0.927 and "table 1" in second["source"]

@@ -14,12 +14,12 @@ import dask.system
 import pytest
 
 from vsodpipe.runtime import locks
-from vsodpipe.runtime.cores import core_count, loader_threads
+from vsodpipe.runtime.cores import choose_loader_threads, count_cores
 
 
 def test_the_quota_of_a_container_limits_the_cores(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(dask.system, "CPU_COUNT", 3)
-    assert core_count() == 3 and loader_threads("cuda") == 3
+    assert count_cores() == 3 and choose_loader_threads("cuda") == 3
 
 
 @pytest.mark.parametrize("kind", ["folder", "file"])
@@ -37,10 +37,10 @@ def test_locks_on_a_network_file_system(
     monkeypatch.setattr(fcntl, "flock", flock)
     path = tmp_path / "results"
     path.mkdir() if kind == "folder" else path.touch()
-    with locks.exclusive(path), pytest.raises(BlockingIOError):
-        with locks.exclusive_or(path, BlockingIOError):
+    with locks.hold_lock(path), pytest.raises(BlockingIOError):
+        with locks.hold_lock_or_raise(path, BlockingIOError):
             pass
-    with locks.exclusive_or(path, BlockingIOError):
+    with locks.hold_lock_or_raise(path, BlockingIOError):
         pass
     assert path.is_file() or not [*path.iterdir()]
 
@@ -59,11 +59,11 @@ def without_fcntl(tmp_path, monkeypatch):
 def test_locks_without_fcntl(without_fcntl, tmp_path, kind):
     path = tmp_path / "results"
     path.mkdir() if kind == "folder" else path.touch()
-    with locks.exclusive(path):
-        with pytest.raises(BlockingIOError), locks.exclusive_or(path, BlockingIOError):
+    with locks.hold_lock(path):
+        with pytest.raises(BlockingIOError), locks.hold_lock_or_raise(path, BlockingIOError):
             pass
         path.rename(tmp_path / "finished")
-    with pytest.raises(FileNotFoundError), locks.exclusive(path):
+    with pytest.raises(FileNotFoundError), locks.hold_lock(path):
         pass
     assert not [*without_fcntl.iterdir()]
 
@@ -74,7 +74,7 @@ def test_a_lock_without_fcntl_is_held_by_one_at_a_time(without_fcntl, tmp_path, 
     counter.write_text("0")
 
     def increment(_):
-        with locks.exclusive(counter):
+        with locks.hold_lock(counter):
             count = int(counter.read_text())
             time.sleep(0.001)
             counter.write_text(str(count + 1))
@@ -95,8 +95,8 @@ def test_a_lock_without_fcntl_ends_with_its_process(without_fcntl, tmp_path):
     command = [sys.executable, "-c", program, tmp_path]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
         assert holder.stdout.readline() == b"locked\n"
-        with pytest.raises(BlockingIOError), locks.exclusive_or(tmp_path, BlockingIOError):
+        with pytest.raises(BlockingIOError), locks.hold_lock_or_raise(tmp_path, BlockingIOError):
             pass
         holder.kill()
-    with locks.exclusive_or(tmp_path, BlockingIOError):
+    with locks.hold_lock_or_raise(tmp_path, BlockingIOError):
         pass

@@ -9,7 +9,7 @@ import torch
 from vsodpipe.errors import UsageError
 from vsodpipe.runtime import devices
 
-BEST = devices.best  # other tests have their own
+BEST = devices.find_best_device  # other tests have their own
 
 
 @pytest.mark.parametrize(
@@ -24,28 +24,28 @@ BEST = devices.best  # other tests have their own
 def test_auto_is_a_gpu_where_there_is_one(
     there: dict[str, int], auto: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(devices, "best", BEST)
-    monkeypatch.setattr(devices, "count", lambda kind: there.get(kind, 0))
-    assert devices.resolve("auto") == auto
+    monkeypatch.setattr(devices, "find_best_device", BEST)
+    monkeypatch.setattr(devices, "count_devices", lambda kind: there.get(kind, 0))
+    assert devices.resolve_device("auto") == auto
     for kind in devices.ACCELERATORS:
         if kind in there:
-            assert devices.resolve(kind) == kind
+            assert devices.resolve_device(kind) == kind
         else:
             with pytest.raises(UsageError, match=f"has 0 {kind.upper()} devices. Use --device cpu"):
-                devices.resolve(kind)
+                devices.resolve_device(kind)
     with pytest.raises(UsageError, match="this machine has"):
-        devices.resolve("cuda:2")
+        devices.resolve_device("cuda:2")
 
 
 def test_names_of_missing_devices() -> None:
     for name in ("gpu", "meta", "vulkan"):
         with pytest.raises(UsageError, match=f"unknown device '{name}'. Known: auto, cpu, cuda"):
-            devices.resolve(name)
+            devices.resolve_device(name)
 
 
 def test_devices_are_counted_as_in_torch() -> None:
-    assert devices.count("cuda") == torch.cuda.device_count()
-    devices.free_cache(devices.resolve("auto"))
+    assert devices.count_devices("cuda") == torch.cuda.device_count()
+    devices.free_cache(devices.resolve_device("auto"))
 
 
 @pytest.mark.parametrize(

@@ -38,17 +38,17 @@ def test_it_fills_its_tables(
 
 
 def test_every_network_can_train_on_its_clips(benchmark: ModuleType, tmp_path: Path) -> None:
-    source = benchmark.made_data(tmp_path, small=True)
+    source = benchmark.write_dataset(tmp_path, small=True)
     for name in models.names():
         for small in (True, False):
-            found = train_data.stage_data(benchmark.stage_of(name, small), source)
+            found = train_data.select_data(benchmark.choose_stage(name, small), source)
             assert found.datasets == (benchmark.SPLIT,)
 
 
 def test_other_results_than_on_the_cpu_are_said(
     benchmark: ModuleType, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr(benchmark, "equal", lambda *_: False)
-    benchmark.flow_table("cpu", small=True)
+    monkeypatch.setattr(benchmark, "is_same_flow", lambda *_: False)
+    benchmark.print_flow_table("cpu", small=True)
     assert "| raft_small | differs from the CPU's flow |" in capsys.readouterr().out
     assert benchmark.unequal == ["raft_small"]

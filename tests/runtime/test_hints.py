@@ -13,6 +13,11 @@ def test_without_a_gpu(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     assert hints.suggest_options("flow") == ("--engine", "dis")
     assert hints.suggest_options("train") == hints.suggest_options("eval") == ()
     (tmp_path / "A").mkdir()
-    assert "flow A --data" in (remedy := record.remedy("A", tmp_path)) and "--engine dis" in remedy
+    assert (
+        "flow A --data" in (remedy := record.format_remedy("A", tmp_path))
+        and "--engine dis" in remedy
+    )
     monkeypatch.setattr(hints, "has_gpu", lambda: True)
-    assert hints.suggest_options("flow") == () and "--engine" not in record.remedy("A", tmp_path)
+    assert hints.suggest_options("flow") == () and "--engine" not in record.format_remedy(
+        "A", tmp_path
+    )

@@ -45,4 +45,4 @@ def test_other_files_are_refused(vsodpipe, tmp_path, masks, name, remedy):
 )
 def test_one_word_is_one_attribute(tmp_path, written, expected):
     (tmp_path / "db_info.yml").write_text(f"sequences:\n- name: 007\n  attributes: {written}\n")
-    assert attributes.read(tmp_path) == {"007": expected}
+    assert attributes.read_attributes(tmp_path) == {"007": expected}

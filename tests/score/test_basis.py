@@ -15,7 +15,7 @@ from vsodpipe import models
 from vsodpipe.datasets.folders import MAPS_RECORD
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import write_bytes
-from vsodpipe.io.fingerprints import digests
+from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import Source, dump
 from vsodpipe.models import checkpoint, trained
@@ -39,7 +39,7 @@ def mine(tmp_path: Path) -> Source:
 def record(source: Source, run: Path, weights: str = "1", /, **made: object) -> None:
     """Write the record of `vsodpipe test` beside the maps."""
     split = source.manifest.datasets[0]
-    for video, frames in current.frames(source, split).items():
+    for video, frames in current.hash_frames(source, split).items():
         note = Record("vsodpipe test", {"weights_sha256": weights}, frames, made)
         write_bytes(run / "maps/mine_test" / video / MAPS_RECORD, note.dump())
 
@@ -123,7 +123,7 @@ def test_maps_of_earlier_weights_are_noted(vsodpipe: Run, mine: Source, tmp_path
     network, stage = torch.nn.Linear(2, 2), models.stages("dbsnet")["debug"]
     file = tmp_path / "run/checkpoints/last.pt"
     checkpoint.save(file, "dbsnet", stage, network, {}, {})
-    (digest,) = digests([file])
+    (digest,) = compute_digests([file])
     weights = trained.weights_sha256(network.state_dict())
     at = "../../../checkpoints/last.pt"
     record(mine, tmp_path / "run", weights, checkpoint=at, checkpoint_digest=digest)

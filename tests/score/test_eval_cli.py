@@ -109,7 +109,7 @@ def test_any_name_stays_text(name: str, csv_name: str, markdown: str, latex: str
     assert rows[2][3].startswith("total") and rows[2][3] != name and rows[2][5] == "0.500000"
     assert tables.as_markdown(result).splitlines()[-1] == f"| {markdown} | 0.500 |"
     assert tables.as_latex(result).splitlines()[5] == rf"{latex} & 0.500 \\"
-    (table,) = tables.terminal(result)
+    (table,) = tables.make_terminal_tables(result)
     assert table.row_count == 3
 
 
@@ -308,7 +308,7 @@ def test_workers_do_not_change_a_number(
     many: Columns = {"camel": [(t * 7) % 5 for t in range(30)], "cows": [t % 4 for t in range(31)]}
     source = make_source(tmp_path / "more", {"DAVIS_test": many})
     write_maps(tmp_path / "m" / "DAVIS", many)
-    found = match_maps.find([tmp_path / "m"], [source])
+    found = match_maps.find_folders([tmp_path / "m"], [source])
     one = evaluate.evaluate(found, EvalOptions(workers=1), quiet)
     two = evaluate.evaluate(found, EvalOptions(workers=2), quiet)
     assert json.dumps(one) == json.dumps(two)

@@ -32,7 +32,7 @@ def test_layouts_below_a_dataset(tmp_path: Path, pattern: str) -> None:
         name = f"{other[video]}/{{f}}.png" if "|" in pattern else pattern
         write(tmp_path / "maps" / name.format(v=video, f=frame), columns(1))
     write(tmp_path / "maps" / "readme" / "stray.png", columns(1))
-    found = match_maps.match(tmp_path / "maps", source.split("DAVIS_test"))
+    found = match_maps.match_frames(tmp_path / "maps", source.split("DAVIS_test"))
     assert found.files.keys() == FRAMES
     assert found.extra == ("readme/stray.png",)
     for (video, frame), file in found.files.items():
@@ -43,9 +43,9 @@ def test_bare_names_of_one_video_and_of_stills(tmp_path: Path) -> None:
     source = make_source(tmp_path, {"A_test": {"one": [1, 2]}, "B_test": {"x": [1], "y": [2]}})
     for frame in ("00000", "00001"):
         write(tmp_path / "maps" / f"{frame}.png", columns(1))
-    found = match_maps.match(tmp_path / "maps", source.split("A_test"))
+    found = match_maps.match_frames(tmp_path / "maps", source.split("A_test"))
     assert found.files.keys() == {("one", "00000"), ("one", "00001")}
-    assert not match_maps.match(tmp_path / "maps", source.split("B_test")).files, (
+    assert not match_maps.match_frames(tmp_path / "maps", source.split("B_test")).files, (
         "an ambiguous name was matched"
     )
 
@@ -55,11 +55,11 @@ def test_maps_of_other_videos(tmp_path: Path) -> None:
     source = make_source(tmp_path, {"A_test": {"dog": [1, 2]}})
     for other in ("cat", "dog-agility"):
         write_maps(tmp_path / other / "maps", {other: [1, 2]})
-        found = match_maps.match(tmp_path / other / "maps", source.split("A_test"))
+        found = match_maps.match_frames(tmp_path / other / "maps", source.split("A_test"))
         assert found.assumed == f"{other}/00000.png is taken as the map of dog/00000"
     write_maps(tmp_path / "maps", {"cat": [1, 2]})
     write_maps(tmp_path / "maps", {"dog": [1, 2]})
-    found = match_maps.match(tmp_path / "maps", source.split("A_test"))
+    found = match_maps.match_frames(tmp_path / "maps", source.split("A_test"))
     assert {file.parent.name for file in found.files.values()} == {"dog"}
     assert found.extra == ("cat/00000.png", "cat/00001.png") and not found.assumed
 
@@ -70,13 +70,13 @@ def test_classes_as_folders_and_official_names(tmp_path: Path) -> None:
         {"YouTube-Objects_test": {"cat_0001_002": [1]}, "DAVSOD_easy35": {"select_0616_1": [1]}},
     )
     write(tmp_path / "y" / "cat" / "0001" / "002" / "00000.png", columns(1))
-    found = match_maps.match(tmp_path / "y", source.split("YouTube-Objects_test"))
+    found = match_maps.match_frames(tmp_path / "y", source.split("YouTube-Objects_test"))
     assert ("cat_0001_002", "00000") in found.files
     for number, name in enumerate(
         ("select0616-1/select0616-1_00000.png", "select0616-1/00000.png")
     ):
         write(tmp_path / f"d{number}" / name, columns(1))
-        found = match_maps.match(tmp_path / f"d{number}", source.split("DAVSOD_easy35"))
+        found = match_maps.match_frames(tmp_path / f"d{number}", source.split("DAVSOD_easy35"))
         assert ("select_0616_1", "00000") in found.files
 
 
@@ -91,7 +91,9 @@ def test_the_name_of_the_mask_and_of_the_image(tmp_path: Path) -> None:
     split = split.model_copy(update={"videos": (video.model_copy(update={"frames": frames}),)})
     write(tmp_path / "m" / "one" / "mask0.png", columns(1))
     write(tmp_path / "m" / "one" / "picture1.png", columns(1))
-    assert {file.name for file in match_maps.match(tmp_path / "m", split).files.values()} == {
+    assert {
+        file.name for file in match_maps.match_frames(tmp_path / "m", split).files.values()
+    } == {
         "mask0.png",
         "picture1.png",
     }
@@ -103,11 +105,11 @@ def test_two_maps_of_one_frame_and_one_map_of_two(tmp_path: Path) -> None:
     write(tmp_path / "m" / "a" / "00000.png", columns(1))
     write(tmp_path / "m" / "a" / "00000.jpg", columns(1))
     with pytest.raises(DataError, match="both match frame a/00000"):
-        match_maps.match(tmp_path / "m", split)
+        match_maps.match_frames(tmp_path / "m", split)
     write(tmp_path / "n" / "a" / "00000.png", columns(1))
     write(tmp_path / "n" / "a_00000.png", columns(1))
     with pytest.raises(DataError, match="both match frame a/00000"):
-        match_maps.match(tmp_path / "n", split)
+        match_maps.match_frames(tmp_path / "n", split)
     # nested folders identify the video, even if the flat names are the same
     frame = replace(split.videos[0].frames[0], name="b_00000")
     video = split.videos[0].model_copy(update={"frames": (frame,)})
@@ -116,19 +118,21 @@ def test_two_maps_of_one_frame_and_one_map_of_two(tmp_path: Path) -> None:
     write(tmp_path / "o" / "a_b" / "00000.png", columns(2))
     found = {
         title: file.parent.name
-        for title, file in match_maps.match(tmp_path / "o", split).files.items()
+        for title, file in match_maps.match_frames(tmp_path / "o", split).files.items()
     }
     assert found == {("a", "b_00000"): "a", ("a_b", "00000"): "a_b"}
     write(tmp_path / "p" / "a_b_00000.png", columns(1))
     with pytest.raises(DataError, match="matches both a/b_00000 and a_b/00000"):
-        match_maps.match(tmp_path / "p", split)
+        match_maps.match_frames(tmp_path / "p", split)
 
 
 def test_missing_maps_are_listed(tmp_path: Path) -> None:
     wanted = [("a", "0"), ("a", "1"), ("b", "0"), ("c", "0"), ("c", "1")]
     there = match_maps.Matched({("c", "0"): tmp_path}, ())
-    assert match_maps.missing(there, wanted) == "4 of 5 maps are missing: a (all 2), b/0, c/1"
-    assert match_maps.missing(there, [("c", "0")]) == ""
+    assert (
+        match_maps.describe_missing(there, wanted) == "4 of 5 maps are missing: a (all 2), b/0, c/1"
+    )
+    assert match_maps.describe_missing(there, [("c", "0")]) == ""
     assert few([str(n) for n in range(8)]) == "0, 1, 2, 3, 4 and 3 more"
 
 
@@ -139,7 +143,7 @@ def test_names_of_a_dataset(tmp_path: Path, name: str) -> None:
     source = make_source(tmp_path, DATA)
     write(tmp_path / "mine" / name / "dog" / "00000.png", columns(1))
     for path in (tmp_path / "mine", tmp_path / "mine" / name):
-        (found,) = match_maps.find([path], [source])
+        (found,) = match_maps.find_folders([path], [source])
         assert (found.method, found.split.dataset) == ("mine", "DAVIS_test")
         assert found.path == tmp_path / "mine" / name
 
@@ -150,7 +154,7 @@ def test_methods_and_runs(tmp_path: Path) -> None:
         write(tmp_path / place / "dog" / "00000.png", columns(1))
     write(tmp_path / "r" / "notes" / "x.png", columns(1))
     (tmp_path / "run1" / "run.json").write_text("{}")
-    found = match_maps.find([tmp_path / "r", tmp_path / "run1" / "maps"], [source])
+    found = match_maps.find_folders([tmp_path / "r", tmp_path / "run1" / "maps"], [source])
     assert [(f.method, f.split.dataset) for f in found] == [
         ("A", "DAVIS_test"),
         ("B", "DAVIS_train"),
@@ -158,26 +162,26 @@ def test_methods_and_runs(tmp_path: Path) -> None:
         ("run1", "DAVIS_test"),
     ]
     write(tmp_path / "s" / "A" / "DAVIS" / "dog" / "00000.png", columns(1))
-    alike = match_maps.find([tmp_path / "r" / "A", tmp_path / "s" / "A"], [source])
+    alike = match_maps.find_folders([tmp_path / "r" / "A", tmp_path / "s" / "A"], [source])
     assert [f.method for f in alike] == ["r/A", "s/A"]
 
 
 def test_a_folder_of_videos_and_no_folder(tmp_path: Path) -> None:
     source = make_source(tmp_path, DATA)
     write(tmp_path / "results" / "dog" / "00000.png", columns(1))
-    (found,) = match_maps.find([tmp_path / "results"], [source])
+    (found,) = match_maps.find_folders([tmp_path / "results"], [source])
     assert (found.method, found.split.dataset) == ("results", "DAVIS_test")
     with pytest.raises(DataError, match="DAVIS_test is in 2 manifests"):
-        match_maps.find([tmp_path / "results"], [source, source])
+        match_maps.find_folders([tmp_path / "results"], [source, source])
     with pytest.raises(DataError, match="no such folder"):
-        match_maps.find([tmp_path / "none"], [source])
+        match_maps.find_folders([tmp_path / "none"], [source])
     (tmp_path / "empty").mkdir()
     with pytest.raises(DataError, match="expected maps for one of the datasets DAVIS_test"):
-        match_maps.find([tmp_path / "empty"], [source])
+        match_maps.find_folders([tmp_path / "empty"], [source])
     write(tmp_path / "m" / "DAVIS" / "dog" / "00000.png", columns(1))
     write(tmp_path / "m" / "DAVIS_test" / "dog" / "00000.png", columns(1))
     with pytest.raises(DataError, match="DAVIS and DAVIS_test both hold maps of DAVIS_test"):
-        match_maps.find([tmp_path / "m"], [source])
+        match_maps.find_folders([tmp_path / "m"], [source])
 
 
 def test_davsod_is_easy35(tmp_path: Path) -> None:
@@ -187,7 +191,7 @@ def test_davsod_is_easy35(tmp_path: Path) -> None:
     )
     for name, split in (("DAVSOD", "easy35"), ("DAVSOD-Difficult-20", "difficult20")):
         write(tmp_path / split / name / "select_0606" / "00000.png", columns(1))
-        (found,) = match_maps.find([tmp_path / split], [source])
+        (found,) = match_maps.find_folders([tmp_path / split], [source])
         assert found.split.dataset == f"DAVSOD_{split}"
 
 
@@ -198,7 +202,7 @@ def test_links_in_circles_pipes_and_links_to_nothing(tmp_path: Path) -> None:
     (folder / "again").symlink_to(folder)
     os.mkfifo(folder / "camel" / "00001.png")
     (folder / "camel" / "00002.png").symlink_to("nowhere.png")
-    matched = match_maps.match(folder, source.manifest.datasets[0])
+    matched = match_maps.match_frames(folder, source.manifest.datasets[0])
     assert list(matched.files) == [("camel", "00000")] and matched.extra == ()
 
 
@@ -213,12 +217,12 @@ def test_other_names_of_frames(tmp_path: Path, pattern: str, place: str) -> None
             write(tmp_path / "m" / place.format(v=video, f=pattern.format(t)), columns(1))
             name = place.format(v=video, f=pattern.format(t + 1))
             write(tmp_path / "late" / name, columns(1))
-    found = match_maps.match(tmp_path / "m", source.split("A_test"))
+    found = match_maps.match_frames(tmp_path / "m", source.split("A_test"))
     assert not found.extra and len(found.files) == 7
     for (video, frame), file in found.files.items():
         assert file == tmp_path / "m" / place.format(v=video, f=pattern.format(int(frame)))
     with pytest.raises(DataError, match="the maps are numbered from 1, but the frames from 0"):
-        match_maps.match(tmp_path / "late", source.split("A_test"))
+        match_maps.match_frames(tmp_path / "late", source.split("A_test"))
 
 
 def test_maps_that_may_be_one_late(tmp_path: Path) -> None:
@@ -226,4 +230,6 @@ def test_maps_that_may_be_one_late(tmp_path: Path) -> None:
     for name in ("a/00001.png", "a/00002.png", "b/00000.png"):
         write(tmp_path / "m" / name, columns(1))
     split = source.split("A_test")
-    assert match_maps.one_late(match_maps.match(tmp_path / "m", split), split) == ["a"]
+    assert match_maps.find_shifted_videos(
+        match_maps.match_frames(tmp_path / "m", split), split
+    ) == ["a"]

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 import torch
 
-from vsodpipe.datasets.masks import PLAIN, read
+from vsodpipe.datasets.masks import WHITE_ON_BLACK, read_mask
 from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
@@ -15,7 +15,7 @@ from vsodpipe.manifest.schema import Source
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import protocols
 from vsodpipe.score.evaluate import EvalOptions, evaluate
-from vsodpipe.score.match_maps import find
+from vsodpipe.score.match_maps import find_folders
 from vsodpipe.score.memory import Scores
 
 RNG = np.random.default_rng(0)
@@ -26,7 +26,7 @@ def scored(source: Source, tmp_path: Path) -> list[tuple[str, np.ndarray, np.nda
     """Maps (float) and masks of TINY_train; the maps are also written below `maps`."""
     found = []
     for video in source.split("TINY_train").videos:
-        masks = np.stack([read(source.path(str(f.gt)), PLAIN) for f in video.frames])
+        masks = np.stack([read_mask(source.path(str(f.gt)), WHITE_ON_BLACK) for f in video.frames])
         maps = np.clip(masks * 0.4 + RNG.random(masks.shape) * 0.6, 0, 1).astype(np.float32)
         for frame, saliency in zip(video.frames, maps, strict=True):
             levels = np.rint(saliency * 255).astype(np.uint8)
@@ -40,7 +40,7 @@ def scored(source: Source, tmp_path: Path) -> list[tuple[str, np.ndarray, np.nda
 def test_the_numbers_are_those_of_eval(
     protocol: str, scored: Any, source: Source, tmp_path: Path, quiet: Reporter, device: str
 ) -> None:
-    folders = find([tmp_path / "maps"], [source])
+    folders = find_folders([tmp_path / "maps"], [source])
     result = evaluate(folders, EvalOptions(protocol), quiet)
     (method,) = result["methods"].values()
     want = method["datasets"]["TINY_train"]

@@ -28,7 +28,7 @@ def scored(
     source = make_source(tmp_path / "data", {dataset: videos})
     write_maps(tmp_path / "maps" / dataset, videos)
     chosen = EvalOptions(protocol=name, **options)
-    found = match_maps.find([tmp_path / "maps"], [source])
+    found = match_maps.find_folders([tmp_path / "maps"], [source])
     result = evaluate.evaluate(found, chosen, Reporter(quiet=True))
     of_dataset: dict[str, Any] = result["methods"]["maps"]["datasets"][dataset]
     return of_dataset
@@ -71,7 +71,7 @@ def test_pysod_averages_over_all_frames(tmp_path: Path) -> None:
 def test_a2s_takes_maps_as_they_are(tmp_path: Path) -> None:
     source = make_source(tmp_path, {"ECSSD_test": {"one": [4]}})
     write(tmp_path / "maps" / "ECSSD" / "00000.png", columns(4, fore=204, back=51))
-    found = match_maps.find([tmp_path / "maps"], [source])
+    found = match_maps.find_folders([tmp_path / "maps"], [source])
     result = evaluate.evaluate(found, EvalOptions(), Reporter(quiet=True))
     of_dataset = result["methods"]["maps"]["datasets"]["ECSSD_test"]
     assert of_dataset["protocol"]["name"] == "a2s", "not the protocol of the card"
@@ -138,7 +138,7 @@ def test_maps_of_another_size(tmp_path: Path) -> None:
     file = tmp_path / "maps/FBMS_test/a/00000.png"
     write(file, columns(3)[::2, :])
     before = file.read_bytes()
-    found = match_maps.find([tmp_path / "maps"], [source])
+    found = match_maps.find_folders([tmp_path / "maps"], [source])
     options = EvalOptions(protocol=protocols.get("fbms"))
     with pytest.raises(DataError, match="expected 10x10 pixels like its mask, got 10x5.*--resize"):
         evaluate.evaluate(found, options, Reporter(quiet=True))
@@ -150,9 +150,9 @@ def test_maps_of_another_size(tmp_path: Path) -> None:
 
 
 def test_every_card_names_an_existing_protocol() -> None:
-    for described in card.cards().values():
+    for described in card.load_cards().values():
         for split in described.splits:
-            assert protocols.of(described.dataset(split)).name in PROTOCOLS
+            assert protocols.of(described.get_dataset_name(split)).name in PROTOCOLS
     assert protocols.of("DAVIS_test").name == "davis16"
     assert protocols.of("DAVSOD_easy35").name == "davsod"
     assert protocols.of("FBMS_test").name == "fbms"

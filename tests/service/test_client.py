@@ -20,7 +20,7 @@ import pytest
 from helpers.routed import settings_of
 from helpers.serving import Server, Stuck
 from vsodpipe.datasets import masks
-from vsodpipe.datasets.masks import PLAIN
+from vsodpipe.datasets.masks import WHITE_ON_BLACK
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.runtime.progress import Reporter
@@ -54,7 +54,7 @@ def test_commands_give_the_same_output_on_a_server(
     code, out, err = vsodpipe("manifest", "TINY_test", "--json", "-q")
     assert code == 0 and "manifests/tiny.json" in out and err == ""
     for file in (home / "datasets/TINY_test/dice/GT").iterdir():
-        moved = np.roll(masks.read(file, PLAIN).astype(np.uint8) * 255, 1, axis=1)
+        moved = np.roll(masks.read_mask(file, WHITE_ON_BLACK).astype(np.uint8) * 255, 1, axis=1)
         target = home / "runs/mine/maps/TINY_test/dice" / file.name
         write_bytes(target, images.encode_png(moved))
     score = ("eval", "runs/mine/maps", "--manifest", "manifests/tiny.json", "--workers", "1")
@@ -89,7 +89,7 @@ def test_every_task_of_a_job_is_reported_to_its_end(data_root: Path) -> None:
     runner._end_job(job, "done", 0, None)
 
     async def told() -> str:
-        return "".join([part.decode() async for part in events.of_job(runner, job, 0)])
+        return "".join([part.decode() async for part in events.stream_job(runner, job, 0)])
 
     before_its_end = asyncio.run(told()).partition("event: job")[0]
     ends = re.findall(r'"label": "(\w+)", "done": (\d)', before_its_end)

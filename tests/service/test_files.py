@@ -16,7 +16,7 @@ from starlette.testclient import TestClient
 
 from helpers import epochs
 from helpers.routed import served, settings_of
-from helpers.stores import pack_train, small_shards
+from helpers.stores import pack_train, use_small_shards
 from helpers.zygote import Zygote
 from vsodpipe import errors
 from vsodpipe.io import images, remote
@@ -42,7 +42,7 @@ def settings(tmp_path: Path) -> Settings:
 
 @pytest.fixture
 def client(settings: Settings) -> Iterator[TestClient]:
-    with TestClient(Starlette(routes=data_files.routes(settings))) as made:
+    with TestClient(Starlette(routes=data_files.create_routes(settings))) as made:
         yield made
 
 
@@ -140,7 +140,7 @@ def test_the_root_of_a_manifest_leads_to_the_data(tmp_path: Path, inside: str) -
     (settings.data / "x.txt").write_bytes(b"x")
     root = relative_root(settings.data, settings.manifests)
     url = resolve_root(root, "http://testserver/manifests/a.json")
-    with TestClient(Starlette(routes=data_files.routes(settings))) as client:
+    with TestClient(Starlette(routes=data_files.create_routes(settings))) as client:
         assert client.get(f"{url}/x.txt").content == b"x"
         assert client.get("/data/x.txt").content == b"x"
         assert client.get("/other/x.txt").status_code == 404
@@ -153,9 +153,9 @@ def test_the_root_of_a_manifest_leads_to_the_data(tmp_path: Path, inside: str) -
 def url(source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
     """The tiny data of `source`, packed and served."""
     pytest.importorskip("aiohttp", reason="aiohttp is not installed")
-    small_shards(monkeypatch)
+    use_small_shards(monkeypatch)
     pack_train(source, Path(source.root) / "TINY_train.zarr")
-    with served(Starlette(routes=data_files.routes(settings_of(tmp_path)))) as started:
+    with served(Starlette(routes=data_files.create_routes(settings_of(tmp_path)))) as started:
         yield started
 
 
@@ -192,11 +192,11 @@ def test_frames_behind_the_url(source: Source, url: str, tmp_path: Path) -> None
 
 def test_the_token_goes_to_the_service_alone(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("VSODPIPE_SERVER", "http://host:8765/")
-    assert remote.options("http://host:8765/data/x") == {}
+    assert remote.get_storage_options("http://host:8765/data/x") == {}
     monkeypatch.setenv("VSODPIPE_TOKEN", "abc")
     sent = {"client_kwargs": {"headers": {"Authorization": "Bearer abc"}}}
-    assert remote.options("http://host:8765/data/x") == sent
+    assert remote.get_storage_options("http://host:8765/data/x") == sent
     for other in ("http://host/x", "https://host:8765/x", "http://host.evil:8765/", "s3://host/x"):
-        assert remote.options(other) == {}
+        assert remote.get_storage_options(other) == {}
     monkeypatch.setenv("VSODPIPE_SERVER", "https://host")
-    assert remote.options("https://host:443/x") == sent
+    assert remote.get_storage_options("https://host:443/x") == sent

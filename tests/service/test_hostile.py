@@ -149,7 +149,7 @@ def test_idle_connections_are_closed(monkeypatch: pytest.MonkeyPatch) -> None:
 
     ask = b"POST /%b HTTP/1.1\r\nHost: x\r\n"
     chunked = b"Transfer-Encoding: chunked\r\n\r\n"
-    with served(app, http=connections.Patient) as url:
+    with served(app, http=connections.LimitedHttpProtocol) as url:
         began = time.monotonic()
         assert said(url) == said(url, b"GET / HT") == b"", "an incomplete request was answered"
         assert said(url, ask % b"x", b"\r\n", b"GET / HT").count(b"HTTP/1.1 200") == 1
@@ -182,7 +182,7 @@ def test_a_token_that_is_invalid_in_a_header(
     assert code == 2 and "expected printable ASCII" in err and "abcdef" not in err
     monkeypatch.setenv("VSODPIPE_SERVER", "http://h")
     with pytest.raises(UsageError, match="expected printable ASCII"):
-        remote.options("http://h/data/x")
+        remote.get_storage_options("http://h/data/x")
 
 
 @pytest.mark.parametrize("answer", [b"<html>", b"[]", b"{}", b'{"id": "x"}'])

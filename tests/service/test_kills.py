@@ -19,7 +19,7 @@ import pytest
 from helpers import files_below, write_video
 from helpers.serving import Server, start
 from vsodpipe.service.jobs import processes
-from vsodpipe.service.jobs.runner import TRIES
+from vsodpipe.service.jobs.runner import MAX_ATTEMPTS
 
 KILLS = int(os.environ.get("VSODPIPE_KILLS", "2"))
 JOBS: list[tuple[str, dict[str, Any]]] = [
@@ -58,7 +58,7 @@ def clear(home: Path) -> None:
 def strike(server: Server, chance: random.Random, jobs_too: bool) -> str:
     """Wait, then kill the server or a process of its jobs; return which one."""
     time.sleep(chance.uniform(0, 1.5 if KILLS < 10 else 5))
-    there = processes.orphans(server.log.parent / "datasets/.service")
+    there = processes.find_orphans(server.log.parent / "datasets/.service")
     if there and jobs_too and chance.random() < 0.5:
         try:
             chance.choice(there).kill()
@@ -78,7 +78,10 @@ def test_kills_change_nothing(tmp_path: Path) -> None:
     struck = {"server": 0, "job": 0, "none": 0}
     server = start(root, log=log)
     try:
-        jobs, left = submitted(server), TRIES - 1  # after one more kill, a job would be given up
+        jobs, left = (
+            submitted(server),
+            MAX_ATTEMPTS - 1,
+        )  # after one more kill, a job would be given up
         rounds = [jobs]
         while struck["server"] + struck["job"] < KILLS:
             what = strike(server, chance, jobs_too=left > 0)
@@ -88,7 +91,7 @@ def test_kills_change_nothing(tmp_path: Path) -> None:
                 server = start(root, log=log)
             if all(server.get(f"/api/jobs/{job}").json["ended"] for job in jobs):
                 clear(tmp_path)  # so that there is a process to kill
-                jobs, left = submitted(server), TRIES - 1
+                jobs, left = submitted(server), MAX_ATTEMPTS - 1
                 rounds.append(jobs)
         ended = [server.wait(job) for job in jobs]
         after = made(tmp_path)

@@ -39,10 +39,12 @@ def settings(tmp_path: Path) -> Settings:
 def test_maps_get_a_folder_of_their_own(settings: Settings, name: str, inside: str) -> None:
     write_video(settings.data / "TINY_test" / "dice", 1, 2, (32, 32))
     job = {"id": 7, "kind": "predict", "created": 0.0, "arguments": {"names": [name]}}
-    (out,) = (word for word in requests.words(job, settings) if word.startswith("--out="))
+    (out,) = (
+        word for word in requests.build_command_line(job, settings) if word.startswith("--out=")
+    )
     assert out.startswith(f"--out={settings.runs}/predict-") and out.endswith(f"-7{inside}")
     job["arguments"] |= {"out": "runs/mine"}
-    assert f"--out={settings.runs}/mine" in requests.words(job, settings)
+    assert f"--out={settings.runs}/mine" in requests.build_command_line(job, settings)
 
 
 def test_results_are_at_urls(settings: Settings) -> None:
@@ -51,7 +53,7 @@ def test_results_are_at_urls(settings: Settings) -> None:
         write_bytes(file, b"content")
     row = {"video": "a b", "maps": {"motion": str(maps)}, "overlay": str(overlay), "frames": 1}
     row["elsewhere"] = str(settings.data / "x")
-    app = Starlette(routes=[*routes.routes(), *files.routes(settings)])
+    app = Starlette(routes=[*routes.create_routes(), *files.create_routes(settings)])
     jobs = {1: {"kind": "predict", "summary": {"videos": [row]}}}
     app.state.jobs, app.state.settings = SimpleNamespace(get=jobs.__getitem__), settings
     client = TestClient(app)
@@ -123,7 +125,7 @@ def test_a_server_starts_in_an_empty_folder(
 def test_maps_are_a_layer_of_the_viewer(settings: Settings) -> None:
     write_video(settings.data / "TINY_test" / "dice", 1, 2, (32, 32))
     write_bytes(settings.runs / "p/maps/TINY_test/dice_maps/00001.png", b"content")
-    client = TestClient(Starlette(routes=state.routes(settings)))
+    client = TestClient(Starlette(routes=state.create_routes(settings)))
     answer = client.get("/api/data/TINY_test/frames?video=dice").json()
     url = "/runs/p/maps/TINY_test/dice_maps/00001.png"
     assert answer["maps"] == [{"run": "p", "files": [None, url]}]
@@ -142,7 +144,7 @@ def test_deleting_leaves_the_files_of_others(settings):
     done = {"id": 1, "kind": "predict", "state": "done", "created": 0.0}
     done |= {"arguments": {"names": [str(others[2])]}, "summary": {"videos": [row]}}
     jobs = {1: done, 2: done | {"id": 2, "state": "running"}, 3: done | {"id": 3, "kind": "train"}}
-    app = Starlette(routes=routes.routes())
+    app = Starlette(routes=routes.create_routes())
     app.state.jobs = SimpleNamespace(get=jobs.__getitem__, delete=jobs.pop)
     app.state.settings = settings
     client = TestClient(app)

@@ -290,7 +290,7 @@ def test_a_killed_server_continues_its_jobs(tmp_path: Path) -> None:
         while second.wait(last, "running")["progress"] is None:
             time.sleep(0.02)
         assert second.stop(signal.SIGTERM) == 0, "the server did not end properly"
-        assert processes.orphans(root / ".service") == []
+        assert processes.find_orphans(root / ".service") == []
         held.release()
     assert TOKEN not in log.read_text()
     text = (root / ".service" / "jobs.sqlite").read_bytes()
@@ -317,7 +317,7 @@ def test_a_training_continues_in_its_run(tmp_path: Path) -> None:
     home = Settings(tmp_path / "datasets", tmp_path / "runs", tmp_path / "manifests")
     arguments = {"model": "dbsnet", "manifest": "tiny.json", "stage": ["debug"], "workers": 0}
     job = {"id": 7, "kind": "train", "arguments": arguments, "created": 0.0}
-    first = requests.words(job, home)
+    first = requests.build_command_line(job, home)
     (run,) = [word.removeprefix("--run=") for word in first if word.startswith("--run=")]
     assert Path(run).parent == home.runs and run.endswith("-7")
     manifest = f"--manifest={home.manifests}/tiny.json"
@@ -326,7 +326,7 @@ def test_a_training_continues_in_its_run(tmp_path: Path) -> None:
     }
     Path(run).mkdir(parents=True)
     (Path(run) / "run.json").write_text("{}")
-    again = requests.words(job, home)
+    again = requests.build_command_line(job, home)
     resumed = {"train", manifest, f"--resume={run}", "--workers=0", "--json", "--", "dbsnet"}
     assert set(again) == resumed
 
@@ -339,7 +339,7 @@ def test_order_of_jobs_on_the_same_data(tmp_path: Path) -> None:
     (home.manifests / "mix.json").write_text(json.dumps(held))
 
     def submit(kind: str, **arguments: Any) -> int:
-        return int(queue.submit(requests.check(kind, arguments, home))[0]["id"])
+        return int(queue.submit(requests.validate_request(kind, arguments, home))[0]["id"])
 
     score = {"folders": ["runs/a/maps"], "manifest": ["mix.json"]}
     first = submit("flow", names=["DAVIS_train"], engine="dis")
@@ -348,29 +348,29 @@ def test_order_of_jobs_on_the_same_data(tmp_path: Path) -> None:
     scored, again = submit("eval", **score), submit("eval", **score, metric=["mae"])
     everything = submit("manifest")
     own = submit("import", name="holiday", source=["clips"], own=True)
-    assert queue.turn(10) == ([first, other], [test, scored, again, everything, own])
+    assert queue.schedule_jobs(10) == ([first, other], [test, scored, again, everything, own])
     queue.begin(first)
     queue.begin(other)
-    assert queue.turn(10)[0] == []
+    assert queue.schedule_jobs(10)[0] == []
     queue.end(first, "done", 0)
-    assert queue.turn(10)[0] == [test]
+    assert queue.schedule_jobs(10)[0] == [test]
     queue.begin(test)
     queue.end(test, "done", 0)
     queue.end(other, "done", 0)
-    assert queue.turn(10)[0] == [scored, again], "two readers cannot run together"
+    assert queue.schedule_jobs(10)[0] == [scored, again], "two readers cannot run together"
     for job in (scored, again, everything):
         queue.end(job, "done", 0)
-    assert queue.turn(0)[0] == [] and queue.turn(1)[0] == [own]
+    assert queue.schedule_jobs(0)[0] == [] and queue.schedule_jobs(1)[0] == [own]
     queue.end(own, "done", 0)
     train = {"model": "dbsnet", "manifest": "mix.json"}
     trained = submit("train", **train), submit("train", **train, device="cpu", workers=0)
-    assert queue.turn(10)[0] == [trained[0]] or Path("/dev/nvidia0").exists()
+    assert queue.schedule_jobs(10)[0] == [trained[0]] or Path("/dev/nvidia0").exists()
     queue.close()
 
 
 def test_options_of_requests_are_those_of_the_commands() -> None:
     for name, kind in KINDS.items():
-        assert kind.options.keys() <= requests.options(name).keys()
+        assert kind.options.keys() <= requests.list_options(name).keys()
 
 
 def test_too_much_at_once(tmp_path: Path) -> None:
@@ -433,7 +433,7 @@ def test_a_result_with_nan_is_shown(tmp_path: Path) -> None:
     home.data.mkdir()
     runner = Runner(home, Hub())
     job = runner.submit("eval", {"folders": ["runs/a"], "manifest": ["a.json"]})["id"]
-    runner.output(job).write_text('{"mae": NaN, "s": 0.5}')
+    runner.get_output_file(job).write_text('{"mae": NaN, "s": 0.5}')
     runner._end_job(job, "done", 0, None)
     assert runner.get(job)["summary"] == {"mae": None, "s": 0.5}
     runner.queue.close()

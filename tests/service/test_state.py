@@ -16,7 +16,7 @@ from starlette.applications import Starlette
 from starlette.testclient import TestClient
 
 from helpers.routed import settings_of
-from helpers.stores import pack_train, small_shards
+from helpers.stores import pack_train, use_small_shards
 from vsodpipe.datasets import folders as dataset_folders
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.flows import record as flow_record
@@ -37,9 +37,9 @@ def settings(source: Source, tmp_path: Path) -> Settings:
 @pytest.fixture
 def client(settings: Settings, monkeypatch: pytest.MonkeyPatch) -> Iterator[TestClient]:
     monkeypatch.setattr(inventory, "RESCAN_SECONDS", 0.0)
-    refused = {VsodpipeError: lambda _, error: guard.error(400, str(error))}
+    refused = {VsodpipeError: lambda _, error: guard.build_error_response(400, str(error))}
     with TestClient(
-        Starlette(routes=data_state.routes(settings), exception_handlers=refused)
+        Starlette(routes=data_state.create_routes(settings), exception_handlers=refused)
     ) as made:
         yield made
 
@@ -55,7 +55,7 @@ def size(*folders: Path) -> int:
 def test_datasets(
     client: TestClient, settings: Settings, source: Source, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    small_shards(monkeypatch)
+    use_small_shards(monkeypatch)
     root = settings.data
     packed = pack_train(source, root / "TINY_train.zarr")
     (root / "HALF.zarr").mkdir()
@@ -77,8 +77,8 @@ def test_datasets(
     assert one["bytes"] == size(root / "TINY_train") + packed.bytes and two["stores"] == []
     # mixed flow, which commands refuse, is shown
     folder = root / "TINY_train" / "cube" / "FLOW"
-    other = flow_record.make({"engine": {"engine": "other"}})
-    write_bytes(folder / dataset_folders.FLOW_RECORD, flow_record.note(other).dump())
+    other = flow_record.add_fingerprint({"engine": {"engine": "other"}})
+    write_bytes(folder / dataset_folders.FLOW_RECORD, flow_record.make_derived_record(other).dump())
     kinds = {(row["fingerprint"], row["videos"]) for row in rows(client)["TINY_train"]["flow"]}
     assert kinds == {(fingerprint, 1), (other["fingerprint"], 1)}
     write_bytes(settings.manifests / "b.json", b'{"datasets": [{"dataset": "a\\"\\u00e9"}]}')
@@ -93,7 +93,7 @@ def test_unchanged_folders_are_not_read_again(
     for folder, _, _ in os.walk(settings.data):
         os.utime(folder, (past, past))
     listed: list[str] = []
-    entries = dataset_folders.entries
+    entries = dataset_folders.list_entries
 
     def counted(path: Path) -> list[Path]:
         listed.append(str(path))
@@ -116,12 +116,12 @@ def test_unchanged_folders_are_not_read_again(
 def test_proposed_flow_fits_the_data_root(client: TestClient, settings: Settings) -> None:
     shutil.rmtree(settings.data / "TINY_test" / "dice" / "FLOW")
     engine = {"engine": "raft_small", "updates": 6, "max_side": 320}
-    record = flow_record.make({"engine": engine, "gap": 2, "format": "png"})
+    record = flow_record.add_fingerprint({"engine": engine, "gap": 2, "format": "png"})
     for file in settings.data.glob(f"TINY_train/*/FLOW/{dataset_folders.FLOW_RECORD}"):
-        write_bytes(file, flow_record.note(record).dump())
+        write_bytes(file, flow_record.make_derived_record(record).dump())
     arguments = client.get("/api/data/TINY_test").json()["flow_arguments"]
     assert arguments == {"names": ["TINY_test"], **engine, "gap": 2, "format": ["png"]}
-    assert job_requests.check("flow", arguments, settings).arguments == arguments
+    assert job_requests.validate_request("flow", arguments, settings).arguments == arguments
 
 
 def test_videos_and_their_frames(client: TestClient, settings: Settings) -> None:

@@ -45,7 +45,7 @@ class Jobs:
         self.states: dict[int, str] = {}
 
     def submit(self, kind: str, arguments: dict[str, Any]) -> dict[str, Any]:
-        requests.check(kind, arguments, self.settings)
+        requests.validate_request(kind, arguments, self.settings)
         self.asked.append((kind, arguments))
         self.states[len(self.asked)] = "queued"
         self.thread = threading.get_ident()
@@ -78,8 +78,8 @@ def jobs(settings: Settings) -> Jobs:
 
 @pytest.fixture
 def client(settings: Settings, jobs: Jobs) -> Iterator[TestClient]:
-    refused = {VsodpipeError: lambda _, error: guard.error(400, str(error))}
-    app = Starlette(routes=upload.routes(settings), exception_handlers=refused)
+    refused = {VsodpipeError: lambda _, error: guard.build_error_response(400, str(error))}
+    app = Starlette(routes=upload.create_routes(settings), exception_handlers=refused)
     app.state.jobs = jobs
     with TestClient(app) as made:
         yield made
@@ -236,7 +236,7 @@ def archive(kind: str) -> bytes:
 def test_content_is_checked(tmp_path: Path, name: str, data: bytes, words: str) -> None:
     (tmp_path / name).write_bytes(data)
     with pytest.raises(DataError, match=words):
-        probe.check(tmp_path / name)
+        probe.check_upload(tmp_path / name)
 
 
 def test_invalid_content_leaves_no_files(
@@ -278,7 +278,7 @@ def watching(settings: Settings, jobs: Jobs, until: Callable[[], bool]) -> None:
     """Watch until a condition is true."""
 
     async def run() -> None:
-        task = asyncio.create_task(watch.watch(settings, jobs, settled=0.15, every=0.02))
+        task = asyncio.create_task(watch.watch_folder(settings, jobs, settled=0.15, every=0.02))
         end = time.monotonic() + 120
         while not until() and not task.done() and time.monotonic() < end:
             await asyncio.sleep(0.01)

@@ -15,7 +15,7 @@ import fsspec
 import numpy as np
 import pytest
 
-from helpers.stores import pack_train, read_batch, serve_folder, small_shards
+from helpers.stores import pack_train, read_batch, serve_folder, use_small_shards
 from vsodpipe.errors import DataError
 from vsodpipe.manifest.schema import Source
 from vsodpipe.store import cache as store_cache
@@ -26,7 +26,7 @@ from vsodpipe.stream.dataset import VideoDataset
 
 @pytest.fixture
 def packed(source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    small_shards(monkeypatch)
+    use_small_shards(monkeypatch)
     pack_train(source, tmp_path / "stores/t.zarr")
     return tmp_path / "stores/t.zarr"
 

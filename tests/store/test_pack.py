@@ -13,7 +13,7 @@ import numpy as np
 import pytest
 
 from helpers import files_below
-from helpers.stores import SIZE, add_vectors, pack_train, same_bytes, small_shards
+from helpers.stores import SIZE, add_vectors, have_same_files, pack_train, use_small_shards
 from helpers.zygote import Zygote
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows import raw as flow_raw
@@ -25,19 +25,19 @@ from vsodpipe.store import reader, zarr_format
 from vsodpipe.store.pack import plan as pack_plan
 from vsodpipe.store.pack import shard as pack_shard
 from vsodpipe.store.pack.estimate import estimate_pack
-from vsodpipe.stream.readers import Files
+from vsodpipe.stream.readers import FileReader
 
 
 @pytest.fixture(autouse=True)
 def shards_of_four(monkeypatch: pytest.MonkeyPatch) -> None:
-    small_shards(monkeypatch)
+    use_small_shards(monkeypatch)
 
 
 def test_the_store_holds_the_resized_files(source: Source, tmp_path: Path) -> None:
     done = pack_train(source, tmp_path / "t.zarr")
     assert (done.frames, done.shards, done.kept) == (9, 3, False)
     opened = reader.Store(done.path)
-    files = Files(source, source.split("TINY_train"))
+    files = FileReader(source, source.split("TINY_train"))
     assert opened.videos == files.videos == ["ball", "cube"]
     assert (opened.dataset, opened.size(1), opened.stored) == ("TINY_train", (48, 64), SIZE)
     for video in range(2):
@@ -60,7 +60,7 @@ def test_flow_vectors_are_in_stored_pixels(source: Source, tmp_path: Path, form:
     if form == "flo":
         expected = read_flo(video / "FLOW_FLO" / "00002.flo")
     else:
-        names, array = flow_raw.read(video / "FLOW_RAW")
+        names, array = flow_raw.open_raw_flow(video / "FLOW_RAW")
         steps = np.asarray(array[names.index("00002")])
         expected = (steps.transpose(1, 2, 0) / 64).astype(np.float32)
     whole = reader.Store(pack_train(source, tmp_path / "n.zarr", flow="raw", size=(48, 64)).path)
@@ -142,7 +142,7 @@ def test_frames_of_several_sizes(source: Source, tmp_path: Path) -> None:
 def test_dask_workers_give_the_same_store(source: Source, tmp_path: Path) -> None:
     pack_train(source, tmp_path / "one.zarr")
     pack_train(source, tmp_path / "two.zarr", where="local:2")
-    assert same_bytes(tmp_path / "one.zarr", tmp_path / "two.zarr")
+    assert have_same_files(tmp_path / "one.zarr", tmp_path / "two.zarr")
 
 
 def test_a_killed_pack_continues(source: Source, tmp_path: Path, forks: Zygote) -> None:
@@ -170,7 +170,7 @@ def test_a_killed_pack_continues(source: Source, tmp_path: Path, forks: Zygote) 
     assert (tmp_path / "t.zarr/img/c/0/0/0/0").stat().st_mtime_ns == before, (
         "the shard was written again"
     )
-    assert same_bytes(tmp_path / "t.zarr", tmp_path / "whole.zarr")
+    assert have_same_files(tmp_path / "t.zarr", tmp_path / "whole.zarr")
     write_bytes(there, b"killed after the commit")
     assert pack_train(source, tmp_path / "t.zarr").kept
     assert not [name for name in os.listdir(tmp_path) if name.startswith(".")]

@@ -51,7 +51,7 @@ def test_from_a_server(vsodpipe: Run, source: Source, tmp_path: Path) -> None:
     with serve_folder(tmp_path / "served") as (url, asked):
         code, _, err = vsodpipe("store", f"{url}/t.zarr", "--preview", "sheet.jpg")
     assert code == 0 and "wrote sheet.jpg: 9 stored frames" in err
-    assert images.read_image(tmp_path / "sheet.jpg").shape[0] > 9 * manifest_preview.HEIGHT
+    assert images.read_image(tmp_path / "sheet.jpg").shape[0] > 9 * manifest_preview.CELL_HEIGHT
     assert any(wanted for path, wanted in asked if "/img/" in path), "whole shards were downloaded"
 
 

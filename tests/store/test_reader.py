@@ -164,10 +164,10 @@ def test_http_fetches_what_it_needs(packed: Path) -> None:
 def test_a_forked_process_keeps_the_connections_of_its_parent() -> None:
     """Closing them would also close them for the parent, which would wait forever."""
     pytest.importorskip("aiohttp", reason="aiohttp is not installed")
-    of_parent = weakref.ref(remote.filesystem("http://127.0.0.1/a")[0])
+    of_parent = weakref.ref(remote.open_filesystem("http://127.0.0.1/a")[0])
 
     def child() -> None:
-        remote.filesystem("http://127.0.0.1/b")  # fsspec forgets those of the parent
+        remote.open_filesystem("http://127.0.0.1/b")  # fsspec forgets those of the parent
         gc.collect()
         os._exit(0 if of_parent() else 1)
 
@@ -249,9 +249,9 @@ def test_a_cache_keeps_whole_shards_and_its_limit(packed: Path, tmp_path: Path) 
 
 def test_indices() -> None:
     data = shards.build_shard([b"abc", None, b"de"], 4)
-    index = shards.parse_index(data[-shards.index_bytes(4) :], "x", len(data))
+    index = shards.parse_index(data[-shards.count_index_bytes(4) :], "x", len(data))
     assert index.tolist() == [[0, 3], [2**64 - 1] * 2, [3, 2], [2**64 - 1] * 2]
-    wrong = bytearray(data[-shards.index_bytes(4) :])
+    wrong = bytearray(data[-shards.count_index_bytes(4) :])
     wrong[0] = 200
     wrong[-4:] = shards.crc32c(bytes(wrong[:-4])).to_bytes(4, "little")
     with pytest.raises(DataError, match="points outside"):

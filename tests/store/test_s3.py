@@ -5,7 +5,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from helpers.stores import pack_train, small_shards
+from helpers.stores import pack_train, use_small_shards
 from vsodpipe.errors import DataError
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.manifest.schema import Source
@@ -19,7 +19,7 @@ moto = pytest.importorskip("moto.server", reason="moto is not installed (pip ins
 def test_a_store_on_s3(source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     import s3fs
 
-    small_shards(monkeypatch)
+    use_small_shards(monkeypatch)
     server = moto.ThreadedMotoServer(port=0, verbose=False)
     server.start()
     try:
@@ -37,8 +37,8 @@ def test_a_store_on_s3(source: Source, tmp_path: Path, monkeypatch: pytest.Monke
         assert not pack_train(source, url).kept
         assert pack_train(source, url).kept
         local = reader.Store(pack_train(source, tmp_path / "t.zarr").path)
-        names = OutputFolder(url).names()
-        assert len(names) > 5 and names == OutputFolder(str(tmp_path / "t.zarr")).names()
+        names = OutputFolder(url).list_files()
+        assert len(names) > 5 and names == OutputFolder(str(tmp_path / "t.zarr")).list_files()
         remote = reader.Store(url)
         for key in local.arrays:
             shape, dtype = local.frame_shape(key)

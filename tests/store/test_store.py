@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 import zarr
 
-from helpers.stores import add_vectors, pack_train, small_shards
+from helpers.stores import add_vectors, pack_train, use_small_shards
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.schema import Source
@@ -21,7 +21,7 @@ from vsodpipe.store import schema as store_schema
 def test_zarr_reads_the_same_frames(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, compression: str
 ) -> None:
-    small_shards(monkeypatch)
+    use_small_shards(monkeypatch)
     zarr.registry.register_codec(jpeg_codec.JPEG, jpeg_codec.JpegCodec)
     add_vectors(Path(source.root))
     path = pack_train(source, tmp_path / "t.zarr", compression=compression, flow="both").path

@@ -117,7 +117,7 @@ def test_uint8_becomes_the_same_floats(device: str) -> None:
     for floats, bytes_ in zip(taken(clips(stage), 0), taken(clips(small), 0), strict=True):
         tensors = ("img", "flow", "gt")
         assert {bytes_[key].dtype for key in tensors} == {torch.uint8}
-        done = train_data.on_device(bytes_, torch.device(device), "dbsnet", stage.data)
+        done = train_data.move_to_device(bytes_, torch.device(device), "dbsnet", stage.data)
         assert all(torch.equal(done[key].cpu(), floats[key]) for key in tensors)
 
 
@@ -135,8 +135,8 @@ def test_training_on_a_gpu_reads_bytes(source: Source, quiet: Reporter) -> None:
     stage = replace(STAGE, data=data, batch=2)
 
     def first(stage: Stage, device: str) -> loader.Sample:
-        chosen = train_data.stage_data(stage, source)
-        found = train_data.clips(stage, chosen, Somewhere(device), Distributed(), quiet)
+        chosen = train_data.select_data(stage, source)
+        found = train_data.open_clips(stage, chosen, Somewhere(device), Distributed(), quiet)
         return found.batch([(0, 0, 1), (0, 1, 4)])
 
     here = first(stage, "cpu")
@@ -144,8 +144,8 @@ def test_training_on_a_gpu_reads_bytes(source: Source, quiet: Reporter) -> None:
     keys = ("img", "gt", "flow")
     assert {here[key].dtype for key in keys} == {torch.float32}
     assert {there[key].dtype for key in keys} == {torch.uint8}
-    made = train_data.on_device(there, torch.device("cpu"), "dbsnet", stage.data)
-    want = train_data.on_device(here, torch.device("cpu"), "dbsnet", stage.data)
+    made = train_data.move_to_device(there, torch.device("cpu"), "dbsnet", stage.data)
+    want = train_data.move_to_device(here, torch.device("cpu"), "dbsnet", stage.data)
     assert all(torch.equal(made[key], want[key]) for key in keys)
     still = replace(stage, data=replace(data, without_flow="zero"))
     assert first(still, "cuda")["img"].dtype == torch.float32

@@ -13,7 +13,7 @@ from torch.testing._internal.distributed.fake_pg import FakeStore
 from torch.utils.data import ConcatDataset, DataLoader, Subset
 from torchvision.transforms import v2
 
-from helpers.stores import pack_train, serve_folder, small_shards
+from helpers.stores import pack_train, serve_folder, use_small_shards
 from vsodpipe import models
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest.schema import Source, dump
@@ -84,7 +84,7 @@ def test_a_recipe_gives_the_batches_of_its_training(source, model):
     settings = ["data.size=[32,32]", "batch=4", "seed=5"]
     stage = override(models.stages(model)["finetune"], settings)
     data = VideoDataset.from_recipe(model, file, stage="finetune", settings=settings)
-    files = [readers.Files(source, source.split(name)) for name in ("TINY_train", "TINY_test")]
+    files = [readers.FileReader(source, source.split(name)) for name in ("TINY_train", "TINY_test")]
     clips = loader.Clips(files, stage, [1, 1.6])
     own = VideoLoader(data, 4, shuffle=True, seed=5, drop_last=True)
     own.set_epoch(2)
@@ -253,7 +253,7 @@ def test_set_epoch_repeats_an_epoch_and_old_states_load(source):
 
 
 def test_a_cached_remote_store_is_read_shard_by_shard(source, tmp_path, monkeypatch):
-    small_shards(monkeypatch)
+    use_small_shards(monkeypatch)
     pack_train(source, tmp_path / "far/t.zarr")
     with serve_folder(tmp_path / "far") as (url, requests):
         data = VideoDataset(Store(f"{url}/t.zarr", tmp_path / "cache"))

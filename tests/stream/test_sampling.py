@@ -14,8 +14,8 @@ from vsodpipe.stream import sampling
 def test_groups_cover_a_video_and_the_last_overlaps(count: int, length: int) -> None:
     annotated = [True] * count
     groups = [
-        sampling.clip(annotated, start, length, 1)
-        for start in sampling.group_starts(annotated, length)
+        sampling.select_clip(annotated, start, length, 1)
+        for start in sampling.find_group_starts(annotated, length)
     ]
     frames = [f for g in groups for f, ok in zip(g.frames, g.valid, strict=True) if ok]
     assert set(frames) == set(range(count))
@@ -28,11 +28,11 @@ def test_groups_cover_a_video_and_the_last_overlaps(count: int, length: int) -> 
 
 
 def test_a_group_of_seven_frames_in_fives() -> None:
-    assert sampling.group_starts([True] * 7, 5) == [0, 2], "the last group must move left"
-    assert sampling.group_starts([False] * 5 + [True] * 2, 5) == [2], (
+    assert sampling.find_group_starts([True] * 7, 5) == [0, 2], "the last group must move left"
+    assert sampling.find_group_starts([False] * 5 + [True] * 2, 5) == [2], (
         "groups without a mask must be left out"
     )
-    sparse = sampling.clip([False, True, False], 0, 5, 1)
+    sparse = sampling.select_clip([False, True, False], 0, 5, 1)
     assert sparse.frames == (0, 1, 2, 2, 2)
     assert sparse.valid == (False, True, False, False, False)
 
@@ -61,7 +61,7 @@ def test_training_references_are_sampled_uniformly() -> None:
 def test_references_for_testing_as_in_the_release_of_dpa(
     count: int, expected: tuple[int, ...]
 ) -> None:
-    assert sampling.even_references(count, 4) == expected
+    assert sampling.select_even_references(count, 4) == expected
 
 
 def test_random_draws_depend_on_the_seed_only() -> None:

@@ -98,7 +98,9 @@ def test_a_store_without_grey_levels_is_reported(
 
     def warned(stage: Stage) -> bool:
         job = run_folder.Job("ianet", source, (stage,), tmp_path / "run", "cpu", 0)
-        train_data.clips(stage, train_data.stage_data(stage, source), job, job.ranks, Reporter())
+        train_data.open_clips(
+            stage, train_data.select_data(stage, source), job, job.ranks, Reporter()
+        )
         return "only has binary masks" in " ".join(capsys.readouterr().err.split())
 
     assert warned(stage)

@@ -124,7 +124,7 @@ def test_frames_are_flipped_in_place() -> None:
 def test_a_frame_without_flow_is_an_error(with_flow: Path, tmp_path: Path, quiet: Reporter) -> None:
     options = flow_job.FlowOptions(formats=("raw",), tail="none")
     dataset = catalogue.find("TINY_train", with_flow)
-    flow_job.compute(dataset, flows.create("dis", preset="ultrafast"), options, quiet)
+    flow_job.compute_dataset_flow(dataset, flows.create("dis", preset="ultrafast"), options, quiet)
     made = build_manifests([], with_flow, tmp_path / "m", quiet)["tiny"]
     source = read_manifest(write_manifest(made, tmp_path / "m", with_flow)[0])
     pack_train(source, with_flow / "TINY_train.zarr", flow="raw")

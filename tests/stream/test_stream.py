@@ -136,7 +136,7 @@ def test_frames_without_a_mask_are_not_valid(source: Source) -> None:
         )
         for v in split.videos
     ]
-    reader = readers.Files(source, split.model_copy(update={"videos": tuple(sparse)}))
+    reader = readers.FileReader(source, split.model_copy(update={"videos": tuple(sparse)}))
     found = loader.Clips([reader], STAGE)
     assert len(found.anchors) == 2
     for position in range(8):
@@ -151,7 +151,7 @@ def test_nothing_to_train_on(source: Source) -> None:
     frames = tuple(replace(f, gt=None) for f in video.frames)
     bare = split.model_copy(update={"videos": (video.model_copy(update={"frames": frames}),)})
     with pytest.raises(DataError, match="no frame has ground truth"):
-        loader.Clips([readers.Files(source, bare)], STAGE)
+        loader.Clips([readers.FileReader(source, bare)], STAGE)
 
 
 def test_a_file_of_another_size_than_the_manifest_says(source: Source) -> None:
@@ -159,7 +159,7 @@ def test_a_file_of_another_size_than_the_manifest_says(source: Source) -> None:
     file.write_bytes((Path(source.root) / "TINY_train/ball/RGB/00001.jpg").read_bytes())
     split = source.split("TINY_train")
     video = split.videos[0].model_copy(update={"size": (50, 64)})
-    reader = readers.Files(source, split.model_copy(update={"videos": (video,)}))
+    reader = readers.FileReader(source, split.model_copy(update={"videos": (video,)}))
     with pytest.raises(DataError, match="expected 64x50.*got 64x48"):
         reader.read(0, 0, "img")
 
@@ -196,7 +196,7 @@ def test_windows_cover_every_frame_once_or_overlap_at_the_end(
     count: int, length: int, step: int
 ) -> None:
     step = min(step, count)
-    found = sampling.windows(count, length, step)
+    found = sampling.split_into_windows(count, length, step)
     assert sorted({f for w in found for f in w}) == list(range(count))
     assert all(len(w) == min(length, count // step) and w.step == step for w in found)
     assert sum(map(len, found)) < count + length * step

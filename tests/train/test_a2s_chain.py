@@ -84,7 +84,7 @@ def sample(source: Source, stage: Stage) -> dict[str, torch.Tensor]:
     readers = [open_reader(source, name, stage.data.source) for name in stage.data.datasets]
     clips = Clips(readers, stage)
     batch = clips.batch([(0, 0, number) for number in range(len(clips.anchors))])
-    return train_data.on_device(batch, torch.device("cpu"), "midnet", stage.data)
+    return train_data.move_to_device(batch, torch.device("cpu"), "midnet", stage.data)
 
 
 # ---- second pictures
@@ -119,14 +119,16 @@ def test_a_missing_second_image_is_zero(mini: Source, quiet: Reporter) -> None:
         assert found["depth"][:3].mean() > 0.3 and not found["depth"][3:].any()
         assert found["thermal"][3:].mean() > 0.3 and not found["thermal"][:3].any()
         assert not found["flow"].any()
-    chosen = train_data.stage_data(stage, mini)
-    assert train_data.describe(stage, chosen)[1:4] == [
+    chosen = train_data.select_data(stage, mini)
+    assert train_data.describe_data(stage, chosen)[1:4] == [
         "stage debug: depth for the loss: RGBD-TR_train",
         "stage debug: flow for the loss: none",
         "stage debug: thermal for the loss: VT5000_train",
     ]
     with pytest.raises(DataError, match="needs flow for its loss, but VT5000_train has none"):
-        train_data.stage_data(stage_of("VT5000_train", inputs=("img",), aux_inputs=("flow",)), mini)
+        train_data.select_data(
+            stage_of("VT5000_train", inputs=("img",), aux_inputs=("flow",)), mini
+        )
     with pytest.raises(UsageError, match="and no network input, got depth"):
         stage_of("RGBD-TR_train", aux_inputs=("depth",))
 
@@ -139,7 +141,9 @@ def test_stage_1_needs_no_ground_truth(tmp_path: Path, quiet: Reporter) -> None:
     assert not stage.data.labels and stage.data.aux_inputs == ("depth",)
     job = run_folder.Job("a2s", source, (stage,), tmp_path / "run", "cpu", 0)
     small = replace(stage, data=replace(stage.data, size=(32, 32)), batch=1)
-    clips = train_data.clips(small, train_data.stage_data(small, source), job, Distributed(), quiet)
+    clips = train_data.open_clips(
+        small, train_data.select_data(small, source), job, Distributed(), quiet
+    )
     batch = clips.batch([(0, 0, 0)])
     assert len(clips) == 3 and "gt" not in batch and batch["depth"].shape[-3:] == (3, 32, 32)
     with pytest.raises(DataError, match="no frame has ground truth"):
@@ -176,7 +180,7 @@ def test_the_chain_of_rgb_d(
             assert linked.samefile(mini.path(str(getattr(own.frames[0], key)))), key
     whose = json.loads((run / "pseudo-d" / "provenance.json").read_text())["settings"]
     weights = run / "stage1" / "checkpoints" / "last.pt"
-    assert whose["checkpoint_sha256"] == run_folder.sha256(weights)
+    assert whose["checkpoint_sha256"] == run_folder.hash_file(weights)
     assert whose["crf"]["name"] == "a2s" and whose["crf"]["iterations"] == 10
     assert crf.find("a2s").median == whose["crf"]["median"]
     # all parts exist, so nothing is computed again
@@ -215,8 +219,8 @@ def test_a_chain_that_was_killed_continues(
     def chain(name: str) -> a2s_chain.Chain:
         return a2s_chain.Chain(options, mini, tmp_path / name, "cpu", 0)
 
-    whole = a2s_chain.execute(chain("whole"), quiet)
-    video, calls = manifest_maps._video, []
+    whole = a2s_chain.run_parts(chain("whole"), quiet)
+    video, calls = manifest_maps._predict_video, []
 
     def killed(*args: object) -> None:
         calls.append(args)
@@ -224,14 +228,14 @@ def test_a_chain_that_was_killed_continues(
             raise KeyboardInterrupt
         video(*args)  # type: ignore[arg-type]
 
-    monkeypatch.setattr(manifest_maps, "_video", killed)
+    monkeypatch.setattr(manifest_maps, "_predict_video", killed)
     with pytest.raises(KeyboardInterrupt):
-        a2s_chain.execute(chain("cut"), quiet)
+        a2s_chain.run_parts(chain("cut"), quiet)
     assert not (tmp_path / "cut" / "pseudo-t" / "pseudo.json").exists()
-    assert a2s_chain.started(tmp_path / "cut") == options
+    assert a2s_chain.read_options(tmp_path / "cut") == options
     # killed in stage 2 before its first step
     write_bytes(tmp_path / "cut" / "stage2-t" / "checkpoints" / "last.pt", b"half")
-    assert a2s_chain.execute(chain("cut"), quiet) == whole
+    assert a2s_chain.run_parts(chain("cut"), quiet) == whole
     # 1 + the one that was killed, the two left of three, three test maps
     assert len(calls) == 2 + 2 + 3
 
@@ -322,7 +326,7 @@ def test_the_chain_of_video_from_stores_and_files(
     )
     labelled = read_manifest(Path("of store/pseudo-o/pseudo.json"))
     given = (source, "DAVIS_train", labelled, "DAVIS_pseudo", tmp_path / "like.zarr", quiet)
-    a2s_chain._pack(*given)
+    a2s_chain._pack_pseudo_dataset(*given)
     assert reader.Store(str(tmp_path / "like.zarr")).stored == (40, 56)
 
 

@@ -9,14 +9,19 @@ import torch
 from numpy.typing import NDArray
 from torch import Tensor
 
-from helpers.fill import answers
+from helpers.fill import load_reference
 from vsodpipe import models
 from vsodpipe.errors import UsageError
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.build import build_manifests, write_manifest
 from vsodpipe.manifest.schema import Source, read_manifest
-from vsodpipe.models.networks._a2s_tasks import TASKS, datasets, stage2_name, tasks
+from vsodpipe.models.networks._a2s_tasks import (
+    TASKS,
+    expand_dataset_code,
+    name_pseudo_dataset,
+    parse_tasks,
+)
 from vsodpipe.models.recipe import Augment, Stage
 from vsodpipe.predict import crf
 from vsodpipe.predict.inference.batches import load_sample
@@ -24,7 +29,7 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.pack import job as pack_job
 from vsodpipe.store.pack.plan import PackOptions
 from vsodpipe.stream.loader import Clips
-from vsodpipe.stream.readers import Files, open_reader
+from vsodpipe.stream.readers import FileReader, open_reader
 from vsodpipe.train import data as train_data
 
 Expected = dict[str, NDArray[Any]]
@@ -39,7 +44,7 @@ PICTURES = {"image": "img", "dep": "depth", "of": "flow", "th": "thermal"}
 
 @pytest.fixture(scope="module")
 def expected() -> Expected:
-    return answers("a2s_data")
+    return load_reference("a2s_data")
 
 
 @pytest.fixture(scope="module")
@@ -83,7 +88,9 @@ def test_a_training_sample_as_published(
     stage = stage_of(models.stages("a2s")["cdot"], datasets=(dataset,), labels=True, source=kind)
     stage = replace(stage, augment=Augment(flip=float(flip)))
     clips = Clips([open_reader(files, dataset, kind)], stage)
-    batch = train_data.on_device(clips.batch([(0, 0, 0)]), torch.device("cpu"), "a2s", stage.data)
+    batch = train_data.move_to_device(
+        clips.batch([(0, 0, 0)]), torch.device("cpu"), "a2s", stage.data
+    )
     start = f"train/{'c' if dataset == 'DUTS_train' else 'd'}/{'flip' if flip else 'noflip'}"
     for name, key in PICTURES.items():
         if f"{start}/{name}/sample" in expected:
@@ -103,7 +110,7 @@ def test_a_test_sample_as_published(network: str, files: Source, expected: Expec
     for task, dataset in (("c", "ECSSD_test"), ("d", "RGBD-TR_train")):
         if network == "midnet" and task == "c":
             continue
-        read = Files(files, files.split(dataset))
+        read = FileReader(files, files.split(dataset))
         sample = load_sample(read, 0, [0], data)
         same(sample["img"], expected, f"test/{task}/image")
         if "depth" in keys:
@@ -120,7 +127,7 @@ def test_every_recipe_of_the_three_resizes_as_published() -> None:
 
 
 def test_pseudo_labels_as_published() -> None:
-    fixture = answers("a2s_data")
+    fixture = load_reference("a2s_data")
     labels = np.unpackbits(fixture["labels_median"])[: 96 * 128].reshape(96, 128)
     final = np.unpackbits(fixture["final"])[: 75 * 110].reshape(75, 110)
     assert final.sum() == 1695
@@ -129,23 +136,23 @@ def test_pseudo_labels_as_published() -> None:
 
 
 def test_the_codes_of_the_authors() -> None:
-    assert [task.second for task in tasks("cdot")] == [None, "depth", "flow", "thermal"]
-    assert [task.second for task in tasks("to")] == ["flow", "thermal"]
-    assert datasets("or") == ("DAVIS_train", "DAVSOD_train")
-    assert datasets("de") == ("NJUD_test", "NLPR_test", "RGBD135_test", "SIP_test")
+    assert [task.second for task in parse_tasks("cdot")] == [None, "depth", "flow", "thermal"]
+    assert [task.second for task in parse_tasks("to")] == ["flow", "thermal"]
+    assert expand_dataset_code("or") == ("DAVIS_train", "DAVSOD_train")
+    assert expand_dataset_code("de") == ("NJUD_test", "NLPR_test", "RGBD135_test", "SIP_test")
     for wrong in ("x", "", "oo", "co "):
         with pytest.raises(UsageError, match="unknown task"):
-            tasks(wrong)
+            parse_tasks(wrong)
     for wrong in ("xr", "c", "cz", "cr,", "cre"):
-        assert datasets(wrong) == ()
+        assert expand_dataset_code(wrong) == ()
 
 
 def test_recipes_and_tasks_agree() -> None:
     stage1 = models.stages("a2s")
-    joint = tuple(name for task in tasks("cdot") for name in task.train)
+    joint = tuple(name for task in parse_tasks("cdot") for name in task.train)
     assert stage1["cdot"].data.datasets == joint
     for letter, task in TASKS.items():
         assert stage1[letter].data.datasets == task.train
         stage2 = models.stages(task.network)[letter].data
-        assert stage2.datasets == tuple(stage2_name(name) for name in task.train)
+        assert stage2.datasets == tuple(name_pseudo_dataset(name) for name in task.train)
         assert stage2.inputs == ("img", *([task.second] if task.second else []))

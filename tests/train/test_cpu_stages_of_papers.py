@@ -81,7 +81,7 @@ def test_stages_that_need_flow_leave_still_images_out(source):
         source, manifest=source.manifest.model_copy(update={"datasets": (videos, stills)})
     )
     chosen = {
-        stage: train_data.stage_data(models.stages("dpa")[stage], mixed).datasets
+        stage: train_data.select_data(models.stages("dpa")[stage], mixed).datasets
         for stage in ("cpu_pretrain", "cpu")
     }
     assert chosen == {"cpu_pretrain": ("TINY_train", "STILL_train"), "cpu": ("TINY_train",)}

@@ -47,7 +47,9 @@ def test_init_takes_the_image_network_by_either_name(source: Source, tmp_path: P
     begun = {}
     for model, stage in (("dpa_pretrain", image_stage()), ("dpa", own)):
         state = written(tmp_path / model, model, stage)
-        network = initial_weights.begin(job(source, tmp_path / model, "finetune"), 0, None)
+        network = initial_weights.initialise_network(
+            job(source, tmp_path / model, "finetune"), 0, None
+        )
         assert isinstance(network, dpa.DPA)
         begun[model] = network.state_dict()
         for key, value in state.items():
@@ -55,7 +57,9 @@ def test_init_takes_the_image_network_by_either_name(source: Source, tmp_path: P
             if key.startswith("rgb."):
                 assert torch.equal(begun[model][key.replace("rgb.", "flow.", 1)], value), key
     torch.testing.assert_close(begun["dpa_pretrain"], begun["dpa"], rtol=0, atol=0)
-    images = initial_weights.begin(job(source, tmp_path / "dpa_pretrain", "pretrain"), 0, None)
+    images = initial_weights.initialise_network(
+        job(source, tmp_path / "dpa_pretrain", "pretrain"), 0, None
+    )
     assert torch.equal(images.state_dict()["decoder.head.weight"], state["decoder.head.weight"])
 
 
@@ -80,21 +84,21 @@ def test_init_takes_a_published_image_network(source: Source, tmp_path: Path) ->
     assert begun.keys() == initial.keys()
     assert all(value.shape == initial[key].shape for key, value in begun.items())
     with pytest.raises(WeightsError, match="for stage finetune do not fit the network"):
-        initial_weights.begin(job(source, file, "finetune"), 0, None)
+        initial_weights.initialise_network(job(source, file, "finetune"), 0, None)
 
 
 def test_other_weights_are_refused_in_one_line(source: Source, tmp_path: Path) -> None:
     file = tmp_path / "x"
     written(file, "cornet", models.stages("cornet")["debug"])
     with pytest.raises(WeightsError, match="has weights of cornet, expected dpa"):
-        initial_weights.begin(job(source, file, "finetune"), 0, None)
+        initial_weights.initialise_network(job(source, file, "finetune"), 0, None)
     written(file, "dpa_pretrain", image_stage())
     with pytest.raises(WeightsError, match="do not fit the network"):
-        initial_weights.begin(job(source, file, "debug"), 0, None)
+        initial_weights.initialise_network(job(source, file, "debug"), 0, None)
     with pytest.raises(WeightsError, match="has weights of dpa_pretrain, expected dpa"):
         checkpoint.read(file, "dpa")
     with pytest.raises(UsageError, match="starts from the weights of stage pretrain"):
-        initial_weights.begin(job(source, None, "finetune"), 0, None)
+        initial_weights.initialise_network(job(source, None, "finetune"), 0, None)
 
 
 def test_the_recipe_balances_youtube_vos(source: Source) -> None:

@@ -17,7 +17,7 @@ from torch._subclasses.fake_tensor import (
     FakeTensorMode,
 )
 
-from helpers.batches import debug_sample
+from helpers.batches import make_debug_batch
 from helpers.fake_gpu import GPU, Waits, place, present, watched
 from vsodpipe import models
 from vsodpipe.models import contract, recipe
@@ -35,7 +35,7 @@ from vsodpipe.train.state import TrainState
 def host_batch(stage: Stage, sampling: models.Sampling) -> dict[str, Any]:
     """Return a batch like those of the loader for a GPU: uint8 in host memory."""
     batch: dict[str, Any] = {}
-    for key, x in debug_sample(stage, sampling).items():
+    for key, x in make_debug_batch(stage, sampling).items():
         is_float = key == "flow" and stage.data.flow == "vectors"
         dtype = x.dtype if key == "valid" or is_float else torch.uint8
         batch[key] = torch.empty(x.shape, dtype=dtype)
@@ -46,9 +46,9 @@ def host_batch(stage: Stage, sampling: models.Sampling) -> dict[str, Any]:
 @pytest.fixture(autouse=True)
 def no_fake_constants() -> Any:
     """Cached tensors must be neither simulated here nor real before."""
-    transforms._affine.cache_clear()
+    transforms._compute_scale_and_shift.cache_clear()
     yield
-    transforms._affine.cache_clear()
+    transforms._compute_scale_and_shift.cache_clear()
 
 
 # `objects` chooses parts of photographs by their masks, which takes one wait a step
@@ -65,7 +65,9 @@ def test_a_step_has_one_device_and_no_waiting(name: str, monkeypatch: pytest.Mon
         place(network)
         state = train_state.create_state(network, stage, "cuda:0", Distributed())
         batch = host_batch(stage, model.SAMPLING)
-        transforms._affine(stage.data.mean, stage.data.std, 1, GPU)  # copied once, then kept
+        transforms._compute_scale_and_shift(
+            stage.data.mean, stage.data.std, 1, GPU
+        )  # copied once, then kept
         with watched():
             loss = loop.train_step(job, state, batch, Position())
         assert loss.device == GPU
@@ -97,12 +99,12 @@ def own_loss(logits: Tensor, gt: Tensor) -> Tensor:
 
 @pytest.mark.parametrize("criterion", [None, own_loss])
 def test_the_loss_of_own_networks_does_not_wait(criterion: contract.Loss | None) -> None:
-    model, stage = contract.of_class(nn.Conv2d, loss=criterion), models.stages("ianet")["debug"]
+    model, stage = contract.wrap_class(nn.Conv2d, loss=criterion), models.stages("ianet")["debug"]
     with FakeTensorMode(), present():
         batch = host_batch(stage, "frame")
-        transforms._affine(stage.data.mean, stage.data.std, 1, GPU)
+        transforms._compute_scale_and_shift(stage.data.mean, stage.data.std, 1, GPU)
         with watched():
-            sample = train_data.on_device(batch, GPU, "ianet", stage.data)
+            sample = train_data.move_to_device(batch, GPU, "ianet", stage.data)
         logits = torch.rand(2, 1, 4, 4, device=GPU)
         with watched():
             assert model.loss(logits, sample).device == GPU  # type: ignore[arg-type]

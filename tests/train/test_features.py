@@ -112,8 +112,8 @@ def test_features_are_flipped_with_their_frames(train, source, tmp_path, quiet):
     train("--run", "run", "--set", "augment.flip=0.5")
     saved = checkpoint.read(tmp_path / "run", "Probe")
     job = small_job.job(source, tmp_path / "unused")
-    encoder, data = checkpoint.build(saved).backbone, train_data.stage_data(saved.stage, source)
-    clips = train_data.clips(saved.stage, data, job, job.ranks, quiet, encoder=encoder)
+    encoder, data = checkpoint.build(saved).backbone, train_data.select_data(saved.stage, source)
+    clips = train_data.open_clips(saved.stage, data, job, job.ranks, quiet, encoder=encoder)
     batch = clips.batch([(0, position, 0) for position in range(8)])
     assert len(batch["img"].unique(dim=0)) == 2
     torch.testing.assert_close(batch["features"].float(), encoder(batch["img"]), atol=1e-3, rtol=0)
@@ -226,8 +226,8 @@ def test_a_stage_uses_a_store_only_if_it_fits(source, tmp_path, quiet):
 
     def name_reader(*assignments):
         stage = recipe.override(job.stages[0], assignments)
-        data = train_data.stage_data(stage, source)
-        return type(train_data.clips(stage, data, job, job.ranks, quiet).readers[0]).__name__
+        data = train_data.select_data(stage, source)
+        return type(train_data.open_clips(stage, data, job, job.ranks, quiet).readers[0]).__name__
 
     assert name_reader() == "Store"
     for change in ("size=[32, 32]", "source=files", "masks=soft", "resize=bicubic"):
@@ -240,8 +240,8 @@ def test_a_stage_uses_a_store_only_if_it_fits(source, tmp_path, quiet):
 def test_held_out_videos_of_a_store_give_no_samples(source, tmp_path, quiet):
     job = small_job.job(source, tmp_path / "run", "data.size=[32, 40]", "validate.split=train")
     pack_train(source, Path(source.root, "TINY_train.zarr"))
-    data = train_data.stage_data(job.stages[0], source)
-    clips = train_data.clips(job.stages[0], data, job, job.ranks, quiet)
+    data = train_data.select_data(job.stages[0], source)
+    clips = train_data.open_clips(job.stages[0], data, job, job.ranks, quiet)
     batch = clips.batch([(0, 0, number) for number in range(len(clips))])
     (held_out,) = data.validation[0].videos
     assert {key[1] for key in batch["key"]} == {"ball", "cube"} - {held_out.name}

@@ -85,7 +85,11 @@ def assert_same_weights(run, other):
     torch.testing.assert_close(read_weights(run), read_weights(other), rtol=0, atol=0)
 
 
-STOPS = [[signal.SIGINT], [signal.SIGTERM], *([n, n, signal.SIGTERM] for n in signals.NOTICES)]
+STOPS = [
+    [signal.SIGINT],
+    [signal.SIGTERM],
+    *([n, n, signal.SIGTERM] for n in signals.PREEMPTION_SIGNALS),
+]
 
 
 @pytest.mark.parametrize("numbers", STOPS)
@@ -124,7 +128,7 @@ def test_an_interrupted_run_of_the_same_recipe_is_named(train, monkeypatch):
     (run,) = Path("runs").iterdir()
     assert f"{run} is an interrupted run of the same recipe" in train()
     assert "an interrupted run" not in train("--set", "seed=1")
-    with locks.exclusive(run):  # it is running
+    with locks.hold_lock(run):  # it is running
         assert "an interrupted run" not in train()
     train("--run", run)
     assert "an interrupted run" not in train()

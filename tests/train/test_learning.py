@@ -78,7 +78,7 @@ def test_two_frames_are_learnt(
     model, stage = models.load(name), models.stages(name)["debug"]
     network = models.create(name, **options).train().to(device)
     rule = Optim(kind="adam", schedule="constant", weight_decay=0.0, **optim)
-    optimiser = optimisers.make(network, rule)
+    optimiser = optimisers.build_optimiser(network, rule)
     optimisers.set_learning_rate(optimiser, rule.lr, 0)  # factor for the rate of each group
     given, gt = shown(stage)
     given, gt = [value.to(device) for value in given], gt.to(device)

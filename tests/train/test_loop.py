@@ -106,7 +106,7 @@ def test_a_run_killed_at_any_step_continues_exactly(
             train_loop.train(job(source, run, *EVERYTHING), QUIET)
         monkeypatch.setattr(train_loop, "train_step", real)
         monkeypatch.setattr(validate, "compute_metrics", real_scores)
-        found = run_folder.resumed(run, "plainnet", source)
+        found = run_folder.read_saved_stages(run, "plainnet", source)
         again = replace(job(source, run), stages=found, workers=2 if kill == 1 else 0)
         last = train_loop.train(again, QUIET, resume=True)
         assert losses(run) == losses(tmp_path / "whole")
@@ -243,23 +243,23 @@ def test_scores_are_those_of_the_maps(source: Source, tmp_path: Path, vsodpipe: 
 def test_held_out_videos_are_not_trained_on(source: Source, tmp_path: Path, device: str) -> None:
     held = ("validate.split=train", "batch=2")
     stage = chosen(*held)[0]
-    data = train_data.stage_data(stage, source)
+    data = train_data.select_data(stage, source)
     kept = [video.name for video in data.training.split("TINY_train").videos]
     out = [video.name for split in data.validation for video in split.videos]
     assert sorted(kept + out) == ["ball", "cube"] and len(out) == 1
-    assert [v.name for v in train_data.stage_data(stage, source).validation[0].videos] == out
+    assert [v.name for v in train_data.select_data(stage, source).validation[0].videos] == out
     train_loop.train(job(source, tmp_path / "r", *held, device=device), QUIET)
     note = json.loads((tmp_path / "r/run.json").read_text())
     assert note["best_chosen_on"] == {"debug": {"TINY_train": out}}
     with pytest.raises(UsageError, match="Did you mean TINY_test"):
-        train_data.stage_data(chosen("validate.split=TINY_tset")[0], source)
+        train_data.select_data(chosen("validate.split=TINY_tset")[0], source)
 
 
 def test_strict_data(source: Source) -> None:
     both = chosen('data.datasets=["TINY_train", "OTHER_train"]')[0]
-    assert train_data.stage_data(both, source).lacking == ("OTHER_train",)
+    assert train_data.select_data(both, source).lacking == ("OTHER_train",)
     with pytest.raises(DataError, match="needs all of OTHER_train; the manifest has TINY_train"):
-        train_data.stage_data(both, source, strict=True)
+        train_data.select_data(both, source, strict=True)
 
 
 def test_stages_pass_weights_on_through_a_function_of_the_model(
@@ -307,7 +307,7 @@ def test_a_resumed_chain_also_passes_weights_on(
     with pytest.raises(KeyboardInterrupt):
         train_loop.train(job(source, run, "epochs=1", names=names), QUIET)
     monkeypatch.setattr(train_loop, "train_step", real)
-    again = replace(job(source, run), stages=run_folder.resumed(run, "plainnet", source))
+    again = replace(job(source, run), stages=run_folder.read_saved_stages(run, "plainnet", source))
     assert equal(weights(train_loop.train(again, QUIET, resume=True)), weights(whole))
 
 
@@ -566,7 +566,7 @@ def test_a_printed_recipe_trains(source: Source, tmp_path: Path, vsodpipe: Run) 
     (tmp_path / "mine.toml").write_text(printed.replace("[debug", "[mine"))
     call = ("train", "plainnet", "--manifest", source.file, "--recipe", "mine.toml", "--run", "r")
     assert vsodpipe(*call)[0] == 0
-    (found,) = run_folder.resumed(tmp_path / "r", "plainnet", source)
+    (found,) = run_folder.read_saved_stages(tmp_path / "r", "plainnet", source)
     assert found == replace(chosen("epochs=1")[0], name="mine")
     for text, words in (
         ("[debug]\nepoch = 3\n", "Did you mean epochs"),

@@ -16,7 +16,10 @@ from vsodpipe.train.distributed import Distributed
 
 
 def rates(options: Optim, total: int, per_epoch: int = 1) -> list[float]:
-    return [optimisers.rate_of(options, step, total, step // per_epoch) for step in range(total)]
+    return [
+        optimisers.compute_learning_rate(options, step, total, step // per_epoch)
+        for step in range(total)
+    ]
 
 
 def test_schedules() -> None:
@@ -50,10 +53,10 @@ def network() -> nn.Module:
 
 
 def test_no_decay_on_biases_and_norms() -> None:
-    decayed, plain = optimisers.make(network(), Optim(weight_decay=0.5)).param_groups
+    decayed, plain = optimisers.build_optimiser(network(), Optim(weight_decay=0.5)).param_groups
     assert [p.ndim for p in decayed["params"]] == [4, 2] and decayed["weight_decay"] == 0.5
     assert len(plain["params"]) == 4 and plain["weight_decay"] == 0
-    (everything,) = optimisers.make(network(), Optim(decay_all=True)).param_groups
+    (everything,) = optimisers.build_optimiser(network(), Optim(decay_all=True)).param_groups
     assert len(everything["params"]) == 6
 
 
@@ -63,7 +66,7 @@ def test_groups_by_the_innermost_module() -> None:
         "encoder.0": ParameterGroup(lr=0.5, from_epoch=2),
     }
     options = Optim(kind="sgd", lr=1.0, nesterov=True, weight_decay=1e-3, groups=groups)
-    optimiser = optimisers.make(network(), options)
+    optimiser = optimisers.build_optimiser(network(), options)
     assert isinstance(optimiser, torch.optim.SGD)
     found = {(g["factor"], g["from_epoch"], g["weight_decay"]): len(g["params"])
              for g in optimiser.param_groups}  # fmt: skip
@@ -82,14 +85,16 @@ def test_groups_by_the_innermost_module() -> None:
     }
     optimisers.set_learning_rate(optimiser, 0.8, epoch=2)
     assert optimiser.param_groups[0]["lr"] == 0.4
-    assert type(optimisers.make(network(), Optim(kind="adam"))) is torch.optim.Adam
+    assert type(optimisers.build_optimiser(network(), Optim(kind="adam"))) is torch.optim.Adam
     with pytest.raises(UsageError, match="Did you mean optim.groups.encoder"):
-        optimisers.make(network(), Optim(groups={"encodr": ParameterGroup()}))
+        optimisers.build_optimiser(network(), Optim(groups={"encodr": ParameterGroup()}))
 
 
 def test_a_frozen_group_only_updates_its_statistics() -> None:
     net = network()
-    optimiser = optimisers.make(net, Optim(groups={"encoder": ParameterGroup(frozen=True)}))
+    optimiser = optimisers.build_optimiser(
+        net, Optim(groups={"encoder": ParameterGroup(frozen=True)})
+    )
     assert sum(len(g["params"]) for g in optimiser.param_groups) == 2
     before = net["encoder"][1].running_mean.clone()  # type: ignore[index]
     features = net.train()["encoder"](torch.ones(2, 3, 5, 5))  # type: ignore[index,operator]
@@ -99,7 +104,7 @@ def test_a_frozen_group_only_updates_its_statistics() -> None:
     assert not torch.equal(before, net["encoder"][1].running_mean)  # type: ignore[index]
     with pytest.raises(UsageError, match="all parameters are frozen"):
         frozen = {"encoder": ParameterGroup(frozen=True), "head": ParameterGroup(frozen=True)}
-        optimisers.make(network(), Optim(groups=frozen))
+        optimisers.build_optimiser(network(), Optim(groups=frozen))
 
 
 @pytest.mark.parametrize("kind", ["adamw", "adam", "sgd"])
@@ -109,7 +114,7 @@ def test_an_overflow_leaves_the_weights_alone(kind: str, device: str) -> None:
     for scaled in (True, False):
         net = nn.Linear(3, 2).to(device)
         nn.init.ones_(net.weight)
-        optimiser = optimisers.make(net, options, scaled=scaled)
+        optimiser = optimisers.build_optimiser(net, options, scaled=scaled)
         scaler = torch.amp.GradScaler(torch.device(device).type, 16.0, enabled=scaled)
         for size in (float("inf"), 1.0, 2.0) if scaled else (1.0, 2.0):
             net.weight.grad = torch.full_like(net.weight, size * scaler.get_scale())
@@ -130,7 +135,7 @@ def test_a_run_goes_on_with_another_precision(begun: bool) -> None:
         layer, saved = nn.Linear(4, 1), None
         for scaled in (begun, begun != moved):
             state = train_state.create_state(layer, stage, "cpu", Distributed())
-            state.optimiser = optimisers.make(layer, stage.optim, scaled=scaled)
+            state.optimiser = optimisers.build_optimiser(layer, stage.optim, scaled=scaled)
             state.scaler = torch.amp.GradScaler("cpu", 16.0, enabled=scaled)
             if saved is not None:
                 state.load_state_dict(saved)

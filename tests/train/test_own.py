@@ -104,7 +104,7 @@ def test_train_resume_test_predict_and_eval(
 def test_clips_and_options(vsodpipe: Run, source: Source, tmp_path: Path, device: str) -> None:
     (tmp_path / "mine.py").write_text(NET.format(extra="frames_per_clip = 3"))
     train(vsodpipe, source, "run", "--set", "network.width=2")
-    saved = checkpoint.read(tmp_path / "run", own_file.find_one(str(tmp_path / "mine.py")))
+    saved = checkpoint.read(tmp_path / "run", own_file.register_network(str(tmp_path / "mine.py")))
     assert saved.stage.network.width == 2 and saved.stage.data.clip == 3
     assert vsodpipe("test", "mine.py", "--checkpoint", "run", "--manifest", source.file)[0] == 0
 

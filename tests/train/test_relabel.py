@@ -143,7 +143,9 @@ def test_a_run_killed_among_refined_labels_continues_with_them(
         train_loop.train(begun, QUIET)
     monkeypatch.setattr(train_loop, "train_step", step)
     assert len(checkpoint.read(begun.last, "cornet").training["labels"]["names"]) == 3
-    resumed = replace(begun, stages=run_folder.resumed(begun.run, "cornet", source), workers=1)
+    resumed = replace(
+        begun, stages=run_folder.read_saved_stages(begun.run, "cornet", source), workers=1
+    )
     last = train_loop.train(resumed, QUIET, resume=True)
     a, b = (checkpoint.read(file, "cornet") for file in (last, whole))
     assert equal(a.state_dict, b.state_dict) and equal(a.training, b.training)

@@ -35,16 +35,19 @@ def test_videos_are_known_by_name_and_as_copies(source: Source, tmp_path: Path) 
     run = tmp_path / "run"
     train_loop.train(job(source, run, "steps_per_epoch=1"), QUIET)
     saved = read(run)
-    assert trained.seen(saved, source, source.split("TINY_train")) == ["ball", "cube"]
-    assert trained.seen(saved, source, source.split("TINY_test")) == []
+    assert trained.find_seen_videos(saved, source, source.split("TINY_train")) == ["ball", "cube"]
+    assert trained.find_seen_videos(saved, source, source.split("TINY_test")) == []
     root = tmp_path / "datasets"
     shutil.copytree(root / "TINY_train" / "cube", root / "mine" / "first")
     shutil.copytree(root / "TINY_test" / "dice", root / "mine" / "second")
     mine = written(root, tmp_path / "other", "mine")
-    assert trained.seen(saved, mine, mine.split("mine")) == ["first"]
+    assert trained.find_seen_videos(saved, mine, mine.split("mine")) == ["first"]
     later = job(source, tmp_path / "b", "steps_per_epoch=1", 'data.datasets=["TINY_test"]')
     train_loop.train(replace(later, init=(run,)), QUIET)
-    assert trained.seen(read(tmp_path / "b"), mine, mine.split("mine")) == ["first", "second"]
+    assert trained.find_seen_videos(read(tmp_path / "b"), mine, mine.split("mine")) == [
+        "first",
+        "second",
+    ]
 
 
 def test_held_out_videos_are_not_seen(source: Source, tmp_path: Path) -> None:
@@ -52,7 +55,7 @@ def test_held_out_videos_are_not_seen(source: Source, tmp_path: Path) -> None:
     train_loop.train(job(source, run, "steps_per_epoch=1", "validate.split=train"), QUIET)
     note = json.loads((run / "run.json").read_text())
     (held,) = note["best_chosen_on"]["debug"]["TINY_train"]
-    (known,) = trained.seen(read(run), source, source.split("TINY_train"))
+    (known,) = trained.find_seen_videos(read(run), source, source.split("TINY_train"))
     assert {held, known} == {"ball", "cube"}
 
 
@@ -72,21 +75,21 @@ def test_checkpoints_record_their_progress(
     given = ("epochs=40", "steps_per_epoch=4", "validate.split=TINY_test", "validate.every=2")
     with pytest.raises(KeyboardInterrupt):
         train_loop.train(job(source, run, *given), QUIET)
-    assert trained.unfinished(read(run)) == "epoch 2 of 40"
-    assert trained.unfinished(read(run, "best")) == "epoch 2 of 40"
+    assert trained.describe_unfinished(read(run)) == "epoch 2 of 40"
+    assert trained.describe_unfinished(read(run, "best")) == "epoch 2 of 40"
     monkeypatch.setattr(train_loop, "train_step", real)
     whole = tmp_path / "whole"
     chain = job(source, whole, "epochs=2", "steps_per_epoch=1", "validate.split=TINY_test")
     chain = replace(chain, stages=(chain.stages[0], replace(chain.stages[0], name="second")))
     train_loop.train(chain, QUIET)
     for name in ("last", "best", "second-best"):
-        assert trained.unfinished(read(whole, name)) is None
-    assert trained.unfinished(read(whole, "debug")) == "stage debug, before second"
+        assert trained.describe_unfinished(read(whole, name)) is None
+    assert trained.describe_unfinished(read(whole, "debug")) == "stage debug, before second"
 
 
 def told(source: Source, *assignments: str) -> str:
     (stage,) = stages(*assignments)
-    return "\n".join(train_data.describe(stage, train_data.stage_data(stage, source)))
+    return "\n".join(train_data.describe_data(stage, train_data.select_data(stage, source)))
 
 
 def test_training_sets_that_are_left_out_are_named(source: Source, tmp_path: Path) -> None:
@@ -122,9 +125,11 @@ def test_flow_records_are_those_of_the_videos_that_are_trained_on(source: Source
     manifest = source.manifest.model_copy(update={"datasets": (stills, *source.manifest.datasets)})
     given = replace(source, manifest=manifest)
     (stage,) = stages('data.datasets=["DUTS_train", "TINY_train"]', "data.clip=1")
-    feeds = [train_data.stage_data(stage, given)]
+    feeds = [train_data.select_data(stage, given)]
     clips = [SimpleNamespace(readers=())]
-    origin = run_folder.provenance(replace(job(given, Path("r")), stages=(stage,)), feeds, clips)
+    origin = run_folder.build_provenance(
+        replace(job(given, Path("r")), stages=(stage,)), feeds, clips
+    )
     assert origin["flow_records"] == {"TINY_train": first.flow}
 
 

@@ -85,7 +85,7 @@ def test_a_run_killed_before_its_first_save_keeps_its_initial_weights(
     with pytest.raises(KeyboardInterrupt):
         train_loop.train(replace(whole, run=run), quiet)
     monkeypatch.setattr(train_loop, "train_step", real)
-    again = replace(job(source, run), stages=run_folder.resumed(run, NETWORK, source))
+    again = replace(job(source, run), stages=run_folder.read_saved_stages(run, NETWORK, source))
     first, *_, last = sorted((tmp_path / "datasets/TINY_train/ball/GT").iterdir())
     right = first.read_bytes()
     first.write_bytes(last.read_bytes())
@@ -146,7 +146,7 @@ def test_a_signal_saves_and_stops_after_the_step(
     monkeypatch.setattr(train_loop, "train_step", real)
     with open(run / "events.jsonl", "a") as events:
         events.write('{"stage": "debug", "epoch": 0, "step": 1, "loss": 9}\n{"stage": "deb')
-    again = replace(job(source, run), stages=run_folder.resumed(run, NETWORK, source))
+    again = replace(job(source, run), stages=run_folder.read_saved_stages(run, NETWORK, source))
     train_loop.train(again, quiet, resume=True)
     assert losses(run) == losses(tmp_path / "whole"), "rows after the last checkpoint were kept"
 
@@ -312,12 +312,12 @@ def test_resume_refuses_another_manifest_or_model(source: Source, tmp_path: Path
     run = tmp_path / "run"
     train_loop.train(job(source, run), Reporter(quiet=True))
     with pytest.raises(DataError, match="is a run of plainnet, not other"):
-        run_folder.resumed(run, "other", source)
+        run_folder.read_saved_stages(run, "other", source)
     source.file.write_text(source.file.read_text() + "\n")
     with pytest.raises(DataError, match="is not the manifest"):
-        run_folder.resumed(run, NETWORK, read_manifest(source.file))
+        run_folder.read_saved_stages(run, NETWORK, read_manifest(source.file))
     with pytest.raises(DataError, match="not a run folder"):
-        run_folder.resumed(tmp_path, NETWORK, source)
+        run_folder.read_saved_stages(tmp_path, NETWORK, source)
 
 
 def test_a_damaged_run_folder_is_named(source: Source, tmp_path: Path) -> None:
@@ -328,9 +328,9 @@ def test_a_damaged_run_folder_is_named(source: Source, tmp_path: Path) -> None:
         for text in ("", "{", "[[", "{}", "[]"):
             (run / name).write_text(text)
             with pytest.raises(DataError, match="run"):
-                run_folder.resumed(run, NETWORK, source)
+                run_folder.read_saved_stages(run, NETWORK, source)
         (run / name).write_text(whole)
-    assert run_folder.resumed(run, NETWORK, source) == stages("steps_per_epoch=1")
+    assert run_folder.read_saved_stages(run, NETWORK, source) == stages("steps_per_epoch=1")
 
 
 @pytest.fixture

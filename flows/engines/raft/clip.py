@@ -17,7 +17,7 @@ from vsodpipe.flows import Flow, Image, cropped
 from vsodpipe.flows.engines.raft.memory import detect_out_of_memory
 from vsodpipe.flows.engines.raft.stream import EncodedFrame, StreamingRaft
 from vsodpipe.flows.engines.raft.volume import CorrelationVolume
-from vsodpipe.runtime.devices import send, torch_thread_pool
+from vsodpipe.runtime.devices import copy_to_device, torch_thread_pool
 
 Pair = tuple[EncodedFrame, EncodedFrame]
 
@@ -42,7 +42,7 @@ class PairProcessor:
     def encode(self, image: Image) -> EncodedFrame:
         """Return the features of a padded frame."""
         with detect_out_of_memory(), self.precision_context():
-            return self.network.encode(send(torch.from_numpy(image), self.device))
+            return self.network.encode(copy_to_device(torch.from_numpy(image), self.device))
 
     def allocate_volume(self, pairs: int, like: EncodedFrame) -> CorrelationVolume:
         """Allocate the correlation volume of that many pairs."""

@@ -22,7 +22,7 @@ from vsodpipe.flows.engines.raft.clip import PairProcessor, process_in_batches, 
 from vsodpipe.flows.engines.raft.memory import OutOfMemoryError
 from vsodpipe.flows.engines.raft.plan import MemoryPlanner
 from vsodpipe.flows.engines.raft.stream import SCALE, StreamingRaft
-from vsodpipe.flows.engines.raft.weights import Weights, build_network, find
+from vsodpipe.flows.engines.raft.weights import Weights, build_network, load_weights
 from vsodpipe.runtime.devices import convolution_precision, free_cache
 
 ENGINES = ("raft_large", "raft_small")
@@ -72,7 +72,7 @@ class Raft:
         check_whole(f"{name} updates", updates, 1)
         check_whole(f"{name} batch", 1 if batch is None else batch, 1)
         _check_precision(precision, device)
-        state, source, identity, digest = find(name, weights, untrained)
+        state, source, identity, digest = load_weights(name, weights, untrained)
         dtype = PRECISIONS[precision]
         # torch.compile cannot trace Winograd's convolutions
         use_winograd = torch.device(device).type == "cpu" and dtype == torch.float32 and not compile

@@ -97,7 +97,7 @@ def estimate_peak_bytes(
     return frames + correlation + activations + blocks + overhead
 
 
-def budget(device: str, memory: float | None) -> int:
+def get_memory_budget(device: str, memory: float | None) -> int:
     """Return the usable bytes on `device`: a share of the free memory, at most `memory` GiB."""
     limit = int(measure_free_bytes(torch.device(device)) * _USABLE_SHARE)
     return limit if memory is None else min(limit, int(memory * GIB))

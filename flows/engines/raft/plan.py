@@ -12,9 +12,9 @@ from vsodpipe.errors import VsodpipeError
 from vsodpipe.flows import MemoryPlan, silent
 from vsodpipe.flows.engines.raft.memory import (
     GIB,
-    budget,
     check_memory,
     estimate_peak_bytes,
+    get_memory_budget,
     list_fallbacks,
 )
 
@@ -61,7 +61,7 @@ class MemoryPlanner:
 
         Raises VsodpipeError if none does.
         """
-        limit = budget(self._device, self._memory)
+        limit = get_memory_budget(self._device, self._memory)
         for batch, volume in self._remaining.get(
             size, list_fallbacks(self._choose_batch_size(size, gap))
         ):
@@ -113,7 +113,7 @@ class MemoryPlanner:
         if self._batch is not None:
             return self._batch
         threads = torch.get_num_threads() if self._prefers_threads else 1
-        limit = _DEFAULT_CPU_SHARE * budget(self._device, self._memory)
+        limit = _DEFAULT_CPU_SHARE * get_memory_budget(self._device, self._memory)
         return threads if self._estimate_bytes(size, gap, threads, "full") <= limit else 1
 
     def _estimate_bytes(self, size: Size, gap: int, batch: int, volume: str) -> int:

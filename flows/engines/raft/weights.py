@@ -23,13 +23,13 @@ from torchvision.models import optical_flow
 from vsodpipe.errors import WeightsError
 from vsodpipe.flows.engines.raft.princeton import convert_keys
 from vsodpipe.io import torch_file
-from vsodpipe.io.torch_file import Comparison, plain_state
+from vsodpipe.io.torch_file import StateDictDiff, plain_state
 from vsodpipe.runtime import downloads
 from vsodpipe.runtime.downloads import DownloadError
 
 NETWORKS = {"raft_large": optical_flow.raft_large, "raft_small": optical_flow.raft_small}
 # not torchvision's DEFAULT, which may change
-RECORDS = {
+DEFAULT_WEIGHTS = {
     "raft_large": optical_flow.Raft_Large_Weights.C_T_SKHT_V2,
     "raft_small": optical_flow.Raft_Small_Weights.C_T_V2,
 }
@@ -41,7 +41,7 @@ Weights = str | Path | Mapping[str, torch.Tensor]
 
 
 @dataclass(frozen=True, kw_only=True)
-class WeightsReport(Comparison):
+class WeightsReport(StateDictDiff):
     """How well a state dict fits the most similar RAFT network."""
 
     engine: str
@@ -52,7 +52,7 @@ class WeightsReport(Comparison):
     """Matching tensors."""
 
 
-def examine(state: Mapping[str, torch.Tensor]) -> WeightsReport | None:
+def examine_state_dict(state: Mapping[str, torch.Tensor]) -> WeightsReport | None:
     """Return how well `state` fits RAFT, with torchvision's or Princeton's keys.
 
     `state` is from `plain_state`. Returns None if less than half of the tensors fit.
@@ -65,23 +65,23 @@ def examine(state: Mapping[str, torch.Tensor]) -> WeightsReport | None:
     if 2 * len(fitting) < len(expected):
         return None
     keys = "torchvision" if renamed is None else "princeton"
-    differences = vars(torch_file.compare(expected, tensors))
+    differences = vars(torch_file.compare_state_dict(expected, tensors))
     return WeightsReport(engine=engine, keys=keys, tensors=len(fitting), **differences)
 
 
-def engine_of(file: Path) -> str | None:
+def identify_engine(file: Path) -> str | None:
     """Return the RAFT network whose weights are in `file`; None for any other file."""
     try:
-        state = plain_state(torch_file.load(file))
+        state = plain_state(torch_file.load_safely(file))
     except Exception:  # torch.load raises anything for a bad file, which the engine then reports
         return None
-    report = None if state is None else examine(state)
+    report = None if state is None else examine_state_dict(state)
     return report.engine if report else None
 
 
-def record_of(engine: str, sha256: str) -> str | None:
+def identify_pretrained(engine: str, sha256: str) -> str | None:
     """Return the name of the torchvision weights with this hash; None if unknown."""
-    records = type(RECORDS[engine])
+    records = type(DEFAULT_WEIGHTS[engine])
     return next((r.name for r in records if sha256.startswith(_get_hash_prefix(r))), None)
 
 
@@ -96,7 +96,7 @@ def _list_shapes(name: str) -> dict[str, tuple[int, ...]]:
         return {key: tuple(t.shape) for key, t in NETWORKS[name]().state_dict().items()}
 
 
-def find(
+def load_weights(
     name: str, weights: Weights | None, untrained: bool = False
 ) -> tuple[dict[str, torch.Tensor], str, str, str]:
     """Return the state dict of `weights`, its source, its id and its SHA-256.
@@ -129,24 +129,28 @@ def _hash_state_dict(state: dict[str, torch.Tensor]) -> str:
 
 def _locate_file(name: str, weights: str | Path | None) -> tuple[Path, str, str]:
     """Return the file of the `weights`, their id and their SHA-256."""
-    records = type(RECORDS[name])
+    records = type(DEFAULT_WEIGHTS[name])
     record = _find_pretrained(name, weights)
     weights = str(weights)
-    file = Path(weights).expanduser() if record is None else _fetched(name, record)
+    file = Path(weights).expanduser() if record is None else _fetch_pretrained(name, record)
     try:
-        digest = downloads.sha256(file)
+        digest = downloads.compute_sha256(file)
     except OSError as error:
         raise WeightsError(
             f"{name} weights: expected a file, or one of {', '.join(r.name for r in records)}, "
             f"got {weights!r} ({error.strerror})."
         ) from error
     # identified by content, wherever the file is
-    return file, record_of(name, digest) or file.name, digest
+    return file, identify_pretrained(name, digest) or file.name, digest
 
 
 def _find_pretrained(name: str, weights: str | Path | None) -> Any:
     """Return the torchvision weights with this name, None for a file."""
-    return RECORDS[name] if weights is None else type(RECORDS[name]).__members__.get(str(weights))
+    return (
+        DEFAULT_WEIGHTS[name]
+        if weights is None
+        else type(DEFAULT_WEIGHTS[name]).__members__.get(str(weights))
+    )
 
 
 def _get_cache_path(record: Any) -> Path:
@@ -159,10 +163,10 @@ def _get_hash_prefix(record: Any) -> str:
     return Path(record.url).stem.rpartition("-")[2]
 
 
-def _fetched(name: str, record: Any) -> Path:
+def _fetch_pretrained(name: str, record: Any) -> Path:
     """Return the file of torchvision weights. Raises WeightsError with alternatives."""
     try:
-        return download(record)
+        return download_pretrained(record)
     except DownloadError as error:
         raise WeightsError(
             f"{name} weights {record.name}: {error}. {error.remedy} Or download {record.url} to "
@@ -171,13 +175,13 @@ def _fetched(name: str, record: Any) -> Path:
         ) from error
 
 
-def download(record: Any) -> Path:
+def download_pretrained(record: Any) -> Path:
     """Return the file of the torchvision weights `record`, after a download if missing or corrupt.
 
     Raises DownloadError.
     """
     file = _get_cache_path(record)  # not by torchvision's loader, which would print to stdout
-    cached_sha256 = downloads.sha256(file) if file.is_file() else ""
+    cached_sha256 = downloads.compute_sha256(file) if file.is_file() else ""
     if cached_sha256.startswith(_get_hash_prefix(record)):
         return file
     address = urlsplit(record.url)
@@ -197,7 +201,7 @@ def download(record: Any) -> Path:
             raise DownloadError(cause, "Check your proxy.", attempts=2, pause=0.0) from error
 
     try:
-        downloads.retry(try_download, endpoint, file.parent, "TORCH_HOME")
+        downloads.retry_download(try_download, endpoint, file.parent, "TORCH_HOME")
     except DownloadError as error:
         if not cached_sha256:
             raise
@@ -238,13 +242,13 @@ def build_network(name: str, state: dict[str, torch.Tensor], source: str) -> opt
     remedy = f"Expected the keys of torchvision or Princeton's RAFT ({source})."
     if _list_shapes(sibling).keys() == state.keys():
         remedy = f"These are weights of {sibling}: use --engine {sibling} ({source})."
-    torch_file.fill(network, state, f"{name} weights", remedy)
+    torch_file.load_checked_state_dict(network, state, f"{name} weights", remedy)
     return network.eval()
 
 
 def _read_state_dict(name: str, file: Path) -> dict[str, torch.Tensor]:
     try:
-        saved = torch_file.load(file)
+        saved = torch_file.load_safely(file)
     except Exception as error:  # torch.load raises anything for a bad file
         raise WeightsError(
             f"{name} weights: {file} cannot be read: expected a state dict saved by torch.save "

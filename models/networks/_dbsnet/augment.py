@@ -65,7 +65,7 @@ def augment_clips(sample: Mapping[str, Tensor]) -> dict[str, Tensor]:
     clips = []
     valid = sample["valid"].clone()
     for number, clip in enumerate(originals):
-        if len(originals) > 1 and _uniform(0, 1) < PASTE_SHARE:
+        if len(originals) > 1 and _sample_uniform(0, 1) < PASTE_SHARE:
             clip = _paste_object(clip, originals[number - 1])
             valid[number] &= sample["valid"][number - 1]
         clips.append(_jitter_colors(_vary_motion(_crop_randomly(clip))))
@@ -78,7 +78,7 @@ def augment_clips(sample: Mapping[str, Tensor]) -> dict[str, Tensor]:
     }
 
 
-def _uniform(low: float, high: float) -> float:
+def _sample_uniform(low: float, high: float) -> float:
     return low + (high - low) * float(torch.rand(()))
 
 
@@ -94,28 +94,28 @@ def _crop_randomly(clip: Clip) -> Clip:
 
 def _vary_motion(clip: Clip) -> Clip:
     """Let time run backwards in half of the clips, and vary the speed relative to the camera's."""
-    direction = 1 if _uniform(0, 1) < 0.5 else -1
-    gain = math.exp(_uniform(-0.5, 0.5))
+    direction = 1 if _sample_uniform(0, 1) < 0.5 else -1
+    gain = math.exp(_sample_uniform(-0.5, 0.5))
     return replace(clip, camera=direction * clip.camera, residual=direction * gain * clip.residual)
 
 
 def _jitter_colors(clip: Clip) -> Clip:
     """Shuffle and scale the colour channels, so that the stem learns edges and not colours."""
-    channels = [clip.img[:, n] * _uniform(*GAIN_RANGE) for n in torch.randperm(3).tolist()]
+    channels = [clip.img[:, n] * _sample_uniform(*GAIN_RANGE) for n in torch.randperm(3).tolist()]
     return replace(clip, img=torch.stack(channels, 1))
 
 
 def _paste_object(clip: Clip, donor: Clip) -> Clip:
     """Return `clip` with the object of `donor`. One of both moves, in front; the other rests."""
     height, width = clip.features.shape[-2:]
-    top = round(height * _uniform(-MAX_SHIFT[0], MAX_SHIFT[0]))
-    left = round(width * _uniform(-MAX_SHIFT[1], MAX_SHIFT[1]))
+    top = round(height * _sample_uniform(-MAX_SHIFT[0], MAX_SHIFT[0]))
+    left = round(width * _sample_uniform(-MAX_SHIFT[1], MAX_SHIFT[1]))
     speed_ratio = _measure_speed(clip) / _measure_speed(donor)
     donor = donor.crop(top, left, height, width)
     own_motion = clip.residual
     pasted_motion = donor.residual * speed_ratio
-    damping = _uniform(0, MAX_DISTRACTOR_SPEED)
-    if _uniform(0, 1) < SWAP_SHARE:
+    damping = _sample_uniform(0, MAX_DISTRACTOR_SPEED)
+    if _sample_uniform(0, 1) < SWAP_SHARE:
         pasted = donor.gt
         gt = donor.gt
         own_motion = torch.lerp(own_motion, damping * own_motion, _spread_mask(clip.gt))

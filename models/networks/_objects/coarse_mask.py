@@ -111,5 +111,7 @@ def run_head(head: Head, img: Tensor, prior: Tensor, crop: RelativeCrop | None =
         tokens = CROP_TOKENS
     height, width = img.shape[-2:]
     backbone_img, head_img = resize_to_grid(img[None], choose_token_grid(height, width, tokens))
-    logits = head(_dinov2.tokens(backbone_img), head_img, resize(prior[None], head_img.shape[-2:]))
+    logits = head(
+        _dinov2.extract_tokens(backbone_img), head_img, resize(prior[None], head_img.shape[-2:])
+    )
     return F.interpolate(logits, prior.shape[-2:], mode="bilinear")

@@ -69,7 +69,7 @@ def _choose_input_size(img: Tensor, pixels: int) -> list[int]:
 @torch.random.fork_rng(devices=[])
 def load_motion_network(device: torch.device) -> motion.Motion:
     """Return `motion` with the weights `motion_photos`, frozen; one per process and `device`."""
-    saved = torch_file.load(Path(motion.__file__).with_name("motion_photos.pt"))
+    saved = torch_file.load_safely(Path(motion.__file__).with_name("motion_photos.pt"))
     network = motion.build(motion.Options(**saved["stage"]["network"]))
     network.load_state_dict(saved["state_dict"])
     for layers in network.float().eval().modules():  # a fifth faster with fused batch norms

@@ -229,4 +229,4 @@ def _apply_rope(x: Tensor, rotations: Tensor) -> Tensor:
 @cache
 def load_pretrained(device: torch.device) -> Sam:
     """Return the frozen network; one per process and `device`."""
-    return Sam(_hub.read_state_dict(_downloads.weights(_downloads.SAM)[0])).to(device).eval()
+    return Sam(_hub.read_state_dict(_downloads.fetch_weights(_downloads.SAM)[0])).to(device).eval()

@@ -137,6 +137,6 @@ def _encode_image(img: Tensor, gt: Tensor, size: tuple[int, int]) -> EncodedImag
     """Encode `img` (3, H, W) with its mask `gt` (1, H, W), at the aspect ratio of `size`."""
     grid = choose_token_grid(*size, FRAME_TOKENS, min_rows=ROWS)
     backbone_img, head_img = resize_to_grid(img[None], grid)
-    tokens = _dinov2.tokens(backbone_img, half=True)[0].half()
+    tokens = _dinov2.extract_tokens(backbone_img, half=True)[0].half()
     mask = adaptive_avg_pool(gt[None].float(), head_img.shape[-2:])
     return EncodedImage(tokens, head_img[0], mask[0])

@@ -19,8 +19,8 @@ from vsodpipe.datasets import file_tree, folders, masks
 from vsodpipe.datasets.importing import label_files
 from vsodpipe.errors import DataError, few
 from vsodpipe.io import archive, images, stacks, text, video
-from vsodpipe.io.files import read_bytes, replacing
-from vsodpipe.io.fingerprints import digests
+from vsodpipe.io.files import read_bytes, replace_atomically
+from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.runtime.progress import Reporter
 
 MAX_GREY_SPREAD = 16
@@ -68,7 +68,7 @@ class ClassFilter:
 
 
 def _normalise_label(label: str) -> str:
-    return text.name_key(label).casefold()
+    return text.make_name_key(label).casefold()
 
 
 def convert_annotations(
@@ -88,15 +88,15 @@ def convert_annotations(
     """
     if source.suffix.lower() not in ARRAY_SUFFIXES and archive.is_archive(source):  # npz is a zip
         # imported masks may be links, so no other archive may take its place
-        name = f"masks-{archive.stem(source)}-{digests([source])[0][-8:]}"
-        archive.extract(source, target.parent.with_name(name), reporter)
+        name = f"masks-{archive.strip_suffixes(source)}-{compute_digests([source])[0][-8:]}"
+        archive.extract_archive(source, target.parent.with_name(name), reporter)
         source = target.parent.with_name(name)
     if source.is_file():
         files = [source]
     elif beside:
-        files = folders.entries(source)
+        files = folders.list_entries(source)
     else:
-        tree = file_tree.of_folder(source)
+        tree = file_tree.scan_folder(source)
         files = [source / (folder + name) for folder, names in tree.items() for name in names]
     files = sorted(file for file in files if file not in skip)
     classes = ClassFilter(chosen)
@@ -108,7 +108,7 @@ def convert_annotations(
     for reader in readers:
         named_masks = reader(files, source, classes)
         if first := next(named_masks, None):
-            with replacing(target) as partial:
+            with replace_atomically(target) as partial:
                 partial.mkdir()
                 for name, mask in chain([first], named_masks):
                     _write_mask(
@@ -138,7 +138,7 @@ def _write_mask(path: Path, mask: NDArray[Any], suffix: str) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     file = path.with_name(path.name + suffix)
     if file.exists():
-        mask = np.maximum(mask, masks.read_soft(file, masks.PLAIN))
+        mask = np.maximum(mask, masks.read_soft_mask(file, masks.WHITE_ON_BLACK))
     buffer = io.BytesIO()
     if suffix == ".webp":
         Image.fromarray(mask).save(buffer, "WEBP", lossless=True)
@@ -201,7 +201,7 @@ def _read_class_images(files: Sequence[Path], source: Path, classes: ClassFilter
     for file in filter(_is_mask, files if classes.chosen else ()):
         if file in labels:
             # a task with other classes only is labelled too, and keeps its place in the order
-            levels = masks.read_soft(file, masks.PLAIN)
+            levels = masks.read_soft_mask(file, masks.WHITE_ON_BLACK)
             yield _prefix_video_folder(file.stem, file, source), levels * (labels[file] in classes)
         elif colours and file.parent.name != "SegmentationObject":
             with images.opened(file, io.BytesIO(read_bytes(file))) as image:

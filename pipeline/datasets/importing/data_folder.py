@@ -11,12 +11,18 @@ from vsodpipe.datasets import cut_outs, folders
 from vsodpipe.datasets.importing import mask_rules
 from vsodpipe.errors import DataError
 from vsodpipe.io import derived, images
-from vsodpipe.io.files import link, read_json, remove_atomically, replacing, write_bytes
-from vsodpipe.io.fingerprints import digests, fingerprints
+from vsodpipe.io.files import (
+    link_or_copy,
+    read_json,
+    remove_atomically,
+    replace_atomically,
+    write_bytes,
+)
+from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints
 from vsodpipe.runtime import locks
 from vsodpipe.runtime.progress import Reporter
 
-UNPACKED = ".sources"
+UNPACKED_FOLDER = ".sources"
 """Folder of the data root with unpacked archives, whose files the imported links point to."""
 RECORD = "import.json"
 """File in the folder of a dataset with the provenance of its import."""
@@ -88,7 +94,7 @@ def lock_data_root(root: Path, reporter: Reporter) -> Iterator[None]:
     is_new = not root.exists()
     root.mkdir(parents=True, exist_ok=True)
     try:
-        with locks.exclusive(root, reporter.say):
+        with locks.hold_lock(root, reporter.say):
             yield
     except BaseException:
         with suppress(OSError):
@@ -104,7 +110,7 @@ def mark_unfinished(folder: Path, force: bool) -> Iterator[None]:
     After an error, the mark stays unless the dataset is unchanged.
     """
     marker = folder / folders.UNFINISHED
-    earlier = {path.name for path in folders.entries(folder)}
+    earlier = {path.name for path in folders.list_entries(folder)}
     was_marked = marker.exists()
     folder.mkdir(parents=True, exist_ok=True)
     marker.touch()
@@ -114,7 +120,7 @@ def mark_unfinished(folder: Path, force: bool) -> Iterator[None]:
         for path in folder.iterdir():
             with suppress(OSError):  # only empty folders can go
                 path.rmdir()
-        after = {path.name for path in folders.entries(folder)}
+        after = {path.name for path in folders.list_entries(folder)}
         if after == earlier and not was_marked and not (force and earlier):
             marker.unlink()
             with suppress(OSError):
@@ -144,10 +150,10 @@ def import_video(
     files_of["RGB"] = {frame.img.name: frame.img for frame in frames}
     for kind, files in files_of.items():
         if force or not has_exact_files(target / kind, files):
-            with replacing(target / kind) as partial:
+            with replace_atomically(target / kind) as partial:
                 partial.mkdir()
                 for name, file in files.items():
-                    link(file, partial / name)
+                    link_or_copy(file, partial / name)
 
 
 def import_masks(
@@ -173,21 +179,24 @@ def import_masks(
         files = ({str(n): file for n, file in enumerate(f.masks)} for f in masked.values())
         encoding = f"{rule}, compared with the frames" if cut_outs.is_lossy(rule) else str(rule)
         # the key is stored in records
-        return {"their reading": encoding, **dict(zip(masked, fingerprints(files), strict=True))}
+        return {
+            "their reading": encoding,
+            **dict(zip(masked, compute_fingerprints(files), strict=True)),
+        }
 
     def is_whole(_: derived.Record) -> bool:
-        complete = {path.name for path in folders.pictures(gt)} == masked.keys()
+        complete = {path.name for path in folders.list_images(gt)} == masked.keys()
         return complete and all(_is_placed(gt / n, f.masks[0]) for n, f in masked.items())
 
     record = derived.Record("vsodpipe import", {}, fingerprint_inputs())
-    with derived.draft(
+    with derived.build_result(
         gt / MASKS_RECORD, record, fingerprint_inputs, anew=force, is_whole=is_whole, say=say
     ) as draft:
         if draft is None:
             return
         for name, frame in masked.items():
             if mask_rules.linked(rule, frame.masks):
-                link(frame.masks[0], draft / name)
+                link_or_copy(frame.masks[0], draft / name)
             else:
                 mask = mask_rules.read_for_frame(rule, frame.masks, frame.img)
                 (draft / name).write_bytes(images.encode_png(mask))
@@ -200,7 +209,7 @@ def has_exact_files(folder: Path, files: Mapping[str, Path]) -> bool:
     placed = {folder / name: source for name, source in files.items()}
     copies = {file: source for file, source in placed.items() if not file.is_symlink()}
     are_placed = all(_is_placed(file, source) for file, source in placed.items())
-    return are_placed and digests([*copies]) == digests([*copies.values()])
+    return are_placed and compute_digests([*copies]) == compute_digests([*copies.values()])
 
 
 def _is_placed(file: Path, source: Path) -> bool:
@@ -221,7 +230,7 @@ def write_record(folder: Path, card: str | None, source: Path, stride: int) -> N
     write_bytes(folder / RECORD, json.dumps(record, indent=1).encode() + b"\n")
 
 
-def recorded_stride(folder: Path) -> int | None:
+def read_stride(folder: Path) -> int | None:
     """Return the distance between imported frame numbers, None without a record.
 
     Raises DataError if the file is not a valid record.

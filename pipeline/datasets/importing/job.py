@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from vsodpipe.datasets import catalogue, flow_hints
-from vsodpipe.datasets.card import cards
+from vsodpipe.datasets.card import load_cards
 from vsodpipe.datasets.importing.data_folder import ImportSettings
 from vsodpipe.datasets.importing.official import import_dataset
 from vsodpipe.datasets.importing.own import import_own
@@ -38,7 +38,7 @@ def run(options: ImportOptions, reporter: Reporter) -> Outcome:
     else:
         _check_official(options)
         imported = import_dataset(name, Path(options.source[0]), root, reporter, options)
-        card = cards(root)[name]
+        card = load_cards(root)[name]
     lines = []
     for split in imported:
         count = counted(split.frames, "frame" if split.videos else "image")

@@ -21,7 +21,7 @@ from vsodpipe.datasets.importing import image_names, polygons
 from vsodpipe.datasets.importing.image_names import AmbiguousExportError
 from vsodpipe.errors import DataError
 from vsodpipe.io import images, text
-from vsodpipe.io.files import one_line
+from vsodpipe.io.files import summarise_error
 
 MAX_BYTES = 2**30
 """Size limit of an export in bytes."""
@@ -96,7 +96,7 @@ def read_export(file: Path, classes: Container[str]) -> Masks:
     except (KeyError, IndexError, TypeError, ValueError, AttributeError, OverflowError) as error:
         raise DataError(
             f"{file}: damaged export of a labelling tool ({type(error).__name__}: "
-            f"{one_line(error)}). Export it again."
+            f"{summarise_error(error)}). Export it again."
         ) from error
 
 

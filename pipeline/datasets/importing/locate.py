@@ -76,7 +76,7 @@ def _find_split(
     card: Card, split: CardSplit, source: Tree, base: str, name: str
 ) -> SplitFiles | None:
     """Return the files of a split, in the first layout with masks or else the first with frames."""
-    lists = (p for file in split.lists for _, p in file_tree.match(source, file, {}, base))
+    lists = (p for file in split.lists for _, p in file_tree.match_pattern(source, file, {}, base))
     listed = next(lists, None)
     needs_masks = card.masked_only or card.kind == "image"
     for root in split.roots:
@@ -94,7 +94,7 @@ def _find_split(
                 }
                 skipped = tuple(video for video in files if video not in videos)
                 shared = not root and len(card.splits) > 1 and card.kind == "video"
-                names = frozenset(card.names() if shared or listed else split.videos)
+                names = frozenset(card.list_videos() if shared or listed else split.videos)
                 files_found = SplitFiles(base, root, layout, videos, skipped, shared, listed, names)
                 if any(kinds["gt"] for kinds in videos.values()):
                     return files_found
@@ -112,9 +112,9 @@ def _collect_videos(
     patterns |= {k: (p,) for k in ("depth", "thermal") if (p := getattr(layout, k))}
     files_of: dict[str, dict[str, Files]] = {}
     for kind, pattern in ((kind, p) for kind, several in patterns.items() for p in several):
-        for values, file in file_tree.match(source, pattern, {"root": root}, path):
+        for values, file in file_tree.match_pattern(source, pattern, {"root": root}, path):
             parts = [v for k, v in values.items() if k not in ("frame", "object", "root")]
-            video = card.official("_".join(parts))
+            video = card.get_official_name("_".join(parts))
             if kind == "img" or video in files_of:
                 files = files_of.setdefault(video, {k: {} for k in patterns})[kind]
                 stem = values.get("frame", "")
@@ -137,7 +137,7 @@ def check_download(
     """
     others = [c for c in cards if c is not card]
     if not found:
-        fits = fitting(source, name, others)
+        fits = find_matching_cards(source, name, others)
         remedy = f"Unpack {card.download} from {card.home}" if card.download else f"See {card.home}"
         hint = (
             f"It looks like {_suggest_cards(fits, place)}."
@@ -162,7 +162,7 @@ def check_download(
         if problem:
             reason, fits = problem
             hint = f"Try {_suggest_cards(fits, place)}." if fits else "Check the download."
-            raise DataError(f"{place}: not {card.dataset(key)}: {reason}. {hint}")
+            raise DataError(f"{place}: not {card.get_dataset_name(key)}: {reason}. {hint}")
 
 
 def _list_roots(card: Card) -> list[str]:
@@ -174,7 +174,7 @@ def _suggest_cards(fits: list[str], place: str) -> str:
     return f"{' or '.join(fits)}: {command}"
 
 
-def fitting(source: Tree, name: str, cards: Iterable[Card]) -> list[str]:
+def find_matching_cards(source: Tree, name: str, cards: Iterable[Card]) -> list[str]:
     """Return the keys of the `cards` that match `source`, a folder called `name`."""
     keys = []
     for card in cards:
@@ -223,7 +223,7 @@ def _diagnose_videos(
         like = {
             c.key
             for c in others
-            if c.pattern and not c.names() and all(re.fullmatch(c.pattern, n) for n in names)
+            if c.pattern and not c.list_videos() and all(re.fullmatch(c.pattern, n) for n in names)
         }
         first = ", ".join(sorted(names, key=images.natural_key)[:3])
         return f"none of its {len(names)} videos ({first}) belongs to it", sorted(like)

@@ -36,7 +36,7 @@ FBMS_BACKGROUND = {"marple2": (0, 2, 4), "marple7": (0, 2), "marple10": (0, 2), 
 """Background regions by video; in all others, this is only region 0."""
 
 
-Rule = str | masks.Reading
+Rule = str | masks.MaskEncoding
 """One of the names above, or the detected encoding for `objects` and `soft`."""
 
 
@@ -45,12 +45,12 @@ def linked(rule: Rule, files: tuple[Path, ...]) -> bool:
 
     Raises DataError for a file that is not an image.
     """
-    return rule == masks.PLAIN and len(files) == 1 and masks.is_plain(files[0])
+    return rule == masks.WHITE_ON_BLACK and len(files) == 1 and masks.is_grey_png(files[0])
 
 
 def read_for_frame(rule: Rule, files: tuple[Path, ...], frame: Path) -> Levels:
     """Return the mask in `files` of the image `frame`; see `read`."""
-    if isinstance(rule, masks.Reading) and cut_outs.is_lossy(rule):
+    if isinstance(rule, masks.MaskEncoding) and cut_outs.is_lossy(rule):
         return _mask_to_levels(
             np.logical_or.reduce([cut_outs.read_cut_out(f, frame, rule).mask for f in files])
         )
@@ -68,12 +68,14 @@ def read(rule: Rule, files: tuple[Path, ...], size: tuple[int, int]) -> Levels:
         for path in files:
             union |= _require_size(path, _read_first_channel(path) > 128, size)
         return _mask_to_levels(union)
-    if isinstance(rule, masks.Reading):
+    if isinstance(rule, masks.MaskEncoding):
         return np.maximum.reduce([_read_levels(rule, path, size) for path in files])
     path, *further = files
     if rule == "fbms":
         return _mask_to_levels(
-            _require_size(path, np.isin(_regions(path), _read_foreground_regions(*further)), size)
+            _require_size(
+                path, np.isin(_read_regions(path), _read_foreground_regions(*further)), size
+            )
         )
     if further:
         raise DataError(f"{path}: second mask of this frame: {further[0].name}. Remove one.")
@@ -88,10 +90,10 @@ def read(rule: Rule, files: tuple[Path, ...], size: tuple[int, int]) -> Levels:
     return _mask_to_levels(_require_size(path, values >= threshold, size))
 
 
-def _read_levels(encoding: masks.Reading, path: Path, size: tuple[int, int]) -> Levels:
-    levels = _require_size(path, masks.read_soft(path, encoding), size)
+def _read_levels(encoding: masks.MaskEncoding, path: Path, size: tuple[int, int]) -> Levels:
+    levels = _require_size(path, masks.read_soft_mask(path, encoding), size)
     # in lossy files, levels between black and white are noise
-    return levels if path.suffix.lower() in LOSSLESS else _mask_to_levels(levels > masks.CUT)
+    return levels if path.suffix.lower() in LOSSLESS else _mask_to_levels(levels > masks.THRESHOLD)
 
 
 def _mask_to_levels(mask: Mask) -> Levels:
@@ -100,7 +102,7 @@ def _mask_to_levels(mask: Mask) -> Levels:
 
 def _read_first_channel(path: Path) -> Levels:
     """Return the first channel of an image; palettes are converted to colours."""
-    pixels = masks.pixels(path, read_bytes(path))
+    pixels = masks.decode_pixels(path, read_bytes(path))
     values = pixels.values[..., 0] if pixels.is_rgb else pixels.values
     if values.dtype != np.uint8:
         raise DataError(f"{path}: expected 8-bit grey levels, got {values.dtype}. Convert it.")
@@ -152,9 +154,9 @@ def _read_foreground_regions(dat: Path) -> list[int]:
     return [scale for region, scale in enumerate(scales) if region not in background]
 
 
-def _regions(file: Path) -> NDArray[np.int32]:
+def _read_regions(file: Path) -> NDArray[np.int32]:
     """Return the number of each pixel's region: R*65536 + G*256 + B, or the grey value."""
-    pixels = masks.pixels(file, read_bytes(file))
+    pixels = masks.decode_pixels(file, read_bytes(file))
     values = masks.extract_values(pixels, "colour" if pixels.is_rgb else "grey")
     return (values if pixels.index is None else values[pixels.index]).astype(np.int32)
 

@@ -15,7 +15,7 @@ from vsodpipe.datasets.importing.data_folder import (
     ImportSettings,
 )
 from vsodpipe.datasets.importing.locate import Files, SplitFiles
-from vsodpipe.datasets.masks import PLAIN
+from vsodpipe.datasets.masks import WHITE_ON_BLACK
 from vsodpipe.errors import DataError, UsageError, few, shell, unknown
 from vsodpipe.io import archive, images
 from vsodpipe.runtime.progress import Reporter
@@ -43,7 +43,7 @@ def import_dataset(
     `source` are left out, with a note. Raises UsageError for an unknown card, and DataError if
     `source` is another dataset or its files do not match.
     """
-    cards = dataset_cards.cards(root)
+    cards = dataset_cards.load_cards(root)
     if key not in cards:
         own = f"For your own videos: {shell('vsodpipe', 'import', '--own', key, source)}"
         raise UsageError(f"{unknown('dataset card', key, cards)} {own}")
@@ -69,7 +69,7 @@ def import_dataset(
         if unlisted := sorted(shared - listed, key=images.natural_key):
             reporter.say(f"note: {len(unlisted)} videos belong to no split: {few(unlisted)}")
         for name in card.splits:
-            folder = root / card.dataset(name)
+            folder = root / card.get_dataset_name(name)
             videos, notes = splits.get(name, ({}, ()))
             if not videos:
                 reporter.say(f"note: {folder.name} is left out: {source} has none of its videos")
@@ -89,11 +89,11 @@ def _open_download(
     """Return the folder of a download and its splits; an archive is unpacked after a check."""
     is_archive = archive.is_archive(source)
     if is_archive:
-        name = archive.stem(source)
-        tree = file_tree.build_tree(member.name for member in archive.members(source))
+        name = archive.strip_suffixes(source)
+        tree = file_tree.build_tree(member.name for member in archive.list_members(source))
     elif source.is_dir():
         name = source.resolve().name
-        tree = file_tree.of_folder(source)
+        tree = file_tree.scan_folder(source)
     else:
         problem = "expected a folder, a zip or a tar file" if source.exists() else "does not exist"
         raise DataError(
@@ -104,8 +104,8 @@ def _open_download(
     locate.check_download(card, splits, tree, name, str(source), cards.values())
     if not is_archive:
         return source, splits
-    base = root / data_folder.UNPACKED / card.key / name
-    archive.extract(source, base, reporter, force=force)
+    base = root / data_folder.UNPACKED_FOLDER / card.key / name
+    archive.extract_archive(source, base, reporter, force=force)
     return base, splits
 
 
@@ -117,7 +117,7 @@ def _collect_split(
     rule = found.layout.mask
     names: Iterable[str] = split.videos if found.is_shared else found.videos
     if found.list_file:
-        names = dataset_cards.listed_videos(base / found.list_file, found.videos)
+        names = dataset_cards.read_video_list(base / found.list_file, found.videos)
     videos = {}
     notes = []
     for video in (name for name in names if name in found.videos):
@@ -150,7 +150,7 @@ def _collect_frames(
     """Return the frames of a video with their masks, and notes on them."""
     image_files = [base / path for paths in kinds["img"].values() for path in paths]
     gt = [base / path for paths in kinds["gt"].values() for path in paths]
-    frames = frame_names.in_order(image_files)
+    frames = frame_names.sort_frames(image_files)
     notes = []
     if rule == "fbms" and gt:
         names = list(frames)
@@ -160,11 +160,11 @@ def _collect_frames(
             names[position]: (file, dat) for position, file in index.items()
         }
     else:
-        masks = frame_names.beside(frames, gt)
+        masks = frame_names.match_files(frames, gt)
         if rule != "union":  # which has one mask per object
-            masks.one_each()
+            masks.require_one_per_frame()
         if masks.shift:
-            notes.append(f"{video}: {masks.shifted('mask')}: paired in order")
+            notes.append(f"{video}: {masks.describe_shift('mask')}: paired in order")
         if masks.extra:
             notes.append(f"{video}: {len(masks.extra)} masks match no frame by number")
         masks_of = masks.files
@@ -256,7 +256,7 @@ def _write_split(
     """Write the videos of a split to `folder`; their masks follow a `rule` of `mask_rules`."""
     surveys = []
     are_stills = "" in videos
-    sample_size = mask_survey.FRAMES if are_stills else MASKS_PER_VIDEO
+    sample_size = mask_survey.SAMPLE_SIZE if are_stills else MASKS_PER_VIDEO
     unit = "folder" if are_stills else "video"
     with (
         data_folder.mark_unfinished(folder, settings.force),
@@ -266,10 +266,10 @@ def _write_split(
             masks = [mask for frame in frames for mask in frame.masks]
             encoding: mask_rules.Rule = rule
             if rule in ("objects", "soft"):
-                survey = mask_survey.survey(
+                survey = mask_survey.survey_masks(
                     masks,
                     choice=settings.masks_as,
-                    expected=PLAIN if rule == "soft" else None,
+                    expected=WHITE_ON_BLACK if rule == "soft" else None,
                     official=True,
                     frames=sample_size,
                 )
@@ -278,4 +278,4 @@ def _write_split(
                     surveys.append(survey)
             data_folder.import_video(encoding, folder / video, frames, settings.force, reporter.say)
             counter.advance()
-    mask_survey.say(folder.name, surveys, reporter)
+    mask_survey.report_surveys(folder.name, surveys, reporter)

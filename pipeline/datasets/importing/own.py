@@ -22,12 +22,12 @@ from vsodpipe.datasets.importing.data_folder import (
     ImportSettings,
 )
 from vsodpipe.datasets.importing.own_masks import MaskFinder, OwnVideo
-from vsodpipe.datasets.masks import Reading
+from vsodpipe.datasets.masks import MaskEncoding
 from vsodpipe.errors import DataError, UsageError, few, shell
 from vsodpipe.io import archive, derived, images
 from vsodpipe.io import video as video_files
 from vsodpipe.io.files import remove
-from vsodpipe.io.fingerprints import digests
+from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.io.stacks import is_stack
 from vsodpipe.runtime.progress import Counter, Reporter
 
@@ -61,7 +61,7 @@ def import_own(
     mask_survey.check_choice(settings.masks_as)
     if settings.masks is not None and not settings.masks.exists():
         raise DataError(f"--masks {settings.masks}: no such file or folder. Check the path.")
-    work = root / data_folder.UNPACKED / name
+    work = root / data_folder.UNPACKED_FOLDER / name
     step = settings.stride or 1
     with (
         data_folder.lock_data_root(root, reporter),
@@ -82,8 +82,8 @@ def import_own(
             writer = _VideoImporter(settings, reporter, counter)
             imported = [writer.import_video(video, root / name / video.name) for video in videos]
             data_folder.write_record(root / name, None, Path(places[0]), step)
-    mask_survey.say(name, writer.surveys, reporter)
-    masks = {v.name: len(folders.pictures(root / name / v.name / "GT")) for v in videos}
+    mask_survey.report_surveys(name, writer.surveys, reporter)
+    masks = {v.name: len(folders.list_images(root / name / v.name / "GT")) for v in videos}
     frames = sum(len(video.frames) for video in imported)
     masked = sum(masks.values())
     notes = [f"{masked} of {frames} frames have a mask"]
@@ -111,7 +111,7 @@ def _check_masks(videos: Sequence[OwnVideo], settings: ImportSettings) -> None:
         return
     if settings.masks is not None:
         remedy = folders.suggest_conversion(settings.masks)
-        has_text = any(path.suffix == ".txt" for path in folders.entries(settings.masks))
+        has_text = any(path.suffix == ".txt" for path in folders.list_entries(settings.masks))
         if has_text and not remedy:
             remedy = " Text labels, such as YOLO's, are not read: export them as COCO."
         raise DataError(
@@ -128,8 +128,8 @@ def check_name(name: str, root: Path) -> None:
     """Raise UsageError if `name` is not possible for the user's own dataset."""
     if not re.fullmatch(r"\w[\w.-]*", name) or name == dataset_cards.PRIVATE_FOLDER:
         raise UsageError(f"{name!r}: expected a name of letters, digits, _, - and dots.")
-    for card in dataset_cards.cards(root).values():
-        names = {card.key, card.name, *(card.dataset(split) for split in card.splits)}
+    for card in dataset_cards.load_cards(root).values():
+        names = {card.key, card.name, *(card.get_dataset_name(split) for split in card.splits)}
         if name.lower() in {n.lower() for n in names}:
             raise UsageError(
                 f"{name} is a known dataset. Choose another name for your videos, or import the "
@@ -154,7 +154,7 @@ def _find_videos(
         raise UsageError(f"{target}: is already in the data root, so there is nothing to import.")
     videos: dict[str, OwnVideo] = {}
     datasets = select.find_at_paths(
-        places, reporter, lambda file: work / archive.stem(file), force=force
+        places, reporter, lambda file: work / archive.strip_suffixes(file), force=force
     )
     for video in (_to_own_video(video) for dataset in datasets for video in dataset.videos):
         first = videos.setdefault(video.name, video)
@@ -205,11 +205,11 @@ class _VideoImporter:
             )
         return (self._link_frames if video.frames else self._decode_video)(video, target)
 
-    def _survey_masks(self, video: OwnVideo) -> Reading:
+    def _survey_masks(self, video: OwnVideo) -> MaskEncoding:
         """Return how the masks of a video are encoded; they are matched to its frames."""
         masks = video.list_masks()
         frames = [frame.img for frame in video.frames.values() for _ in frame.masks]
-        survey = mask_survey.survey(masks, choice=self.settings.masks_as, pictures=frames)
+        survey = mask_survey.survey_masks(masks, choice=self.settings.masks_as, pictures=frames)
         if masks:
             self.surveys.append(survey)
         return survey.reading
@@ -225,7 +225,7 @@ class _VideoImporter:
             rgb, {frame.img.name: frame.img for frame in frames}
         )
         if not is_linked and not force and rgb.is_dir():
-            links = [file for file in folders.pictures(rgb) if file.is_symlink()]
+            links = [file for file in folders.list_images(rgb) if file.is_symlink()]
             place = os.path.realpath(video.place)
             if links and not any(file.exists() for file in links):
                 raise UsageError(
@@ -248,7 +248,7 @@ class _VideoImporter:
         say = self.reporter.say
         settings = self.settings
         step = settings.stride or 1
-        earlier = derived.read(rgb / RECORD)
+        earlier = derived.read_record(rgb / RECORD)
         record = _make_record(video, step, earlier)
         is_other = earlier is None or earlier.inputs.keys() != record.inputs.keys()
         if rgb.is_dir() and is_other and not settings.force:
@@ -257,12 +257,12 @@ class _VideoImporter:
         def refuse(damage: str) -> None:
             raise DataError(f"{damage} Get the file again, or import it anyway with --damaged.")
 
-        with derived.draft(
+        with derived.build_result(
             rgb / RECORD,
             record,
             lambda: _make_record(video, step, earlier).inputs,
             anew=settings.force,
-            is_whole=lambda old: len(folders.pictures(rgb)) == old.made.get("frames"),
+            is_whole=lambda old: len(folders.list_images(rgb)) == old.made.get("frames"),
             say=say,
         ) as draft:
             length = 0
@@ -307,7 +307,7 @@ def _make_conflict_error(video: OwnVideo, rgb: Path) -> UsageError:
 
 def _make_record(video: OwnVideo, stride: int, earlier: derived.Record | None) -> derived.Record:
     """Return the record of a video file; one that was only moved keeps its recorded path."""
-    (digest,) = digests([video.place])
+    (digest,) = compute_digests([video.place])
     names = [name for name, old in earlier.inputs.items() if old == digest] if earlier else []
     inputs = {(names or [str(video.place)])[0]: digest}
     return derived.Record("vsodpipe import", {"stride": stride}, inputs)
@@ -322,7 +322,7 @@ def _attach_decoded_frames(video: OwnVideo, length: int, rgb: Path) -> OwnVideo:
     files = {mask.stem: mask for mask in video.unmatched}
     names = [f"{number:05d}" for number in range(length)]
     positions, _ = own_masks.match_by_position(video, names, video.unmatched)
-    numbers = {} if positions else frame_names.numbers(files)
+    numbers = {} if positions else frame_names.parse_frame_numbers(files)
     first = min(numbers.values(), default=0)
     last = max(numbers.values(), default=0)
     start = 1 if first > 0 and last == length else 0
@@ -334,7 +334,7 @@ def _attach_decoded_frames(video: OwnVideo, length: int, rgb: Path) -> OwnVideo:
             f"{shell('ffmpeg', '-i', video.place, '-start_number', 1, 'FRAMES/%05d.png')}"
         )
     names = [f"{number + start:05d}" for number in range(length)]
-    frames = {names[int(name)]: ImportFrame(img) for name, img in folders.frames(rgb).items()}
+    frames = {names[int(name)]: ImportFrame(img) for name, img in folders.list_frames(rgb).items()}
     decoded = own_masks.match_masks(replace(video, frames=frames), names, video.unmatched)
     if not first:
         return decoded

@@ -7,7 +7,7 @@ from itertools import chain
 from pathlib import Path
 
 from vsodpipe.datasets import file_tree, folders, frame_names
-from vsodpipe.datasets.folders import entries, is_folder, pictures
+from vsodpipe.datasets.folders import is_folder, list_entries, list_images
 from vsodpipe.datasets.importing import annotation_masks
 from vsodpipe.datasets.importing.data_folder import ImportFrame
 from vsodpipe.errors import DataError, few
@@ -58,7 +58,7 @@ class MaskFinder:
         """Return `video` with its masks."""
         own = _get_video_path(video)
         is_alone = len(self.videos) == 1
-        places = beside(video.place) if self.classes or not video.list_masks() else []
+        places = find_mask_sources(video.place) if self.classes or not video.list_masks() else []
         for place in places if self.source is None else [self.source]:
             if place not in self.mask_folders:
                 is_beside = self.source is None and place in (video.place, video.place.parent)
@@ -74,8 +74,8 @@ class MaskFinder:
                     origin = folder if folder.is_relative_to(place) else place
                     self.reporter.say(f"note: {video.name}: taking the masks in {origin}")
                 if video.frames:
-                    return match_masks(video, list(video.frames), pictures(folder))
-                return replace(video, unmatched=tuple(pictures(folder)))
+                    return match_masks(video, list(video.frames), list_images(folder))
+                return replace(video, unmatched=tuple(list_images(folder)))
         return match_masks(video, list(video.frames), video.unmatched) if video.unmatched else video
 
     def _list_mask_folders(self, source: Path, is_beside: bool) -> dict[Path, set[str]]:
@@ -94,21 +94,21 @@ class MaskFinder:
         neighbours = {
             path.stem if path.suffix.lower() in images.VIDEO_SUFFIXES else path.name
             for parent in {_get_video_path(video).parent for video in self.videos}
-            for path in (() if parent.is_relative_to(folder.absolute()) else entries(parent))
+            for path in (() if parent.is_relative_to(folder.absolute()) else list_entries(parent))
         } - {*ours, source.stem}
         places: dict[Path, list[str]] = {}
-        for path in map(Path, file_tree.of_folder(folder)):
+        for path in map(Path, file_tree.scan_folder(folder)):
             # exports have the masks of classes and of objects, and sometimes the frames
             is_mask = (
                 folders.guess_kind(path) in (None, "gt") and "SegmentationObject" not in path.parts
             )
-            if is_mask and pictures(folder / path):
+            if is_mask and list_images(folder / path):
                 names = [part for part in path.parts if folders.guess_kind(Path(part)) is None]
                 places[folder / path] = [
                     n for n in names if n not in (source.stem, VOC_CLASS_FOLDER)
                 ]
         parts = dict.fromkeys(chain.from_iterable(places.values()))
-        video_of = frame_names.match([*ours, *neighbours], parts, stills=True).frames
+        video_of = frame_names.match_names([*ours, *neighbours], parts, stills=True).frames
         named = {path: {video_of.get(n, n) for n in names} for path, names in places.items()}
         return {path: names for path, names in named.items() if names.isdisjoint(neighbours)}
 
@@ -118,7 +118,7 @@ def _get_video_path(video: OwnVideo) -> Path:
     return video.place.parent if folders.guess_kind(video.place) == "img" else video.place
 
 
-def beside(video: Path) -> list[Path]:
+def find_mask_sources(video: Path) -> list[Path]:
     """Return where a video, a file or folder, may have masks: inside, beside it, and one level up.
 
     These are folders or files called `masks` or similar, and the folders of the frames, in which
@@ -133,7 +133,7 @@ def beside(video: Path) -> list[Path]:
     named = []
     exports = []
     for level, folder in enumerate((video, *video.parents[:2])):
-        inside = sorted(entries(folder))
+        inside = sorted(list_entries(folder))
         named += [
             path
             for path in inside
@@ -169,7 +169,7 @@ def match_masks(video: OwnVideo, names: Sequence[str], masks: Sequence[Path]) ->
     Raises DataError for masks without a frame, and if it is not certain which frame they show.
     """
     numbered, notes = match_by_position(video, names, masks)
-    matches = numbered or frame_names.beside(names, masks)
+    matches = numbered or frame_names.match_files(names, masks)
     if matches.extra:
         raise DataError(
             f"{video.place}: {len(matches.extra)} masks match no frame by number (first: "
@@ -177,13 +177,13 @@ def match_masks(video: OwnVideo, names: Sequence[str], masks: Sequence[Path]) ->
             "or remove these masks."
         )
     if matches.shift:
-        notes.append(f"{matches.shifted('mask')}: paired in order")
+        notes.append(f"{matches.describe_shift('mask')}: paired in order")
     several = [files for files in matches.files.values() if len({f.stem for f in files}) > 1]
     if len(several) > len(matches.files) / 2:  # one per object
         most = max(map(len, several))
         notes.append(f"up to {most} masks per frame are combined, such as {several[0][1]}")
     elif numbered is None:
-        matches.one_each()
+        matches.require_one_per_frame()
     masked = [name in matches.files for name in names]
     if 1 < sum(masked) < len(names) and all(masked[: sum(masked)]):
         notes.append(f"only the first {sum(masked)} frames have masks, according to their numbers")

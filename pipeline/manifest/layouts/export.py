@@ -15,10 +15,10 @@ from typing import NamedTuple
 import numpy as np
 
 from vsodpipe.datasets import catalogue, file_tree, frame_names, masks
-from vsodpipe.datasets.card import Card, owner
+from vsodpipe.datasets.card import Card, find_card_among
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
-from vsodpipe.io.files import link, read_bytes, replacing, write_bytes
+from vsodpipe.io.files import link_or_copy, read_bytes, replace_atomically, write_bytes
 from vsodpipe.manifest import mask_reading
 from vsodpipe.manifest.layouts.table import LAYOUTS, FilePlaces, Layout
 from vsodpipe.manifest.open import open_manifest
@@ -54,7 +54,7 @@ class _PlannedFile(NamedTuple):
 
     source: Path | str
     """The file to link, or the text of a list."""
-    reading: masks.Reading | None = None
+    reading: masks.MaskEncoding | None = None
     """How a mask is read, as it may need converting."""
 
 
@@ -102,7 +102,7 @@ def run(
 def _plan_export(names: Sequence[str], layout: str, root: Path, reporter: Reporter) -> ExportPlan:
     """Return all files of an export, without writing any."""
     plan = ExportPlan()
-    cards = catalogue.cards(root)
+    cards = catalogue.load_cards(root)
     for name in names:
         source = open_manifest(name, reporter, data=root)
         if "://" in source.root:
@@ -114,7 +114,7 @@ def _plan_export(names: Sequence[str], layout: str, root: Path, reporter: Report
             if split.dataset not in plan.sets:
                 place = _choose_place(layout, split, cards)
                 folder = _name_folder(place, split.dataset, LAYOUTS[layout], cards)
-                reading = mask_reading.reading(split, source.root)
+                reading = mask_reading.get_mask_reading(split, source.root)
                 base = Path(source.root)
                 _DatasetPlanner(
                     LAYOUTS[layout], place, folder, split, base, reading, plan
@@ -128,7 +128,7 @@ def _check_existing(out: Path, plan: ExportPlan) -> set[str]:
     """Return the files in `out`. Raises DataError for one that `plan` would not write."""
     if out.exists() and not out.is_dir():
         raise DataError(f"{out}: is a file. Choose another folder with --out.")
-    tree = file_tree.of_folder(out) if out.exists() else {}
+    tree = file_tree.scan_folder(out) if out.exists() else {}
     existing = {folder + file for folder, files in tree.items() for file in files}
     for path in sorted(existing):
         if path not in plan.files or not _is_same(out / path, *plan.files[path]):
@@ -155,14 +155,14 @@ def _write_files(
                 write_bytes(out / path, data)
                 counts["lists" if isinstance(source, str) else "converted"] += 1
             else:
-                with replacing(out / path) as partial:
-                    link(Path(source), partial)
+                with replace_atomically(out / path) as partial:
+                    link_or_copy(Path(source), partial)
                 counts["linked"] += 1
             counter.advance()
     return counts
 
 
-def lines(done: ExportSummary, out: Path) -> Iterator[str]:
+def format_summary(done: ExportSummary, out: Path) -> Iterator[str]:
     """Yield the result as lines of text."""
     for dataset, files in done.sets.items():
         yield f"{dataset}: {files.videos} videos, {files.frames} frames in {out / files.folder}"
@@ -175,7 +175,7 @@ def lines(done: ExportSummary, out: Path) -> Iterator[str]:
     )
 
 
-def _is_same(target: Path, source: Path | str, reading: masks.Reading | None) -> bool:
+def _is_same(target: Path, source: Path | str, reading: masks.MaskEncoding | None) -> bool:
     """Return whether a file of an earlier export is what this one would write."""
     if isinstance(source, Path) and not (target.exists() and source.exists()):
         return False
@@ -185,18 +185,18 @@ def _is_same(target: Path, source: Path | str, reading: masks.Reading | None) ->
     return os.path.samefile(target, source) or filecmp.cmp(target, source, shallow=False)
 
 
-def _render_content(source: Path | str, reading: masks.Reading | None) -> bytes | None:
+def _render_content(source: Path | str, reading: masks.MaskEncoding | None) -> bytes | None:
     """Return the content of a list, or a mask as 0/255 PNG; None for files to link."""
     if isinstance(source, str):
         return source.encode()
-    if reading is None or (reading == masks.PLAIN and masks.is_plain(source)):
+    if reading is None or (reading == masks.WHITE_ON_BLACK and masks.is_grey_png(source)):
         return None
-    return images.encode_png(masks.read(source, reading).astype(np.uint8) * 255)
+    return images.encode_png(masks.read_mask(source, reading).astype(np.uint8) * 255)
 
 
 def _choose_place(layout: str, split: Split, cards: Mapping[str, Card]) -> FilePlaces:
     """Return the first matching place for a dataset. Raises UsageError if there is none."""
-    card_and_split = owner(split.dataset, cards)
+    card_and_split = find_card_among(split.dataset, cards)
     is_train = (split.split or "").startswith("train")
     are_stills = all(len(v.frames) == 1 and v.frames[0].name == v.name for v in split.videos)
     are_stills = card_and_split[0].kind == "image" if card_and_split else are_stills
@@ -217,7 +217,7 @@ def _choose_place(layout: str, split: Split, cards: Mapping[str, Card]) -> FileP
 
 def _name_folder(place: FilePlaces, dataset: str, layout: Layout, cards: Mapping[str, Card]) -> str:
     """Return the name of the folder of `dataset` in `layout`."""
-    card_and_split = owner(dataset, cards)
+    card_and_split = find_card_among(dataset, cards)
     name = dataset if card_and_split is None or place.own_names else card_and_split[0].name
     blanks = "".join(mark for mark in layout.video_marks if mark.isspace())
     return _replace_characters(place.folders.get(dataset, name), blanks)
@@ -237,7 +237,7 @@ class _DatasetPlanner:
     folder: str
     split: Split
     root: Path
-    reading: masks.Reading
+    reading: masks.MaskEncoding
     plan: ExportPlan
     changes: dict[str, list[str]] = field(default_factory=dict)
     """The names that are changed or left out, by reason."""
@@ -291,7 +291,7 @@ class _DatasetPlanner:
         stems = [_replace_characters(frame.name, self.layout.frame_marks) for frame in frames]
         if self.place.stills:
             return stems
-        numbers = frame_names.numbers(stems)
+        numbers = frame_names.parse_frame_numbers(stems)
         if len(numbers) < len(stems):
             raise DataError(
                 f"{self.split.dataset}/{name}: a frame name has no number. Number the frames."

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 
 from vsodpipe.datasets import file_tree, frame_names
-from vsodpipe.datasets.card import Card, listed_videos, owner
+from vsodpipe.datasets.card import Card, find_card_among, read_video_list
 from vsodpipe.datasets.file_tree import Tree
 from vsodpipe.errors import DataError
 from vsodpipe.manifest.build import DatasetFiles, Files
@@ -52,7 +52,7 @@ class LayoutReader:
 
     def _read_lists(self, pattern: str, train: bool | None) -> Iterator[DatasetFiles]:
         """Yield a dataset for each list `pattern`, whose rows name its files."""
-        for values, path in file_tree.match(self.tree, pattern, {}):
+        for values, path in file_tree.match_pattern(self.tree, pattern, {}):
             file = self.folder / path
             videos: dict[str, list[Row]] = {}
             rows = read_rows(file, [self.folder], self.notes.append)
@@ -85,7 +85,7 @@ class LayoutReader:
         unnumbered: dict[str, list[str]] = {}
         for kind, pattern in place.patterns().items():
             any_image = f"{_strip_suffix(pattern)}.*"
-            for values, path in file_tree.match(self.tree, any_image, {}):
+            for values, path in file_tree.match_pattern(self.tree, any_image, {}):
                 stem = values.pop("frame")
                 name = values.pop("set", default_name)
                 if place.is_flat:
@@ -152,7 +152,7 @@ class LayoutReader:
         Raises DataError if no still images are left.
         """
         videos = {
-            sanitise_name(video): card.dataset(key)
+            sanitise_name(video): card.get_dataset_name(key)
             for card in self.cards.values()
             if card.kind == "video"
             for key, split in card.splits.items()
@@ -186,7 +186,7 @@ class LayoutReader:
             return
         unlisted = dict(dataset.videos)
         for split, file in lists.items():
-            names = listed_videos(self.folder / file, dataset.videos)
+            names = read_video_list(self.folder / file, dataset.videos)
             videos = {video: unlisted.pop(video) for video in list(unlisted) if video in names}
             if missing := [name for name in names if name not in videos]:
                 self.notes.append(
@@ -216,13 +216,15 @@ def _index_by_frame(files: Files, folder: Path) -> Files:
 
     Raises DataError for two files of one frame, and for masks or flow with other numbers.
     """
-    frames = frame_names.in_order(folder / path for path in files.get("img", {}).values())
+    frames = frame_names.sort_frames(folder / path for path in files.get("img", {}).values())
     by_frame = {"img": {frame: files["img"][frame] for frame in frames}}
     for kind, paths in files.items():
         if kind != "img":
-            matched = frame_names.beside(frames, (folder / path for path in paths.values()))
+            matched = frame_names.match_files(frames, (folder / path for path in paths.values()))
             matched.check_numbers(kind)
-            by_frame[kind] = {frame: paths[file.stem] for frame, file in matched.one_each().items()}
+            by_frame[kind] = {
+                frame: paths[file.stem] for frame, file in matched.require_one_per_frame().items()
+            }
             by_frame[kind] |= {file.stem: paths[file.stem] for file in matched.extra}
     return by_frame
 
@@ -240,7 +242,7 @@ def split_into_official(found: DatasetFiles, cards: Cards) -> list[DatasetFiles]
         for card, split in owners:
             official_name = _find_official_name(card, split, video)
             if official_name is not None or len(owners) == 1:
-                named.append((card.dataset(split), official_name or video))
+                named.append((card.get_dataset_name(split), official_name or video))
         dataset, name = named[0] if len(named) == 1 else (found.name, video)
         target = by_name.setdefault(dataset, replace(found, name=dataset, videos={}))
         if name in target.videos:
@@ -251,7 +253,7 @@ def split_into_official(found: DatasetFiles, cards: Cards) -> list[DatasetFiles]
 
 def _find_cards(name: str, cards: Cards) -> list[tuple[Card, str]]:
     """Return card and split of the datasets that a folder called `name` can contain."""
-    named = [owner(dataset, cards) for dataset in ALIASES.get(name, [name])]
+    named = [find_card_among(dataset, cards) for dataset in ALIASES.get(name, [name])]
     return [pair for pair in named if pair is not None] or [
         (card, split)
         for card in cards.values()
@@ -263,7 +265,7 @@ def _find_cards(name: str, cards: Cards) -> list[tuple[Card, str]]:
 def _find_official_name(card: Card, split: str, video: str) -> str | None:
     """Return the name of `video` on the card; None if it is not listed."""
     listed = card.splits[split].videos
-    name = card.official(video)
+    name = card.get_official_name(video)
     if name in listed:
         return name
     # DPA's layout has no underscores in video names

@@ -14,7 +14,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from vsodpipe.datasets import card, catalogue, file_tree
-from vsodpipe.datasets.folders import pictures
+from vsodpipe.datasets.folders import list_images
 from vsodpipe.datasets.importing import locate
 from vsodpipe.errors import DataError, UsageError, shell
 from vsodpipe.io import images
@@ -38,7 +38,7 @@ def find_layout_folder(names: Sequence[str], root: Path, layout: str | None) -> 
         return None
     folder = Path(names[0])
     present = catalogue.present(root)
-    cards = catalogue.cards(root)
+    cards = catalogue.load_cards(root)
     names_in_root = {*present, *(group_in(cards, name)[0] for name in present)}
     inside = root.resolve() in folder.resolve().parents
     return None if inside or names[0].rstrip("/") in names_in_root else folder
@@ -66,13 +66,13 @@ def read_layout(
         split = split_of(catalogue.find(str(root), root.parent), root.parent, reporter)
         with valid(f"{folder}", "Rename the folder."):
             return Manifest(name=root.name, root=str(root.parent), datasets=(split,))
-    cards = card.cards(data)
+    cards = card.load_cards(data)
     if layout is None:
         reader, datasets = _detect_layout(root, cards)
         layout = reader.layout
         reporter.say(f"{folder}: read in the layout of {LAYOUTS[layout].title} (--layout {layout})")
     else:
-        reader = LayoutReader(layout, root, file_tree.of_folder(root), cards)
+        reader = LayoutReader(layout, root, file_tree.scan_folder(root), cards)
         datasets = reader.find()
     if not datasets:
         raise DataError(f"{folder}: not in the layout {layout}: {LAYOUTS[layout].looks}.")
@@ -117,15 +117,17 @@ def _is_single_dataset(folder: Path, data: Path | None) -> bool:
     layout = catalogue.layout_of(folder)
     if layout is None:
         return False
-    cards = card.cards(data)
-    if card.owner(folder.name, cards):
+    cards = card.load_cards(data)
+    if card.find_card_among(folder.name, cards):
         return True
     names = catalogue.video_names(folder, layout)
-    if folder.name in ALIASES or any(name in ALIASES or card.owner(name, cards) for name in names):
+    if folder.name in ALIASES or any(
+        name in ALIASES or card.find_card_among(name, cards) for name in names
+    ):
         return False
     if any(folder.name.lower() == published.name.lower() for published in cards.values()):
         return False  # an official download or TMO's layout, with several splits
-    stems = [path.stem for path in pictures(folder / layout.img.format(video=names[0]))]
+    stems = [path.stem for path in list_images(folder / layout.img.format(video=names[0]))]
     return len({re.sub(r"\d+$", "", stem) for stem in stems}) == 1
 
 
@@ -143,7 +145,7 @@ def _detect_layout(root: Path, cards: Cards) -> tuple[LayoutReader, list[Dataset
 
     Raises DataError if no layout matches, or several match equally well.
     """
-    tree = file_tree.of_folder(root)
+    tree = file_tree.scan_folder(root)
     readings: dict[str, tuple[LayoutReader, list[DatasetFiles]]] = {}
     faults: list[DataError] = []
     for layout in LAYOUTS:
@@ -161,7 +163,7 @@ def _detect_layout(root: Path, cards: Cards) -> tuple[LayoutReader, list[Dataset
     if not most and faults:
         raise faults[0]
     if not most:
-        fits = locate.fitting(tree, root.name, cards.values())
+        fits = locate.find_matching_cards(tree, root.name, cards.values())
         command = shell("vsodpipe", "import", *([fits[0]] if fits else ["--own", "NAME"]), root)
         raise DataError(
             f"{root}: matches none of the layouts {', '.join(LAYOUTS)} (docs/layouts.md). Name "
@@ -184,7 +186,7 @@ def _make_names_unique(datasets: Sequence[DatasetFiles], cards: Cards) -> list[D
     for dataset in datasets:
         name = dataset.name
         videos = dataset.videos
-        if name_counts[name] > 1 and dataset.split and not card.owner(name, cards):
+        if name_counts[name] > 1 and dataset.split and not card.find_card_among(name, cards):
             name = f"{name}_{dataset.split}"
         if name in by_name:
             raise DataError(

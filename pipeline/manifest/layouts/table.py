@@ -1,7 +1,8 @@
 """The folder layouts of published code in `layouts.toml`, used for reading and writing.
 
-Patterns are those of `file_tree.match_pattern`: `{set}` is the folder of a dataset (the read folder itself
-where a pattern has none), `{video}` and `{class}` are the video's name, `{frame}` is a file's stem.
+Patterns are those of `file_tree.match_pattern`: `{set}` is the folder of a dataset (the read
+folder itself where a pattern has none), `{video}` and `{class}` are the video's name, `{frame}` is
+a file's stem.
 """
 
 from collections.abc import Mapping

@@ -48,7 +48,7 @@ class LiveFlow:
 
     def describe_output(self, video: VideoFiles) -> flow_video.Output:
         """Return the folder and record of the flow that `vsodpipe flow` would write."""
-        return flow_video.outputs(video, self.engine.fingerprint, self.options)[0]
+        return flow_video.list_outputs(video, self.engine.fingerprint, self.options)[0]
 
     @property
     def fingerprint(self) -> Any:
@@ -58,7 +58,7 @@ class LiveFlow:
     @property
     def step(self) -> int:
         """Distance between the frames that a network compares: the gap of vectors, else 1."""
-        return 1 if self.options.is_picture else self.options.gap
+        return 1 if self.options.is_flow_image else self.options.gap
 
     def adapt_gap(self, probes: Mapping[int, Image], length: int) -> Self:
         """Return this flow, with a larger gap if the motion in a video is slow.
@@ -66,7 +66,7 @@ class LiveFlow:
         `probes` has pairs of frames from its first `length`. Motion below `MIN_MOTION` per frame
         would be hidden by noise. Flow images always have the gap of the training.
         """
-        if self.options.is_picture or length < MIN_PROBED_FRAMES:
+        if self.options.is_flow_image or length < MIN_PROBED_FRAMES:
             return self
         fastest = 0.0
         for number in probes:
@@ -92,9 +92,9 @@ class VideoFlow:
         self._options = flow.options
         self._folder: Path | None = None
         video = source.video
-        if flow.options.is_picture and (video.file or video.frames):
+        if flow.options.is_flow_image and (video.file or video.frames):
             output = flow.describe_output(video)
-            record = flow_record.read(output.folder)
+            record = flow_record.read_metadata(output.folder)
             if record is not None and record["fingerprint"] == output.record["fingerprint"]:
                 is_whole = flow_video.is_done(video, output, force=True)
                 self._folder = output.folder if is_whole and source.is_original() else None
@@ -139,9 +139,9 @@ class VideoFlow:
         options = self._options
         engine = self._engine
         check = partial(flow_video.check_length, self._source.video, options=options)
-        if isinstance(engine, Resized) and not options.is_picture:
+        if isinstance(engine, Resized) and not options.is_flow_image:
             # a network resizes vectors anyway, so leave them as small as they are computed
-            images = engine.shrunk(images)
+            images = engine.downscale_frames(images)
             engine = engine.engine
         flows = flow_pairs.flows(engine, images, ("forward",), options.gap, options.tail, check)
         return (vectors for _, _, vectors in flows)
@@ -152,10 +152,10 @@ class VideoFlow:
         JPEG images are encoded and decoded, because networks are trained on such images.
         """
         options = self._options
-        if not options.is_picture:
+        if not options.is_flow_image:
             return vectors
         # without motion, any radius gives white
-        radius = (self._max_motion or 1.0) if options.colour == "video" else options.radius()
+        radius = (self._max_motion or 1.0) if options.colour == "video" else options.parse_radius()
         flow_image = flow_to_picture(vectors, radius, longest_motion(vectors))
         if options.formats[0] == "png":
             return flow_image

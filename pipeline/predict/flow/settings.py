@@ -11,7 +11,7 @@ from typing import Any
 from vsodpipe import flows, models
 from vsodpipe.errors import UsageError, WeightsError, shell
 from vsodpipe.flows import record as flow_record
-from vsodpipe.flows.formats import FORMS
+from vsodpipe.flows.formats import FLOW_FORMATS
 from vsodpipe.flows.video import FlowOptions
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.runtime import own_code
@@ -43,16 +43,16 @@ def format_flow_options(saved: Checkpoint) -> str:
     trained = read_trained_flow(saved)
     settings = dict(trained.get("engine", {}))
     name = str(settings.get("engine"))
-    if "source" in settings or own_code.parse(name):
+    if "source" in settings or own_code.parse_file_spec(name):
         settings = {"engine": "FILE.py"}  # never propose code because of a checkpoint
     elif name not in flows.names():
         return ""
     if settings.get("precision") in ("fp32", "tf32"):  # the default, which every device supports
         del settings["precision"]
-    options = flow_record.options({**trained, "engine": settings})
+    options = flow_record.format_options({**trained, "engine": settings})
     if "--engine" not in options:
         options = f" --engine {settings['engine']}{options}"
-    if trained.get("format") == FORMS["png"].words and "--format" not in options:
+    if trained.get("format") == FLOW_FORMATS["png"].words and "--format" not in options:
         options += " --format png"
     return options
 
@@ -82,7 +82,7 @@ def choose_options(saved: Checkpoint, colour: str | None, tail: str | None) -> F
         gap = trained.get("gap", default.gap)
         return FlowOptions(tail=tail or "zero", formats=("raw",), gap=gap)  # type: ignore[arg-type]
     trained_tail = trained.get("tail", default.tail)
-    forms = {form.words: name for name, form in FORMS.items() if form.is_picture}
+    forms = {form.words: name for name, form in FLOW_FORMATS.items() if form.is_flow_image}
     try:
         return FlowOptions(
             tail=tail or (default.tail if trained_tail == "none" else trained_tail),  # type: ignore[arg-type]
@@ -94,7 +94,7 @@ def choose_options(saved: Checkpoint, colour: str | None, tail: str | None) -> F
         raise _make_metadata_error(saved) from error
 
 
-def engine(
+def choose_engine(
     saved: Checkpoint, name: str | None, chosen: Mapping[str, Any]
 ) -> tuple[str, dict[str, Any]]:
     """Return the name of the flow engine for a checkpoint, and its options.
@@ -106,15 +106,17 @@ def engine(
     trained = read_trained_flow(saved).get("engine")
     file = chosen.get("weights")
     if name is None and isinstance(file, str | Path) and Path(file).is_file():
-        from vsodpipe.flows.engines.raft.weights import engine_of
+        from vsodpipe.flows.engines.raft.weights import identify_engine
 
-        name = engine_of(Path(file))
+        name = identify_engine(Path(file))
         if trained and trained.get("engine") == name:
             name = None  # with the options of the training
     if name is not None or not trained:
         return name or DEFAULT_ENGINE, dict(chosen)
     name = str(trained.get("engine", DEFAULT_ENGINE))
-    if "source" in trained or own_code.parse(name):  # never run code because of a checkpoint
+    if "source" in trained or own_code.parse_file_spec(
+        name
+    ):  # never run code because of a checkpoint
         raise UsageError(
             f"{saved.file}: was trained with flow from your own engine {name}. Add its file: "
             "--engine FILE.py."
@@ -124,9 +126,9 @@ def engine(
         own["precision"] = "fp32"  # which every device supports
     weights = trained.get("weights")
     if weights is not None and "weights" not in chosen:
-        from vsodpipe.flows.engines.raft.weights import RECORDS
+        from vsodpipe.flows.engines.raft.weights import DEFAULT_WEIGHTS
 
-        records = type(RECORDS[name]).__members__ if name in RECORDS else ()
+        records = type(DEFAULT_WEIGHTS[name]).__members__ if name in DEFAULT_WEIGHTS else ()
         if str(weights) not in records:
             raise UsageError(
                 f"{saved.file}: was trained with flow from {name} with the weights {weights}. "
@@ -143,7 +145,7 @@ def create_engine(
 
     All engines that are `sharing` the device may use half of the free memory; networks need some.
     """
-    engine_name, settings = engine(saved, name, chosen)
+    engine_name, settings = choose_engine(saved, name, chosen)
     if saved.stage.data.flow == "vectors":
         # the network shrinks larger flow anyway
         settings.setdefault("max_side", max(saved.stage.data.size))
@@ -151,9 +153,9 @@ def create_engine(
     if "device" in parameters:
         settings.setdefault("device", device)
     if "memory" in parameters and "memory" not in settings:
-        from vsodpipe.flows.engines.raft.memory import GIB, budget
+        from vsodpipe.flows.engines.raft.memory import GIB, get_memory_budget
 
-        settings["memory"] = budget(settings["device"], None) / GIB / 2 / sharing
+        settings["memory"] = get_memory_budget(settings["device"], None) / GIB / 2 / sharing
     return flows.create(engine_name, **settings)
 
 

@@ -10,7 +10,7 @@ from torch import Tensor
 from vsodpipe.models.recipe import Data
 from vsodpipe.predict.inference.groups import Group
 from vsodpipe.stream import transforms
-from vsodpipe.stream.readers import Reader, is_zero, load_clip
+from vsodpipe.stream.readers import Reader, is_zero_flow, load_clip
 
 Sample = dict[str, Tensor]
 
@@ -73,7 +73,7 @@ def load_sample(
     With `any_flow_size`, flow that is smaller than that is not upsampled.
     """
     keys = dict.fromkeys(("img", *(key.removeprefix("ref_") for key in data.inputs)))
-    read = tuple(key for key in keys if not is_zero(key, files, data))
+    read = tuple(key for key in keys if not is_zero_flow(key, files, data))
     clip = load_clip(files, video, frames, read, data.flow)
     size = choose_input_size(data, files.size(video))
     is_small = any_flow_size and "flow" in clip and clip["flow"].shape[-1] < size[1]

@@ -76,7 +76,7 @@ def predict_frames(
 ) -> Generator[PredictedFrame]:
     """Yield the `frames` of `source` with their saliency maps; see `video_pass.predict_video`."""
     flows = list_flows(tasks, overlay_flow)
-    if any(not flow.options.is_picture for flow in flows):
+    if any(not flow.options.is_flow_image for flow in flows):
         probes, length, frames = _read_probe_frames(source, frames)
         adapted = {flow: flow.adapt_gap(probes, length) for flow in flows}
         tasks = [replace(task, flow=adapted[task.flow]) if task.flow else task for task in tasks]
@@ -160,7 +160,9 @@ def _read_references(
     """Return the reference frames of all networks, which are spread over the video."""
     references: dict[int, FrameWithFlow] = {}
     for task in tasks:
-        numbers = set(sampling.even_references(source.length, task.predictor.stage.data.references))
+        numbers = set(
+            sampling.select_even_references(source.length, task.predictor.stage.data.references)
+        )
         if task.flow is None:
             for number, img in source.read_by_number(numbers).items():
                 references.setdefault(number, FrameWithFlow(0.0, img, {}))

@@ -42,9 +42,9 @@ from vsodpipe.predict.inference.tracking_state import StateRelay, track_clip
 from vsodpipe.runtime.background import read_ahead
 from vsodpipe.runtime.devices import (
     convolution_precision,
+    copy_to_device,
     free_cache,
     is_out_of_memory,
-    send,
     torch_thread_pool,
 )
 from vsodpipe.stream import sampling, transforms
@@ -273,14 +273,14 @@ class FramePredictor:
         reference_keys = [key for key in data.inputs if key.startswith("ref_")]
         if not reference_keys:
             return lambda batch: network(*(batch[key] for key in frame_keys))
-        frames = sampling.even_references(len(files.frames(video)), data.references)
+        frames = sampling.select_even_references(len(files.frames(video)), data.references)
         sample = load_sample(files, video, frames, data)
         references = {
             key: sample[key.removeprefix("ref_")].to(self.device)[None] for key in reference_keys
         }
         if isinstance(network, ReferenceEncoder):
             try:
-                with evaluating(network), convolution_precision(self.device):
+                with eval_mode(network), convolution_precision(self.device):
                     memory = network.remember(*references.values())
             except RuntimeError as error:
                 if not is_out_of_memory(error):
@@ -349,16 +349,16 @@ class FramePredictor:
         self, samples: Sequence[Sample], forward: Forward, size: tuple[int, int]
     ) -> BatchMaps:
         batch = {
-            key: send(_stack([sample[key] for sample in samples]), self.device)
+            key: copy_to_device(_stack([sample[key] for sample in samples]), self.device)
             for key in samples[0]
         }
         if models.load(self.model).SAMPLING != "clip":
             batch = {key: value.flatten(0, 1) for key, value in batch.items()}
-        with evaluating(self.network), convolution_precision(self.device):
+        with eval_mode(self.network), convolution_precision(self.device):
             if self._returns_probabilities is None:
                 self._returns_probabilities = self._gives_probabilities(forward, batch)
             frames = len(batch["img"].flatten(0, -4))
-            logits = outputs.saliency(forward(batch), frames, self._returns_probabilities)
+            logits = outputs.extract_logits(forward(batch), frames, self._returns_probabilities)
             maps = to_maps(logits, self.maps, size)
         return maps[:, 0].cpu().numpy()
 
@@ -416,7 +416,7 @@ def _stack(tensors: list[Tensor]) -> Tensor:
 
 
 @contextmanager
-def evaluating(network: nn.Module) -> Iterator[nn.Module]:
+def eval_mode(network: nn.Module) -> Iterator[nn.Module]:
     """Switch the network to eval mode without gradients during the block."""
     training = [part for part in network.modules() if part.training]
     network.eval()

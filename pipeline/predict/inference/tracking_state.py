@@ -14,7 +14,7 @@ import torch
 from torch import Tensor, nn
 
 from vsodpipe.io import torch_file
-from vsodpipe.io.files import remove, replacing
+from vsodpipe.io.files import remove, replace_atomically
 from vsodpipe.models import Tracker, outputs
 
 Handover = Future[Any]
@@ -36,7 +36,9 @@ class StateRelay:
         if self._folder is None:
             return False
         try:
-            contents = {frame: torch_file.load(self._folder / f"{frame}.pt") for frame in frames}
+            contents = {
+                frame: torch_file.load_safely(self._folder / f"{frame}.pt") for frame in frames
+            }
         except Exception:  # a damaged file raises anything; the run then starts a clip earlier
             return False
         self._handovers = {frame: Future() for frame in frames}
@@ -62,7 +64,7 @@ class StateRelay:
         self._handovers.pop(frames[0], None)
         if self._folder is not None:
             self._folder.mkdir(exist_ok=True)
-            with replacing(self._folder / f"{shared}.pt") as partial:
+            with replace_atomically(self._folder / f"{shared}.pt") as partial:
                 torch.save(after.result(), partial)
             for frame in frames:
                 remove(self._folder / f"{frame - KEPT_FRAMES}.pt")

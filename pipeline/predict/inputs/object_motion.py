@@ -13,7 +13,7 @@ import cv2
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.flows.engines.dis import LEAST_SIDE
+from vsodpipe.flows.engines.dis import MIN_SIDE
 from vsodpipe.io.memory import Image
 
 WORKING_SIDE = 432
@@ -133,6 +133,6 @@ def _to_small_grey(img: Image) -> NDArray[Any]:
     """Return a frame in grey, smoothed against noise, at a size that DIS can take."""
     height, width = img.shape[:2]
     scale = min(1.0, WORKING_SIDE / max(height, width))
-    size = [max(LEAST_SIDE, round(side * scale)) for side in (width, height)]
+    size = [max(MIN_SIDE, round(side * scale)) for side in (width, height)]
     grey = cv2.resize(cv2.cvtColor(img, cv2.COLOR_RGB2GRAY), size, interpolation=cv2.INTER_AREA)
     return cv2.GaussianBlur(grey, (0, 0), 0.8)

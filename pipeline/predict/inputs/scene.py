@@ -47,7 +47,7 @@ def has_bars_or_repeats(read_images: Callable[[], Iterable[Image]]) -> bool:
 
 def is_unchecked(metadata_file: Path) -> bool:
     """Return whether the metadata in `metadata_file` predate the check of the scene."""
-    record = derived.read(metadata_file)
+    record = derived.read_record(metadata_file)
     return record is not None and scene_check.METADATA_KEY not in record.made
 
 

@@ -10,7 +10,7 @@ from PIL import Image
 from vsodpipe.errors import DataError
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.io.images import check_size
-from vsodpipe.io.memory import channels_last, to_array, to_levels, to_rgb
+from vsodpipe.io.memory import quantise_maps, to_array, to_channels_last, to_rgb
 from vsodpipe.predict.outputs import overlay
 
 
@@ -34,13 +34,15 @@ def draw(img: Any, flow: Any = None, **masks: Any) -> Image.Image:
     titles = ["frame"]
     panels = [frame]
     if flow is not None:
-        vectors = channels_last(flow, (2, 3))
+        vectors = to_channels_last(flow, (2, 3))
         image = flow_to_picture(vectors) if vectors.shape[-1:] == (2,) else to_rgb(flow)
         titles.append("flow")
         panels.append(_check_size("flow", image, frame))
     for name, mask in masks.items():
         titles.append(name)
-        panels.append(overlay.painted(frame, _check_size(name, _to_grey_levels(name, mask), frame)))
+        panels.append(
+            overlay.paint_saliency(frame, _check_size(name, _to_grey_levels(name, mask), frame))
+        )
     grid = overlay.make_grid(titles, frame.shape[:2])
     resized = [overlay.resize(panel, grid.panel) for panel in panels]
     return Image.fromarray(overlay.Canvas(grid).draw(resized, ""))
@@ -77,7 +79,7 @@ def _to_grey_levels(name: str, mask: Any) -> NDArray[np.uint8]:
         raise DataError(f"{name}: expected a mask (H, W) or (1, H, W), got {array.shape}.")
     if array.dtype == np.bool_ or (array.dtype.kind in "iu" and array.max() <= 1):
         array = array.astype(np.float32)
-    return to_levels(name, array)
+    return quantise_maps(name, array)
 
 
 def _check_size(name: str, image: NDArray[np.uint8], frame: NDArray[np.uint8]) -> NDArray[np.uint8]:

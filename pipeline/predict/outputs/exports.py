@@ -14,11 +14,11 @@ from typing import Any
 
 import numpy as np
 
-from vsodpipe.datasets.folders import MAPS_RECORD, OVERLAY
+from vsodpipe.datasets.folders import MAPS_RECORD, OVERLAY_SUFFIX
 from vsodpipe.errors import DataError
 from vsodpipe.io import derived, video_writer
 from vsodpipe.io import images as io_images
-from vsodpipe.io.files import locked, remove, replacing
+from vsodpipe.io.files import lock_partial_folder, remove, replace_atomically
 from vsodpipe.io.memory import Image
 from vsodpipe.predict.inference.frame_pass import PredictedFrame
 from vsodpipe.predict.inputs.video_source import VideoSource
@@ -27,9 +27,9 @@ from vsodpipe.predict.outputs.regions import find_regions
 from vsodpipe.runtime.progress import Reporter
 
 SUFFIXES = {
-    "overlay": OVERLAY,
-    "tint": f".tint{OVERLAY}",
-    "matte": f".matte{OVERLAY}",
+    "overlay": OVERLAY_SUFFIX,
+    "tint": f".tint{OVERLAY_SUFFIX}",
+    "matte": f".matte{OVERLAY_SUFFIX}",
     "cutout": "_cutout",
     "prores": ".cutout.vsod.mov",
     "webm": ".cutout.vsod.webm",
@@ -70,7 +70,7 @@ class Export:
 
     def _read_signature(self) -> str:
         if self.path.is_dir():
-            record = derived.read(self.path / MAPS_RECORD)
+            record = derived.read_record(self.path / MAPS_RECORD)
             return str(record.settings.get("mark", "")) if record else ""
         if self.form == "boxes":
             with open(self.path, "rb") as file:
@@ -78,7 +78,7 @@ class Export:
                     rf'"description": "({SIGNATURE_PREFIX}\w+)"'.encode(), file.read(200)
                 )
             return head[1].decode() if head else ""
-        return video_writer.comment(self.path)
+        return video_writer.read_comment(self.path)
 
     @contextmanager
     def open_writer(
@@ -88,8 +88,8 @@ class Export:
         # with a name of its own: a killed run may leave a file with that of the draft
         lock = self.path.with_name(f"{self.path.name}.lock")
         with ExitStack() as stack:
-            stack.callback(remove, stack.enter_context(locked(lock, reporter.say)))
-            draft = stack.enter_context(replacing(self.path))
+            stack.callback(remove, stack.enter_context(lock_partial_folder(lock, reporter.say)))
+            draft = stack.enter_context(replace_atomically(self.path))
             if self.form == "cutout":
                 draft.mkdir()
 
@@ -141,10 +141,10 @@ class Export:
 
         with ExitStack() as stack:
             remedy = "Remove --audio, or write only the maps with --no-overlay."
-            stack.enter_context(video_writer.explained(self.path, remedy))
+            stack.enter_context(video_writer.translate_write_errors(self.path, remedy))
             sound = None
             if audio and self.form in FORMS_WITH_AUDIO:
-                sound = video_writer.sound(source.video.file)
+                sound = video_writer.open_audio(source.video.file)
                 if sound is None:
                     reporter.warn(f"video {source.video.name}: has no audio to copy.")
                 else:
@@ -157,7 +157,7 @@ class Export:
 def _render_frame(form: str, img: Image, saliency: Image) -> Image:
     """Return what a frame becomes: tinted, its map, or with its map as transparency."""
     if form == "tint":
-        return overlay.painted(img, saliency)
+        return overlay.paint_saliency(img, saliency)
     if form == "matte":
         return np.repeat(saliency[..., None], 3, 2)
     # a cut-out must not carry the background along, where it is only hidden

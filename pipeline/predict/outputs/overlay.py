@@ -13,7 +13,7 @@ from PIL import ImageDraw, ImageFont
 from vsodpipe.flows import Flow
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.io.memory import Image
-from vsodpipe.runtime.progress import printable
+from vsodpipe.runtime.progress import escape_unprintable
 
 MAX_WIDTH = 2576
 """Largest width of the image in pixels; larger panels are scaled down."""
@@ -79,7 +79,7 @@ def make_grid(titles: Sequence[str], size: tuple[int, int]) -> Grid:
     )
     scale = max(scale, MIN_PANEL_SIDE / max(height, width)) if scale == 1.0 else scale
     panel = (_round_to_even(height * scale), _round_to_even(width * scale))
-    return Grid(tuple(map(printable, titles)), columns, panel, bar)
+    return Grid(tuple(map(escape_unprintable, titles)), columns, panel, bar)
 
 
 def _round_to_even(pixels: float) -> int:
@@ -118,7 +118,7 @@ class Canvas:
         panels = [image]
         if flow is not None:
             panels.append(resize(to_flow_image(flow), panel))
-        panels += [painted(image, resize(saliency, panel)) for saliency in maps]
+        panels += [paint_saliency(image, resize(saliency, panel)) for saliency in maps]
         return self.draw(panels, note)
 
     def draw(self, panels: Sequence[Image], note: str) -> Image:
@@ -151,7 +151,7 @@ def resize(image: Image, size: tuple[int, int]) -> Image:
     return np.asarray(cv2.resize(image, size[::-1], interpolation=rule), np.uint8)
 
 
-def painted(image: Image, saliency: Image) -> Image:
+def paint_saliency(image: Image, saliency: Image) -> Image:
     """Return the frame (H, W, 3) dimmed, with the salient object of a map (H, W) in red."""
     light, colour = _make_lookup_tables()
     levels = cv2.merge([saliency] * 3)

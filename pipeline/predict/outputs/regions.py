@@ -8,7 +8,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.io.memory import to_array, to_levels
+from vsodpipe.io.memory import quantise_maps, to_array
 
 MIN_AREA = 1 / 2000
 """Share of the frame below which a region is noise."""
@@ -61,7 +61,7 @@ def detections(saliency: Any) -> Any:
     array = to_array(saliency)
     if array.ndim != 2:
         raise DataError(f"saliency: expected one map (H, W), got {array.shape}.")
-    parts = find_regions(to_levels("saliency", array))
+    parts = find_regions(quantise_maps("saliency", array))
     if not parts:
         return supervision.Detections.empty()
     corners = [(x, y, x + width, y + height) for x, y, width, height in (p.box for p in parts)]

@@ -24,7 +24,7 @@ from starlette.routing import BaseRoute, Mount, Route
 from starlette.staticfiles import NotModifiedResponse, StaticFiles
 from starlette.types import Scope
 
-from vsodpipe.datasets.importing.data_folder import UNPACKED
+from vsodpipe.datasets.importing.data_folder import UNPACKED_FOLDER
 from vsodpipe.io import images
 from vsodpipe.manifest.build import relative_root
 from vsodpipe.manifest.schema import resolve_root
@@ -57,7 +57,7 @@ _REPORT_POLICY = (
 """Reports are self-contained. Without an origin, they cannot use the viewer's session."""
 
 
-def routes(settings: Settings) -> list[BaseRoute]:
+def create_routes(settings: Settings) -> list[BaseRoute]:
     """Return the routes of the page, the three folders, and the data root as manifests name it."""
     runs = ServedFolder(settings.runs)
 
@@ -120,7 +120,9 @@ class ServedFolder(StaticFiles):
         if os.path.commonpath([real, self._root]) != self._root:
             return os.path.splitext(real)[1].lower() in images.IMAGE_SUFFIXES
         inside = os.path.relpath(real, self._root)
-        return not _is_hidden(inside.removeprefix(f"{UNPACKED}/"))  # imported links point there
+        return not _is_hidden(
+            inside.removeprefix(f"{UNPACKED_FOLDER}/")
+        )  # imported links point there
 
     def file_response(
         self,

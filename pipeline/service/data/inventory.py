@@ -126,13 +126,13 @@ class Inventory:
         root = self._settings.data
         stores = defaultdict[str, list[Any]](list)
         manifests = defaultdict[str, list[str]](list)
-        for path in folders.entries(root):
+        for path in folders.list_entries(root):
             if path.suffix in (".zarr", ".h5"):
                 # the file of attributes is written last
                 file = path if path.suffix == ".h5" else path / "zarr.json"
                 if about := self.read_cached(file, _describe_store):
                     stores[about["dataset"]].append({**about, "url": build_url("data", path.name)})
-        for path in sorted(folders.entries(self._settings.manifests)):
+        for path in sorted(folders.list_entries(self._settings.manifests)):
             if path.suffix == ".json":
                 for name in self.read_cached(path, read_dataset_names) or ():
                     manifests[name].append(build_url("manifests", path.name))
@@ -179,7 +179,7 @@ def _create_empty_row(name: str) -> dict[str, Any]:
 
 def _measure_images(folder: Path) -> tuple[int, int]:
     """Return the number and total bytes of the images in a folder."""
-    files = folders.pictures(folder)
+    files = folders.list_images(folder)
     return len(files), sum(file.stat().st_size for file in files if file.exists())
 
 
@@ -189,14 +189,14 @@ def _sum_file_sizes(folder: Path) -> int:
 
 
 def _list_subfolders(folder: Path) -> list[str]:
-    return sorted(path.name for path in folders.entries(folder) if path.is_dir())
+    return sorted(path.name for path in folders.list_entries(folder) if path.is_dir())
 
 
 def _read_flow_fingerprint(folder: Path) -> str | None:
     """Return the fingerprint of a flow folder; for still images, that of the first one."""
-    record = flow_record.read(folder)
+    record = flow_record.read_metadata(folder)
     if record is None and (first := next(filter(Path.is_dir, folder.iterdir()), None)):
-        record = flow_record.read(first)
+        record = flow_record.read_metadata(first)
     return str(record["fingerprint"]) if record else None
 
 

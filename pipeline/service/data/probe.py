@@ -25,7 +25,7 @@ _SIGNATURES = (
 """Signatures of video containers. FFmpeg would also accept playlists that refer to other files."""
 
 
-def check(file: Path, crc32c: str = "") -> None:
+def check_upload(file: Path, crc32c: str = "") -> None:
     """Raise DataError unless `file` is a safe archive, or a video that can be decoded.
 
     `crc32c` is its expected checksum, if known.
@@ -40,7 +40,7 @@ def check(file: Path, crc32c: str = "") -> None:
     if file.suffix.lower() not in images.VIDEO_SUFFIXES:
         if not archive.is_archive(file):
             raise DataError(f"{file}: not an archive (zip, tar).")
-        archive.members(file)
+        archive.list_members(file)
         return
     with open(file, "rb") as opened:
         head = opened.read(200)
@@ -51,6 +51,6 @@ def check(file: Path, crc32c: str = "") -> None:
 
 if __name__ == "__main__":
     try:
-        check(Path(sys.argv[1]), *sys.argv[2:])
+        check_upload(Path(sys.argv[1]), *sys.argv[2:])
     except (VsodpipeError, OSError) as error:
         sys.exit(str(error))

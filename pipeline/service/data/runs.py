@@ -28,7 +28,7 @@ def find_maps(
     for run in _list_result_folders(settings.runs):
         maps = run / "maps" / dataset
         for folder in (maps / video, *sorted(maps.glob(f"{glob.escape(video)}_maps*"))):
-            files_by_name = {path.stem: path.name for path in folders.pictures(folder)}
+            files_by_name = {path.stem: path.name for path in folders.list_images(folder)}
             if files_by_name:
                 start = folder.relative_to(settings.runs).as_posix()
                 files = [
@@ -49,8 +49,8 @@ def describe_runs(inventory: Inventory, root: Path) -> list[dict[str, Any]]:
             if folder.parent != root:  # `vsodpipe run` writes one report for all its networks
                 reports += sorted(folder.parent.glob("[!.]*.html"))
             row = {
-                "checkpoints": sorted(p.stem for p in folders.entries(folder / "checkpoints")),
-                "maps": sorted(path.name for path in folders.entries(folder / "maps")),
+                "checkpoints": sorted(p.stem for p in folders.list_entries(folder / "checkpoints")),
+                "maps": sorted(path.name for path in folders.list_entries(folder / "maps")),
                 "scores": _check_scores(inventory, folder / saved.NAME),
                 "reports": [
                     build_url("runs", file.relative_to(root).as_posix()) for file in reports
@@ -67,11 +67,11 @@ def _list_result_folders(root: Path) -> list[Path]:
     part of that run.
     """
     results = []
-    for folder in folders.entries(root):
+    for folder in folders.list_entries(root):
         results.append(folder)
         with suppress(OSError, DataError):  # such as lost+found, which must not hide the others
             if not any((folder / name).is_file() for name in RUN_RECORDS):
-                results += sorted(filter(Path.is_dir, folders.entries(folder)))
+                results += sorted(filter(Path.is_dir, folders.list_entries(folder)))
     return results
 
 
@@ -85,7 +85,7 @@ def _read_run_record(file: Path) -> dict[str, Any]:
 def _check_scores(inventory: Inventory, file: Path) -> list[dict[str, Any]]:
     """Return the headline scores of a run, with a `fault` for those that are out of date."""
     rows = inventory.read_cached(file, _read_headline_scores) or []
-    faults = inventory.read_cached(file, saved.faults, SCORE_CHECK_SECONDS) if rows else {}
+    faults = inventory.read_cached(file, saved.find_outdated, SCORE_CHECK_SECONDS) if rows else {}
     if faults is None:
         return [{**row, "fault": "cannot be checked: maps or manifest are gone"} for row in rows]
     return [{**row, "fault": faults.get((row["method"], row["dataset"]))} for row in rows]

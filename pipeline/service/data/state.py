@@ -16,7 +16,7 @@ from vsodpipe.service.data.runs import describe_runs, find_maps
 from vsodpipe.service.server.settings import Settings
 
 
-def routes(settings: Settings) -> list[BaseRoute]:
+def create_routes(settings: Settings) -> list[BaseRoute]:
     """Return the routes. Starlette runs these functions in threads, as they read the disk."""
     inventory = Inventory(settings)
 

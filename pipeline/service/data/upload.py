@@ -33,14 +33,14 @@ from vsodpipe.datasets import card
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.io.files import read_json, remove, write_bytes
-from vsodpipe.runtime.progress import printable
+from vsodpipe.runtime.progress import escape_unprintable
 from vsodpipe.service.jobs import processes, requests
 from vsodpipe.service.server.settings import Settings
 
 ARCHIVE_SUFFIXES = (".zip", ".tar", ".tgz", ".tar.gz", ".tbz2", ".tar.bz2", ".txz", ".tar.xz")
 KEPT_SECONDS = 7 * 24 * 3600
 """Unfinished uploads, and those with a failed import, are deleted after this time."""
-OPEN = 64
+MAX_OPEN_UPLOADS = 64
 """Maximum number of unfinished uploads."""
 CHECK_SECONDS = 120
 """Time limit for checking a complete upload."""
@@ -78,7 +78,7 @@ class Uploads:
 
     async def start_upload(self, request: Request) -> Response:
         """Start or resume an upload; returns its id and the offset at which to continue."""
-        about = requests.parsed(UploadRequest, await request.body())
+        about = requests.parse_body(UploadRequest, await request.body())
         _check_name(about, self._settings)
         await self.delete_stale(request.app.state.jobs)
         upload = await run_in_threadpool(self._create_upload, about)
@@ -161,8 +161,10 @@ class Uploads:
                 most = self._settings.upload_bytes
                 raise HTTPException(413, f"{about.name}: expected at most {most} bytes.")
             self._folder.mkdir(parents=True, exist_ok=True)
-            if len(os.listdir(self._folder)) >= OPEN:
-                raise HTTPException(429, f"{OPEN} uploads are unfinished. Finish or delete some.")
+            if len(os.listdir(self._folder)) >= MAX_OPEN_UPLOADS:
+                raise HTTPException(
+                    429, f"{MAX_OPEN_UPLOADS} uploads are unfinished. Finish or delete some."
+                )
             if about.bytes > shutil.disk_usage(self._folder).free:
                 raise HTTPException(507, f"{about.name}: not enough disk space on the server.")
             folder.mkdir(exist_ok=True)
@@ -210,7 +212,7 @@ class Uploads:
             kind = "predict"
             arguments = {**about["predict"], "names": [str(whole)]}
         else:
-            own = about["dataset"] not in card.cards(self._settings.data)
+            own = about["dataset"] not in card.load_cards(self._settings.data)
             kind = "import"
             arguments = {"name": about["dataset"], "source": [str(whole)]}
             arguments["own"] = own
@@ -219,7 +221,7 @@ class Uploads:
         return self._read_state(upload_id)
 
 
-def routes(settings: Settings) -> list[BaseRoute]:
+def create_routes(settings: Settings) -> list[BaseRoute]:
     """Return the routes of uploads."""
     uploads = Uploads(settings)
     return [
@@ -248,8 +250,8 @@ def _check_name(about: UploadRequest, settings: Settings) -> None:
     if (about.dataset is None) == (about.predict is None):
         raise UsageError("expected either dataset, for an import, or predict.")
     if about.predict is not None:  # before the file is sent
-        requests.check("predict", {**about.predict, "names": ["clip"]}, settings)
-    if about.dataset in card.cards(settings.data) and _is_video(name):
+        requests.validate_request("predict", {**about.predict, "names": ["clip"]}, settings)
+    if about.dataset in card.load_cards(settings.data) and _is_video(name):
         raise UsageError(
             f"{about.dataset} is a known dataset: expected its official archive. Choose another "
             "name for your own videos."
@@ -267,7 +269,7 @@ def _probe_file(file: Path, crc32c: str | None, settings: Settings) -> None:
             [sys.executable, "-m", "vsodpipe.service.data.probe", str(file), crc32c or ""],
             stdin=subprocess.DEVNULL,
             stderr=subprocess.PIPE,
-            env=processes.environment(settings),  # without the token
+            env=processes.build_environment(settings),  # without the token
             timeout=CHECK_SECONDS,
         )
     except subprocess.TimeoutExpired:
@@ -275,7 +277,7 @@ def _probe_file(file: Path, crc32c: str | None, settings: Settings) -> None:
     if probe.returncode:
         words = probe.stderr.decode(errors="replace").strip().replace(f"{file.parent}/", "")
         lines = words.splitlines() or [f"{file.name}: cannot be read."]
-        raise DataError(printable(lines[-1]))
+        raise DataError(escape_unprintable(lines[-1]))
 
 
 def _build_offset_headers(upload: dict[str, Any]) -> dict[str, str]:

@@ -33,7 +33,7 @@ Drops = dict[str, dict[str, Any]]
 """By name in the folder: a mark to detect changes, dataset, step, and job or fault."""
 
 
-async def watch(
+async def watch_folder(
     settings: Settings, jobs: Any, settled: float = SETTLE_SECONDS, every: float = POLL_SECONDS
 ) -> None:
     """Process the watched folder until cancelled.
@@ -73,7 +73,7 @@ async def watch(
         await asyncio.sleep(every)
 
 
-def steps(drop: dict[str, Any], path: Path, engine: str) -> list[tuple[str, dict[str, Any]]]:
+def list_steps(drop: dict[str, Any], path: Path, engine: str) -> list[tuple[str, dict[str, Any]]]:
     """Return the jobs for a video in order, as (kind, arguments)."""
     dataset = drop["dataset"]
     return [
@@ -87,7 +87,7 @@ def steps(drop: dict[str, Any], path: Path, engine: str) -> list[tuple[str, dict
 def _submit_next_step(name: str, drop: dict[str, Any], settings: Settings, jobs: Any) -> None:
     """Submit the next step for a video if the previous one is done."""
     assert settings.watch is not None
-    todo = steps(drop, settings.watch / name, settings.engine)
+    todo = list_steps(drop, settings.watch / name, settings.engine)
     try:
         if drop["job"] is not None:
             state = jobs.get(drop["job"])["state"]
@@ -122,8 +122,8 @@ def _scan_videos(folder: Path) -> dict[str, str]:
     """
     if not folders.is_folder(folder):
         raise DataError(f"{folder}: no such folder. Create or mount it.")
-    inside = folders.entries(folder)
-    copies = folders.copies(inside)
+    inside = folders.list_entries(folder)
+    copies = folders.find_proxies(inside)
     return {
         path.name: _compute_mark(path) for path in inside if _is_video(path) and path not in copies
     }
@@ -131,7 +131,7 @@ def _scan_videos(folder: Path) -> dict[str, str]:
 
 def _is_video(path: Path) -> bool:
     if path.is_dir():
-        return folders.frames_of(path) is not None
+        return folders.find_frame_folder(path) is not None
     return path.suffix.lower() in images.VIDEO_SUFFIXES and path.is_file()
 
 

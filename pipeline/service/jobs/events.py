@@ -20,49 +20,53 @@ _MAX_CHANGES = 500
 """If more changes come at once, clients are told to reload the list."""
 
 
-async def of_all(runner: Runner) -> AsyncIterator[bytes]:
+async def stream_all_jobs(runner: Runner) -> AsyncIterator[bytes]:
     """Yield the events of all jobs while the server runs."""
     running = [("job", job) for job in runner.progress]
-    async with aclosing(runner.hub.news(None, running)) as stream:
+    async with aclosing(runner.hub.subscribe(None, running)) as stream:
         async for news in stream:
             if not news:
                 yield _KEEPALIVE
             if len(news) > _MAX_CHANGES:
-                yield event("reload", {"jobs": len(news)})
+                yield format_event("reload", {"jobs": len(news)})
                 continue
             for what, job in sorted(news):
                 if what == "job":
                     state = _find_job(runner, job)
-                    yield event("job", state) if state else event("deleted", {"id": job})
+                    yield (
+                        format_event("job", state)
+                        if state
+                        else format_event("deleted", {"id": job})
+                    )
                 elif job in runner.progress:
-                    yield event("progress", runner.progress[job])
+                    yield format_event("progress", runner.progress[job])
 
 
-async def of_job(runner: Runner, job: int, offset: int) -> AsyncIterator[bytes]:
+async def stream_job(runner: Runner, job: int, offset: int) -> AsyncIterator[bytes]:
     """Yield the events of a job until it ends, with its log lines from byte `offset`."""
     sent = 0  # finished tasks
-    async with aclosing(runner.hub.news(job, [("job", job)])) as stream:
+    async with aclosing(runner.hub.subscribe(job, [("job", job)])) as stream:
         async for news in stream:
             if not news:
                 yield _KEEPALIVE
             # before reading the log, so that no line comes after the end
             state = _find_job(runner, job)
             if state is None:
-                yield event("deleted", {"id": job})
+                yield format_event("deleted", {"id": job})
                 return
             ended = state["state"] in ENDED
             if ("job", job) in news and not ended:
-                yield event("job", state)
+                yield format_event("job", state)
             for task in runner.finished.get(job, [])[sent:]:
-                yield event("progress", task)
+                yield format_event("progress", task)
                 sent += 1
             if state["progress"] is not None:
-                yield event("progress", state["progress"])
-            while lines := _read_line_events(runner.log(job), job, offset):
+                yield format_event("progress", state["progress"])
+            while lines := _read_line_events(runner.get_log_file(job), job, offset):
                 yield b"".join(lines.values())
                 offset = max(lines)
             if ended:
-                yield event("job", state)
+                yield format_event("job", state)
                 return
 
 
@@ -74,7 +78,7 @@ def _find_job(runner: Runner, job: int) -> dict[str, Any] | None:
         return None
 
 
-def event(kind: str, data: dict[str, Any], place: int | None = None) -> bytes:
+def format_event(kind: str, data: dict[str, Any], place: int | None = None) -> bytes:
     """Return an event in the server-sent events format."""
     number = "" if place is None else f"id: {place}\n"
     return f"{number}event: {kind}\ndata: {json.dumps(data)}\n\n".encode()
@@ -92,5 +96,5 @@ def _read_line_events(log: Path, job: int, offset: int) -> dict[int, bytes]:
     for line in chunk[: chunk.rfind(b"\n") + 1].splitlines(keepends=True):
         offset += len(line)
         text = line.decode(errors="replace").rstrip("\n")
-        lines[offset] = event("line", {"job": job, "text": text}, offset)
+        lines[offset] = format_event("line", {"job": job, "text": text}, offset)
     return lines

@@ -9,14 +9,14 @@ ALIVE_SECONDS = 15.0
 _BATCH_SECONDS = 0.1
 """Seconds for which changes are collected."""
 
-News = tuple[str, int]
+Change = tuple[str, int]
 """What has changed, and its job: `job` for its state, `progress` also for its output."""
 
 
 class _Follower:
     """A listener for one job or all jobs; a slow one only accumulates job numbers."""
 
-    def __init__(self, job: int | None, news: Collection[News]) -> None:
+    def __init__(self, job: int | None, news: Collection[Change]) -> None:
         self.job = job
         self.news = set(news)
         self.woken = asyncio.Event()
@@ -29,9 +29,9 @@ class Hub:
         self._followers: set[_Follower] = set()
         self.closing = asyncio.Event()
 
-    async def news(
-        self, job: int | None, first: Collection[News]
-    ) -> AsyncGenerator[Collection[News]]:
+    async def subscribe(
+        self, job: int | None, first: Collection[Change]
+    ) -> AsyncGenerator[Collection[Change]]:
         """Yield `first`, then changes of `job` or all jobs, until the server stops."""
         follower = _Follower(job, first)
         self._followers.add(follower)
@@ -46,7 +46,7 @@ class Hub:
         finally:
             self._followers.discard(follower)
 
-    def tell(self, what: str, job: int) -> None:
+    def publish(self, what: str, job: int) -> None:
         """Report a change."""
         for follower in self._followers:
             if follower.job in (None, job):

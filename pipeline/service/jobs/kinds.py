@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe.errors import UsageError
-from vsodpipe.io.text import LISTS, read_toml
+from vsodpipe.io.text import LIST_SUFFIXES, read_toml
 from vsodpipe.service.server.settings import Settings
 
 
@@ -46,7 +46,7 @@ class Kind:
     """Whether it prints readable results without --json; other commands always run with --json."""
 
 
-def json_name(parameter: Any) -> str:
+def get_json_name(parameter: Any) -> str:
     """Return the JSON name of a command's parameter: max_side for --max-side."""
     longs = [word for word in parameter.opts if word.startswith("--")]
     return str(longs[0][2:].replace("-", "_") if longs else parameter.name)
@@ -73,14 +73,14 @@ _PATTERNS = {
 }
 
 
-def confined(text: Any, rule: Rule, settings: Settings) -> Any:
+def confine_value(text: Any, rule: Rule, settings: Settings) -> Any:
     """Return a value, or a list of them, as the command should receive it, with absolute paths.
 
     Raises UsageError if the rule does not allow it. Links in the data root are followed, as imports
     consist of them; links in the folders of runs and manifests must not lead outside.
     """
     if isinstance(text, list):
-        return [confined(item, rule, settings) for item in text]
+        return [confine_value(item, rule, settings) for item in text]
     if not isinstance(text, str):
         return text
     if not text or len(text) > 4096 or not text.isprintable():
@@ -92,7 +92,7 @@ def confined(text: Any, rule: Rule, settings: Settings) -> Any:
             return _resolve_inside(text, settings, [settings.manifests])
         case Rule.DATA if "/" in text:
             return _resolve_inside(text, settings, [settings.data])
-        case Rule.DATA if text.startswith((".", "-", "~")) or text.endswith(LISTS):
+        case Rule.DATA if text.startswith((".", "-", "~")) or text.endswith(LIST_SUFFIXES):
             raise UsageError(f"{text}: expected the name of a dataset.")
         case Rule.SOURCE:
             watched = [settings.watch] if settings.watch else []

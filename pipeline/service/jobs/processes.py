@@ -14,20 +14,20 @@ import psutil
 
 from vsodpipe.service.server.settings import Settings
 
-MARK = "VSODPIPE_JOB_OF"
+OWNER_VARIABLE = "VSODPIPE_JOB_OF"
 """Environment variable of all job processes, with the state folder of their server."""
-GRACE = 30.0
+GRACE_SECONDS = 30.0
 """Seconds that a job has to stop after an interrupt, before it is killed."""
 
 
-def environment(settings: Settings) -> dict[str, str]:
+def build_environment(settings: Settings) -> dict[str, str]:
     """Return the environment for a job: that of the server without token and address."""
     outer = {k: v for k, v in os.environ.items() if k not in ("VSODPIPE_SERVER", "VSODPIPE_TOKEN")}
     own = {"VSODPIPE_DATA": str(settings.data), "VSODPIPE_PROGRESS": "json"}
-    return outer | own | {MARK: str(settings.state), "PYTHONUNBUFFERED": "1"}
+    return outer | own | {OWNER_VARIABLE: str(settings.state), "PYTHONUNBUFFERED": "1"}
 
 
-async def start(words: Sequence[str], out: Path, settings: Settings) -> Process:
+async def start_job(words: Sequence[str], out: Path, settings: Settings) -> Process:
     """Start `vsodpipe WORDS`, with stdout written to `out` and stderr as a pipe."""
     empty = settings.state / "empty"  # so that relative paths do not find anything
     empty.mkdir(exist_ok=True, mode=0o555)
@@ -38,13 +38,13 @@ async def start(words: Sequence[str], out: Path, settings: Settings) -> Process:
             stdout=file,
             stderr=asyncio.subprocess.PIPE,
             cwd=empty,
-            env=environment(settings),
+            env=build_environment(settings),
             start_new_session=True,  # Ctrl-C in the server's terminal only reaches the server
             limit=2**20,
         )
 
 
-async def stop(process: Process) -> None:
+async def stop_job(process: Process) -> None:
     """Interrupt a job as Ctrl-C does, and kill remaining processes after GRACE seconds."""
     if process.returncode is None:
         if _has_groups():
@@ -52,7 +52,7 @@ async def stop(process: Process) -> None:
         else:
             kill_group(process.pid)
         with suppress(TimeoutError):
-            await asyncio.wait_for(process.wait(), GRACE)
+            await asyncio.wait_for(process.wait(), GRACE_SECONDS)
     kill_group(process.pid)
 
 
@@ -75,7 +75,7 @@ def _has_groups() -> bool:
     return hasattr(os, "killpg")
 
 
-def orphans(state: Path) -> list[psutil.Process]:
+def find_orphans(state: Path) -> list[psutil.Process]:
     """Return the processes left by jobs of an earlier server with this `state`.
 
     They are identified by their environment.
@@ -83,7 +83,7 @@ def orphans(state: Path) -> list[psutil.Process]:
     left = []
     for process in psutil.process_iter():
         with suppress(psutil.Error):  # of another user, or just ended
-            if process.pid != os.getpid() and process.environ().get(MARK) == str(state):
+            if process.pid != os.getpid() and process.environ().get(OWNER_VARIABLE) == str(state):
                 left.append(process)
     return left
 
@@ -93,12 +93,12 @@ def end_orphans(state: Path, grace: float = 10.0) -> int:
 
     They are interrupted, and killed after `grace` seconds. Their jobs start again and continue.
     """
-    first = orphans(state)
+    first = find_orphans(state)
     for process in first:
         with suppress(psutil.Error):
             process.send_signal(signal.SIGINT if _has_groups() else signal.SIGTERM)
     until = time.monotonic() + grace
-    while running := orphans(state):
+    while running := find_orphans(state):
         for process in running if time.monotonic() > until else ():
             with suppress(psutil.Error):
                 process.kill()

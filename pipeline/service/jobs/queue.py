@@ -81,7 +81,7 @@ class Queue:
             raise KeyError(job)
         return _decode_job(row)
 
-    def page(self, state: str | None, limit: int, before: int | None) -> list[dict[str, Any]]:
+    def list_jobs(self, state: str | None, limit: int, before: int | None) -> list[dict[str, Any]]:
         """Return up to `limit` jobs older than job `before`, newest first."""
         where = "id < ?" if state is None else "id < ? AND state = ?"
         values = [before or 2**62, *([] if state is None else [state]), limit]
@@ -93,7 +93,7 @@ class Queue:
         rows = self._db.execute("SELECT state, COUNT(*) AS jobs FROM jobs GROUP BY state")
         return dict.fromkeys(STATES, 0) | {row["state"]: row["jobs"] for row in rows}
 
-    def turn(self, free: int) -> tuple[list[int], list[int]]:
+    def schedule_jobs(self, free: int) -> tuple[list[int], list[int]]:
         """Return the jobs to start now, at most `free`, and those that have newly begun to wait.
 
         Jobs wait for earlier open jobs on the same dataset or device.
@@ -131,7 +131,7 @@ class Queue:
             (time.time(), job),
         )
 
-    def tries(self, job: int) -> int:
+    def count_attempts(self, job: int) -> int:
         """Return how often a job was started."""
         row = self._db.execute("SELECT tries FROM jobs WHERE id = ?", (job,)).fetchone()
         return int(row["tries"])
@@ -168,7 +168,7 @@ class Queue:
         """Remove a job. Its number is never used again, so its link shows no other result."""
         self._db.execute("DELETE FROM jobs WHERE id = ?", (job,))
 
-    def unfinished(self) -> dict[int, bool]:
+    def find_unfinished(self) -> dict[int, bool]:
         """Return the jobs left running by a killed server, and whether they were cancelled."""
         rows = self._db.execute("SELECT id, cancelled FROM jobs WHERE state = 'running'")
         return {row["id"]: bool(row["cancelled"]) for row in rows}

@@ -23,7 +23,7 @@ from vsodpipe.cli.app import app
 from vsodpipe.errors import UsageError, shell, unknown
 from vsodpipe.service.data.inventory import read_dataset_names
 from vsodpipe.service.data.runs import RUN_RECORDS
-from vsodpipe.service.jobs.kinds import KINDS, confined, json_name
+from vsodpipe.service.jobs.kinds import KINDS, confine_value, get_json_name
 from vsodpipe.service.server.settings import Settings
 
 Model = TypeVar("Model", bound=BaseModel)
@@ -61,7 +61,7 @@ class Request:
         return json.dumps([self.kind, self.arguments], sort_keys=True)
 
 
-def check(kind: str, arguments: dict[str, Any], settings: Settings) -> Request:
+def validate_request(kind: str, arguments: dict[str, Any], settings: Settings) -> Request:
     """Validate a request to run `kind` with these `arguments`.
 
     Raises UsageError for an unknown kind, invalid arguments, options that are not available over
@@ -71,18 +71,18 @@ def check(kind: str, arguments: dict[str, Any], settings: Settings) -> Request:
         raise unknown("kind of job", kind, KINDS)
     rules = KINDS[kind].options
     for name in arguments.keys() - rules.keys():
-        if name in options(kind):
+        if name in list_options(kind):
             raise UsageError(f"{kind}: {_format_flag(name)} is not available over HTTP.")
         raise unknown(f"argument of {kind}", name, rules)
     try:
-        checked = model(kind).model_validate(arguments)
+        checked = build_arguments_model(kind).model_validate(arguments)
     except ValidationError as error:
-        raise UsageError(f"{kind}: {problem(error)}") from None
+        raise UsageError(f"{kind}: {describe_validation_error(error)}") from None
     requested = checked.model_dump(by_alias=True, exclude_unset=True, exclude_none=True)
     allowed = {}
     for name, value in requested.items():
         try:
-            allowed[name] = confined(value, rules[name], settings)
+            allowed[name] = confine_value(value, rules[name], settings)
         except UsageError as error:
             raise UsageError(f"{kind}: {name}: {error}") from None
     uploads = settings.state / "uploads"  # whose files are shown without this folder
@@ -99,18 +99,18 @@ def check(kind: str, arguments: dict[str, Any], settings: Settings) -> Request:
     )
 
 
-def problem(error: ValidationError) -> str:
+def describe_validation_error(error: ValidationError) -> str:
     """Return the first error in a request, with its position."""
     first = error.errors()[0]
     return f"{'.'.join(map(str, first['loc'])) or 'body'}: {first['msg'].lower()}."
 
 
-def parsed(shape: type[Model], body: bytes) -> Model:
+def parse_body(shape: type[Model], body: bytes) -> Model:
     """Parse the JSON body of a request. Raises UsageError."""
     try:
         return shape.model_validate_json(body)
     except ValidationError as error:
-        raise UsageError(problem(error)) from None
+        raise UsageError(describe_validation_error(error)) from None
 
 
 def _format_flag(name: str) -> str:
@@ -118,7 +118,7 @@ def _format_flag(name: str) -> str:
 
 
 @cache
-def options(kind: str) -> dict[str, Option]:
+def list_options(kind: str) -> dict[str, Option]:
     """Return all parameters of a command by their JSON name."""
     command = _load_commands()[kind]
     function = inspect.unwrap(command.callback)
@@ -129,7 +129,7 @@ def options(kind: str) -> dict[str, Option]:
         if parameter.name not in signature:  # --help, --server
             continue
         base, info = get_args(hints[parameter.name])
-        json_key = json_name(parameter)
+        json_key = get_json_name(parameter)
         flag = _format_flag(json_key) if parameter.param_type_name == "option" else None
         default = signature[parameter.name].default
         limits = {"alias": json_key, "ge": info.min, "le": info.max, "description": info.help}
@@ -162,10 +162,10 @@ def _to_json_type(base: Any) -> Any:
 
 
 @cache
-def model(kind: str) -> type[BaseModel]:
+def build_arguments_model(kind: str) -> type[BaseModel]:
     """Return the pydantic model for the arguments of `kind`."""
     allowed = KINDS[kind].options
-    parameters = options(kind).items()
+    parameters = list_options(kind).items()
     fields: dict[str, Any] = {option.name: option.field for n, option in parameters if n in allowed}
     config = ConfigDict(extra="forbid", strict=True)
     arguments: type[BaseModel] = create_model(
@@ -174,24 +174,24 @@ def model(kind: str) -> type[BaseModel]:
     return arguments
 
 
-def words(job: dict[str, Any], settings: Settings) -> list[str]:
+def build_command_line(job: dict[str, Any], settings: Settings) -> list[str]:
     """Return the command line of a `job` after `vsodpipe`, with the options set by the server.
 
     Raises UsageError if the server no longer allows its arguments.
     """
     kind = job["kind"]
     names = job["arguments"].get("names")
-    values = check(kind, job["arguments"], settings).values
-    if settings.cluster is not None and "cluster" in options(kind):
+    values = validate_request(kind, job["arguments"], settings).values
+    if settings.cluster is not None and "cluster" in list_options(kind):
         values["cluster"] = settings.cluster
-    if "json" in options(kind) and not KINDS[kind].prints:
+    if "json" in list_options(kind) and not KINDS[kind].prints:
         values["json"] = True
     if kind == "manifest":
         values["out"] = settings.manifests
     if kind == "run":
         values["manifests"] = settings.manifests
         values.setdefault("out", settings.runs / values["name"].lower())
-    folder = default_folder(job, settings)
+    folder = get_default_folder(job, settings)
     if kind == "predict" and "out" not in values:
         if len(names) == 1 and names[0][0] != "/" and (settings.data / names[0]).is_dir():
             folder = folder / "maps" / Path(names[0]).parts[0]  # where the viewer looks
@@ -207,7 +207,7 @@ def words(job: dict[str, Any], settings: Settings) -> list[str]:
     return _format_arguments(kind, values)
 
 
-def default_folder(job: dict[str, Any], settings: Settings) -> Path:
+def get_default_folder(job: dict[str, Any], settings: Settings) -> Path:
     """Return the folder for the results of a job that names none; the same at every start."""
     when = time.strftime("%Y%m%d-%H%M%S", time.localtime(job["created"]))
     return settings.runs / f"{job['arguments'].get('model', job['kind'])}-{when}-{job['id']}"
@@ -217,7 +217,7 @@ def _format_arguments(kind: str, values: dict[str, Any]) -> list[str]:
     """Return the command line: `--name=value`, and arguments after `--`."""
     flags = [kind]
     rest = []
-    for name, option in options(kind).items():
+    for name, option in list_options(kind).items():
         value = values.get(name)
         many = value if isinstance(value, list) else [value]
         if value is None or value is False:
@@ -244,7 +244,7 @@ def _list_locks(kind: str, values: dict[str, Any], data: Path) -> dict[str, bool
     if kind == "manifest" and "name" in values:
         locks[_get_dataset_group(values["name"])] = True
     # DIS runs on the CPU
-    if "device" in options(kind) and (kind != "flow" or values.get("engine") != "dis"):
+    if "device" in list_options(kind) and (kind != "flow" or values.get("engine") != "dis"):
         aliases = {"auto": "cuda:0" if Path("/dev/nvidia0").exists() else "cpu", "cuda": "cuda:0"}
         names = map(str.strip, values.get("device", "auto").split(","))
         locks |= {f"device {aliases.get(name, name)}": True for name in names}

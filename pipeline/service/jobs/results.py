@@ -44,7 +44,7 @@ def delete_files(job: dict[str, Any], settings: Settings) -> None:
         for path in _find_files(row, settings.runs):
             if Path(os.path.realpath(path.parent)).is_relative_to(os.path.realpath(settings.runs)):
                 remove(path)
-    remove(requests.default_folder(job, settings))
+    remove(requests.get_default_folder(job, settings))
     for name in job["arguments"]["names"]:
         folder = Path(name).parent
         if folder.parent == settings.state / "uploads" and _read_upload_job(folder) == job["id"]:

@@ -60,7 +60,7 @@ class JobView(BaseModel):
     summary: Any
 
 
-def routes() -> list[BaseRoute]:
+def create_routes() -> list[BaseRoute]:
     """Return the routes for jobs, events and the session."""
     return [
         Route("/api/jobs", submit_job, methods=["POST"]),
@@ -94,8 +94,8 @@ def _parse_query_integer(request: Request, name: str, most: int, default: int | 
 
 async def submit_job(request: Request) -> Response:
     """Submit a job (201); a request that equals an open job returns that job (200)."""
-    asked = requests.parsed(Submission, await request.body())
-    job, new = _get_runner(request).submitted(asked.kind, asked.arguments)
+    asked = requests.parse_body(Submission, await request.body())
+    job, new = _get_runner(request).submit_or_reuse(asked.kind, asked.arguments)
     return JSONResponse(job, 201 if new else 200)
 
 
@@ -106,9 +106,11 @@ async def list_jobs(request: Request) -> Response:
         raise unknown("state", state[:40], STATES)
     limit = _parse_query_integer(request, "limit", _MAX_PAGE_SIZE, 100) or 100
     runner = _get_runner(request)
-    jobs = runner.queue.page(state, limit, _parse_query_integer(request, "before", 2**53, None))
+    jobs = runner.queue.list_jobs(
+        state, limit, _parse_query_integer(request, "before", 2**53, None)
+    )
     following = jobs[-1]["id"] if len(jobs) == limit else None
-    return JSONResponse({"jobs": [runner.shown(row) for row in jobs], "next": following})
+    return JSONResponse({"jobs": [runner.attach_progress(row) for row in jobs], "next": following})
 
 
 def _get_requested_job(request: Request) -> dict[str, Any]:
@@ -136,12 +138,12 @@ async def cancel_job(request: Request) -> Response:
 
 async def get_job_log(request: Request) -> Response:
     """Return the log of a job as text."""
-    return _send_text_file(_get_runner(request).log(_get_requested_job(request)["id"]))
+    return _send_text_file(_get_runner(request).get_log_file(_get_requested_job(request)["id"]))
 
 
 async def get_job_output(request: Request) -> Response:
     """Return the output of a job: its result with --json, or a table."""
-    return _send_text_file(_get_runner(request).output(_get_requested_job(request)["id"]))
+    return _send_text_file(_get_runner(request).get_output_file(_get_requested_job(request)["id"]))
 
 
 def _send_text_file(file: Path) -> Response:
@@ -176,38 +178,42 @@ async def stream_events(request: Request) -> Response:
     number = _parse_query_integer(request, "job", 2**53, None)
     runner = _get_runner(request)
     if number is None:
-        stream = events.of_all(runner)
+        stream = events.stream_all_jobs(runner)
     else:
         request.path_params["job"] = number
         _get_requested_job(request)
         place = request.headers.get("last-event-id", "0")
-        stream = events.of_job(runner, number, int(place) if _NUMBER.fullmatch(place) else 0)
+        stream = events.stream_job(runner, number, int(place) if _NUMBER.fullmatch(place) else 0)
     headers = {"cache-control": "no-store", "x-accel-buffering": "no"}
     return StreamingResponse(stream, media_type="text/event-stream", headers=headers)
 
 
 async def list_job_kinds(request: Request) -> Response:
     """Return the JSON Schema of the arguments for each kind of job."""
-    return JSONResponse({kind: requests.model(kind).model_json_schema() for kind in KINDS})
+    return JSONResponse(
+        {kind: requests.build_arguments_model(kind).model_json_schema() for kind in KINDS}
+    )
 
 
 async def get_auth_status(request: Request) -> Response:
     """Return whether a token is required, and whether this request has it."""
     settings: Settings = request.app.state.settings
-    return JSONResponse({"token": settings.token is not None, "ok": guard.known(request, settings)})
+    return JSONResponse(
+        {"token": settings.token is not None, "ok": guard.is_authenticated(request, settings)}
+    )
 
 
 async def log_in(request: Request) -> Response:
     """Exchange the token for a session cookie."""
     settings: Settings = request.app.state.settings
-    token = requests.parsed(Login, await request.body()).token
-    if settings.token is None or not guard.same(token, settings.token):
+    token = requests.parse_body(Login, await request.body()).token
+    if settings.token is None or not guard.is_same_secret(token, settings.token):
         await asyncio.sleep(0.5)  # slows down guessing
         raise HTTPException(401, "wrong token.")
     response = Response(status_code=204)
     response.set_cookie(
         guard.COOKIE,
-        guard.session(settings.token),
+        guard.derive_session_cookie(settings.token),
         max_age=_SESSION_SECONDS,
         httponly=True,
         samesite="strict",

@@ -16,7 +16,7 @@ from vsodpipe.service.jobs.queue import OPEN, Queue
 from vsodpipe.service.server.settings import Settings
 
 LOG = logging.getLogger("vsodpipe.service")
-TRIES = 3
+MAX_ATTEMPTS = 3
 """Attempts to run a job whose process is killed."""
 LOG_BYTES = 8 * 2**20
 """Size limit of a job's log; later lines are dropped."""
@@ -55,24 +55,24 @@ class Runner:
 
     def submit(self, kind: str, arguments: dict[str, Any]) -> dict[str, Any]:
         """Return the job for a request, possibly an existing one. Raises UsageError."""
-        return self.submitted(kind, arguments)[0]
+        return self.submit_or_reuse(kind, arguments)[0]
 
-    def submitted(self, kind: str, arguments: dict[str, Any]) -> tuple[dict[str, Any], bool]:
+    def submit_or_reuse(self, kind: str, arguments: dict[str, Any]) -> tuple[dict[str, Any], bool]:
         """Return the job for a request, and whether it is new."""
-        job, new = self.queue.submit(requests.check(kind, arguments, self.settings))
+        job, new = self.queue.submit(requests.validate_request(kind, arguments, self.settings))
         if new:
             self._report_state(job["id"], "queued", kind=kind)
             self._due.set()
-        return self.shown(job), new
+        return self.attach_progress(job), new
 
-    def shown(self, job: dict[str, Any]) -> dict[str, Any]:
+    def attach_progress(self, job: dict[str, Any]) -> dict[str, Any]:
         """Return a job with its latest progress."""
         progress = self.progress.get(job["id"])
         return job | ({"progress": progress} if progress else {})
 
     def get(self, job: int) -> dict[str, Any]:
         """Return a job with its latest progress. Raises KeyError."""
-        return self.shown(self.queue.get(job))
+        return self.attach_progress(self.queue.get(job))
 
     def cancel(self, job: int) -> dict[str, Any]:
         """Cancel a job; if it is running, interrupt it. Raises UsageError if it has ended."""
@@ -83,7 +83,7 @@ class Runner:
             self.queue.cancel(job)
             process = self._active[job]
             if process is not None and job not in self._cancelled:
-                self._start_task(processes.stop(process))
+                self._start_task(processes.stop_job(process))
             self._cancelled.add(job)
         else:
             self._end_job(job, "cancelled", 130, "cancelled before it started")
@@ -93,15 +93,15 @@ class Runner:
         """Remove a job that has ended, with its log and output."""
         self.queue.delete(job)
         self.finished.pop(job, None)
-        self.log(job).unlink(missing_ok=True)
-        self.output(job).unlink(missing_ok=True)
+        self.get_log_file(job).unlink(missing_ok=True)
+        self.get_output_file(job).unlink(missing_ok=True)
         self._report_state(job, "deleted")
 
-    def log(self, job: int) -> Path:
+    def get_log_file(self, job: int) -> Path:
         """Return the log file of a job."""
         return self.folder / f"{job}.log"
 
-    def output(self, job: int) -> Path:
+    def get_output_file(self, job: int) -> Path:
         """Return the file with a job's output on stdout."""
         return self.folder / f"{job}.out"
 
@@ -120,7 +120,7 @@ class Runner:
             await self._stop_jobs()
 
     def _recover_jobs(self, orphans: int) -> None:
-        for job, cancelled in self.queue.unfinished().items():
+        for job, cancelled in self.queue.find_unfinished().items():
             if cancelled:
                 self._end_job(job, "cancelled", 130, "cancelled")
             else:
@@ -142,9 +142,9 @@ class Runner:
         free = self.settings.jobs - len(self._active)
         if free <= 0:
             return
-        start, waiting = self.queue.turn(free)
+        start, waiting = self.queue.schedule_jobs(free)
         for job in waiting:
-            self.hub.tell("job", job)
+            self.hub.publish("job", job)
         for job in start:
             self.queue.begin(job)
             self._active[job] = None
@@ -158,7 +158,7 @@ class Runner:
     async def _stop_jobs(self) -> None:
         self._stopping = True
         running = [process for process in self._active.values() if process is not None]
-        await asyncio.gather(*(processes.stop(process) for process in running))
+        await asyncio.gather(*(processes.stop_job(process) for process in running))
         await asyncio.gather(*self._tasks, return_exceptions=True)
         self.queue.close()
 
@@ -168,12 +168,12 @@ class Runner:
         """Run a job and store its result."""
         code = last_line = process = None
         try:
-            words = requests.words(self.queue.get(job), self.settings)
-            process = await processes.start(words, self.output(job), self.settings)
+            words = requests.build_command_line(self.queue.get(job), self.settings)
+            process = await processes.start_job(words, self.get_output_file(job), self.settings)
             self._active[job] = process
             self._report_state(job, "running", pid=process.pid)
             if self._stopping or job in self._cancelled:  # requested while it was starting
-                self._start_task(processes.stop(process))
+                self._start_task(processes.stop_job(process))
             async for line in self._read_stderr(job, process):
                 last_line = line
             code = await process.wait()
@@ -193,7 +193,7 @@ class Runner:
     async def _read_stderr(self, job: int, process: processes.Process) -> AsyncIterator[str]:
         """Read progress from the process; write its other output to the log, and yield it."""
         assert process.stderr is not None
-        with open(self.log(job), "ab", buffering=0) as log:
+        with open(self.get_log_file(job), "ab", buffering=0) as log:
             while True:
                 try:
                     line = await process.stderr.readline()
@@ -211,7 +211,7 @@ class Runner:
                     if log.tell() < LOG_BYTES:
                         with suppress(OSError):  # on a full disk, the job may still finish
                             log.write(text.encode() + b"\n")
-                    self.hub.tell("progress", job)
+                    self.hub.publish("progress", job)
 
     def _update_progress(self, job: int, line: bytes) -> None:
         previous = self.progress.get(job)
@@ -221,13 +221,18 @@ class Runner:
             return
         if previous is not None and previous["label"] != progress["label"]:
             self.finished.setdefault(job, []).append(previous)
-        self.hub.tell("progress", job)
+        self.hub.publish("progress", job)
 
     def _handle_exit(self, job: int, code: int | None, last_line: str | None) -> None:
         cancelled = job in self._cancelled
         if self._stopping and code not in (0, 2) and not cancelled:
             self.queue.requeue(job, "continues when the server starts again", counts=False)
-        elif code is not None and code < 0 and not cancelled and self.queue.tries(job) < TRIES:
+        elif (
+            code is not None
+            and code < 0
+            and not cancelled
+            and self.queue.count_attempts(job) < MAX_ATTEMPTS
+        ):
             self.queue.requeue(job, f"was killed (signal {-code}), trying again", counts=True)
             self._report_state(job, "queued", signal=-code)
         elif code == 0:
@@ -255,14 +260,14 @@ class Runner:
         """Report a change of state to the log and to followers."""
         level = logging.WARNING if "signal" in facts else logging.INFO  # killed from outside
         LOG.log(level, "job", extra={"job": job, "state": state, **facts})
-        self.hub.tell("job", job)
+        self.hub.publish("job", job)
 
     def _read_summary(self, job: int) -> Any:
         """Return the result printed with --json, None if there is none."""
         try:
-            if self.output(job).stat().st_size > SUMMARY_BYTES:
+            if self.get_output_file(job).stat().st_size > SUMMARY_BYTES:
                 return None
             # without NaN, which is invalid JSON for browsers
-            return json.loads(self.output(job).read_bytes(), parse_constant=lambda _: None)
+            return json.loads(self.get_output_file(job).read_bytes(), parse_constant=lambda _: None)
         except (OSError, ValueError):
             return None

@@ -14,7 +14,7 @@ from starlette.routing import BaseRoute, Route
 
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.service.data import files, state, upload
-from vsodpipe.service.data.watch import watch
+from vsodpipe.service.data.watch import watch_folder
 from vsodpipe.service.jobs import routes as jobs_routes
 from vsodpipe.service.jobs.hub import Hub
 from vsodpipe.service.jobs.runner import Runner
@@ -24,7 +24,7 @@ from vsodpipe.service.server.settings import Settings
 LOG = logging.getLogger("vsodpipe.service")
 
 
-def create(settings: Settings, hub: Hub) -> guard.Guard:
+def create_app(settings: Settings, hub: Hub) -> guard.Guard:
     """Return the application. Call `hub.close()` to end its event streams before it stops.
 
     Raises VsodpipeError if the queue cannot be opened.
@@ -33,7 +33,7 @@ def create(settings: Settings, hub: Hub) -> guard.Guard:
 
     async def get_metrics(request: Request) -> Response:
         """Return the metrics in the text format of Prometheus."""
-        text = await telemetry.text(request.app.state.jobs, meters)
+        text = await telemetry.format_metrics(request.app.state.jobs, meters)
         return PlainTextResponse(text, media_type="text/plain; version=0.0.4")
 
     async def check_health(request: Request) -> Response:
@@ -45,21 +45,23 @@ def create(settings: Settings, hub: Hub) -> guard.Guard:
 
     async def get_openapi(request: Request) -> Response:
         """Return the OpenAPI document."""
-        return JSONResponse(openapi.describe(routes, settings.token is not None))
+        return JSONResponse(openapi.describe_api(routes, settings.token is not None))
 
     async def get_docs(request: Request) -> Response:
         """Return the API description as a web page."""
-        return HTMLResponse(openapi.page(openapi.describe(routes, settings.token is not None)))
+        return HTMLResponse(
+            openapi.render_docs_page(openapi.describe_api(routes, settings.token is not None))
+        )
 
     routes: list[BaseRoute] = [
-        *jobs_routes.routes(),
+        *jobs_routes.create_routes(),
         Route("/metrics", get_metrics),
         Route("/healthz", check_health),
         Route("/openapi.json", get_openapi),
         Route("/docs", get_docs),
-        *state.routes(settings),
-        *upload.routes(settings),
-        *files.routes(settings),  # last, as it matches all remaining paths
+        *state.create_routes(settings),
+        *upload.create_routes(settings),
+        *files.create_routes(settings),  # last, as it matches all remaining paths
     ]
     app = Starlette(
         routes=routes,
@@ -81,7 +83,7 @@ async def _run_background_tasks(app: Starlette) -> AsyncIterator[None]:
     app.state.closing = runner.hub.closing
     work = app.state.work = [asyncio.create_task(runner.run())]
     if settings.watch is not None:
-        work.append(asyncio.create_task(watch(settings, runner)))
+        work.append(asyncio.create_task(watch_folder(settings, runner)))
     for task in work:
         task.add_done_callback(_log_failure)
     try:
@@ -103,14 +105,16 @@ async def _handle_error(request: Request, error: Exception) -> Response:
         case HTTPException():
             unknown = error.detail == "Not Found"  # Starlette's default message
             reason = f"{request.url.path}: not found. See /docs." if unknown else error.detail
-            response = guard.error(error.status_code, reason)
+            response = guard.build_error_response(error.status_code, reason)
             response.headers.update(error.headers or {})
             return response
         case VsodpipeError():
-            return guard.error(400, str(error))
+            return guard.build_error_response(400, str(error))
         case ClientDisconnect():
-            return guard.error(400, "the client disconnected.")  # only seen in the log
+            return guard.build_error_response(
+                400, "the client disconnected."
+            )  # only seen in the log
         case sqlite3.Error():
             LOG.error("queue", extra={"problem": str(error)})
-            return guard.error(503, f"the job queue is not available: {error}.")
-    return guard.error(500, "internal error; see the server's log.")
+            return guard.build_error_response(503, f"the job queue is not available: {error}.")
+    return guard.build_error_response(500, "internal error; see the server's log.")

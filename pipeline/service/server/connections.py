@@ -16,7 +16,7 @@ HEAD_SECONDS = 20.0
 """Connections without a request at two consecutive checks, at this interval, are closed."""
 
 
-class Patient(AutoHTTPProtocol):  # type: ignore[misc, valid-type]
+class LimitedHttpProtocol(AutoHTTPProtocol):  # type: ignore[misc, valid-type]
     """uvicorn's HTTP protocol with these limits."""
 
     def connection_made(self, transport: asyncio.Transport) -> None:

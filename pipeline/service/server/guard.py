@@ -35,24 +35,24 @@ _HEADERS = {
 }
 
 
-def session(token: str) -> str:
+def derive_session_cookie(token: str) -> str:
     """Return the session cookie for a token, from which the token cannot be derived."""
     return hmac.new(token.encode(), b"vsodpipe session", "sha256").hexdigest()
 
 
-def same(given: str, expected: str) -> bool:
+def is_same_secret(given: str, expected: str) -> bool:
     """Compare two secrets in constant time."""
     return hmac.compare_digest(given.encode(), expected.encode())
 
 
-def known(request: HTTPConnection, settings: Settings) -> bool:
+def is_authenticated(request: HTTPConnection, settings: Settings) -> bool:
     """Return whether a request has the token or the session cookie."""
     if settings.token is None:
         return True
     kind, _, secret = request.headers.get("authorization", "").partition(" ")
     if kind.lower() == "bearer":
-        return same(secret.strip(), settings.token)
-    return same(request.cookies.get(COOKIE, ""), session(settings.token))
+        return is_same_secret(secret.strip(), settings.token)
+    return is_same_secret(request.cookies.get(COOKIE, ""), derive_session_cookie(settings.token))
 
 
 class Guard:
@@ -69,14 +69,14 @@ class Guard:
             return
         request = HTTPConnection(scope)
         category = FOLLOWER if scope["path"] == "/api/events" else REQUEST
-        if not known(request, self._settings):
+        if not is_authenticated(request, self._settings):
             category = GUEST  # counted separately, as these must not block others
         exchange = _Exchange(scope, receive, send, self._settings)
         refusal = self._find_refusal(request, category, exchange.limit)
         self._meters.in_flight[category] += 1
         try:
             if refusal is not None:
-                await error(*refusal)(scope, receive, exchange.send)
+                await build_error_response(*refusal)(scope, receive, exchange.send)
             else:
                 await self._app(scope, exchange.receive, exchange.send)
         finally:
@@ -163,7 +163,7 @@ class _Exchange:
         LOG.info("request", extra=facts)
 
 
-def error(status: int, reason: str) -> JSONResponse:
+def build_error_response(status: int, reason: str) -> JSONResponse:
     """Return an error response."""
     headers = {401: {"www-authenticate": "Bearer"}, 429: {"retry-after": "1"}}
     return JSONResponse({"error": reason}, status, headers=headers.get(status))

@@ -23,7 +23,7 @@ _QUERIES = {
 """Query parameters of GET requests."""
 
 
-def describe(routes: Sequence[BaseRoute], token: bool) -> dict[str, Any]:
+def describe_api(routes: Sequence[BaseRoute], token: bool) -> dict[str, Any]:
     """Return an OpenAPI 3.1 document for the `routes`."""
     paths: dict[str, Any] = {}
     for route in routes:
@@ -38,7 +38,9 @@ def describe(routes: Sequence[BaseRoute], token: bool) -> dict[str, Any]:
         "Error": _build_object_schema({"error": {"type": "string"}}, ["error"]),
     }
     for kind in KINDS:
-        schemas[_get_schema_name(kind)] = requests.model(kind).model_json_schema(ref_template=_REF)
+        schemas[_get_schema_name(kind)] = requests.build_arguments_model(kind).model_json_schema(
+            ref_template=_REF
+        )
         submission = {"kind": {"const": kind}, "arguments": _build_ref(_get_schema_name(kind))}
         schemas[f"{_get_schema_name(kind)}Job"] = _build_object_schema(submission, ["kind"])
     document: dict[str, Any] = {
@@ -100,7 +102,7 @@ def _describe_operation(route: Route, path: str, method: str) -> dict[str, Any]:
     return operation
 
 
-def page(document: dict[str, Any]) -> str:
+def render_docs_page(document: dict[str, Any]) -> str:
     """Return the description as a web page."""
     rows = [
         f"<tr><td><code>{method.upper()} {escape(path)}</code><td>{escape(operation['summary'])}"

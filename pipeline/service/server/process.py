@@ -24,7 +24,7 @@ _OPEN_FILES = 65536
 """Open files, enough for all limits in Settings."""
 
 
-def check(settings: Settings) -> None:
+def check_settings(settings: Settings) -> None:
     """Raise UsageError for invalid or insecure settings."""
     if not settings.data.is_dir():
         raise UsageError(f"{settings.data}: no such data root. Choose one with --data.")
@@ -48,13 +48,13 @@ def _is_loopback(host: str) -> bool:
 
 def run(settings: Settings) -> None:
     """Serve until SIGTERM or Ctrl-C; running jobs continue at the next start."""
-    check(settings)
+    check_settings(settings)
     _raise_open_file_limit()
     settings.state.mkdir(mode=0o700, exist_ok=True)
     lock = settings.state / "lock"
     lock.touch()
     busy = UsageError(f"{settings.data}: in use by another vsodpipe serve. Use that or stop it.")
-    with locks.exclusive_or(lock, lambda _: busy), _open_listener(settings) as listener:
+    with locks.hold_lock_or_raise(lock, lambda _: busy), _open_listener(settings) as listener:
         handler = logging.StreamHandler()
         is_terminal = sys.stderr.isatty()
         handler.setFormatter(telemetry.PlainLines() if is_terminal else telemetry.JsonLines())
@@ -73,8 +73,8 @@ def run(settings: Settings) -> None:
                 super().handle_exit(sig, frame)
 
         config = uvicorn.Config(
-            server_app.create(settings, hub),
-            http=connections.Patient,
+            server_app.create_app(settings, hub),
+            http=connections.LimitedHttpProtocol,
             log_config=None,
             access_log=False,
             server_header=False,
@@ -85,7 +85,7 @@ def run(settings: Settings) -> None:
         )
         host, port = listener.getsockname()[:2]
         if is_terminal:
-            sys.stderr.write(greet(host, port, settings))
+            sys.stderr.write(format_greeting(host, port, settings))
         else:
             LOG.info("serving", extra={"url": _format_url(host, port), "data": str(settings.data)})
         server = Server(config)
@@ -98,7 +98,7 @@ def run(settings: Settings) -> None:
         sys.exit(1)
 
 
-def greet(host: str, port: int, settings: Settings) -> str:
+def format_greeting(host: str, port: int, settings: Settings) -> str:
     """Return the lines for a person who has started the server on a terminal."""
     is_everywhere = host in ("0.0.0.0", "::")
     local = ("::1" if ":" in host else "127.0.0.1") if is_everywhere else host

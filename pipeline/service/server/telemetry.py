@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Any
 
-from vsodpipe.runtime.progress import printable
+from vsodpipe.runtime.progress import escape_unprintable
 from vsodpipe.service.jobs.runner import Runner
 
 _RECORD = vars(logging.makeLogRecord({})).keys()
@@ -52,7 +52,7 @@ class PlainLines(logging.Formatter):
         words += [str(fields.pop(key)) for key in ("job", "state") if key in fields]
         words += [f"{key}={value}" for key, value in fields.items()]
         trace = f"\n{self.formatException(record.exc_info)}" if record.exc_info else ""
-        return printable(" ".join(words)) + trace
+        return escape_unprintable(" ".join(words)) + trace
 
 
 @dataclass
@@ -84,7 +84,7 @@ def _query_gpu_memory(moment: int) -> list[tuple[str, int, int]]:
     return [(n.strip(), int(u) * 2**20, int(t) * 2**20) for n, u, t in cells]
 
 
-async def text(runner: Runner, meters: Meters) -> str:
+async def format_metrics(runner: Runner, meters: Meters) -> str:
     """Return all metrics in the Prometheus text format."""
     counts = runner.queue.counts()
     disk = shutil.disk_usage(runner.settings.data)

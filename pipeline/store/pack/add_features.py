@@ -60,7 +60,7 @@ def add_features(
         sizes = {number: _count_bytes(layout, len(part)) for number, part in by_shard.items()}
         writer = encoder_worker.ShardWriter(store, layout, encoder, data, device)
         is_local = "://" not in store.url
-        with locks.exclusive(Path(store.url), reporter.say) if is_local else nullcontext():
+        with locks.hold_lock(Path(store.url), reporter.say) if is_local else nullcontext():
             missing = _find_missing(writer, by_shard, sizes, reporter)
             _write_shards(writer, missing, len(frames), compute, reporter)
             register_array(OutputFolder(store.url), layout.name, layout.encode_metadata())
@@ -93,7 +93,7 @@ def _describe_features(
 def _count_bytes(layout: features.FeatureLayout, frames: int) -> int:
     """Return the size of a shard that holds so many frames."""
     chunk = layout.frame_bytes + shards.CRC_BYTES
-    return frames * chunk + shards.index_bytes(layout.shard_frames)
+    return frames * chunk + shards.count_index_bytes(layout.shard_frames)
 
 
 def _find_missing(
@@ -110,7 +110,7 @@ def _find_missing(
     store = writer.store
     layout = writer.layout
     output = OutputFolder(store.url)
-    files = set(output.names())
+    files = set(output.list_files())
     stored = [number for number in by_shard if layout.shard_file(number) in files]
     if stored:
         frames = by_shard[stored[0]][:1]
@@ -151,7 +151,7 @@ def _write_shards(
             encoder=encoder_worker.serialize_encoder(writer.encoder),
             data=writer.data,
             device=compute.device,
-            threads=cluster.cores_and_workers(compute.cluster)[0],
+            threads=cluster.divide_cores(compute.cluster)[0],
         )
     finished = total - sum(map(len, missing))
     with reporter.task(f"features {store.dataset}", total, "frame", finished) as counter:

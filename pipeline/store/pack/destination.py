@@ -32,7 +32,7 @@ def can_keep(url: str, plan: PackPlan, force: bool, say: Callable[[str], None]) 
         if not os.path.lexists(url):
             return False
     else:
-        names = OutputFolder(url).names()
+        names = OutputFolder(url).list_files()
         is_unfinished = ROOT not in names and PLAN in names
         if not names or is_unfinished:
             return False
@@ -41,9 +41,9 @@ def can_keep(url: str, plan: PackPlan, force: bool, say: Callable[[str], None]) 
         raise DataError(f"{url}: already exists and is not a store. Use --out.")
     if force:  # it may be damaged
         return False
-    record = derived.parse(attributes.get("packed_from"), url, "Use --force to replace it.")
+    record = derived.parse_record(attributes.get("packed_from"), url, "Use --force to replace it.")
     is_whole = partial(_has_all_shards, OutputFolder(url), attributes)
-    return derived.fits(url, record, plan.record, is_whole=is_whole, say=say)
+    return derived.can_reuse_record(url, record, plan.record, is_whole=is_whole, say=say)
 
 
 @contextmanager
@@ -53,7 +53,7 @@ def claim_url(
     fits: Callable[[Callable[[str], None]], bool],
     say: Callable[[str], None],
 ) -> Iterator[str | None]:
-    """Do what `derived.making` does at a URL, where nothing can be locked or renamed.
+    """Do what `derived.build_result_with` does at a URL, where nothing can be locked or renamed.
 
     Yields `url`, or None if the store there `fits`. A file with the plan marks the folder as ours
     until the store is complete.
@@ -61,11 +61,11 @@ def claim_url(
     output = OutputFolder(url)
     content = plan.record.dump()
     if fits(say):
-        names = output.names()  # a killed run may have left its plan or notes
+        names = output.list_files()  # a killed run may have left its plan or notes
         output.remove([name for name in names if name.startswith(".")])
         yield None
         return
-    if ROOT in output.names() or output.read(PLAN) != content:
+    if ROOT in output.list_files() or output.read(PLAN) != content:
         output.write(PLAN, b"outdated")
         _delete_unfinished(output)
         output.write(PLAN, content)
@@ -87,7 +87,7 @@ def check_claim(url: str, plan: PackPlan) -> None:
 
 def _delete_unfinished(output: OutputFolder) -> None:
     """Delete all files except the plan. Notes go first, as they mark shards as finished."""
-    names = set(output.names()) - {PLAN}
+    names = set(output.list_files()) - {PLAN}
     notes = {name for name in names if name.startswith(f"{shard.NOTES_FOLDER}/")}
     output.remove([*notes])
     output.remove([*names - notes])
@@ -104,7 +104,7 @@ def _has_all_shards(output: OutputFolder, attributes: dict[str, Any], _: derived
         for number, size in enumerate(sizes)
         if size
     }
-    return files.issubset(output.names())
+    return files.issubset(output.list_files())
 
 
 def _read_attributes(url: str) -> dict[str, Any] | None:

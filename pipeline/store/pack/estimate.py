@@ -40,7 +40,7 @@ def estimate_pack(split: Split, root: str, options: PackOptions) -> PackEstimate
     bytes_per_frame = sum(len(chunk) for chunk in chunks if chunk) / len(entries)
     pixels = sum(group.frames * math.prod(group.size) for group in plan.groups)
     equivalent_frames = pixels / math.prod(task.group.size)  # of the size that was measured
-    index_bytes = sum(group.shards * shards.index_bytes(group.shard) for group in plan.groups)
+    index_bytes = sum(group.shards * shards.count_index_bytes(group.shard) for group in plan.groups)
     zarr_files = plan.shards * len(plan.arrays) + 2 * len(schema.TABLES)
     return PackEstimate(
         frames=len(plan.entries),

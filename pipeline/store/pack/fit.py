@@ -7,7 +7,7 @@ from typing import Any
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, few, shell
 from vsodpipe.io import derived
-from vsodpipe.io.fingerprints import fingerprints
+from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import KINDS, Source, Split
 from vsodpipe.store.pack import plan as pack_plan
@@ -15,7 +15,7 @@ from vsodpipe.store.pack.plan import PackOptions
 from vsodpipe.store.reader import CACHE_BYTES, Store
 
 
-def choose(
+def choose_store(
     source: Source, split: Split, cache: Path | None = None, cache_bytes: int = CACHE_BYTES
 ) -> Store:
     """Return the store that `vsodpipe pack` wrote beside a dataset, NAME.zarr or NAME.h5.
@@ -53,7 +53,9 @@ def find_fault(store: Store, source: Source, split: Split) -> str | None:
         or any(store.frames(n) != frames for n, frames in enumerate(names.values()))
     ):
         return f"holds other frames or another flow than {source.file}"
-    if ("://" in source.root and source.store is None) or not current.at_hand(source, split):
+    if ("://" in source.root and source.store is None) or not current.has_local_files(
+        source, split
+    ):
         return None
     record = _read_record(store)
     options = _parse_options(record)
@@ -65,7 +67,7 @@ def find_fault(store: Store, source: Source, split: Split) -> str | None:
             raise
         plan = pack_plan.make_plan(split, source.root, replace(options, flow="picture"))
         deleted = ("/flow", "/flow (u, v)")
-    changed = derived.differences(record.inputs, plan.record.inputs)
+    changed = derived.list_changed_keys(record.inputs, plan.record.inputs)
     changed = [name for name in changed if not name.endswith(deleted)]
     return f"these files have changed since packing: {few(changed)}" if changed else None
 
@@ -93,9 +95,9 @@ def check_against_dataset(store: Store) -> None:
                 paths = {str(n): getattr(frame, key, None) for n, frame in enumerate(frames)}
                 groups[f"{name}/{key}"] = {n: path for n, path in paths.items() if path}
     packed = {name: files for name, files in groups.items() if files and name in record.inputs}
-    current_contents = dict(zip(packed, fingerprints(list(packed.values())), strict=True))
+    current_contents = dict(zip(packed, compute_fingerprints(list(packed.values())), strict=True))
     packed_contents = {name: record.inputs[name] for name in packed}
-    changed = derived.differences(packed_contents, current_contents)
+    changed = derived.list_changed_keys(packed_contents, current_contents)
     if changed:
         remedy = f"Run: {_format_pack_command(record, str(root), store.dataset)}"
         if "engine" in record.settings:  # only the user knows all options of that command
@@ -110,7 +112,7 @@ def read_options(store: Store) -> PackOptions:
 
 def _read_record(store: Store) -> derived.Record:
     remedy = f"Run: {shell('vsodpipe', 'pack', store.dataset, '--force')}"
-    return derived.parse(store.attributes.get("packed_from"), store.url, remedy)
+    return derived.parse_record(store.attributes.get("packed_from"), store.url, remedy)
 
 
 def _parse_options(record: derived.Record) -> PackOptions:

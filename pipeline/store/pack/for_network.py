@@ -15,8 +15,8 @@ from vsodpipe.store.reader import Store
 
 def choose_stage(network: str, stage: str | None, device: str) -> Stage:
     """Return the named stage of `network`, or else the last one that `train` runs on `device`."""
-    model = own_file.find_one(network)
-    on_cpu = name_cpu_stages(model) if devices.resolve(device) == "cpu" else ()
+    model = own_file.register_network(network)
+    on_cpu = name_cpu_stages(model) if devices.resolve_device(device) == "cpu" else ()
     return choose_stages(model, [stage] if stage else on_cpu, (), None)[-1]
 
 
@@ -24,7 +24,7 @@ def pack_features(
     url: str, network: str, stage: Stage, compute: Compute, reporter: Reporter
 ) -> str:
     """Add the features of a stage's frozen encoder to a zarr store; return the array's name."""
-    model = own_file.find_one(network)
+    model = own_file.register_network(network)
     pretrained = checkpoint.locate_pretrained(stage)
     if pretrained is not None:
         built = checkpoint.build(checkpoint.read(pretrained, model))
@@ -32,7 +32,7 @@ def pack_features(
         torch.manual_seed(stage.seed)  # as in training, in case the encoder has random weights
         built = models.load(model).build(stage.network)
     if compute.cluster is None:
-        compute = Compute(devices.resolve(compute.device))
+        compute = Compute(devices.resolve_device(compute.device))
     encoder = frozen.require_encoder(built)
     return add_features(Store(url), encoder, stage.data, compute, reporter).name
 

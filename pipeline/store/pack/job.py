@@ -16,7 +16,7 @@ from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Stage
 from vsodpipe.runtime import cluster
 from vsodpipe.runtime.outcome import Outcome
-from vsodpipe.runtime.progress import Reporter, duration
+from vsodpipe.runtime.progress import Reporter, format_duration
 from vsodpipe.store.pack import for_stage, next_step
 from vsodpipe.store.pack import plan as pack_plan
 from vsodpipe.store.pack.estimate import estimate_pack
@@ -29,7 +29,7 @@ from vsodpipe.store.videos import sources as video_sources
 
 def run(options: JobOptions, reporter: Reporter) -> Outcome:
     """Pack a dataset, all of a manifest, or videos; or estimate it. See `pack` for the errors."""
-    cluster.check(options.cluster)
+    cluster.check_cluster(options.cluster)
     stage = _choose_stage(options)
     size = pack_plan.parse_size(options.size or "384")
     how = PackOptions(size, options.compression, options.container, options.flow or "picture")
@@ -178,7 +178,8 @@ def _estimate_split(
     line = (
         f"{target}: {counted(estimate.frames, 'frame')} of {', '.join(estimate.arrays)}, about "
         f"{estimate.bytes / 1e6:.0f} MB in {counted(estimate.files, 'file')}, "
-        f"{duration(estimate.seconds)} in one process (measured on {estimate.measured} frames)"
+        f"{format_duration(estimate.seconds)} in one process "
+        f"(measured on {estimate.measured} frames)"
     )
     return asdict(estimate), line
 
@@ -189,7 +190,7 @@ def _pack_split(
     """Pack one dataset; return the JSON result and the summary line."""
     store = pack(split, root, target, how, reporter, where=options.cluster, force=options.force)
     if split.flow is None and how.flow == "picture":
-        remedy = flow_record.remedy(split.dataset, root)
+        remedy = flow_record.format_remedy(split.dataset, root)
         reporter.warn(f"{split.dataset} has no flow, so its store has none. {remedy}")
     size = options.size or "x".join(map(str, how.size or ()))
     line = (

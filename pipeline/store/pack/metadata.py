@@ -154,7 +154,7 @@ def _number_frames(names: Sequence[str]) -> list[int]:
     if all(name.isascii() and name.isdigit() for name in names):  # a shortcut for video files
         numbers = {name: int(name) for name in names}
     else:
-        numbers = frame_names.numbers(names)
+        numbers = frame_names.parse_frame_numbers(names)
     if len(numbers) < len(names) or frame_names.are_times(names):
         return list(range(len(names)))
     return [numbers[name] for name in names]
@@ -172,7 +172,7 @@ def _tabulate_videos(
     for video in videos:
         names.append(video.name)
         sizes.append(video.size)
-        encoded_names.append(flow_raw.names_as_letters(list(video.frames)))
+        encoded_names.append(flow_raw.encode_names(list(video.frames)))
         cut = np.zeros(len(video.frames), bool)
         cut[list(video.cuts or ())] = True
         has_cuts |= video.cuts is not None

@@ -19,7 +19,7 @@ def propose_training(name: str, root: str, split: Split, training: Sequence[str]
     """
     if name.endswith(FILES):
         return shell("vsodpipe", "train", *training, "--manifest", name)
-    group, _ = group_in(catalogue.cards(Path(root)), split.dataset)
+    group, _ = group_in(catalogue.load_cards(Path(root)), split.dataset)
     manifest = Path("manifests", f"{group}.json")
     train = shell("vsodpipe", "train", *training, "--manifest", manifest)
     if manifest.is_file():

@@ -11,12 +11,12 @@ from pathlib import Path
 from typing import Any, Literal
 
 from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.masks import Reading
+from vsodpipe.datasets.masks import MaskEncoding
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows import record as flow_record
-from vsodpipe.flows.formats import FORMS
+from vsodpipe.flows.formats import FLOW_FORMATS
 from vsodpipe.io.derived import Record
-from vsodpipe.io.fingerprints import fingerprints
+from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.manifest import current, mask_reading
 from vsodpipe.manifest.schema import KINDS, Manifest, Source, Split
@@ -67,7 +67,7 @@ class PackPlan:
     """For each group, the indices of its frames in the dataset."""
     entries: tuple[Entry, ...]
     raw: RawFlowSource | None
-    masks: Reading
+    masks: MaskEncoding
     root: str
     """Folder or URL that holds the files."""
 
@@ -84,10 +84,12 @@ class PackPlan:
             "reading of masks": str(self.masks),
             "kind of flow": str((split.flow or {}).get("fingerprint")),
         }
-        for video, contents in current.contents(Source(manifest, root, root), split, keys).items():
+        for video, contents in current.fingerprint_videos(
+            Source(manifest, root, root), split, keys
+        ).items():
             inputs |= {f"{video}/{key}": content for key, content in contents.items()}
         if self.raw:
-            vectors = fingerprints([_list_files(folder) for folder in self.raw.folders])
+            vectors = compute_fingerprints([_list_files(folder) for folder in self.raw.folders])
             for name, content in zip((v.name for v in split.videos), vectors, strict=True):
                 inputs[f"{name}/flow (u, v)"] = content
         settings = {"dataset": split.dataset, "version": schema.VERSION}
@@ -148,7 +150,7 @@ def make_plan(split: Split, root: str, options: PackOptions) -> PackPlan:
         for (height, width), numbers in by_size.items()
     )
     order = tuple(tuple(numbers) for numbers in by_size.values())
-    masks = mask_reading.reading(split, root)
+    masks = mask_reading.get_mask_reading(split, root)
     return PackPlan(split, options, arrays, groups, order, entries, raw, masks, root)
 
 
@@ -171,7 +173,7 @@ def _list_entries(
             }
             last = frame is video.frames[-1]
             if raw and not (last and raw.record.get("tail") == "none"):
-                suffix = FORMS[raw.form].suffix
+                suffix = FLOW_FORMATS[raw.form].suffix
                 folder = raw.folders[number]
                 files["flow"] = f"{folder}/{frame.name}{suffix}" if suffix else folder
             yield Entry(f"{split.dataset}/{video.name}/{frame.name}", frame.name, video.size, files)
@@ -179,7 +181,7 @@ def _list_entries(
 
 def _find_raw_flow(split: Split, root: str) -> RawFlowSource:
     """Find raw flow (u, v) written by `vsodpipe flow --format raw|flo|kitti`."""
-    remedy = flow_record.remedy(split.dataset, root, " --format raw")
+    remedy = flow_record.format_remedy(split.dataset, root, " --format raw")
     if "://" in root:
         raise DataError(f"{split.dataset}: raw flow needs a local data root. Copy the dataset.")
     videos = {video.name: video for video in catalogue.find(split.dataset, Path(root)).videos}
@@ -187,11 +189,13 @@ def _find_raw_flow(split: Split, root: str) -> RawFlowSource:
     if missing:
         raise DataError(f"{split.dataset}: {missing[0]} is not in {root}. Run vsodpipe manifest.")
     for form in ("raw", "flo", "kitti"):
-        folders = [videos[v.name].flow_beside(FORMS[form].folder) for v in split.videos]
-        records = {v.name: flow_record.read(f) for v, f in zip(split.videos, folders, strict=True)}
-        record = flow_record.common(split.dataset, records, root)
+        folders = [videos[v.name].flow_beside(FLOW_FORMATS[form].folder) for v in split.videos]
+        records = {
+            v.name: flow_record.read_metadata(f) for v, f in zip(split.videos, folders, strict=True)
+        }
+        record = flow_record.get_common_metadata(split.dataset, records, root)
         # a flow folder chosen by the user may hold any format, whatever its name
-        words = FORMS[form].words
+        words = FLOW_FORMATS[form].words
         if record is not None and record.get("format", words) == words:
             return RawFlowSource(form, record, tuple(os.path.abspath(folder) for folder in folders))
     raise DataError(f"{split.dataset}: no raw flow (u, v) found. {remedy}")

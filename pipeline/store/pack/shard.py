@@ -12,7 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.datasets import masks
-from vsodpipe.datasets.masks import Reading
+from vsodpipe.datasets.masks import MaskEncoding
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Flow
 from vsodpipe.flows import raw as flow_raw
@@ -56,7 +56,7 @@ class ShardTask:
     group: schema.SizeGroup
     codecs: dict[str, shards.Codec]
     """Codec of each array."""
-    masks: Reading
+    masks: MaskEncoding
     """How mask files are read."""
     entries: tuple[Entry, ...]
 
@@ -104,7 +104,7 @@ def encode(task: ShardTask, entry: Entry, array: str) -> Chunk:
 
 
 def encode_file(
-    file: str, array: str, native: Size, size: Size, codec: shards.Codec, reading: Reading
+    file: str, array: str, native: Size, size: Size, codec: shards.Codec, reading: MaskEncoding
 ) -> Chunk:
     """Return an image file of the size `native` as a frame of `array`, stored at `size`."""
     data = read_bytes(file)
@@ -128,10 +128,10 @@ def compute_source_crc(entry: Entry, array: str) -> int:
     return shards.crc32c(read_bytes(file))
 
 
-def decode(array: str, data: bytes, file: str, reading: Reading) -> NDArray[np.uint8]:
+def decode(array: str, data: bytes, file: str, reading: MaskEncoding) -> NDArray[np.uint8]:
     """Decode a file of `array` at its original size, to the type in the schema."""
     if array == "gt":
-        return masks.decode(file, data, reading).view(np.uint8)
+        return masks.decode_mask(file, data, reading).view(np.uint8)
     return (images.decode_depth if array == "depth" else images.decode_image)(file, data)
 
 
@@ -180,10 +180,10 @@ def _read_raw_frame(folder: str, entry: Entry) -> NDArray[np.int16]:
     names, array = _open_raw_folder(folder)
     if entry.name not in names:
         raise DataError(f"{folder}: frame {entry.name} has no flow. Run vsodpipe flow again.")
-    return flow_raw.entry(Path(folder), array, names[entry.name])
+    return flow_raw.read_entry(Path(folder), array, names[entry.name])
 
 
 @lru_cache(maxsize=4)
 def _open_raw_folder(folder: str) -> tuple[dict[str, int], Any]:
-    names, array = flow_raw.read(Path(folder))
+    names, array = flow_raw.open_raw_flow(Path(folder))
     return {name: number for number, name in enumerate(names)}, array

@@ -70,7 +70,7 @@ def pack(
         claim = destination.claim_url(url, plan, can_keep, reporter.say)
     else:
         part = HDF5_FILE if is_hdf5 else ""
-        claim = derived.making(
+        claim = derived.build_result_with(
             Path(url), plan.record, read_inputs, can_keep, resume=True, part=part, say=reporter.say
         )
     with claim as folder:
@@ -95,7 +95,7 @@ def _write_shards(
 ) -> dict[str, shard.Note]:
     """Write the shards that are not finished yet; return the notes of all shards by file name."""
     tasks = list(plan.tasks(output))
-    present = set(output.names())
+    present = set(output.list_files())
     notes = {}
     missing = []
     for task in tasks:

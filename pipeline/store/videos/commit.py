@@ -81,7 +81,7 @@ def commit_store(commit: Commit) -> None:
     has_same_images = old is not None and np.array_equal(old.checksums("img"), checksums)
     obsolete = [
         name
-        for name in output.names()
+        for name in output.list_files()
         if name not in current
         and _is_array_file(name)
         and not (has_same_images and name.startswith(features.PREFIX))
@@ -99,7 +99,7 @@ def finish_commit(journal: Journal) -> None:
     if data is None:
         return
     plan = json.loads(data)
-    staged = set(journal.staging.names()) & set(plan["keep"])
+    staged = set(journal.staging.list_files()) & set(plan["keep"])
     for name in sorted(staged, key=lambda name: name == ROOT):
         output.move(f"{journal_files.STAGED}/{name}", name)
     output.remove([name for name in plan["delete"] if _is_array_file(name)])

@@ -11,7 +11,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.datasets.masks import PLAIN, Reading
+from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Engine, Flow, Image
 from vsodpipe.flows.colour import flow_to_picture
@@ -133,7 +133,7 @@ class ShardWriter:
                 self._copy_arrays(index, arrays, row)
             return
         files: Mapping[str, list[str | None]] = decompress(segment.label_files)
-        reading = Reading.parse(segment.reading) if segment.reading else PLAIN
+        reading = MaskEncoding.parse(segment.reading) if segment.reading else WHITE_ON_BLACK
         for array, urls in files.items():
             codec = self._choose_codec(array)
             for url, row in zip(urls, rows, strict=True):

@@ -7,7 +7,7 @@ from pathlib import Path, PurePosixPath
 from typing import Any
 
 from vsodpipe.datasets import card, catalogue, mask_survey
-from vsodpipe.datasets.masks import Reading
+from vsodpipe.datasets.masks import MaskEncoding
 from vsodpipe.errors import DataError, UsageError, counted, few, shell
 from vsodpipe.flows import Engine, workers
 from vsodpipe.flows import job as flow_job
@@ -54,11 +54,11 @@ def run(options: JobOptions, how: PackOptions, reporter: Reporter) -> Outcome:
     )
     if options.dry_run:
         return _estimate(url, videos, settings)
-    is_official = is_dataset and card.card_of(dataset, root) is not None
+    is_official = is_dataset and card.find_card(dataset, root) is not None
     job = VideoPack(
         url=url,
         dataset=dataset,
-        split=group_in(card.cards(root), dataset)[1],
+        split=group_in(card.load_cards(root), dataset)[1],
         sources=videos,
         settings=settings,
         masks=MaskSource(
@@ -120,8 +120,8 @@ def _locate_masks(options: JobOptions, reporter: Reporter) -> str | None:
     path = Path(options.masks).absolute()
     if path.is_file() and archive.is_archive(path):
         folder = path.with_name(f"{path.name}_FILES")
-        archive.extract(path, folder, reporter)
-        wrapper = folder / archive.stem(path)
+        archive.extract_archive(path, folder, reporter)
+        wrapper = folder / archive.strip_suffixes(path)
         return str(wrapper if wrapper.is_dir() else folder)
     if not path.is_dir():
         raise DataError(
@@ -201,8 +201,10 @@ def _summarize(job: VideoPack, packed: PackedVideos, reporter: Reporter) -> Outc
 def _report_masks(job: VideoPack, packed: PackedVideos, reporter: Reporter) -> None:
     videos = packed.layout.videos
     labels = [video.labels for video in videos if "gt" in video.labels.arrays]
-    surveys = [mask_survey.Survey(Reading.parse(x.reading), x.foreground, 1, False) for x in labels]
-    mask_survey.say(job.dataset, surveys, reporter)
+    surveys = [
+        mask_survey.Survey(MaskEncoding.parse(x.reading), x.foreground, 1, False) for x in labels
+    ]
+    mask_survey.report_surveys(job.dataset, surveys, reporter)
     for note in dict.fromkeys(x.note for x in labels if x.note):
         reporter.say(f"note: {few([v.name for v in videos if v.labels.note == note])}: {note}")
     unlabelled = [video.name for video in videos if "gt" not in video.labels.arrays]

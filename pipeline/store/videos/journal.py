@@ -81,7 +81,7 @@ class Journal:
 
     def discard(self) -> None:
         """Delete the journal. Notes go first, as they mark shards as finished."""
-        files = [file for file in self.output.names() if file.startswith(f"{FOLDER}/")]
+        files = [file for file in self.output.list_files() if file.startswith(f"{FOLDER}/")]
         self.output.remove([file for file in files if file.startswith(NOTES)])
         self.output.remove(files)
         if "://" not in self.output.url:

@@ -8,11 +8,11 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 
 from vsodpipe.datasets import frame_names, mask_survey
-from vsodpipe.datasets.masks import PLAIN, Reading
+from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
-from vsodpipe.io.fingerprints import fingerprints
+from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.store.pack import shard
 from vsodpipe.store.videos import sources
 from vsodpipe.store.videos.scanned import Frames, Labels, compress
@@ -62,10 +62,10 @@ def scan_labels(source: VideoSource, frames: Frames, masks: MaskSource, known: L
     names = frames.list_names()
     stored = {array: [by_name.get(name) for name in names] for array, by_name in files.items()}
     stored = {array: urls for array, urls in stored.items() if any(urls)}
-    survey = mask_survey.survey(
+    survey = mask_survey.survey_masks(
         [url for url in stored.get("gt", ()) if url],
         choice=masks.choice,
-        expected=PLAIN if masks.is_official else None,
+        expected=WHITE_ON_BLACK if masks.is_official else None,
         official=masks.is_official,
     )
     checksums = {
@@ -86,7 +86,7 @@ def scan_labels(source: VideoSource, frames: Frames, masks: MaskSource, known: L
         reading=str(survey.reading),
         foreground=survey.foreground,
         note=note,
-        fingerprints=tuple(zip(beside, fingerprints(beside.values()), strict=True)),
+        fingerprints=tuple(zip(beside, compute_fingerprints(beside.values()), strict=True)),
     )
 
 
@@ -114,18 +114,18 @@ def _match_masks(
     """Return frame name -> mask, and what was assumed. `total` is the length of the video."""
     names = [frame.name for frame in source.frames] or [f"{n:05d}" for n in range(total)]
     by_path = {PurePosixPath(url): url for url in urls}
-    matches = frame_names.beside(names, by_path)
+    matches = frame_names.match_files(names, by_path)
     if matches.extra:
         raise DataError(
             f"{source.url}: {len(matches.extra)} masks match no frame by number (first: "
             f"{by_path[min(matches.extra)]}). The {len(names)} frames are {names[0]} to "
             f"{names[-1]}. Rename or remove these masks."
         )
-    note = f"{matches.shifted('mask')}: paired in order" if matches.shift else ""
-    return {name: by_path[path] for name, path in matches.one_each().items()}, note
+    note = f"{matches.describe_shift('mask')}: paired in order" if matches.shift else ""
+    return {name: by_path[path] for name, path in matches.require_one_per_frame().items()}, note
 
 
-def _check_file(url: str, array: str, frames: Frames, reading: Reading) -> int:
+def _check_file(url: str, array: str, frames: Frames, reading: MaskEncoding) -> int:
     """Return the checksum of a file. Raises DataError unless it decodes to the frames' size."""
     data = read_bytes(url)
     size = shard.decode(array, data, url, reading).shape[:2]

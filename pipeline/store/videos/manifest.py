@@ -7,9 +7,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.datasets.masks import PLAIN
+from vsodpipe.datasets.masks import WHITE_ON_BLACK
 from vsodpipe.errors import VsodpipeError
-from vsodpipe.io.files import replacing
+from vsodpipe.io.files import replace_atomically
 from vsodpipe.manifest.build import relative_root
 from vsodpipe.store.videos.layout import Layout
 from vsodpipe.store.videos.scanned import ScannedVideo
@@ -36,10 +36,10 @@ def write_manifest(url: str, attributes: dict[str, Any], layout: Layout) -> Path
         "dataset": name,
         "split": attributes["split"],
         "flow": layout.settings.describe_flow("png"),
-        "masks": str(PLAIN) if "gt" in layout.arrays else None,
+        "masks": str(WHITE_ON_BLACK) if "gt" in layout.arrays else None,
     }
     # `[:-1]` leaves an object open, so that the videos can be appended one by one
-    with replacing(file) as partial, open(partial, "w", encoding="utf-8") as opened:
+    with replace_atomically(file) as partial, open(partial, "w", encoding="utf-8") as opened:
         opened.write(
             f'{json.dumps(head)[:-1]},\n"datasets": [{_dump_json(split)[:-1]}, "videos": [\n'
         )

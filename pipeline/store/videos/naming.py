@@ -5,7 +5,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from pathlib import PurePosixPath
 
-from vsodpipe.io.text import name_key
+from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest.schema import MAX_NAME
 from vsodpipe.store.videos.scanned import ScannedVideo
 
@@ -46,7 +46,7 @@ def clean_name(name: str) -> str:
     """Return a name that a store and a manifest accept."""
     printable = "".join(c if c.isprintable() else "_" for c in name)
     # a colon would look like a drive, as the name starts the paths of a manifest
-    cleaned = name_key(re.sub(r"[/\\:]", "_", printable))[: MAX_NAME - _SUFFIX_CHARACTERS]
+    cleaned = make_name_key(re.sub(r"[/\\:]", "_", printable))[: MAX_NAME - _SUFFIX_CHARACTERS]
     return cleaned if cleaned.strip(".") else "video"
 
 

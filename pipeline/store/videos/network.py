@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from vsodpipe.errors import VsodpipeError
-from vsodpipe.io.files import one_line
+from vsodpipe.io.files import summarise_error
 from vsodpipe.store import cache
 
 T = TypeVar("T")
@@ -28,7 +28,7 @@ def retry_network(read: Callable[[], T], url: str) -> T:
             attempt += 1
             if attempt == cache.ATTEMPTS or isinstance(error, PermissionError):
                 raise VsodpipeError(
-                    f"{url}: cannot be read: {one_line(error)}. Check the connection and the "
-                    "credentials of every worker, and run again: finished work is kept."
+                    f"{url}: cannot be read: {summarise_error(error)}. Check the connection and "
+                    "the credentials of every worker, and run again: finished work is kept."
                 ) from error
             time.sleep(cache.FIRST_WAIT * 2 ** (attempt - 1))

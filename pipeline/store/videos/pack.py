@@ -85,7 +85,7 @@ def pack_videos(job: VideoPack, cluster: Cluster, reporter: Reporter) -> PackedV
     journal = Journal(output, f"{job.settings.stride}-{job.settings.fps}")
     with _hold_store(job.url, reporter):
         commit.finish_commit(journal)
-        files = set(output.names())
+        files = set(output.list_files())
         attributes = _read_attributes(job, output, files)
         stored = _open_stored(job, output, attributes, files)
         owner = secrets.token_bytes(16)
@@ -134,7 +134,7 @@ def _hold_store(url: str, reporter: Reporter) -> Iterator[None]:
     with ExitStack() as stack:
         try:
             folder.mkdir(parents=True, exist_ok=True)
-            stack.enter_context(locks.exclusive(folder, reporter.say))
+            stack.enter_context(locks.hold_lock(folder, reporter.say))
         except OSError as error:
             raise unwritable(folder, error) from error
         try:
@@ -165,10 +165,12 @@ def _open_stored(
     """Return the layout of the existing store; an empty one if there is none, or with `force`."""
     if not attributes or job.force:
         return Layout([], job.settings)
-    record = derived.parse(attributes.get("packed_from"), job.url, "Use --force to replace it.")
+    record = derived.parse_record(
+        attributes.get("packed_from"), job.url, "Use --force to replace it."
+    )
     settings = {key: value for key, value in record.settings.items() if key != "dataset"}
     wanted = derived.Record(record.made_by, job.settings.as_record(), {})
-    derived.fits(job.url, replace(record, settings=settings, inputs={}), wanted)
+    derived.can_reuse_record(job.url, replace(record, settings=settings, inputs={}), wanted)
     stored = Layout(
         commit.load_videos(output), job.settings, read_capacities(_read_groups(attributes))
     )
@@ -245,7 +247,9 @@ def _write_shards(
     """Write the shards that neither the store nor an interrupted job has."""
     unchanged = {shard.key for shard in stored.shards}
     notes = {journal.name_note(s.key): s for s in layout.shards if s.key not in unchanged}
-    finished = {file for file in journal.output.names() if file.startswith(journal_files.NOTES)}
+    finished = {
+        file for file in journal.output.list_files() if file.startswith(journal_files.NOTES)
+    }
     # those of an earlier plan, whose shards are about to be overwritten
     journal.output.remove(sorted(finished - notes.keys()))
     occupied = {group.path: group.shards for group in _read_groups(attributes)}

@@ -12,8 +12,8 @@ import numpy as np
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows import shots
 from vsodpipe.io import images, video_index
-from vsodpipe.io.files import unreadable
-from vsodpipe.io.fingerprints import fingerprints
+from vsodpipe.io.files import make_read_error
+from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.io.remote_file import RemoteFile
 from vsodpipe.io.video import Location
 from vsodpipe.store.videos import labels, sources
@@ -115,7 +115,7 @@ def _scan_folder(source: VideoSource, settings: Settings) -> Frames:
         raise DataError(f"{source.name}: {error}") from error
     numbers = select_frames(index.times, settings, source.url)
     files = [(source.frames[n].name, str(source.frames[n].img)) for n in numbers]
-    (content,) = fingerprints([{str(place): file for place, (_, file) in enumerate(files)}])
+    (content,) = compute_fingerprints([{str(place): file for place, (_, file) in enumerate(files)}])
     return _describe_frames(content, index, numbers, compress(files))
 
 
@@ -145,4 +145,4 @@ def _hash_file(location: Location, stamp: str) -> str:
         with open(location, "rb") as file:
             return hashlib.file_digest(file, "sha256").hexdigest()[:16]
     except OSError as error:
-        raise unreadable(location, error) from error
+        raise make_read_error(location, error) from error

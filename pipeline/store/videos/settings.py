@@ -5,7 +5,7 @@ from dataclasses import asdict, dataclass
 from typing import Any
 
 from vsodpipe.flows import record as flow_record
-from vsodpipe.flows.formats import FORMS
+from vsodpipe.flows.formats import FLOW_FORMATS
 from vsodpipe.store import schema
 from vsodpipe.store.pack.plan import Flow
 from vsodpipe.store.pack.shard import Size
@@ -51,7 +51,7 @@ class Settings:
         """Return the metadata that `vsodpipe flow --format FORM` gives the same flow."""
         if self.engine is None:
             return None
-        colors = {"colour": "frame"} if FORMS[form].is_picture else {}
+        colors = {"colour": "frame"} if FLOW_FORMATS[form].is_flow_image else {}
         pairs = {"direction": "forward", "gap": 1, "tail": "backward"}
         settings = {"version": 1, "engine": dict(self.engine), **pairs, **colors}
-        return flow_record.make({**settings, "format": FORMS[form].words})
+        return flow_record.add_fingerprint({**settings, "format": FLOW_FORMATS[form].words})

@@ -12,7 +12,7 @@ from vsodpipe.datasets import catalogue, folders, select
 from vsodpipe.datasets.catalogue import FrameFiles, VideoFiles
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import archive, images, remote
-from vsodpipe.io.fingerprints import fingerprints
+from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.io.text import read_text
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.cache import retry
@@ -45,8 +45,10 @@ def is_video_argument(name: str) -> bool:
         return name.endswith("/") or _has_wildcards(name) or _is_video_file(name)
     path = Path(name)
     if path.is_dir():
-        is_dataset = catalogue.layout_of(path) is not None or bool(folders.pictures(path))
-        return not is_dataset and any(_is_video_file(str(file)) for file in folders.entries(path))
+        is_dataset = catalogue.layout_of(path) is not None or bool(folders.list_images(path))
+        return not is_dataset and any(
+            _is_video_file(str(file)) for file in folders.list_entries(path)
+        )
     if path.is_file():
         return _is_video_file(name) or archive.is_archive(path)
     return glob.has_magic(name) or _is_video_file(name)
@@ -69,7 +71,7 @@ def find_sources(names: Sequence[str], root: Path, reporter: Reporter) -> list[V
     matches = sum(len(glob.glob(name, recursive=True)) for name in local if glob.has_magic(name))
     check_count(len(sources) + matches)
     if local:
-        sources += _describe_local(select.find(local, root, reporter).videos)
+        sources += _describe_local(select.find_videos(local, root, reporter).videos)
     check_count(len(sources))
     return list({source.url: source for source in sources}.values())
 
@@ -89,7 +91,7 @@ def read_stamp(url: str) -> str:
         if "://" not in url:
             status = os.stat(url)
             return f"{status.st_size} {status.st_mtime_ns}"
-        system, path = remote.filesystem(url)
+        system, path = remote.open_filesystem(url)
         system.invalidate_cache(path)
         return make_stamp(system.info(path))
     except FileNotFoundError as error:
@@ -103,7 +105,7 @@ def make_stamp(info: Mapping[str, Any]) -> str:
 
 def list_files(url: str, pattern: str = "") -> dict[str, str]:
     """Return URL and stamp of the files in a folder, or of those that match a glob `pattern`."""
-    system, path = remote.filesystem(url)
+    system, path = remote.open_filesystem(url)
     system.invalidate_cache()
     try:
         if pattern:
@@ -180,7 +182,9 @@ def _list_remote(url: str) -> list[VideoSource]:
 def _describe_local(videos: Sequence[VideoFiles]) -> Iterator[VideoSource]:
     folders_of_frames = [video for video in videos if video.file is None]
     stamps = iter(
-        fingerprints({str(n): f.img for n, f in enumerate(v.frames)} for v in folders_of_frames)
+        compute_fingerprints(
+            {str(n): f.img for n, f in enumerate(v.frames)} for v in folders_of_frames
+        )
     )
     for video in videos:
         if video.file is not None:

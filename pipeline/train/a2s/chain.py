@@ -48,7 +48,7 @@ MOCO = "moco_v2_200ep_pretrain.pth.tar"
 """The file of the published backbone weights."""
 CPU_STAGE = "cpu"
 """The stage of all three networks that runs by default without a GPU."""
-OF_LABELS = "relabel_from"
+RELABEL_KEY = "relabel_from"
 """Recipe key that only applies to stage 2, since stage 1 has no labels."""
 
 
@@ -81,7 +81,7 @@ class Chain:
 def run(options: TrainOptions, reporter: Reporter) -> Outcome:
     """Train both stages, or continue a run; the value has the run folder and all scores.
 
-    Raises Interrupted if the run can be continued, and the errors of `execute`.
+    Raises Interrupted if the run can be continued, and the errors of `run_parts`.
     """
     own = (options.file, options.init, options.strict_data, options.compiled, options.cache_dir)
     if any(own):
@@ -93,11 +93,11 @@ def run(options: TrainOptions, reporter: Reporter) -> Outcome:
         raise UsageError(
             "a2s-v2 runs in one process. With torchrun, train a2s and then cornet or midnet."
         )
-    if options.resume and options.chooses:
+    if options.resume and options.changes_run:
         raise UsageError("--resume uses the saved options of the run. Remove the other options.")
-    settings = started(options.resume) if options.resume else _settings(options)
-    folder = options.folder(f"{NAME}-{settings.task}")
-    device = devices.resolve(options.device)
+    settings = read_options(options.resume) if options.resume else _parse_options(options)
+    folder = options.choose_folder(f"{NAME}-{settings.task}")
+    device = devices.resolve_device(options.device)
     source = options.manifest
     if isinstance(source, str):
         source = open_manifest(source, reporter)
@@ -105,21 +105,21 @@ def run(options: TrainOptions, reporter: Reporter) -> Outcome:
         settings = _choose_default_stage(options, settings, folder, device, reporter)
     chain = Chain(settings, source, folder, device, options.workers, tuple(options.log))
     if not (options.resume or options.run) and (interrupted := _find_interrupted(chain)):
-        options.name_interrupted(interrupted, reporter)
+        options.warn_of_interrupted_run(interrupted, reporter)
     try:
-        scores = execute(chain, reporter)
+        scores = run_parts(chain, reporter)
     except (KeyboardInterrupt, Interrupted):
         if not (folder / RECORD).is_file():
             raise
-        raise options.interrupted(folder) from None
+        raise options.explain_interruption(folder) from None
     return Outcome(
         {"run": str(folder), "scores": scores},
-        (*describe(scores), f"scores: {folder / SCORES}"),
-        options.command("report", *map(str, sorted(folder.glob("stage2-*")))),
+        (*describe_scores(scores), f"scores: {folder / SCORES}"),
+        options.format_command("report", *map(str, sorted(folder.glob("stage2-*")))),
     )
 
 
-def _settings(options: TrainOptions) -> ChainOptions:
+def _parse_options(options: TrainOptions) -> ChainOptions:
     if len(options.stage) > 1:
         stages = ", ".join(options.stage)
         raise UsageError(f"--stage: a2s-v2 takes one of cpu, msra and debug, got {stages}.")
@@ -139,11 +139,13 @@ def _choose_default_stage(
 ) -> ChainOptions:
     """Return `settings` with `CPU_STAGE` on a CPU. A started run keeps its choice on any device."""
     if (run / RECORD).is_file():
-        is_cpu_run = started(run).stage == CPU_STAGE
+        is_cpu_run = read_options(run).stage == CPU_STAGE
         return replace(settings, stage=CPU_STAGE) if is_cpu_run else settings
     if device != "cpu":
         return settings
-    command = options.command("train", NAME, "--task", settings.task, "--backbone-weights", MOCO)
+    command = options.format_command(
+        "train", NAME, "--task", settings.task, "--backbone-weights", MOCO
+    )
     reporter.say(
         f"No GPU in use, so {NAME} trains its stage {CPU_STAGE}, behind a frozen DINOv2. The "
         f"paper's recipe takes days on a CPU: {command}"
@@ -151,25 +153,25 @@ def _choose_default_stage(
     return replace(settings, stage=CPU_STAGE)
 
 
-def started(run: Path) -> ChainOptions:
+def read_options(run: Path) -> ChainOptions:
     """Return the saved options of a run folder. Raises DataError if it is not one of a2s-v2."""
     try:
-        values = record.settings if (record := derived.read(run / RECORD)) else {}
+        values = record.settings if (record := derived.read_record(run / RECORD)) else {}
         return ChainOptions(**{**values, "assignments": tuple(values["assignments"])})
     except (TypeError, KeyError) as error:
         raise DataError(f"{run / RECORD} is corrupt. Start a new run with --run.") from error
 
 
-def execute(chain: Chain, reporter: Reporter) -> dict[str, Any]:
+def run_parts(chain: Chain, reporter: Reporter) -> dict[str, Any]:
     """Run all unfinished parts; return the scores by task, method and dataset.
 
     A new run that fails before its first step leaves no files. Raises UsageError for a run folder
     with other contents, and DataError if the manifest lacks training data of the task or the second
     input of stage 2.
     """
-    letters = _letters(chain)
-    first = _stage1(chain.options, letters)
-    second = {letter: _stage2(chain.options, letter) for letter in letters}
+    letters = _select_tasks(chain)
+    first = _choose_stage1(chain.options, letters)
+    second = {letter: _choose_stage2(chain.options, letter) for letter in letters}
     check_losses("a2s", [first])
     for letter, stage in second.items():
         check_losses(a2s_tasks.TASKS[letter].network, [stage])
@@ -179,17 +181,19 @@ def execute(chain: Chain, reporter: Reporter) -> dict[str, Any]:
             f"--backbone-weights {MOCO}"
         )
     for letter in letters:
-        _check_second(chain, letter)
-    new = _open(chain)
+        _check_second_input(chain, letter)
+    new = _open_run(chain)
     try:
-        teacher = _trained(chain, "a2s", first, chain.source, chain.run / "stage1", reporter)
+        teacher = _train_stage(chain, "a2s", first, chain.source, chain.run / "stage1", reporter)
     except VsodpipeError:
         if new and not (chain.run / "stage1").exists():
             remove(chain.run)
         raise
     scores: dict[str, Any] = {}
     for letter in letters:
-        originals = [n for n in _sets(chain.options, letter) if n in chain.source.names()]
+        originals = [
+            n for n in _list_training_sets(chain.options, letter) if n in chain.source.names()
+        ]
         out = chain.run / f"pseudo-{letter}"
         stage = second[letter]
         anchors = _select_anchors(chain.source, originals, stage.data.anchor_stride)
@@ -205,11 +209,13 @@ def execute(chain: Chain, reporter: Reporter) -> dict[str, Any]:
         stage = replace(stage, data=data)
         if stage.data.source == "store":
             for name, original in zip(labelled.names(), originals, strict=True):
-                _pack(chain.source, original, labelled, name, out / f"{name}.zarr", reporter)
+                _pack_pseudo_dataset(
+                    chain.source, original, labelled, name, out / f"{name}.zarr", reporter
+                )
         model = a2s_tasks.TASKS[letter].network
         run = chain.run / f"stage2-{letter}"
-        student = _trained(chain, model, stage, labelled, run, reporter)
-        scores[letter] = _scores(
+        student = _train_stage(chain, model, stage, labelled, run, reporter)
+        scores[letter] = _evaluate_task(
             replace(chain, source=anchors), letter, student, out, run, reporter
         )
     write_bytes(chain.run / SCORES, json.dumps(scores, indent=1).encode() + b"\n")
@@ -223,7 +229,7 @@ def _select_anchors(source: Source, datasets: list[str], strides: Mapping[str, i
     """
 
     def thin_videos(split: Split) -> dict[str, tuple[Video, ...]]:
-        stride = strides.get(a2s_tasks.stage2_name(split.dataset), 1)
+        stride = strides.get(a2s_tasks.name_pseudo_dataset(split.dataset), 1)
         if stride == 1 or split.dataset not in datasets:
             return {}
         changes = ({"frames": video.frames[::stride], "contents": None} for video in split.videos)
@@ -233,14 +239,14 @@ def _select_anchors(source: Source, datasets: list[str], strides: Mapping[str, i
     return replace(source, manifest=source.manifest.updated(thin_videos))
 
 
-def _letters(chain: Chain) -> list[str]:
+def _select_tasks(chain: Chain) -> list[str]:
     """Return the tasks with training data in the manifest."""
-    tasks = a2s_tasks.tasks(chain.options.task)
+    tasks = a2s_tasks.parse_tasks(chain.options.task)
     asked = [letter for letter, task in a2s_tasks.TASKS.items() if task in tasks]
     names = set(chain.source.names())
-    letters = [x for x in asked if names.intersection(_sets(chain.options, x))]
+    letters = [x for x in asked if names.intersection(_list_training_sets(chain.options, x))]
     if not letters:
-        sets = ", ".join(name for x in asked for name in _sets(chain.options, x))
+        sets = ", ".join(name for x in asked for name in _list_training_sets(chain.options, x))
         raise DataError(
             f"{chain.source.file}: task {chain.options.task} trains on {sets}; the manifest "
             f"has {', '.join(chain.source.names())}."
@@ -248,24 +254,24 @@ def _letters(chain: Chain) -> list[str]:
     return letters
 
 
-def _sets(options: ChainOptions, letter: str) -> tuple[str, ...]:
+def _list_training_sets(options: ChainOptions, letter: str) -> tuple[str, ...]:
     if options.stage == "msra":
         return models.stages("a2s")["msra"].data.datasets
     return a2s_tasks.TASKS[letter].train
 
 
-def _stage1(options: ChainOptions, letters: list[str]) -> recipe.Stage:
+def _choose_stage1(options: ChainOptions, letters: list[str]) -> recipe.Stage:
     usual = "cdot" if len(options.task) > 1 else options.task
     (stage,) = choose_stages("a2s", [options.stage or usual], [], options.backbone_weights)
-    sets = tuple(name for letter in letters for name in _sets(options, letter))
+    sets = tuple(name for letter in letters for name in _list_training_sets(options, letter))
     seconds = tuple(key for letter in letters if (key := a2s_tasks.TASKS[letter].second))
     beside = tuple(key for key in models.stages("a2s")["cdot"].data.aux_inputs if key in seconds)
     stage = replace(stage, data=replace(stage.data, datasets=sets, aux_inputs=beside, labels=False))
-    assignments = [a for a in options.assignments if a.partition("=")[0].strip() != OF_LABELS]
+    assignments = [a for a in options.assignments if a.partition("=")[0].strip() != RELABEL_KEY]
     return recipe.override(stage, assignments)
 
 
-def _stage2(options: ChainOptions, letter: str) -> recipe.Stage:
+def _choose_stage2(options: ChainOptions, letter: str) -> recipe.Stage:
     task = a2s_tasks.TASKS[letter]
     (stage,) = choose_stages(task.network, [options.stage or letter], [], options.backbone_weights)
     inputs = ("img", task.second) if task.second else ("img",)
@@ -273,13 +279,13 @@ def _stage2(options: ChainOptions, letter: str) -> recipe.Stage:
     return recipe.override(stage, list(options.assignments))
 
 
-def _check_second(chain: Chain, letter: str) -> None:
+def _check_second_input(chain: Chain, letter: str) -> None:
     """Raise DataError if a frame lacks the second input, since stage 2 would fail hours later."""
     task = a2s_tasks.TASKS[letter]
     source = chain.source
     if task.second is None:
         return
-    names = (*_sets(chain.options, letter), *task.test)
+    names = (*_list_training_sets(chain.options, letter), *task.test)
     for split in (source.split(name) for name in names if name in source.names()):
         if task.second == "flow":
             require_flow(split, source.root)
@@ -303,7 +309,7 @@ def _find_interrupted(chain: Chain) -> Path | None:
     return next((run for run in runs if read_bytes(run / RECORD) == record), None)
 
 
-def _open(chain: Chain) -> bool:
+def _open_run(chain: Chain) -> bool:
     """Save the options of a new run, or check those of an old one; return whether it is new."""
     note = chain.run / RECORD
     record = _describe_run(chain)
@@ -320,7 +326,7 @@ def _open(chain: Chain) -> bool:
     return True
 
 
-def _trained(
+def _train_stage(
     chain: Chain, model: str, stage: recipe.Stage, source: Source, run: Path, reporter: Reporter
 ) -> Checkpoint:
     """Return the result of a stage; trains it if necessary."""
@@ -338,7 +344,7 @@ def _trained(
     return checkpoint.read(run, model)
 
 
-def _pack(
+def _pack_pseudo_dataset(
     source: Source, trained: str, labelled: Source, name: str, store: Path, reporter: Reporter
 ) -> None:
     """Pack a training set with pseudo labels like the store of the original."""
@@ -352,13 +358,13 @@ def _pack(
     pack_job.pack(labelled.split(name), labelled.root, store, options, reporter)
 
 
-def _scores(
+def _evaluate_task(
     chain: Chain, letter: str, student: Checkpoint, labels: Path, run: Path, reporter: Reporter
 ) -> dict[str, Any]:
     """Score the pseudo labels and stage 2 with protocol a2s, where masks exist."""
     source = chain.source
     record = run / "scores-a2s.json"
-    digest = run_folder.sha256(student.file)
+    digest = run_folder.hash_file(student.file)
     if record.is_file() and (earlier := read_json(record)).get("weights_sha256") == digest:
         reporter.say(f"{record} is finished.")
         return dict(earlier["scores"])
@@ -377,7 +383,7 @@ def _scores(
     for method, folder in folders.items():
         named = [
             replace(f, method=method)
-            for f in match_maps.find([folder], [source])
+            for f in match_maps.find_folders([folder], [source])
             if any(frame.gt for video in f.split.videos for frame in video.frames)
         ]
         result = evaluate.evaluate(named, evaluation, reporter) if named else {"methods": {}}
@@ -388,7 +394,7 @@ def _scores(
     return scores
 
 
-def describe(found: dict[str, Any]) -> list[str]:
+def describe_scores(found: dict[str, Any]) -> list[str]:
     keys = {"mean_f": "F", "adaptive_e": "E", "mae": "MAE", "s_measure": "S"}
     return [
         f"task {letter}, {method} on {name}: "

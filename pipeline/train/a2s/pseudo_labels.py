@@ -16,7 +16,7 @@ from vsodpipe import __version__
 from vsodpipe.errors import UsageError, shell
 from vsodpipe.io import derived
 from vsodpipe.io.derived import Record
-from vsodpipe.io.files import read_bytes, replacing
+from vsodpipe.io.files import read_bytes, replace_atomically
 from vsodpipe.manifest import current
 from vsodpipe.manifest.build import write_files
 from vsodpipe.manifest.open import open_manifest
@@ -68,15 +68,15 @@ def run(options: LabelOptions, reporter: Reporter) -> Outcome:
         raise UsageError(f"{source.root}: pseudo labels need local data.")
     names = [source.split(name).dataset for name in options.dataset]
     if task is not None:
-        usual = [name for part in a2s_tasks.tasks(task) for name in part.train]
+        usual = [name for part in a2s_tasks.parse_tasks(task) for name in part.train]
         names = [name for name in usual if name in source.names()]
         if not names:
             raise UsageError(f"{source.file}: has none of {', '.join(usual)}. Use --dataset.")
     file = options.out / f"{NAME}.json"
-    with derived.draft(
+    with derived.build_result(
         options.out / RECORD,
-        provenance(saved, source, names, options.crf),
-        partial(_inputs, source, names),
+        describe_provenance(saved, source, names, options.crf),
+        partial(_hash_inputs, source, names),
         force=options.force,
         resume=True,
         is_whole=lambda _: file.is_file(),
@@ -96,7 +96,7 @@ def run(options: LabelOptions, reporter: Reporter) -> Outcome:
                 force=True,  # inside our own folder
             )
             predict_job.test(test, reporter)
-            splits = tuple(_data_set(source, source.split(name), draft) for name in names)
+            splits = tuple(_write_dataset(source, source.split(name), draft) for name in names)
             command = ["vsodpipe", "pseudo-labels", "--checkpoint", str(saved.file)]
             command += ["--manifest", str(source.file), "--out", str(options.out)]
             manifest = Manifest(name=NAME, root=".", made_by=shell(*command), datasets=splits)
@@ -110,7 +110,9 @@ def run(options: LabelOptions, reporter: Reporter) -> Outcome:
     )
 
 
-def provenance(saved: Checkpoint, source: Source, datasets: list[str], parameters: str) -> Record:
+def describe_provenance(
+    saved: Checkpoint, source: Source, datasets: list[str], parameters: str
+) -> Record:
     """Return everything that affects the labels: weights, CRF and image contents."""
     settings = {
         "model": saved.model,
@@ -119,49 +121,51 @@ def provenance(saved: Checkpoint, source: Source, datasets: list[str], parameter
         "size": list(saved.stage.data.size),
         "resize": saved.stage.data.resize,
         "crf": {"name": parameters, **asdict(crf.find(parameters))},
-        "datasets": {name: a2s_tasks.stage2_name(name) for name in datasets},
+        "datasets": {name: a2s_tasks.name_pseudo_dataset(name) for name in datasets},
     }
     origin = {"checkpoint": str(saved.file), "manifest": str(source.file), "vsodpipe": __version__}
-    return Record("vsodpipe pseudo-labels", settings, _inputs(source, datasets), origin)
+    return Record("vsodpipe pseudo-labels", settings, _hash_inputs(source, datasets), origin)
 
 
-def _inputs(source: Source, datasets: list[str]) -> dict[str, str]:
+def _hash_inputs(source: Source, datasets: list[str]) -> dict[str, str]:
     """Return the digests of all images of the datasets."""
     return {
         f"{name}/{video}/{key}": digest
         for name in datasets
-        for video, digests in current.contents(source, source.split(name), (*FOLDERS,)).items()
+        for video, digests in current.fingerprint_videos(
+            source, source.split(name), (*FOLDERS,)
+        ).items()
         for key, digest in digests.items()
     }
 
 
-def _data_set(source: Source, split: Split, draft: Path) -> Split:
+def _write_dataset(source: Source, split: Split, draft: Path) -> Split:
     """Write a labelled copy of one training set: links to images, and copies of labels."""
     labels = draft / LABELS / split.dataset
-    target = draft / a2s_tasks.stage2_name(split.dataset)
-    with replacing(target) as partial:
-        videos = [_video(source, v, labels, partial, target.name) for v in split.videos]
+    target = draft / a2s_tasks.name_pseudo_dataset(split.dataset)
+    with replace_atomically(target) as partial:
+        videos = [_write_video(source, v, labels, partial, target.name) for v in split.videos]
     return split.model_copy(
         update={"dataset": target.name, "split": "train", "files": None, "videos": tuple(videos)}
     )
 
 
-def _video(source: Source, video: Video, labels: Path, folder: Path, name: str) -> Video:
+def _write_video(source: Source, video: Video, labels: Path, folder: Path, name: str) -> Video:
     frames = []
     for frame in video.frames:
         paths = {"gt": f"{video.name}/GT/{frame.name}.png"}
-        _placed(folder / paths["gt"]).write_bytes(
+        _create_parent(folder / paths["gt"]).write_bytes(
             read_bytes(labels / video.name / f"{frame.name}.png")
         )
         for key, kind in FOLDERS.items():
             if (relative := getattr(frame, key)) is not None:
                 file = Path(source.path(relative)).resolve()
                 paths[key] = f"{video.name}/{kind}/{frame.name}{file.suffix}"
-                _placed(folder / paths[key]).symlink_to(file)
+                _create_parent(folder / paths[key]).symlink_to(file)
         frames.append(Frame(name=frame.name, **{k: f"{name}/{v}" for k, v in paths.items()}))
     return video.model_copy(update={"frames": tuple(frames), "contents": None})
 
 
-def _placed(file: Path) -> Path:
+def _create_parent(file: Path) -> Path:
     file.parent.mkdir(parents=True, exist_ok=True)
     return file
