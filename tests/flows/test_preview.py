@@ -19,7 +19,10 @@ Run = Callable[..., tuple[int, str, str]]
 
 
 def shown(root: Path) -> list[flow_preview.VideoWithFlow]:
-    return [(v, v.flow_folder) for v in catalogue.find("TINY_train", root).videos]
+    return [
+        flow_preview.VideoWithFlow(v, v.flow_folder)
+        for v in catalogue.find("TINY_train", root).videos
+    ]
 
 
 @pytest.mark.parametrize("name", ["look.png", "deep/look.jpg"])
@@ -38,7 +41,9 @@ def test_a_frame_is_above_its_own_flow(tmp_path: Path) -> None:
         write_bytes(tmp_path / f"v/f{t + 8}.png", images.encode_png(frame))
         write_bytes(tmp_path / f"v_FLOW/f{t + 8}.png", images.encode_png(flow))
     (video,) = catalogue.find(str(tmp_path / "v"), tmp_path).videos
-    flow_preview.write_preview(tmp_path / "look.png", [(video, video.flow_folder)])
+    flow_preview.write_preview(
+        tmp_path / "look.png", [flow_preview.VideoWithFlow(video, video.flow_folder)]
+    )
     sheet = images.read_image(tmp_path / "look.png")[..., 0].astype(int)
     for t in range(3):
         columns = np.flatnonzero((sheet == 20 * t + 100).sum(axis=0) >= 180)
