@@ -39,19 +39,6 @@ def get_frame_range(frames: int, way: Way, gap: int, tail: Tail) -> tuple[int, i
     return (min(gap, frames), frames) if way == "backward" else (0, max(0, frames - gap))
 
 
-def flows(
-    engine: Engine,
-    images: Iterable[Image],
-    ways: Sequence[Way],
-    gap: int,
-    tail: Tail,
-    check: Callable[[int], None],
-) -> Iterator[tuple[Way, int, Flow]]:
-    """Yield (direction, frame number, flow) of every frame; see `compute_frame_flows`."""
-    for result in compute_frame_flows(engine, images, ways, gap, tail, check):
-        yield result.way, result.frame, result.flow
-
-
 def compute_frame_flows(
     engine: Engine,
     images: Iterable[Image],

@@ -71,7 +71,7 @@ class NetworkWithDino(nn.Module):
     def use_channels_last(self) -> None:
         """With DINOv2, store the weights in the layout that a CPU convolves fastest."""
         if self.has_dinov2:
-            self.to(memory_format=torch.channels_last)  # type: ignore[call-overload]
+            self.to(memory_format=torch.channels_last)
 
     def fixed_networks(self) -> tuple[nn.Module, ...]:
         """Return the frozen networks that inference runs besides this one."""

@@ -126,7 +126,7 @@ class A2S(NetworkWithDino):
         with torch.no_grad():
             for name in self.decoder:
                 weight = self.decoder.get_parameter(f"{name}.conv.0.weight")
-                weight += weight.std()
+                weight.add_(weight.std())
             self.decoder.get_parameter("fusion.conv.1.weight").fill_(INITIAL_GAIN)
 
     def forward(self, img: Tensor, features: Tensor | None = None) -> dict[str, Tensor]:

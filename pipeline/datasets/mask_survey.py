@@ -130,16 +130,16 @@ def survey_masks(
     official: bool = False,
     maps: bool = False,
     frames: int = SAMPLE_SIZE,
-    pictures: Sequence[str | Path] = (),
+    image_files: Sequence[str | Path] = (),
 ) -> Survey:
     """Detect how the masks in `files`, of one dataset or video, are encoded.
 
     `choice` (one of CHOICES) settles ambiguities. The `expected` encoding is used unless it finds
     no foreground in files that are not empty. `official` datasets have a dark background. `maps`
-    are predictions, with probabilities as grey levels and no void. `pictures` are the frames of the
-    files, if known: masks may be cut-outs from them. Up to `frames` files are examined, and four
-    times as many if these are all empty. Raises DataError if the encoding is ambiguous or differs
-    between files, and for images that are not masks.
+    are predictions, with probabilities as grey levels and no void. `image_files` are the frames of
+    the files, if known: masks may be cut-outs from them. Up to `frames` files are examined, and
+    four times as many if these are all empty. Raises DataError if the encoding is ambiguous or
+    differs between files, and for images that are not masks.
     """
     check_choice(choice)
     if not files:
@@ -154,11 +154,11 @@ def survey_masks(
     objects = 0
     # masks have few values
     is_varied = any(len(file.values.codes) > mask_values.MAX_MASK_COLOURS for file in stats)
-    may_be_cut = pictures and choice is None and is_varied
-    if not is_expected and may_be_cut and (cut := mask_values.detect_cut_outs(files, pictures)):
+    may_be_cut = image_files and choice is None and is_varied
+    if not is_expected and may_be_cut and (cut := mask_values.detect_cut_outs(files, image_files)):
         encoding = cut
         if cut_outs.is_lossy(cut):
-            cut_outs.check_readable(files, pictures, cut)
+            cut_outs.check_readable(files, image_files, cut)
     elif not is_expected:
         try:
             encoding, objects = _detect_encoding(

@@ -37,7 +37,7 @@ def choose_encoding(
         choice=choice,
         expected=WHITE_ON_BLACK if imported or soft else None,
         official=card is not None,
-        pictures=frames,
+        image_files=frames,
     )
     if cut_outs.is_lossy(survey.reading):
         iou = cut_outs.measure_threshold_iou(masks, frames, survey.reading)

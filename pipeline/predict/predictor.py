@@ -15,8 +15,8 @@ from torch import nn
 from vsodpipe import flows, models
 from vsodpipe.datasets import video_frames
 from vsodpipe.errors import UsageError, check_path, check_whole
+from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.flows.function import Function
-from vsodpipe.flows.video import FlowOptions
 from vsodpipe.models import checkpoint, contract, own_file, recipe, trained
 from vsodpipe.predict import crf as dense_crf
 from vsodpipe.predict import default

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from vsodpipe.datasets.card import PRIVATE
+from vsodpipe.datasets.card import PRIVATE_FOLDER
 from vsodpipe.datasets.catalogue import Dataset
 from vsodpipe.errors import DataError, Interrupted, UsageError
 from vsodpipe.flows import job as flow_job
@@ -75,8 +75,8 @@ def time_networks(
         for dataset in splits.datasets:
             count = FRAMES if dataset.name in splits.test_names else FRAMES + batch
             _link_frames(dataset, count, root, options.root)
-        if (root / PRIVATE).is_dir():  # the user's own cards
-            (options.root / PRIVATE).symlink_to((root / PRIVATE).resolve())
+        if (root / PRIVATE_FOLDER).is_dir():  # the user's own cards
+            (options.root / PRIVATE_FOLDER).symlink_to((root / PRIVATE_FOLDER).resolve())
         try:
             sample = _prepare_sample(options)
         except (DataError, UsageError) as error:  # such as no mask in these few frames

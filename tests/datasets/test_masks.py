@@ -358,7 +358,7 @@ def test_cut_outs_are_masks(tmp_path: Path, kind: str, ground: int) -> None:
         Image.fromarray(cut).save(files[-1], quality=95, subsampling=0)
         Image.fromarray(frame).save(frames[-1])
         shown.append(first | second)
-    reading = mask_survey.survey_masks(files, pictures=frames).reading
+    reading = mask_survey.survey_masks(files, image_files=frames).reading
     for file, right in zip(files, shown, strict=True):
         mask = masks.read_mask(file, reading)
         assert (mask & right).sum() / (mask | right).sum() > (0.95 if kind == "jpg" else 0.999)

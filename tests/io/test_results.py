@@ -22,7 +22,7 @@ from vsodpipe.errors import DataError
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows import others
 from vsodpipe.flows.files import write_flo
-from vsodpipe.flows.video import FlowOptions
+from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.io import derived
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import write_bytes

@@ -13,7 +13,7 @@ import vsodpipe as vp
 from helpers import backbone
 from vsodpipe import flows
 from vsodpipe.errors import WeightsError
-from vsodpipe.flows.video import FlowOptions
+from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.io import images as io_images
 from vsodpipe.io import video_writer
 from vsodpipe.models.networks import _dinov2, _hub, objects

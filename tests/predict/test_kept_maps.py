@@ -13,7 +13,7 @@ from vsodpipe import flows
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError
 from vsodpipe.flows import job as flow_job
-from vsodpipe.flows.video import FlowOptions
+from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.io import images
 from vsodpipe.io.files import read_json
 from vsodpipe.manifest.schema import Source

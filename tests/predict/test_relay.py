@@ -12,7 +12,7 @@ from torch import nn
 import vsodpipe as vp
 from helpers import backbone
 from vsodpipe import flows, models
-from vsodpipe.flows.video import FlowOptions
+from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.io import images
 from vsodpipe.models.networks import objects
 from vsodpipe.predict.flow import live

@@ -27,7 +27,7 @@ from vsodpipe.datasets import catalogue, folders
 from vsodpipe.errors import DataError, UsageError, WeightsError
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows import video as flow_video
-from vsodpipe.flows.video import FlowOptions
+from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.io import images as io_images
 from vsodpipe.io import video
 from vsodpipe.io.files import remove, write_bytes

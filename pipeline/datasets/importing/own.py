@@ -209,7 +209,7 @@ class _VideoImporter:
         """Return how the masks of a video are encoded; they are matched to its frames."""
         masks = video.list_masks()
         frames = [frame.img for frame in video.frames.values() for _ in frame.masks]
-        survey = mask_survey.survey_masks(masks, choice=self.settings.masks_as, pictures=frames)
+        survey = mask_survey.survey_masks(masks, choice=self.settings.masks_as, image_files=frames)
         if masks:
             self.surveys.append(survey)
         return survey.reading

@@ -143,8 +143,10 @@ class VideoFlow:
             # a network resizes vectors anyway, so leave them as small as they are computed
             images = engine.downscale_frames(images)
             engine = engine.engine
-        flows = flow_pairs.flows(engine, images, ("forward",), options.gap, options.tail, check)
-        return (vectors for _, _, vectors in flows)
+        flows = flow_pairs.compute_frame_flows(
+            engine, images, ("forward",), options.gap, options.tail, check
+        )
+        return (result.flow for result in flows)
 
     def _to_network_input(self, vectors: Flow) -> Image | Flow:
         """Return the form that the network takes.

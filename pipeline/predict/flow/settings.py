@@ -11,8 +11,8 @@ from typing import Any
 from vsodpipe import flows, models
 from vsodpipe.errors import UsageError, WeightsError, shell
 from vsodpipe.flows import record as flow_record
+from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.flows.formats import FLOW_FORMATS
-from vsodpipe.flows.video import FlowOptions
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.runtime import own_code
 
