@@ -31,7 +31,7 @@ from vsodpipe.synthetic import SCENES, MadeClip, make_clip
 FRAMES = 16
 SIZE = (180, 320)
 VIDEOS = {"DEMO_train": 10, "DEMO_test": 5}
-EMBEDDED = ("objects", "motion")
+PRETRAINED = ("objects", "motion")
 """The pretrained networks that come with vsodpipe; those that need no download are shown first."""
 MODEL = "dbsnet"
 STAGE = "debug"
@@ -41,7 +41,7 @@ WRITTEN = (
     *("datasets", "manifests", "run", "baselines", "scores"),
     *("table.md", "report.html", "demo.png", "video.mp4"),
 )
-"""What a new demo replaces, besides the maps of `EMBEDDED`."""
+"""What a new demo replaces, besides the maps of `PRETRAINED`."""
 
 
 def run(out: Path, reporter: Reporter) -> Outcome:
@@ -106,25 +106,25 @@ def _prepare_folder(out: Path) -> None:
     if out.exists() and not (out / MARK).is_file():
         if not out.is_dir() or not is_free(out):
             raise DataError(f"{out}: already exists and is not a demo folder. Use --out FOLDER.")
-    for name in (*EMBEDDED, *WRITTEN):
+    for name in (*PRETRAINED, *WRITTEN):
         remove(out / name)
     write_bytes(out / MARK, b"Written by vsodpipe demo, which replaces what it wrote here.\n")
 
 
 def _choose_networks(out: Path) -> list[Network]:
     """Return the pretrained networks that work offline, and a small DBSNet to train."""
-    names = [name for name in EMBEDDED if default.is_available_offline(name)]
+    names = [name for name in PRETRAINED if default.is_available_offline(name)]
     trained = Network(
         name=f"{MODEL} ({STAGE})",
         model=MODEL,
         run=out / "run",
         maps=out / "run" / "maps",
-        stages=(_stage(),),
+        stages=(_choose_stage(),),
     )
     return [*(Network(name=name, model=name, maps=out / name) for name in names), trained]
 
 
-def _stage() -> Stage:
+def _choose_stage() -> Stage:
     stage = models.stages(MODEL)[STAGE]
     data = replace(stage.data, datasets=("DEMO_train",), source="store")
     return replace(stage, data=data, epochs=2, steps_per_epoch=60)

@@ -71,6 +71,8 @@ class Objects(nn.Module):
     It is a `vsodpipe.models.Tracker`, and keeps no state of a video itself.
     """
 
+    backbone_name = "DINOv2-small, SAM 2.1 tiny"
+
     def __init__(self, options: Options) -> None:
         super().__init__()
         self.head = Head(options.width)

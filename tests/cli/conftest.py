@@ -10,9 +10,9 @@ from helpers.zygote import Zygote
 SMALL = """
 from vsodpipe import demo
 from vsodpipe.models.recipe import override
-stage = override(demo._stage(), ["epochs=1", "steps_per_epoch=2"])
-demo._stage = lambda: stage
-demo.EMBEDDED = ("motion",)  # the other one is slow, and only shown where its backbone is
+stage = override(demo._choose_stage(), ["epochs=1", "steps_per_epoch=2"])
+demo._choose_stage = lambda: stage
+demo.PRETRAINED = ("motion",)  # the other one is slow, and only shown where its backbone is
 demo.FRAMES, demo.SIZE, demo.VIDEOS["DEMO_test"] = 11, (48, 72), 2
 """
 
