@@ -22,7 +22,6 @@ from vsodpipe import models
 from vsodpipe.errors import UsageError
 from vsodpipe.models import checkpoint
 from vsodpipe.models.networks import cornet
-from vsodpipe.models.networks._moco import encode
 
 PARTS = {
     "encoder.": 23_508_032,
@@ -78,7 +77,7 @@ def test_map_and_features_as_published(
     maps = network(img)
     assert list(maps) == ["saliency"] and maps["saliency"].shape == (1, 1, 96, 128)
     assert measure_error(maps["saliency"], expected["final"]) < scale_tolerance(1e-4)
-    a = [f(x) for f, x in zip(network.adapters, encode(network.encoder, img), strict=True)]
+    a = [f(x) for f, x in zip(network.adapters, network.encoder.encode(img), strict=True)]
     found = {f"decoder.adapter{level}": x for level, x in enumerate(a)}
     found["decoder.gb_conv"] = network.guide(a[4])
     found["decoder.region[0]"] = network.region(a[2], a[3], a[4])

@@ -114,4 +114,5 @@ def test_the_recipes_take_masks_as_the_published_code_does() -> None:
     for name in set(models.names()) - {"objects", "motion"}:  # these are our own
         soft = ("ianet", "smcf", "dpa", "dpa_pretrain")
         wanted = "soft" if name in soft else "binary"
-        assert {stage.data.masks for stage in models.stages(name).values()} == {wanted}, name
+        published = [s for s in models.stages(name).values() if not s.name.startswith("cpu")]
+        assert {stage.data.masks for stage in published} == {wanted}, name

@@ -122,7 +122,8 @@ def test_a_test_sample_as_published(network: str, files: Source, expected: Expec
 
 def test_every_recipe_of_the_three_resizes_as_published() -> None:
     for network in ("a2s", "cornet", "midnet"):
-        assert {s.data.resize for s in models.stages(network).values()} == {"bicubic"}
+        published = [stage for stage in models.stages(network).values() if stage.name != "cpu"]
+        assert {stage.data.resize for stage in published} == {"bicubic"}
     assert models.stages("ianet")["train"].data.resize == "bilinear"
 
 

@@ -47,10 +47,23 @@ def test_a_later_stage_does_not_start_from_random_weights(vsodpipe, source):
     assert code == 2 and "--stage cpu_pretrain --stage cpu" in err
 
 
+class _Fed(torch.nn.Module):
+    """A network with its inputs."""
+
+    def __init__(self, network, sample):
+        super().__init__()
+        self.network = network
+        self.sample = sample
+
+    def forward(self, _):
+        return self.network(*self.sample.values())
+
+
 @pytest.mark.parametrize("name", NETWORKS)
 def test_cached_features_give_the_same_logits(name):
+    torch.manual_seed(0)
     stage = models.stages(name)["cpu"]
-    network = models.load(name).build(stage.network).eval()
+    network = models.load(name).build(stage.network)
     generator = torch.Generator().manual_seed(0)
     sample = {
         key: torch.rand(2, *[2] * key.startswith("ref_"), 3, 64, 96, generator=generator)
@@ -60,6 +73,9 @@ def test_cached_features_give_the_same_logits(name):
     if "ref_img" in sample:
         cached["ref_features"] = torch.stack([network.dinov2(x) for x in sample["ref_img"]])
     with torch.no_grad():
+        # without batch norm statistics, the small initial weights give a constant
+        torch.optim.swa_utils.update_bn([None], _Fed(network, sample))
+        network.eval()
         live = network(*sample.values())["saliency"]
         assert torch.equal(network(*sample.values(), **cached)["saliency"], live)
         other = {key: 100 * value.flip(-1) for key, value in cached.items()}

@@ -231,10 +231,10 @@ def test_a_stage_uses_a_store_only_if_it_fits(source, tmp_path, quiet):
 
     assert name_reader() == "Store"
     for change in ("size=[32, 32]", "source=files", "masks=soft", "resize=bicubic"):
-        assert name_reader(f"data.{change}") == "Files", change
+        assert name_reader(f"data.{change}") == "FileReader", change
     first, second = sorted(Path(source.root, "TINY_train/ball/GT").iterdir())[:2]
     first.write_bytes(second.read_bytes())
-    assert name_reader() == "Files", "an outdated store is not used"
+    assert name_reader() == "FileReader", "an outdated store is not used"
 
 
 def test_held_out_videos_of_a_store_give_no_samples(source, tmp_path, quiet):
