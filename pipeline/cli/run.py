@@ -45,11 +45,16 @@ def run(
     ] = None,
     assignments: Annotated[
         list[str] | None,
-        Option("--set", help="Change a recipe key of every network, such as epochs=2; repeatable."),
+        Option(
+            "--set",
+            metavar="KEY=VALUE",
+            help="Change a recipe key of every network, such as epochs=2; repeatable.",
+        ),
     ] = None,
     backbone_weights: Annotated[
         str | None,
         Option(
+            metavar="FILE|NAME",
             help="Backbone weights of every network: imagenet, a FILE, or none (random).",
             autocompletion=completion.suggest_values("imagenet", "none"),
         ),
@@ -65,6 +70,7 @@ def run(
         str | None,
         Option(
             help="Flow engine (default: that of existing flow, else raft_large; dis on a CPU).",
+            rich_help_panel=predict.ENGINE_SECTION,
             autocompletion=completion.suggest_engines,
         ),
     ] = None,
