@@ -16,6 +16,7 @@ from typing import Literal
 import torch
 import torch.nn.functional as F
 from torch import Tensor, nn
+from torchvision.models.resnet import Bottleneck
 
 from vsodpipe.errors import UsageError
 from vsodpipe.models.networks._backbones import ResNet, load_backbones
@@ -54,6 +55,8 @@ class Options:
     """Channels of the stems; the trunks scale with it. Published weights have 64."""
     dim: int = 32
     """Channels of all maps after the trunks, a multiple of 4. Published weights have 32."""
+    zero_init_residual: bool = False
+    """Start the residual blocks as identities, which helps trunks without pretrained weights."""
 
     def __post_init__(self) -> None:
         positive(self, "group", "width", "dim")
@@ -204,6 +207,10 @@ class SMCF(NetworkWithDino):
         for module in (self.unused, self.merge.conv1, self.merge.bn1):
             module.requires_grad_(False)
         initialise_convolutions(self)
+        if options.zero_init_residual:
+            for block in self.modules():
+                if isinstance(block, Bottleneck):
+                    nn.init.zeros_(block.bn3.weight)
         if options.backbone_weights is not None:
             load_backbones((self.rgb, self.flow, self.merge), "resnet50", options.backbone_weights)
         self.use_channels_last()
