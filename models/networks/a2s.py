@@ -84,8 +84,8 @@ def compute_activations(tokens: Tensor) -> Tensor:
     """Map DINOv2's tokens (N, C, r, c) to activations of the same shape that are high on objects.
 
     The method relies on an encoder that is more active on objects, as a ResNet is. Normalised
-    tokens are equally long everywhere, and training on them splits every image into top and bottom.
-    So they are compared with the mean token of the image's border, which is mostly background.
+    tokens are equally long everywhere, so training may settle on any split, such as top and bottom.
+    Here they are compared with the mean token of the image's border, which is mostly background.
     """
     rows = (tokens[..., 0, :], tokens[..., -1, :])
     columns = (tokens[..., 1:-1, 0], tokens[..., 1:-1, -1])

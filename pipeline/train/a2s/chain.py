@@ -148,7 +148,7 @@ def _choose_default_stage(
     )
     reporter.say(
         f"No GPU in use, so {NAME} trains its stage {CPU_STAGE}, behind a frozen DINOv2. The "
-        f"paper's recipe takes days on a CPU: {command}"
+        f"paper's recipe is meant for a GPU: {command}"
     )
     return replace(settings, stage=CPU_STAGE)
 
