@@ -8,6 +8,7 @@ import numpy as np
 import pytest
 
 from faults.proxy import Proxy, proxy
+from helpers import s3
 from helpers.slow import slow_except
 from helpers.stores import have_same_files, pack_train, use_small_shards
 from vsodpipe.errors import DataError, VsodpipeError
@@ -15,8 +16,7 @@ from vsodpipe.manifest.schema import Source
 from vsodpipe.store import cache as store_cache
 from vsodpipe.store import reader
 
-pytest.importorskip("s3fs", reason="s3fs is not installed (pip install s3fs)")
-moto = pytest.importorskip("moto.server", reason="moto is not installed (pip install moto[server])")
+s3fs = pytest.importorskip("s3fs", reason="s3fs is not installed (pip install s3fs)")
 
 pytestmark = pytest.mark.filterwarnings(
     "ignore::DeprecationWarning",
@@ -26,35 +26,17 @@ pytestmark = pytest.mark.filterwarnings(
 URL = "s3://bucket/t.zarr"
 
 
-@pytest.fixture(scope="module")
-def server() -> Iterator[tuple[str, int]]:
-    started = moto.ThreadedMotoServer(port=0, verbose=False)
-    started.start()
-    yield started.get_host_and_port()
-    started.stop()
-
-
 @pytest.fixture
-def between(server: tuple[str, int], monkeypatch: pytest.MonkeyPatch) -> Iterator[Proxy]:
+def between(s3_server: s3.S3Server, monkeypatch: pytest.MonkeyPatch) -> Iterator[Proxy]:
     """A proxy in front of an empty bucket."""
-    import s3fs
-
     use_small_shards(monkeypatch)
     monkeypatch.setattr(store_cache, "FIRST_WAIT", 0.01)
     monkeypatch.setattr("botocore.retryhandler.delay_exponential", lambda **_: 0.01)
-    for name in ("ACCESS_KEY_ID", "SECRET_ACCESS_KEY"):
-        monkeypatch.setenv(f"AWS_{name}", "test")
-    monkeypatch.setenv("AWS_DEFAULT_REGION", "us-east-1")
-    with proxy(*server) as started:
-        monkeypatch.setenv("AWS_ENDPOINT_URL", f"http://127.0.0.1:{started.port}")
+    with proxy(s3.HOST, s3_server.port) as started, pytest.MonkeyPatch.context() as patch:
+        patch.setenv("AWS_ENDPOINT_URL", f"http://{s3.HOST}:{started.port}")
         s3fs.S3FileSystem.clear_instance_cache()
-        system = s3fs.S3FileSystem()
-        if system.exists("bucket"):
-            system.rm("bucket", recursive=True)
-        system.mkdir("bucket")
         yield started
         started.plan = lambda _: "pass"
-        s3fs.S3FileSystem.clear_instance_cache()
 
 
 def sometimes(what: str, share: float, seed: int = 0) -> dict[int, str]:
@@ -63,8 +45,6 @@ def sometimes(what: str, share: float, seed: int = 0) -> dict[int, str]:
 
 
 def copied(target: Path) -> Path:
-    import s3fs
-
     s3fs.S3FileSystem().get("bucket/t.zarr", str(target), recursive=True)
     return target
 
@@ -103,8 +83,6 @@ def test_pack_continues_after_a_lost_connection(
         pack_train(source, URL)
     assert URL in str(error.value) and "\n" not in str(error.value)
     between.plan = lambda _: "pass"
-    import s3fs
-
     if requests >= 20:  # the requests before only look at the bucket, and write the plan
         assert s3fs.S3FileSystem().find("bucket/t.zarr/img"), "the frames written before are lost"
     pack_train(source, URL)
@@ -139,8 +117,6 @@ def test_a_store_that_does_not_answer_gives_one_line(
 
 
 def quick_to_give_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    import s3fs
-
     monkeypatch.setenv("AWS_MAX_ATTEMPTS", "1")
     monkeypatch.setattr(s3fs.S3FileSystem, "retries", 1)
     s3fs.S3FileSystem.clear_instance_cache()

@@ -11,9 +11,11 @@ from pathlib import Path
 import pytest
 import torch
 import typer.main
+from fsspec.implementations.memory import MemoryFileSystem
 from hypothesis import settings
 
 from helpers import DAVIS, write_video
+from helpers.s3 import S3Server, serve_bucket
 from helpers.zygote import Zygote
 from vsodpipe import flows, models
 from vsodpipe.__main__ import main
@@ -77,6 +79,21 @@ def own_networks() -> Iterator[None]:
     yield
     models._registered.clear()
     models._registered.update(before)
+
+
+@pytest.fixture(autouse=True)
+def empty_memory_file_system() -> Iterator[None]:
+    """Remove the `memory://` files of a test, which the whole process would see."""
+    yield
+    MemoryFileSystem.store.clear()
+    MemoryFileSystem.pseudo_dirs[:] = [""]
+
+
+@pytest.fixture
+def s3_server() -> Iterator[S3Server]:
+    """An S3 server on loopback, which has nothing but the empty `s3://bucket`."""
+    with serve_bucket("bucket") as server:
+        yield server
 
 
 @pytest.fixture(scope="session", autouse=True)

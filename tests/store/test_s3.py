@@ -11,46 +11,31 @@ from vsodpipe.io.output import OutputFolder
 from vsodpipe.manifest.schema import Source
 from vsodpipe.store import reader
 
-pytest.importorskip("s3fs", reason="s3fs is not installed (pip install s3fs)")
-moto = pytest.importorskip("moto.server", reason="moto is not installed (pip install moto[server])")
+s3fs = pytest.importorskip("s3fs", reason="s3fs is not installed (pip install s3fs)")
 
 
 @pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore::ResourceWarning")
+@pytest.mark.usefixtures("s3_server")
 def test_a_store_on_s3(source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    import s3fs
-
     use_small_shards(monkeypatch)
-    server = moto.ThreadedMotoServer(port=0, verbose=False)
-    server.start()
-    try:
-        host, port = server.get_host_and_port()
-        monkeypatch.setenv("AWS_ENDPOINT_URL", f"http://{host}:{port}")
-        monkeypatch.setenv("AWS_ACCESS_KEY_ID", "test")
-        monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "test")
-        monkeypatch.setenv("AWS_DEFAULT_REGION", "us-east-1")
-        monkeypatch.setenv("MOTO_S3_DEFAULT_MAX_KEYS", "5")  # listings come in pages
-        s3fs.S3FileSystem.clear_instance_cache()
-        s3fs.S3FileSystem().mkdir("stores")
-        url = "s3://stores/sets/t.zarr"
-        with pytest.raises(DataError, match="not a store"):
-            reader.Store(url)
-        assert not pack_train(source, url).kept
-        assert pack_train(source, url).kept
-        local = reader.Store(pack_train(source, tmp_path / "t.zarr").path)
-        names = OutputFolder(url).list_files()
-        assert len(names) > 5 and names == OutputFolder(str(tmp_path / "t.zarr")).list_files()
-        remote = reader.Store(url)
-        for key in local.arrays:
-            shape, dtype = local.frame_shape(key)
-            one, two = (np.empty((9, *shape), dtype) for _ in range(2))
-            local.read_into(range(9), key, one)
-            remote.read_into(range(9), key, two)
-            np.testing.assert_array_equal(one, two)
-        cached = reader.Store(url, cache=tmp_path / "cache")
-        np.testing.assert_array_equal(cached.read(1, 3, "img"), local.read(1, 3, "img"))
-        s3fs.S3FileSystem().rm("stores/sets/t.zarr/img/c/1/0/0/0")
-        with pytest.raises(DataError, match="no such file"):
-            reader.Store(url).read(1, 0, "img")
-    finally:
-        server.stop()
-        s3fs.S3FileSystem.clear_instance_cache()
+    monkeypatch.setenv("MOTO_S3_DEFAULT_MAX_KEYS", "5")  # listings come in pages
+    url = "s3://bucket/sets/t.zarr"
+    with pytest.raises(DataError, match="not a store"):
+        reader.Store(url)
+    assert not pack_train(source, url).kept
+    assert pack_train(source, url).kept
+    local = reader.Store(pack_train(source, tmp_path / "t.zarr").path)
+    names = OutputFolder(url).list_files()
+    assert len(names) > 5 and names == OutputFolder(str(tmp_path / "t.zarr")).list_files()
+    remote = reader.Store(url)
+    for key in local.arrays:
+        shape, dtype = local.frame_shape(key)
+        one, two = (np.empty((9, *shape), dtype) for _ in range(2))
+        local.read_into(range(9), key, one)
+        remote.read_into(range(9), key, two)
+        np.testing.assert_array_equal(one, two)
+    cached = reader.Store(url, cache=tmp_path / "cache")
+    np.testing.assert_array_equal(cached.read(1, 3, "img"), local.read(1, 3, "img"))
+    s3fs.S3FileSystem().rm("bucket/sets/t.zarr/img/c/1/0/0/0")
+    with pytest.raises(DataError, match="no such file"):
+        reader.Store(url).read(1, 0, "img")

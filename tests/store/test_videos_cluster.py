@@ -11,7 +11,6 @@ from helpers.videos import read_store, render_shot, write_file, write_masks
 from vsodpipe.store.videos import layout
 
 s3fs = pytest.importorskip("s3fs", reason="s3fs is not installed (pip install s3fs)")
-moto = pytest.importorskip("moto.server", reason="moto is not installed (pip install moto[server])")
 
 PACK = ("pack", "s3://bucket/raw/*.mp4", "--masks", "s3://bucket/masks", "--size", "24x32")
 PACK += ("--engine", "dis", "--preset", "ultrafast", "--occlusion", "--json")
@@ -40,27 +39,6 @@ asyncio.run(work())
 """
 
 
-@pytest.fixture
-def bucket(monkeypatch):
-    """Yield the environment that leads to an S3 server on loopback, with an empty bucket."""
-    server = moto.ThreadedMotoServer("127.0.0.1", port=0, verbose=False)
-    server.start()
-    environment = {
-        "AWS_ENDPOINT_URL": f"http://127.0.0.1:{server.get_host_and_port()[1]}",
-        "AWS_ACCESS_KEY_ID": "test",
-        "AWS_SECRET_ACCESS_KEY": "test",
-        "AWS_DEFAULT_REGION": "us-east-1",
-    }
-    for key, value in environment.items():
-        monkeypatch.setenv(key, value)
-    s3fs.S3FileSystem.clear_instance_cache()
-    s3fs.S3FileSystem().mkdir("bucket")
-    yield environment
-    s3fs.S3FileSystem().rm("bucket", recursive=True)
-    server.stop()
-    s3fs.S3FileSystem.clear_instance_cache()
-
-
 def upload_video(folder, name, frames):
     write_masks(folder / name, [0, len(frames) - 1])
     system = s3fs.S3FileSystem()
@@ -71,7 +49,7 @@ def upload_video(folder, name, frames):
 
 @pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore::ResourceWarning")
 def test_a_killed_worker_and_new_videos_give_the_store_of_one_process(
-    bucket, vsodpipe, forks, tmp_path, monkeypatch
+    s3_server, vsodpipe, forks, tmp_path, monkeypatch
 ):
     from dask.distributed import LocalCluster
 
@@ -84,7 +62,7 @@ def test_a_killed_worker_and_new_videos_give_the_store_of_one_process(
         workers = []
         for folder in folders:
             folder.mkdir()
-            workers.append(forks.start(code=program, cwd=folder, env=bucket))
+            workers.append(forks.start(code=program, cwd=folder, env=s3_server.environment))
         try:
             deadline = time.monotonic() + 120
             while len(cluster.scheduler.workers) < 2:
