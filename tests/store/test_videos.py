@@ -315,18 +315,45 @@ def test_a_dataset_with_that_flow_is_packed_from_its_files(vsodpipe, with_flow, 
     assert not computed and "flow_picture" in Store("datasets/TINY_train.zarr").arrays
 
 
-def test_incomplete_flow_files_are_reported_with_a_remedy_that_works(vsodpipe, data_root, computed):
-    words = ("pack", "TINY_train", *ENGINE, *NATIVE)
-    assert "flow files" not in vsodpipe(*words, "--dry-run")[2]
-    assert vsodpipe("flow", "TINY_train", *ENGINE, "--video", "ball")[0] == 0
-    for more, remedy in (((), "complete them"), (("--flow", "raw"), "--format raw")):
-        code, _, err = vsodpipe(*words, *more, "--dry-run")
-        said = " ".join(err.split())
-        assert code == 0 and remedy in said
-        assert "flow files for 1 of 2 videos, but --engine computes the flow of all" in said
-    assert vsodpipe("flow", "TINY_train", *ENGINE)[0] == 0
-    assert vsodpipe("pack", "TINY_train", *NATIVE)[0] == 0
-    assert not computed and Store("datasets/TINY_train.zarr").has("flow_picture").all()
+@pytest.mark.parametrize(
+    ("written", "stored"),
+    [
+        (("--format", "png", "--tail", "zero", "--colour", "radius:9"), ()),
+        (("--format", "kitti"), ("--flow", "raw")),
+        (("--format", "jpg", "--format", "raw"), ("--flow", "both")),
+    ],
+)
+def test_only_the_flow_that_a_dataset_lacks_is_computed(
+    vsodpipe, data_root, computed, written, stored
+):
+    shutil.copytree(data_root, "whole")
+    flow = ("flow", "TINY_train", *ENGINE, *written)
+    words = ("pack", "TINY_train", *NATIVE, *stored)
+    assert vsodpipe(*flow, "--data", "whole")[0] == vsodpipe(*words, "--data", "whole")[0] == 0
+    assert vsodpipe(*flow, "--video", "ball")[0] == 0
+    times = {file: file.stat().st_mtime_ns for file in data_root.glob("*/ball/FLOW*/**/*")}
+
+    code, _, err = vsodpipe(*words, *ENGINE, "--dry-run")
+    assert code == 0 and "lack 1 video" in err and not list(data_root.glob("*/cube/FLOW*"))
+    code, _, err = vsodpipe(*words, *ENGINE)
+    assert code == 0 and "lack 1 video" in err and not computed
+    assert times and times == {file: file.stat().st_mtime_ns for file in times}
+    assert read_store("datasets/TINY_train.zarr") == read_store("whole/TINY_train.zarr")
+    assert "already up to date" in vsodpipe(*words, *ENGINE)[2]
+
+
+@pytest.mark.parametrize(
+    ("words", "reason"),
+    [
+        (ENGINE, "are of another engine, or of other options of it"),
+        (("--engine", "dis", "--preset", "ultrafast", "--flow", "both"), "have no vectors"),
+    ],
+)
+def test_flow_files_that_do_not_serve_are_left_alone(vsodpipe, with_flow, computed, words, reason):
+    files = sorted(with_flow.glob("*/*/FLOW*/*"))
+    code, _, err = vsodpipe("pack", "TINY_train", *NATIVE, *words)
+    assert code == 0 and f"the flow files of TINY_train {reason}" in err
+    assert len(computed) == 9 and sorted(with_flow.glob("*/*/FLOW*/*")) == files
 
 
 def test_train_test_eval_and_report_take_the_manifest(pack, vsodpipe):

@@ -1,6 +1,6 @@
 """`vsodpipe pack`: from its options to the stores to write, and from the result to a summary.
 
-A dataset or manifest with all its files is packed by `write`. If videos have to be decoded or flow
+The files of a dataset or manifest are packed by `write`. If videos have to be decoded or all flow
 computed, `vsodpipe.store.videos` does the work.
 """
 
@@ -8,7 +8,7 @@ from dataclasses import asdict, replace
 from typing import Any
 
 from vsodpipe.datasets import catalogue
-from vsodpipe.errors import DataError, UsageError, counted, shell
+from vsodpipe.errors import UsageError, counted, shell
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows import record as flow_record
 from vsodpipe.manifest.open import open_manifest
@@ -17,7 +17,7 @@ from vsodpipe.models.recipe import Stage
 from vsodpipe.runtime import cluster
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter, format_duration
-from vsodpipe.store.pack import for_stage, next_step
+from vsodpipe.store.pack import dataset_flow, for_stage, next_step
 from vsodpipe.store.pack import plan as pack_plan
 from vsodpipe.store.pack.estimate import estimate_pack
 from vsodpipe.store.pack.options import JobOptions as JobOptions
@@ -37,8 +37,22 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
         recipe = for_stage.choose_options(stage.data)
         how = replace(how, size=recipe.size, flow=recipe.flow)
         reporter.say(f"packing for stage {stage.name} of {options.network}")
-    if not _needs_video_pack(options, how, reporter):
+    is_dataset = catalogue.is_bare(options.name)
+    is_dataset = is_dataset and (catalogue.data_root(options.data) / options.name).is_dir()
+    if options.needs_decoding or (not is_dataset and video_sources.is_video_argument(options.name)):
+        return _pack_videos(options, how, stage, reporter)
+    if options.engine is None and not options.needs_engine:
         return _pack_files(options, how, stage, reporter)
+    if is_dataset and options.engine is not None:
+        if completion := dataset_flow.plan_completion(options, how.flow, reporter):
+            return _complete_and_pack(completion, options, how, stage, reporter)
+    return _pack_videos(options, how, stage, reporter)
+
+
+def _pack_videos(
+    options: JobOptions, how: PackOptions, stage: Stage | None, reporter: Reporter
+) -> Outcome:
+    """Decode videos and compute their flow, without intermediate files."""
     if options.flow is None and stage is None and options.engine is not None:
         how = replace(how, flow="both")  # the engine computes the vectors anyway
     outcome = video_job.run(options, how, reporter)
@@ -47,49 +61,25 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
     return outcome
 
 
-def _needs_video_pack(options: JobOptions, how: PackOptions, reporter: Reporter) -> bool:
-    """Return whether videos have to be decoded or flow computed, instead of packing files."""
-    root = catalogue.data_root(options.data)
-    is_dataset = (root / options.name).is_dir() and catalogue.is_bare(options.name)
-    if options.needs_decoding or (not is_dataset and video_sources.is_video_argument(options.name)):
-        return True
-    if options.engine is None:
-        return options.needs_engine
-    if not is_dataset:
-        return True
-    if how.flow != "picture":
-        remedy = "To use them, add vectors with vsodpipe flow --format raw"
-        _report_unused_flow(options, remedy, reporter)
-        return True
-    try:
-        source = open_manifest(options.name, data=options.data, masks_as=options.masks_as)
-    except DataError:  # only some videos have flow
-        remedy = "To compute only what is missing, complete them with vsodpipe flow"
-        _report_unused_flow(options, remedy, reporter)
-        return True
-    (split,) = source.manifest.datasets
-    if split.flow is None:
-        return True
-    engine, _ = flow_job.create_engine(options.flow_options(), Reporter(quiet=True))
-    if split.flow.get("engine") == engine.fingerprint:
-        return False
-    reporter.say(f"note: the flow files of {split.dataset} are of another engine, and not used")
-    return True
-
-
-def _report_unused_flow(options: JobOptions, remedy: str, reporter: Reporter) -> None:
-    """Say that the engine computes all flow, if the dataset has flow files that it ignores."""
-    try:
-        videos = catalogue.find(options.name, catalogue.data_root(options.data)).videos
-    except DataError:  # listing the videos reports it
-        return
-    with_flow = sum(any(frame.flow for frame in video.frames) for video in videos)
-    if with_flow:
+def _complete_and_pack(
+    completion: dataset_flow.Completion,
+    options: JobOptions,
+    how: PackOptions,
+    stage: Stage | None,
+    reporter: Reporter,
+) -> Outcome:
+    """Compute the flow files that a dataset lacks or has outdated, and pack all its files."""
+    if completion.videos:
         reporter.say(
-            f"note: {options.name} has flow files for {with_flow} of "
-            f"{counted(len(videos), 'video')}, but --engine computes the flow of all. {remedy}, "
-            "then pack without --engine."
+            f"note: the flow files of {options.name} lack {counted(completion.videos, 'video')}; "
+            "the missing flow is written beside them"
         )
+    if not options.dry_run:
+        for job in completion.jobs:
+            flow_job.run(job, reporter)
+    elif completion.videos:  # there are no files yet to measure
+        return video_job.run(options, how, reporter)
+    return _pack_files(options, how, stage, reporter)
 
 
 def _pack_files(

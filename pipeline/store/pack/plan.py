@@ -25,6 +25,8 @@ from vsodpipe.store.pack.shard import Entry, ShardTask, Size
 
 Container = Literal["zarr", "hdf5"]
 Flow = Literal["picture", "raw", "both"]
+VECTOR_FORMATS = ("raw", "flo", "kitti")
+"""The file formats that the vectors of a store are read from, in order of preference."""
 SIZE_480P = (480, 854)
 
 
@@ -188,7 +190,7 @@ def _find_raw_flow(split: Split, root: str) -> RawFlowSource:
     missing = [video.name for video in split.videos if video.name not in videos]
     if missing:
         raise DataError(f"{split.dataset}: {missing[0]} is not in {root}. Run vsodpipe manifest.")
-    for form in ("raw", "flo", "kitti"):
+    for form in VECTOR_FORMATS:
         folders = [videos[v.name].flow_beside(FLOW_FORMATS[form].folder) for v in split.videos]
         records = {
             v.name: flow_record.read_metadata(f) for v, f in zip(split.videos, folders, strict=True)
