@@ -8,6 +8,7 @@ from pathlib import Path
 import fsspec
 import numpy as np
 import pytest
+import torch
 import xarray
 import zarr
 from torchvision.transforms import v2
@@ -20,6 +21,8 @@ from vsodpipe import flows
 from vsodpipe.errors import DataError
 from vsodpipe.flows.files import STEPS
 from vsodpipe.io import video, video_index
+from vsodpipe.store import features
+from vsodpipe.store.pack import encoder_worker
 from vsodpipe.store.reader import Store
 from vsodpipe.store.videos import commit, encode, layout, scan, sources
 
@@ -218,10 +221,73 @@ def test_masks_can_come_later_without_new_flow(pack, computed):
     assert store.read(1, 2, "gt").sum() == 18 * 12
 
 
-def test_a_store_that_grows_says_that_its_features_are_deleted(pack, vsodpipe):
+@pytest.fixture
+def encoded(monkeypatch):
+    """The frames whose features are written. Shards have 4 frames."""
+    frames = []
+    write_shard = encoder_worker.ShardWriter.__call__
+
+    def count(self, part, *rest):
+        frames.extend(part)
+        write_shard(self, part, *rest)
+
+    monkeypatch.setattr(features, "MAX_SHARD_FRAMES", 4)
+    monkeypatch.setattr(encoder_worker.ShardWriter, "__call__", count)
+    return frames
+
+
+def cache_features(url):
+    torch.manual_seed(0)
+    return add_feature_array(url)
+
+
+def read_features(url):
+    system, path = fsspec.url_to_fs(url)
+    files = system.glob(f"{path}/features_*/**", withdirs=False, detail=True)
+    return {
+        name.removeprefix(path): system.cat_file(name)
+        for name, info in files.items()
+        if info["type"] == "file"
+    }
+
+
+@pytest.mark.parametrize("url", ["s.zarr", "memory://bucket/s.zarr"])
+def test_a_store_that_grows_computes_features_only_for_new_frames(pack, encoded, url):
+    pack(out=url)
+    name = cache_features(url)
+    for video_name in "cd":
+        write_file(f"clips/{video_name}.mp4", render_shot(4, 3))
+        pack(out=url)
+        assert name not in xarray.open_zarr(url)
+    encoded.clear()
+    name = cache_features(url)
+    assert encoded == list(range(20, 29)), "the last shard of the 23 old frames was not full"
+    assert len(xarray.open_zarr(url)[name]) == 29
+    pack(out="once.zarr")
+    cache_features("once.zarr")
+    assert read_features(url) == read_features("once.zarr")
+
+
+def test_features_of_annotated_frames_grow_too(pack, encoded):
+    write_masks("masks/a", [0, 5])
+    write_masks("masks/b", [10])
+    pack("--masks", "masks")
+    cache_features("s.zarr")
+    write_file("clips/c.mp4", render_shot(4, 3))
+    write_masks("masks/c", [0, 2])
+    pack("--masks", "masks")
+    encoded.clear()
+    cache_features("s.zarr")
+    assert encoded == [21, 23, 25]
+    pack("--masks", "masks", out="once.zarr")
+    cache_features("once.zarr")
+    assert read_features("s.zarr") == read_features("once.zarr")
+
+
+def test_a_changed_video_deletes_the_features_and_says_so(pack, vsodpipe):
     pack()
     name = add_feature_array("s.zarr")
-    write_file("clips/c.mp4", render_shot(4, 3))
+    write_file("clips/a.mp4", render_shot(4, 13))
     code, _, err = vsodpipe("pack", "clips/*.mp4", *ENGINE, *NATIVE, "--out", "s.zarr")
     assert code == 0 and f"cached features ({name}) were deleted" in " ".join(err.split())
     assert not Path("s.zarr", name).exists()

@@ -7,9 +7,10 @@ content depends on. So shards that exist are kept, and an interrupted run contin
 import hashlib
 import json
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import nullcontext
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -22,7 +23,7 @@ from vsodpipe.models.recipe import Data
 from vsodpipe.runtime import cluster, locks
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import features, shards
-from vsodpipe.store.pack import encoder_worker
+from vsodpipe.store.pack import encoder_worker, outgrown_features
 from vsodpipe.store.pack.feature_index import fingerprint_images, register_array
 from vsodpipe.store.reader import Store
 
@@ -52,8 +53,13 @@ def add_features(
     try:
         encoder.to(device).eval()
         (first,) = encoder_worker.encode_frames(encoder, store, frames[:1], data, device)
-        provenance = _describe_features(store, encoder, data, frames)
-        layout = features.FeatureLayout(provenance, len(store), first.shape)
+        origin = {
+            **frozen.describe_encoder(encoder),
+            "mean": list(data.mean),
+            "std": list(data.std),
+        }
+        lay_out = partial(_lay_out_features, store, origin, frames, first.shape)
+        layout = lay_out(len(store))
         by_shard: dict[int, list[int]] = {}
         for frame in frames:
             by_shard.setdefault(frame // layout.shard_frames, []).append(frame)
@@ -61,9 +67,12 @@ def add_features(
         writer = encoder_worker.ShardWriter(store, layout, encoder, data, device)
         is_local = "://" not in store.url
         with locks.hold_lock(Path(store.url), reporter.say) if is_local else nullcontext():
+            output = OutputFolder(store.url)
+            for count in outgrown_features.list_frame_counts(output):
+                outgrown_features.adopt_shards(output, lay_out(count), layout, by_shard)
             missing = _find_missing(writer, by_shard, sizes, reporter)
             _write_shards(writer, missing, len(frames), compute, reporter)
-            register_array(OutputFolder(store.url), layout.name, layout.encode_metadata())
+            register_array(output, layout.name, layout.encode_metadata())
     finally:
         encoder.cpu()
     store.open_features(layout, sizes)
@@ -77,17 +86,21 @@ def _select_frames(store: Store, data: Data) -> list[int]:
     return list(range(len(store)))
 
 
-def _describe_features(
-    store: Store, encoder: nn.Module, data: Data, frames: Sequence[int]
-) -> dict[str, Any]:
+def _lay_out_features(
+    store: Store, origin: dict[str, Any], frames: list[int], shape: tuple[int, ...], count: int
+) -> features.FeatureLayout:
+    """Return the array with the features of `frames`, for the first `count` frames of `store`.
+
+    `origin` describes the encoder and its normalisation.
+    """
+    frames = [frame for frame in frames if frame < count]
     selection = hashlib.sha256(json.dumps(frames).encode()).hexdigest()[:16]
-    return {
-        **frozen.describe_encoder(encoder),
-        "mean": list(data.mean),
-        "std": list(data.std),
-        "images": fingerprint_images(store.checksums("img")),
-        "frames": "all" if len(frames) == len(store) else f"annotated, {selection}",
+    provenance = {
+        **origin,
+        "images": fingerprint_images(store.checksums("img")[:count]),
+        "frames": "all" if len(frames) == count else f"annotated, {selection}",
     }
+    return features.FeatureLayout(provenance, count, shape)
 
 
 def _count_bytes(layout: features.FeatureLayout, frames: int) -> int:
@@ -139,9 +152,10 @@ def _write_shards(
         return
     store = writer.store
     layout = writer.layout
+    to_compute = sum(map(len, missing))
     reporter.say(
         f"{store.url}: computing the features of the frozen encoder, once "
-        f"({total * layout.frame_bytes / 1e6:.0f} MB, on {compute.cluster or compute.device})"
+        f"({to_compute * layout.frame_bytes / 1e6:.0f} MB, on {compute.cluster or compute.device})"
     )
     task: Callable[..., None] = writer
     if compute.cluster is not None:
@@ -153,7 +167,7 @@ def _write_shards(
             device=compute.device,
             threads=cluster.divide_cores(compute.cluster)[0],
         )
-    finished = total - sum(map(len, missing))
+    finished = total - to_compute
     with reporter.task(f"features {store.dataset}", total, "frame", finished) as counter:
         for _ in cluster.map_unordered(
             task, missing, compute.cluster, advance=counter.advance, say=reporter.say

@@ -1,4 +1,4 @@
-"""`vsodpipe pack DATASET --engine E`: whether the dataset's flow files serve, and what they lack."""
+"""`vsodpipe pack DATASET --engine E`: whether its flow files serve, and what they lack."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

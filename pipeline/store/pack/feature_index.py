@@ -18,6 +18,8 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.features import PREFIX
 
 METADATA = "zarr.json"
+OUTGROWN = "outgrown.json"
+"""Replaces the metadata of an array when frames are appended, and has its number of `frames`."""
 
 
 def fingerprint_images(checksums: NDArray[np.uint32]) -> str:
@@ -70,8 +72,14 @@ def register_kept_arrays(store: OutputFolder, before: Iterable[str]) -> None:
 
 
 def report_dropped_arrays(store: OutputFolder, before: Iterable[str], reporter: Reporter) -> None:
-    """Warn of the feature arrays that a store had `before` a pack and has no longer."""
-    dropped = [name for name in before if store.read(f"{name}/{METADATA}") is None]
+    """Report the feature arrays that a store had `before` a pack and has no longer."""
+    ended = [name for name in before if store.read(f"{name}/{METADATA}") is None]
+    dropped = [name for name in ended if store.read(f"{name}/{OUTGROWN}") is None]
+    if len(dropped) < len(ended):
+        reporter.say(
+            f"note: {store.url} has no cached features for its new frames yet. The next train, or "
+            "pack --for, adds them."
+        )
     if dropped:
         reporter.warn(
             f"{store.url}: its cached features ({', '.join(dropped)}) were deleted with the old "

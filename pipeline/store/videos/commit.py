@@ -11,13 +11,14 @@ from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
+from numpy.typing import NDArray
 
 from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import is_leftover
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.store import features, schema, zarr_format
-from vsodpipe.store.pack import metadata
+from vsodpipe.store.pack import metadata, outgrown_features
 from vsodpipe.store.pack.shard import Note, Size
 from vsodpipe.store.reader import Store
 from vsodpipe.store.videos import journal as journal_files
@@ -71,20 +72,19 @@ def commit_store(commit: Commit) -> None:
     group = {"zarr_format": 3, "node_type": "group", "attributes": sources}
     files = dict(zarr_format.encode_metadata_files(attributes, tables))
     files[SOURCES] = json.dumps(group).encode()
+    existing = output.list_files()
+    kept, markers = _keep_features(output, existing, old, tables["stored_crc32c"][:, 0])
+    files |= markers
     for name, data in files.items():
         journal.staging.write(name, data)
     current = {
         *files,
         *(name for shard in layout.shards for name in name_files(shard, layout.arrays)),
     }
-    checksums = tables["stored_crc32c"][:, 0]
-    has_same_images = old is not None and np.array_equal(old.checksums("img"), checksums)
     obsolete = [
         name
-        for name in output.list_files()
-        if name not in current
-        and _is_array_file(name)
-        and not (has_same_images and name.startswith(features.PREFIX))
+        for name in existing
+        if name not in current and name not in kept and _is_array_file(name)
     ]
     output.write(
         journal_files.COMMIT, json.dumps({"keep": [*current], "delete": obsolete}).encode()
@@ -123,6 +123,23 @@ def load_videos(output: OutputFolder) -> list[ScannedVideo]:
 def name_files(shard: Shard, arrays: Sequence[str]) -> list[str]:
     """Return the file of a shard in each array."""
     return [zarr_format.name_shard_file(shard.group.named(array), shard.number) for array in arrays]
+
+
+def _keep_features(
+    output: OutputFolder, files: Sequence[str], old: Store | None, checksums: NDArray[np.uint32]
+) -> tuple[set[str], dict[str, bytes]]:
+    """Return the files of cached features that stay, and new files that mark arrays as outgrown.
+
+    `checksums` are those of the new images.
+    """
+    if old is None or not outgrown_features.is_prefix(old.checksums("img"), checksums):
+        return set(), {}
+    cached = [name for name in files if name.startswith(features.PREFIX)]
+    if len(checksums) == len(old):
+        return set(cached), {}
+    markers = outgrown_features.make_markers(output, cached)
+    folders = tuple(f"{name.partition('/')[0]}/c/" for name in markers)
+    return {name for name in cached if name.startswith(folders)}, markers
 
 
 def _is_array_file(name: str) -> bool:
