@@ -139,8 +139,12 @@
       ...keys.map((key) => metricColumn(key, rows)),
       ...costColumns(rows),
     ], rows));
-    const all = h("input", { type: "checkbox", onchange: () => draw(all.checked ? every : dataset.headline) });
-    draw(dataset.headline);
+    // a paper may report none of the protocol's metrics: its first one gets a column, too
+    const quotedOnly = (dataset.quoted ?? []).map((row) => Object.keys(row.total))
+      .filter((keys) => !keys.some((key) => dataset.headline.includes(key))).flatMap((keys) => keys.slice(0, 1));
+    const main = [...new Set([...dataset.headline, ...quotedOnly])];
+    const all = h("input", { type: "checkbox", onchange: () => draw(all.checked ? every : main) });
+    draw(main);
     const { videos, frames } = rows[0].values;
     const of = dataset.of_videos ? ` of ${dataset.of_videos}` : "";
     const count = dataset.still ? `${frames}${of} images` : `${videos}${of} videos, ${frames} frames`;
@@ -154,7 +158,7 @@
       (dataset.quoted ?? []).map((method) => h("p", { class: "note" }, name(method.name), `: quoted from ${method.source}`)),
       dataset.methods.filter((method) => method.notes.length).map((method) =>
         h("p", { class: "note" }, name(method.name), `: ${method.notes.join(", ")}`)),
-      every.length > dataset.headline.length && h("div", { class: "tools" }, h("label", {}, all, "show all scores, not only those of the protocol")),
+      every.length > main.length && h("div", { class: "tools" }, h("label", {}, all, "show all scores")),
       dataset.methods.some((method) => Object.keys(method.classes).length) && classes(dataset),
       protocolFacts(dataset),
     ];

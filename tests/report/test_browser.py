@@ -102,6 +102,28 @@ def test_sections_and_numbers(page: Any) -> None:
     assert "MAE" in heads and len(heads) > 15
 
 
+def test_a_quoted_metric_outside_the_protocol_is_shown(
+    browser: Any, page_file: Path, tmp_path: Path
+) -> None:
+    (tmp_path / "papers.csv").write_text(
+        "method,dataset,source,s_measure,mae\ntheirs,DAVIS_test,table 1,0.927,0.016\n"
+    )
+    options = ReportOptions(
+        places=[page_file.parent / "other"],
+        manifests=[str(next(page_file.parent.glob("data/**/*.json")))],
+        out=tmp_path / "page.html",
+        quoted=tmp_path / "papers.csv",
+    )
+    report_job.run(options, Reporter(quiet=True))
+    with browser.new_context() as context:
+        page = context.new_page()
+        page.goto(options.out.as_uri())
+        row = page.locator("section[aria-labelledby=scores] tbody tr", has_text="theirs")
+        assert "0.927" in row.inner_text() and "0.016" not in row.inner_text()
+        page.get_by_label("show all scores").check()
+        assert "0.016" in row.inner_text()
+
+
 def test_validation_scores_are_drawn_as_estimates(page: Any) -> None:
     training = page.locator("section[aria-labelledby=training]")
     figure = training.locator("figure", has_text="Estimated scores during training")
