@@ -178,8 +178,12 @@ def test_nested_runs_are_listed(client: TestClient, settings: Settings) -> None:
     write_bytes(comparison / "report.html", b"x")
     write_bytes(settings.runs / "chain" / "chain.json", b'{"name": "a2s"}')
     write_bytes(settings.runs / "chain" / "step" / "run.json", b'{"model": "dpa"}')
+    about = {"D": {"total": {"jf": 0.5}, "protocol": {"headline": ["jf"]}}}
+    scores = json.dumps({"methods": {"stage2-o": {"datasets": about}}}).encode()
+    write_bytes(settings.runs / "chain" / "stage2-o" / "scores.json", scores)
     runs = {run["name"]: run for run in client.get("/api/runs").json()["runs"]}
     assert sorted(runs) == ["chain", "tiny/dpa"]
+    assert [row["scores"] for row in runs["chain"]["scores"]] == [{"J&F": 0.5}]
     nested = runs["tiny/dpa"]
     assert (nested["checkpoints"], nested["maps"]) == (["last"], ["TINY_train"])
     assert nested["reports"] == ["/runs/tiny/report.html"]

@@ -16,6 +16,8 @@ from vsodpipe.service.server.settings import Settings
 
 RUN_RECORDS = ("run.json", "chain.json")
 """Files that mark a folder as a run, of one network or a chain."""
+FINAL_STEPS = "stage2-*"
+"""The runs inside a chain whose networks are evaluated."""
 SCORE_CHECK_SECONDS = 30.0
 """Seconds for which a comparison of a result with its files is kept."""
 
@@ -51,7 +53,11 @@ def describe_runs(inventory: Inventory, root: Path) -> list[dict[str, Any]]:
             row = {
                 "checkpoints": sorted(p.stem for p in folders.list_entries(folder / "checkpoints")),
                 "maps": sorted(path.name for path in folders.list_entries(folder / "maps")),
-                "scores": _check_scores(inventory, folder / saved.NAME),
+                "scores": [
+                    row
+                    for run in (folder, *sorted(folder.glob(FINAL_STEPS)))
+                    for row in _check_scores(inventory, run / saved.NAME)
+                ],
                 "reports": [
                     build_url("runs", file.relative_to(root).as_posix()) for file in reports
                 ],
