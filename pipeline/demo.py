@@ -69,8 +69,7 @@ def run(out: Path, reporter: Reporter) -> Outcome:
         workers=1,  # more take longer to start than to evaluate these few frames
     )
     comparison = run_job.run(options, reporter)
-    if comparison.fault:
-        raise DataError(comparison.fault)
+    comparison.raise_fault()
 
     source = read_manifest(Path(comparison.value["manifest"]))
     # txt rows that start inside the folder, so that it can be renamed

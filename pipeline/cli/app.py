@@ -16,7 +16,7 @@ from typer.core import TyperGroup
 
 from vsodpipe import __version__
 from vsodpipe.cli import choices, completion, help_page
-from vsodpipe.errors import DataError, UsageError
+from vsodpipe.errors import UsageError
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter, escape_unprintable, is_main_process
 from vsodpipe.runtime.tables import print_tables
@@ -230,7 +230,7 @@ def _run_job(job: str, options: dict[str, Any], reporter: Reporter) -> Outcome:
 
 
 def _print_outcome(outcome: Outcome, reporter: Reporter, *, as_json: bool) -> None:
-    """Print the result on stdout and its summary on stderr. Raises DataError if it has a fault."""
+    """Print the result on stdout and its summary on stderr. Raises its fault, if any."""
     if as_json and outcome.value is not None:
         print_json(outcome.value)
     else:
@@ -240,8 +240,7 @@ def _print_outcome(outcome: Outcome, reporter: Reporter, *, as_json: bool) -> No
             else:
                 print_tables(part)
     outcome.print_summary(reporter)
-    if outcome.fault:
-        raise DataError(outcome.fault)
+    outcome.raise_fault()
 
 
 def print_text(text: str) -> None:

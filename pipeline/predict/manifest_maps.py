@@ -115,7 +115,9 @@ def predict(
         for name, missing in todo.items():
             split = source.split(name)
             files = FileReader(source, split)
-            with reporter.task(f"test {saved.model} on {name}", split.frames, "frame") as counter:
+            kept = sum(len(video.frames) for video in split.videos if video.name not in missing)
+            title = f"test {saved.model} on {name}"
+            with reporter.task(title, split.frames, "frame", kept) as counter:
                 _predict_dataset(predictors, files, out / name, missing, counter)
             if saved.stage.data.takes_flow and not _computes_flow(saved) and not split.is_still:
                 _warn_of_misleading_flow(files, missing, reporter)
@@ -282,8 +284,6 @@ def _predict_dataset(
 ) -> None:
     """Write the maps of the videos in `records`; the others are done."""
     missing = [number for number, title in enumerate(files.videos) if title in records]
-    complete = set(range(len(files.videos))) - set(missing)
-    counter.advance(sum(len(files.frames(video)) for video in complete))
     run = folders.find_run_folder(folder.parent) if missing else None
     if run:
         remove(run / "scores.json")  # these scores are from the old maps

@@ -15,7 +15,7 @@ from dataclasses import asdict
 from pathlib import Path
 
 from vsodpipe.datasets.importing import job as import_job
-from vsodpipe.errors import Interrupted
+from vsodpipe.errors import DataError, Interrupted, VsodpipeError
 from vsodpipe.flows import job as flow_job
 from vsodpipe.io.files import remove, write_bytes
 from vsodpipe.manifest.schema import Source
@@ -61,6 +61,7 @@ def run(options: RunOptions, reporter: Reporter) -> Outcome:
     evaluations: list[Evaluation] = []
     rows: list[table.Row] = []
     failed: dict[str, str] = {}
+    fault_type: type[VsodpipeError] = DataError
     for network in networks:
         try:
             results = _run_network(network, source, splits, options, reporter)
@@ -71,6 +72,8 @@ def run(options: RunOptions, reporter: Reporter) -> Outcome:
         except Exception as error:  # also of the user's own code; the other networks go on
             failed[network.name] = describe_failure(error)
             reporter.warn(f"{network.name} failed: {failed[network.name]}")
+            if not isinstance(error, VsodpipeError) or error.exit_code != DataError.exit_code:
+                fault_type = VsodpipeError
     results = _run_baselines(source, splits, options, reporter)
     rows += map(table.describe_baseline, results)
     evaluations += results
@@ -84,6 +87,7 @@ def run(options: RunOptions, reporter: Reporter) -> Outcome:
         (f"table: {markdown}", f"report: {report}"),
         shown=tuple(table.format_terminal(rows)),
         fault=" ".join(f"{name} failed: {reason}" for name, reason in failed.items()),
+        fault_type=fault_type,
     )
 
 

@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from typing import Any
 
+from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.runtime.progress import Reporter
 
 
@@ -20,6 +21,13 @@ class Outcome:
     """Texts and tables that a command prints on stdout, unless it prints the value as JSON."""
     fault: str = ""
     """Why the command fails in spite of its result, such as problems that a check found."""
+    fault_type: type[VsodpipeError] = DataError
+    """The error that reports the fault, and so decides the exit code."""
+
+    def raise_fault(self) -> None:
+        """Raise the fault, if there is one."""
+        if self.fault:
+            raise self.fault_type(self.fault)
 
     def print_summary(self, reporter: Reporter) -> None:
         """Print the lines and the next step."""

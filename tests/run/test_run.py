@@ -15,8 +15,9 @@ from vsodpipe.flows import colour
 from vsodpipe.io import images
 from vsodpipe.manifest.schema import Source
 from vsodpipe.report.scores import read_published_scores
-from vsodpipe.run import baselines, papers
-from vsodpipe.run.options import Network
+from vsodpipe.run import baselines, papers, training
+from vsodpipe.run.datasets import find_splits
+from vsodpipe.run.options import Network, RunOptions
 from vsodpipe.runtime.progress import Reporter
 
 Run = Callable[..., tuple[int, str, str]]
@@ -106,8 +107,36 @@ def test_an_interrupted_comparison_continues_to_the_same_result(vsodpipe: Run) -
 def test_a_network_that_fails_does_not_stop_the_others(vsodpipe: Run) -> None:
     code, out, err = vsodpipe("run", "tiny", "--network", "broken.py", *FIRST[2:])
     last = err.splitlines()[-1]
-    assert code and last.startswith("error: Broken failed:") and "ZeroDivisionError" in last
+    assert code == 1 and last.startswith("error: Broken failed:") and "ZeroDivisionError" in last
     assert "First" in out and "Broken" not in out and Path("runs/tiny/report.html").is_file()
+
+
+def test_a_network_that_lacks_its_data_is_an_error_of_data(vsodpipe: Run) -> None:
+    code, out, err = vsodpipe("run", "tiny", "--network", "a2s-v2", "--no-objects")
+    assert code == 2 and "--with NAME" in err.splitlines()[-1] and "centre blob" in out
+
+
+@pytest.mark.parametrize(
+    ("given", "stages", "a2s_stages"),
+    [
+        ({}, ["cpu"], ()),  # a2s-v2 chooses it itself
+        ({"assignments": ("epochs=1",)}, ["cpu"], ("cpu",)),
+        ({"backbone_weights": "resnet.pth"}, list(models.load("ianet").CHAIN), ()),
+    ],
+)
+def test_a_cpu_takes_its_stages_unless_a_backbone_is_given(
+    source: Source, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, given, stages, a2s_stages
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("resnet.pth").touch()
+    jobs = []
+    monkeypatch.setattr(training.train_job, "run", lambda job, _: jobs.append(job))
+    options = RunOptions(name="tiny", network=("ianet", "a2s-v2"), no_objects=True, **given)
+    for network in training.choose_networks(options, find_splits(options, Path(source.root))):
+        training.train(network, source, options, Reporter(quiet=True))
+    ianet, a2s = jobs
+    assert [stage.name for stage in ianet.recipe] == stages and a2s.stage == a2s_stages
+    assert a2s.backbone_weights == given.get("backbone_weights")
 
 
 def test_results_of_the_single_commands_are_kept_and_never_replaced(vsodpipe: Run) -> None:
@@ -165,6 +194,16 @@ def test_wrong_usage_ends_before_any_work(vsodpipe: Run, words: list[str], messa
     code, _, err = vsodpipe("run", *words)
     assert code == 2 and message in err and err.count("\n") == 1, err
     assert list_times(".") == times
+
+
+def test_kept_maps_do_not_count_as_throughput(
+    vsodpipe: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert vsodpipe(*FIRST)[0] == 0
+    monkeypatch.setenv("VSODPIPE_PROGRESS", "json")
+    lines = [line for line in vsodpipe(*FIRST)[2].splitlines() if '"test First' in line]
+    last = json.loads(lines[-1])["progress"]
+    assert (last["done"], last["resumed_at"], last["rate"]) == (5, 5, 0)
 
 
 def test_the_flow_baseline_is_the_magnitude_of_the_flow(source: Source, tmp_path: Path) -> None:

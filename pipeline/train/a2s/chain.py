@@ -249,7 +249,8 @@ def _select_tasks(chain: Chain) -> list[str]:
         sets = ", ".join(name for x in asked for name in _list_training_sets(chain.options, x))
         raise DataError(
             f"{chain.source.file}: task {chain.options.task} trains on {sets}; the manifest "
-            f"has {', '.join(chain.source.names())}."
+            f"has {', '.join(chain.source.names())}. Import a dataset of the task, and add it to "
+            "the manifest (for vsodpipe run: --with NAME)."
         )
     return letters
 
