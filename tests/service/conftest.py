@@ -1,15 +1,32 @@
 """A shared server for tests that need no special options."""
 
+import shutil
 from collections.abc import Iterator
 
 import pytest
 
 from helpers.serving import Server, serving, write_data
+from vsodpipe.service.jobs.queue import OPEN
 
 
 @pytest.fixture(scope="session")
-def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    """A server without a token, on the data of `write_data`."""
+def shared_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
+    """The process behind `server`, which takes seconds to start."""
     home = tmp_path_factory.mktemp("serve")
-    with serving(write_data(home / "datasets"), log=home / "log") as running:
+    (home / "datasets").mkdir()
+    with serving(home / "datasets", log=home / "log") as running:
         yield running
+
+
+@pytest.fixture
+def server(shared_server: Server) -> Iterator[Server]:
+    """A server without a token and without open jobs, on nothing but the data of `write_data`."""
+    home = shared_server.log.parent
+    write_data(home / "datasets")
+    yield shared_server
+    for job in shared_server.get("/api/jobs?limit=500").json["jobs"]:
+        if job["state"] in OPEN:
+            shared_server.post(f"/api/jobs/{job['id']}/cancel")
+            shared_server.wait(job["id"])
+    for folder in (*home.glob("datasets/[!.]*"), *home.glob("manifests"), *home.glob("runs")):
+        shutil.rmtree(folder)

@@ -148,9 +148,7 @@ def test_ctrl_c_leaves_or_cancels(server: Server) -> None:
     while b"[Y/n]" not in shown:
         shown += os.read(master, 4096)
     os.write(master, b"n\n")
-    while f"/api/jobs/{job['id']}/cancel" not in server.log.read_text():
-        time.sleep(0.05)
-    held.release()  # only now, as it might finish before it is stopped
     assert terminal.wait(240) == 130
     os.close(master)
-    assert server.get(f"/api/jobs/{job['id']}").json["state"] == "cancelled"
+    assert server.wait(job["id"])["state"] == "cancelled"
+    held.release()  # only now, as it might finish before it is stopped

@@ -35,7 +35,7 @@ def stuck(root: Path) -> Stuck:
     return Stuck(root / "LONG_train" / "zoo" / "RGB")
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def root(server: Server) -> Path:
     return server.log.parent / "datasets"
 
@@ -94,8 +94,8 @@ def test_cancel(server: Server, root: Path) -> None:
         time.sleep(0.02)
     assert server.post(f"/api/jobs/{queued['id']}/cancel").json["state"] == "cancelled"
     server.post(f"/api/jobs/{job['id']}/cancel")
-    held.release()
     ended = server.wait(job["id"])
+    held.release()  # only now, as it might finish before it is stopped
     assert (ended["state"], ended["code"]) == ("cancelled", 130)
     assert ended["progress"]["done"] < ended["progress"]["total"]
     assert not [name for name in files_below(root / "LONG_train") if "tmp" in name.lower()]
