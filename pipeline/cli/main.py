@@ -1,11 +1,9 @@
 """Run the command line and turn errors into one line on stderr."""
 
-import ctypes
 import os
 import signal
 import sys
 import traceback
-from contextlib import suppress
 from typing import Any, NoReturn
 
 import typer
@@ -13,7 +11,7 @@ import typer
 from vsodpipe.cli import data, download, predict, run, score, store, train  # noqa: F401  (register commands)
 from vsodpipe.cli.app import app
 from vsodpipe.errors import VsodpipeError, unwritable
-from vsodpipe.runtime import own_code
+from vsodpipe.runtime import allocator, own_code
 from vsodpipe.runtime.progress import escape_unprintable
 from vsodpipe.runtime.signals import InterruptHandler
 
@@ -29,11 +27,6 @@ TORCHVISION_MISMATCH = (
 """The message when torchvision cannot register its operators with the installed torch."""
 INTERRUPTED = (130, "interrupted. Run the same command again to continue.")
 """Exit code and message after Ctrl-C."""
-
-M_TRIM_THRESHOLD = -1
-"""From malloc.h: the setting for how much freed memory is kept, in bytes."""
-M_MMAP_MAX = -4
-"""From malloc.h: the setting for how many blocks may be mapped from the system one by one."""
 
 
 def program() -> NoReturn:
@@ -57,7 +50,7 @@ def main() -> None:
 
 def _run_command() -> tuple[int, str]:
     """Run the command line; return its exit code, and its error if it has one."""
-    _reuse_memory()
+    allocator.reuse_memory()
     try:
         code = app(prog_name="vsodpipe", standalone_mode=False) or 0
     except VsodpipeError as error:
@@ -72,18 +65,6 @@ def _run_command() -> tuple[int, str]:
             traceback.print_exc()
         return 1, _describe_unexpected_error(error)
     return INTERRUPTED if code == 130 else (code, "")
-
-
-def _reuse_memory() -> None:
-    """Let the C library reuse freed memory instead of returning it to the system.
-
-    Every layer of a network allocates large tensors. On a CPU, getting new pages for each of them
-    takes up to a third of the time.
-    """
-    with suppress(AttributeError, OSError, TypeError):  # not glibc
-        mallopt = ctypes.CDLL(None).mallopt
-        mallopt(M_TRIM_THRESHOLD, 2**31 - 1)
-        mallopt(M_MMAP_MAX, 0)
 
 
 def _describe_usage_error(error: Any) -> tuple[int, str]:

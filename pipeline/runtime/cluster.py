@@ -18,6 +18,7 @@ from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from vsodpipe.errors import UsageError, VsodpipeError, counted
+from vsodpipe.runtime import allocator
 from vsodpipe.runtime.cores import count_cores
 from vsodpipe.runtime.signals import ignore_interrupt
 
@@ -237,6 +238,7 @@ def _connect_client(cluster: str, say: Callable[[str], None]) -> Iterator[Client
                 worker_dashboard_address=f"{LOOPBACK}:0",
                 silence_logs=logging.CRITICAL,
                 memory_limit=None,  # tasks plan their own memory; dask would kill them
+                preload=[allocator.__name__],
             ) as local,
             Client(local) as client,
         ):

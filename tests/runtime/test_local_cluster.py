@@ -1,6 +1,9 @@
-"""A local cluster cannot be reached from other machines."""
+"""The workers of a local cluster: where they listen, and how they allocate memory."""
+
+import platform
 
 import psutil
+import pytest
 
 from vsodpipe.runtime import cluster
 
@@ -17,3 +20,16 @@ def test_a_local_cluster_listens_on_loopback_only():
         addresses = listening(psutil.Process()) - earlier | listening(psutil.Process(worker))
     assert len(addresses) >= 3
     assert {address.ip for address in addresses} == {"127.0.0.1"}
+
+
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="only glibc has these settings")
+def test_workers_reuse_freed_memory():
+    def measure_returned_bytes(size):
+        block = b"x" * size
+        resident = psutil.Process().memory_info().rss
+        del block
+        return resident - psutil.Process().memory_info().rss
+
+    size = 16 * 2**20
+    (returned,) = cluster.map_unordered(measure_returned_bytes, [size], "local:1")
+    assert returned < size / 2
