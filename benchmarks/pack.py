@@ -44,12 +44,14 @@ for file in glob.glob(pattern):
 """Decodes, computes flow and resizes; it keeps nothing."""
 PACK = [sys.executable, "-m", "vsodpipe", "pack", "--quiet"]
 ONE_THREAD = {"OMP_NUM_THREADS": "1", "OPENCV_FOR_THREADS_NUM": "1"}
+KEEP_MEMORY = {"MALLOC_TRIM_THRESHOLD_": str(2**31 - 1), "MALLOC_MMAP_MAX_": "0"}
+"""The command sets glibc's allocator like this. Without it, the bare loop would be slower."""
 
 
 def measure_process(words: list[str], folder: Path) -> tuple[float, float, float]:
     """Run a command in `folder`; return seconds, CPU seconds and its largest process in MB."""
     started = time.perf_counter()
-    process = subprocess.Popen(words, cwd=folder, env={**os.environ, **ONE_THREAD})
+    process = subprocess.Popen(words, cwd=folder, env={**os.environ, **ONE_THREAD, **KEEP_MEMORY})
     _, status, usage = os.wait4(process.pid, 0)
     process.returncode = os.waitstatus_to_exitcode(status)
     assert process.returncode == 0, words
