@@ -21,6 +21,7 @@ from vsodpipe import flows
 from vsodpipe.errors import DataError
 from vsodpipe.flows.files import STEPS
 from vsodpipe.io import video, video_index
+from vsodpipe.io.output import OutputFolder
 from vsodpipe.store import features
 from vsodpipe.store.pack import encoder_worker
 from vsodpipe.store.reader import Store
@@ -268,6 +269,28 @@ def test_a_store_that_grows_computes_features_only_for_new_frames(pack, encoded,
     assert read_features(url) == read_features("once.zarr")
 
 
+def test_an_interrupted_move_of_features_continues(pack, encoded, monkeypatch):
+    pack()
+    cache_features("s.zarr")
+    write_file("clips/c.mp4", render_shot(4, 3))
+    pack()
+    move = OutputFolder.move
+
+    def move_and_stop(*arguments):
+        move(*arguments)
+        raise KeyboardInterrupt
+
+    with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
+        patch.setattr(OutputFolder, "move", move_and_stop)
+        cache_features("s.zarr")
+    encoded.clear()
+    cache_features("s.zarr")
+    assert encoded == list(range(20, 26))
+    pack(out="once.zarr")
+    cache_features("once.zarr")
+    assert read_features("s.zarr") == read_features("once.zarr")
+
+
 def test_features_of_annotated_frames_grow_too(pack, encoded):
     write_masks("masks/a", [0, 5])
     write_masks("masks/b", [10])
@@ -403,6 +426,7 @@ def test_only_the_flow_that_a_dataset_lacks_is_computed(
     assert code == 0 and "lack 1 video" in err and not list(data_root.glob("*/cube/FLOW*"))
     code, _, err = vsodpipe(*words, *ENGINE)
     assert code == 0 and "lack 1 video" in err and not computed
+    assert err.count("flow TINY_train: 9/9 frames") == 1, "the engine runs once for all formats"
     assert times and times == {file: file.stat().st_mtime_ns for file in times}
     assert read_store("datasets/TINY_train.zarr") == read_store("whole/TINY_train.zarr")
     assert "already up to date" in vsodpipe(*words, *ENGINE)[2]

@@ -69,7 +69,7 @@ def plan_completion(options: JobOptions, flow: Flow, reporter: Reporter) -> Comp
         )
         return None
     return Completion(
-        tuple(_describe_job(options, files) for files in needed),
+        _plan_jobs(options, needed),
         len(videos) - min(len(files.records) for files in needed),
     )
 
@@ -94,8 +94,17 @@ def _find_misfit(files: FlowFiles, engine: dict[str, object]) -> str:
     return ""
 
 
-def _describe_job(options: JobOptions, files: FlowFiles) -> flow_job.JobOptions:
-    """Return the options of `vsodpipe flow` that give other videos the same kind of `files`."""
-    record = files.records[0]
-    settings = {key: record[key] for key in ("gap", "tail", "colour") if key in record}
-    return replace(options.flow_options(), data=options.data, formats=(files.form,), **settings)
+def _plan_jobs(options: JobOptions, needed: Sequence[FlowFiles]) -> tuple[flow_job.JobOptions, ...]:
+    """Return the jobs of `vsodpipe flow` that give other videos the same kinds of files.
+
+    Formats that hold the same flow share a job, so that the engine runs once.
+    """
+    jobs: dict[tuple[int, str], flow_job.JobOptions] = {}
+    for files in needed:
+        record = files.records[0]
+        settings = {key: record[key] for key in ("gap", "tail", "colour") if key in record}
+        job = replace(options.flow_options(), data=options.data, formats=(files.form,), **settings)
+        if shared := jobs.get((job.gap, job.tail)):
+            job = replace(shared, formats=(*shared.formats, files.form))
+        jobs[job.gap, job.tail] = job
+    return tuple(jobs.values())

@@ -7,7 +7,6 @@ computed, `vsodpipe.store.videos` does the work.
 from dataclasses import asdict, replace
 from typing import Any
 
-from vsodpipe.datasets import catalogue
 from vsodpipe.errors import UsageError, counted, shell
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows import record as flow_record
@@ -37,13 +36,12 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
         recipe = for_stage.choose_options(stage.data)
         how = replace(how, size=recipe.size, flow=recipe.flow)
         reporter.say(f"packing for stage {stage.name} of {options.network}")
-    is_dataset = catalogue.is_bare(options.name)
-    is_dataset = is_dataset and (catalogue.data_root(options.data) / options.name).is_dir()
-    if options.needs_decoding or (not is_dataset and video_sources.is_video_argument(options.name)):
+    names_videos = not options.is_dataset and video_sources.is_video_argument(options.name)
+    if options.needs_decoding or names_videos:
         return _pack_videos(options, how, stage, reporter)
     if options.engine is None and not options.needs_engine:
         return _pack_files(options, how, stage, reporter)
-    if is_dataset and options.engine is not None:
+    if options.is_dataset and options.engine is not None:
         if completion := dataset_flow.plan_completion(options, how.flow, reporter):
             return _complete_and_pack(completion, options, how, stage, reporter)
     return _pack_videos(options, how, stage, reporter)
@@ -72,7 +70,7 @@ def _complete_and_pack(
     if completion.videos:
         reporter.say(
             f"note: the flow files of {options.name} lack {counted(completion.videos, 'video')}; "
-            "the missing flow is written beside them"
+            "the missing flow will be written beside them"
         )
     if not options.dry_run:
         for job in completion.jobs:

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from vsodpipe.datasets import catalogue
 from vsodpipe.flows import job as flow_job
 from vsodpipe.store.pack.plan import Container, Flow
 
@@ -50,6 +51,13 @@ class JobOptions:
     def names(self) -> tuple[str, ...]:
         """All datasets, files, folders, globs and URLs that were named."""
         return self.name, *self.more
+
+    @property
+    def is_dataset(self) -> bool:
+        """Whether one dataset of the data root is named, and nothing else."""
+        if self.more or not catalogue.is_bare(self.name):
+            return False
+        return (catalogue.data_root(self.data) / self.name).is_dir()
 
     @property
     def needs_engine(self) -> bool:

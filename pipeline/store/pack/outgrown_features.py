@@ -1,8 +1,8 @@
 """Cached features of a store that has grown: those of its old frames are not computed again.
 
-A feature array must cover all frames, so appended videos end it. Its shards stay in its folder,
-where `outgrown.json` replaces `zarr.json`, until the same encoder caches its features again. They
-then move to the new array.
+A feature array must cover all frames, so it is invalid once videos are appended. Its shards stay
+in its folder, where `outgrown.json` replaces `zarr.json`. When the same encoder caches its features
+again, they move to the new array.
 """
 
 import json
@@ -19,9 +19,8 @@ from vsodpipe.store.pack.feature_index import METADATA, OUTGROWN
 
 def make_markers(output: OutputFolder, files: Collection[str]) -> dict[str, bytes]:
     """Return the marker file of each feature array among `files` that is finished or outgrown."""
-    counts = _read_frame_counts(output, files, OUTGROWN) | _read_frame_counts(
-        output, files, METADATA
-    )
+    counts = _read_frame_counts(output, files, OUTGROWN)
+    counts |= _read_frame_counts(output, files, METADATA)
     return {
         f"{name}/{OUTGROWN}": json.dumps({"frames": frames}).encode()
         for name, frames in counts.items()

@@ -37,9 +37,7 @@ def run(options: JobOptions, how: PackOptions, reporter: Reporter) -> Outcome:
     _check_options(options)
     root = catalogue.data_root(options.data)
     videos = sources.find_sources(options.names, root, reporter)
-    is_dataset = (
-        not options.more and catalogue.is_bare(options.name) and (root / options.name).is_dir()
-    )
+    is_dataset = options.is_dataset
     url = (options.out or f"{root}/{_name_store(options, videos, is_dataset)}.zarr").rstrip("/")
     dataset = options.name if is_dataset else naming.clean_name(PurePosixPath(url).stem)
     fingerprint, get_engine = _create_engine(options, reporter)
