@@ -39,11 +39,11 @@ from vsodpipe.manifest.build import build_manifests, write_manifest
 from vsodpipe.manifest.schema import Source, read_manifest
 from vsodpipe.models import outputs, recipe
 from vsodpipe.models.recipe import Stage
+from vsodpipe.pack import job as pack_job
+from vsodpipe.pack.plan import PackOptions
 from vsodpipe.predict.predictor import Predictor
 from vsodpipe.runtime import cores, devices
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.store.pack import job as pack_job
-from vsodpipe.store.pack.plan import PackOptions
 from vsodpipe.stream.loader import loader
 from vsodpipe.train import data as train_data
 from vsodpipe.train import loop as train_loop

@@ -34,10 +34,10 @@ from vsodpipe.manifest.build import build_manifests, write_manifest
 from vsodpipe.manifest.faults import DatasetCheck
 from vsodpipe.manifest.schema import Frame, Manifest, Split, Video, read_manifest
 from vsodpipe.models.recipe import Data, Stage
+from vsodpipe.pack import job as pack_job
+from vsodpipe.pack.plan import PackOptions
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import match_maps
-from vsodpipe.store.pack import job as pack_job
-from vsodpipe.store.pack.plan import PackOptions
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import loader
 from vsodpipe.stream.readers import FileReader

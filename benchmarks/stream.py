@@ -44,10 +44,10 @@ from vsodpipe import models
 from vsodpipe.io import images
 from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video
 from vsodpipe.models.recipe import Augment, Data, Stage
+from vsodpipe.pack import job as pack_job
+from vsodpipe.pack.plan import PackOptions
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import shards
-from vsodpipe.store.pack import job as pack_job
-from vsodpipe.store.pack.plan import PackOptions
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import batch as stream_batch
 from vsodpipe.stream import loader as stream_loader

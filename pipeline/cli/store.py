@@ -133,7 +133,7 @@ MAX_LISTED_FAULTS = 10
 
 
 @app.command(
-    job="store.pack.job:run",
+    job="pack.job:run",
     epilog="Example: vsodpipe pack 'clips/*.mp4' --engine dis --out clips.zarr",
 )
 def pack(
@@ -185,7 +185,7 @@ def store(
 ) -> Outcome:
     """Show the contents of a store, or verify its checksums."""
     from vsodpipe.datasets import catalogue
-    from vsodpipe.store import inspect as store_inspect
+    from vsodpipe.pack import inspect as store_inspect
     from vsodpipe.store import reader
 
     if preview is not None:

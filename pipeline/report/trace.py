@@ -19,9 +19,9 @@ from vsodpipe.manifest import current
 from vsodpipe.manifest.open import FILES, open_manifest
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models import checkpoint, trained
+from vsodpipe.pack import fit
 from vsodpipe.score import saved, tables
 from vsodpipe.score.protocols import METRICS
-from vsodpipe.store.pack import fit
 from vsodpipe.store.reader import Store
 
 

@@ -12,13 +12,13 @@ from vsodpipe.io.files import read_json
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint, own_file
 from vsodpipe.models.choose import choose_stages, name_cpu_stages
+from vsodpipe.pack import for_stage
+from vsodpipe.pack import job as pack_job
 from vsodpipe.run.datasets import Splits
 from vsodpipe.run.options import Network, RunOptions
 from vsodpipe.runtime import devices, own_code
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import saved
-from vsodpipe.store.pack import for_stage
-from vsodpipe.store.pack import job as pack_job
 from vsodpipe.train import continuing, run_folder
 from vsodpipe.train import job as train_job
 from vsodpipe.train.job import A2S_V2

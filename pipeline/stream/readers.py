@@ -16,7 +16,7 @@ from vsodpipe.io import images
 from vsodpipe.manifest import mask_reading
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Data
-from vsodpipe.store.pack import fit
+from vsodpipe.pack import fit
 from vsodpipe.store.reader import CACHE_BYTES, Store
 from vsodpipe.stream import transforms
 from vsodpipe.stream.flow_changes import compose_vectors

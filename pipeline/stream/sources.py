@@ -10,8 +10,8 @@ from vsodpipe.errors import UsageError
 from vsodpipe.manifest import current
 from vsodpipe.manifest.build import group_in
 from vsodpipe.manifest.open import FILES, open_manifest
+from vsodpipe.pack import fit, for_stage
 from vsodpipe.store.containers import detect_container
-from vsodpipe.store.pack import fit, for_stage
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.readers import FileReader, Reader
 

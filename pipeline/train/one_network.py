@@ -9,11 +9,11 @@ from vsodpipe.manifest.open import open_manifest
 from vsodpipe.models import own_file
 from vsodpipe.models.choose import choose_stages, name_cpu_stages
 from vsodpipe.models.recipe import Stage
+from vsodpipe.pack.features.add_features import Compute
 from vsodpipe.runtime import cluster, devices
 from vsodpipe.runtime.cores import choose_loader_threads
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.store.pack.add_features import Compute
 from vsodpipe.train import continuing, distributed, loop, next_step, run_folder
 from vsodpipe.train.options import TrainOptions
 from vsodpipe.train.run_folder import Job

@@ -27,9 +27,9 @@ from vsodpipe.io.text import read_toml
 from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint, recipe, trained
+from vsodpipe.pack.features.add_features import Compute
 from vsodpipe.runtime import locks
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.store.pack.add_features import Compute
 from vsodpipe.store.reader import CACHE_BYTES, Store
 from vsodpipe.stream.loader import Clips
 from vsodpipe.train.distributed import Distributed

@@ -8,10 +8,10 @@ from vsodpipe.errors import DataError
 from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Stage
+from vsodpipe.pack import fit, for_stage
+from vsodpipe.pack import job as pack_job
+from vsodpipe.pack.features.add_features import add_features
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.store.pack import fit, for_stage
-from vsodpipe.store.pack import job as pack_job
-from vsodpipe.store.pack.add_features import add_features
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.readers import FileReader, Reader
 from vsodpipe.train.run_folder import Job

@@ -23,10 +23,10 @@ from vsodpipe.flows.engines import dis
 from vsodpipe.flows.engines.raft import engine as raft_engine
 from vsodpipe.manifest.layouts import table as layouts_table
 from vsodpipe.manifest.schema import Source
+from vsodpipe.pack import plan as pack_plan
 from vsodpipe.predict import crf
 from vsodpipe.score import protocols
 from vsodpipe.store import schema as store_schema
-from vsodpipe.store.pack import plan as pack_plan
 from vsodpipe.train import loggers
 
 Run = Callable[..., tuple[int, str, str]]

@@ -29,8 +29,8 @@ FOLDERS = {
 WHEEL_SUFFIXES = (".py", ".toml", ".pt", ".sql", ".typed", ".html", ".css", ".js", ".webp")
 WINGS = (
     *("errors", "synthetic", "runtime", "io", "datasets", "flows", "manifest", "models", "store"),
-    *("score", "stream", "predict", "train", "report", "run", "demo", "doctor", "cli", "service"),
-    "__main__",
+    *("pack", "stats", "score", "stream", "predict", "train", "report", "run", "demo", "doctor"),
+    *("cli", "commands", "service", "__main__"),
 )
 """Sub-packages in order of the data flow; each only imports from those before it."""
 PLUG_INS = {

@@ -45,14 +45,14 @@ from vsodpipe.manifest.schema import read_manifest
 from vsodpipe.models import checkpoint, identify, recipe
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.networks import _hub
+from vsodpipe.pack import job as pack_job
+from vsodpipe.pack import plan as pack_plan
 from vsodpipe.report import reproduce
 from vsodpipe.report import runs as report_runs
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import attributes
 from vsodpipe.store import hdf5_format, reader, shards
 from vsodpipe.store import unpack as store_unpack
-from vsodpipe.store.pack import job as pack_job
-from vsodpipe.store.pack import plan as pack_plan
 from vsodpipe.train import run_folder
 
 Made = tuple[Sequence[bytes], Parser]

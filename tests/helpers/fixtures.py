@@ -24,12 +24,12 @@ from vsodpipe.flows import job as flow_job
 from vsodpipe.manifest.build import build_manifests, split_of, write_manifest
 from vsodpipe.manifest.schema import Manifest, Source, read_manifest
 from vsodpipe.models import checkpoint, recipe
+from vsodpipe.pack import job as pack_job
+from vsodpipe.pack.plan import PackOptions
 from vsodpipe.runtime import devices, hints
 from vsodpipe.runtime.devices import ACCELERATORS, count_devices
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import schema as store_schema
-from vsodpipe.store.pack import job as pack_job
-from vsodpipe.store.pack.plan import PackOptions
 
 # The same examples in every run, without a time limit.
 # `--hypothesis-profile default` looks for new ones.

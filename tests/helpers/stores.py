@@ -14,11 +14,11 @@ from vsodpipe import flows
 from vsodpipe.datasets import catalogue
 from vsodpipe.flows import job as flow_job
 from vsodpipe.manifest.schema import Source
+from vsodpipe.pack.plan import PackOptions
+from vsodpipe.pack.write import PackResult, pack
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import reader
 from vsodpipe.store import schema as store_schema
-from vsodpipe.store.pack.plan import PackOptions
-from vsodpipe.store.pack.write import PackResult, pack
 
 SIZE = (32, 40)
 # unordered frames, one of them twice
@@ -59,7 +59,7 @@ def add_feature_array(url: Path | str) -> str:
     import torch
 
     from vsodpipe.models.recipe import Data
-    from vsodpipe.store.pack.add_features import Compute, add_features
+    from vsodpipe.pack.features.add_features import Compute, add_features
 
     encoder = torch.nn.Conv2d(3, 2, 8, stride=8)
     store = reader.Store(str(url))

@@ -27,9 +27,9 @@ from vsodpipe.io import derived
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.build import split_of
+from vsodpipe.pack import job as pack_job
+from vsodpipe.pack.plan import PackOptions
 from vsodpipe.runtime.progress import Counter, Reporter
-from vsodpipe.store.pack import job as pack_job
-from vsodpipe.store.pack.plan import PackOptions
 from vsodpipe.store.reader import Store
 from vsodpipe.store.unpack import unpack
 

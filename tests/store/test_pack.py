@@ -21,10 +21,10 @@ from vsodpipe.flows.files import read_flo
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.schema import Source
+from vsodpipe.pack import plan as pack_plan
+from vsodpipe.pack import shard as pack_shard
+from vsodpipe.pack.estimate import estimate_pack
 from vsodpipe.store import reader, zarr_format
-from vsodpipe.store.pack import plan as pack_plan
-from vsodpipe.store.pack import shard as pack_shard
-from vsodpipe.store.pack.estimate import estimate_pack
 from vsodpipe.stream.readers import FileReader
 
 
@@ -152,7 +152,7 @@ def test_a_killed_pack_continues(source: Source, tmp_path: Path, forks: Zygote) 
         "from pathlib import Path\n"
         "from helpers.stores import *\n"
         "from vsodpipe.manifest.schema import read_manifest\n"
-        "from vsodpipe.store.pack import shard\n"
+        "from vsodpipe.pack import shard\n"
         "store_schema.SHARD_BYTES = 4 * 3 * SIZE[0] * SIZE[1]\n"
         "real = shard.encode\n"
         "def slow(task, entry, array):\n"

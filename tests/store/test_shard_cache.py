@@ -15,11 +15,11 @@ from fsspec.implementations.memory import MemoryFileSystem
 from vsodpipe.errors import DataError
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models.recipe import Data, Stage
+from vsodpipe.pack import job as pack_job
+from vsodpipe.pack.plan import PackOptions
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import cache as store_cache
 from vsodpipe.store.cache import ShardCache
-from vsodpipe.store.pack import job as pack_job
-from vsodpipe.store.pack.plan import PackOptions
 from vsodpipe.stream import loader, readers
 
 URL = "memory://bucket/file{}"

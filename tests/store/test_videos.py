@@ -22,10 +22,10 @@ from vsodpipe.errors import DataError
 from vsodpipe.flows.files import STEPS
 from vsodpipe.io import video, video_index
 from vsodpipe.io.output import OutputFolder
+from vsodpipe.pack.features import encoder_worker
+from vsodpipe.pack.videos import commit, encode, layout, scan, sources
 from vsodpipe.store import features
-from vsodpipe.store.pack import encoder_worker
 from vsodpipe.store.reader import Store
-from vsodpipe.store.videos import commit, encode, layout, scan, sources
 
 ENGINE = ("--engine", "dis", "--preset", "fast")
 NATIVE = ("--size", "x".join(map(str, SIZE)))

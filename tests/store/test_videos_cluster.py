@@ -8,7 +8,7 @@ import time
 import pytest
 
 from helpers.videos import read_store, render_shot, write_file, write_masks
-from vsodpipe.store.videos import layout
+from vsodpipe.pack.videos import layout
 
 s3fs = pytest.importorskip("s3fs", reason="s3fs is not installed (pip install s3fs)")
 
@@ -17,7 +17,7 @@ PACK += ("--engine", "dis", "--preset", "ultrafast", "--occlusion", "--json")
 WORKER = """
 import asyncio, os, pathlib, signal
 from distributed import Worker
-from vsodpipe.store.pack import shard
+from vsodpipe.pack import shard
 
 write_chunks = shard.write_chunks
 

@@ -18,9 +18,9 @@ from vsodpipe import models
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest.schema import Source, dump
 from vsodpipe.models.recipe import override
+from vsodpipe.pack import job as pack_job
+from vsodpipe.pack.plan import PackOptions
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.store.pack import job as pack_job
-from vsodpipe.store.pack.plan import PackOptions
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import buffers, loader, readers
 from vsodpipe.stream.dataset import VideoDataset

@@ -15,9 +15,9 @@ from vsodpipe.errors import DataError
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models.recipe import Augment, Data, Stage
+from vsodpipe.pack import job as pack_job
+from vsodpipe.pack.plan import PackOptions
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.store.pack import job as pack_job
-from vsodpipe.store.pack.plan import PackOptions
 from vsodpipe.stream import augmentation, loader, readers, sampling, transforms
 
 AUGMENT = Augment(

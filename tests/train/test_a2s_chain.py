@@ -18,11 +18,11 @@ from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.build import build_manifests, write_manifest
 from vsodpipe.manifest.schema import Source, read_manifest
 from vsodpipe.models.recipe import Augment, Data, Stage
+from vsodpipe.pack import job as pack_job
+from vsodpipe.pack.plan import PackOptions
 from vsodpipe.predict import crf, manifest_maps
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import reader
-from vsodpipe.store.pack import job as pack_job
-from vsodpipe.store.pack.plan import PackOptions
 from vsodpipe.stream.loader import Clips
 from vsodpipe.stream.readers import open_reader
 from vsodpipe.train import data as train_data

@@ -23,11 +23,11 @@ from vsodpipe.models.networks._a2s_tasks import (
     parse_tasks,
 )
 from vsodpipe.models.recipe import Augment, Stage
+from vsodpipe.pack import job as pack_job
+from vsodpipe.pack.plan import PackOptions
 from vsodpipe.predict import crf
 from vsodpipe.predict.inference.batches import load_sample
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.store.pack import job as pack_job
-from vsodpipe.store.pack.plan import PackOptions
 from vsodpipe.stream.loader import Clips
 from vsodpipe.stream.readers import FileReader, open_reader
 from vsodpipe.train import data as train_data

@@ -20,7 +20,7 @@ from pytest import MonkeyPatch
 from helpers import backbone
 from vsodpipe.models.networks import dbsnet
 from vsodpipe.store import features
-from vsodpipe.store.pack import encoder_worker
+from vsodpipe.pack.features import encoder_worker
 
 backbone.use(MonkeyPatch())
 features.MAX_SHARD_FRAMES = 2

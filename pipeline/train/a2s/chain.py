@@ -27,13 +27,13 @@ from vsodpipe.models import checkpoint, recipe
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.models.choose import check_losses, choose_stages
 from vsodpipe.models.networks import _a2s_tasks as a2s_tasks
+from vsodpipe.pack import job as pack_job
+from vsodpipe.pack.plan import PackOptions
 from vsodpipe.predict import job as predict_job
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import evaluate, match_maps, protocols
-from vsodpipe.store.pack import job as pack_job
-from vsodpipe.store.pack.plan import PackOptions
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.readers import open_reader
 from vsodpipe.train import continuing, run_folder

@@ -1,0 +1,1 @@
+"""Writing a store, from the files of a dataset or from videos."""

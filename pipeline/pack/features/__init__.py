@@ -1,0 +1,1 @@
+"""The cached features of a frozen encoder, as an array of a store."""

@@ -1,0 +1,175 @@
+"""Adding the features of a frozen encoder to a zarr store, one task per shard.
+
+A shard appears whole or not at all, and the name of the array is a hash of everything that its
+content depends on. So shards that exist are kept, and an interrupted run continues.
+"""
+
+import hashlib
+import json
+import os
+from collections.abc import Callable
+from contextlib import nullcontext
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+from torch import nn
+
+from vsodpipe.io.output import OutputFolder
+from vsodpipe.models import frozen
+from vsodpipe.models.recipe import Data
+from vsodpipe.pack.features import encoder_worker, outgrown_features
+from vsodpipe.pack.features.feature_index import fingerprint_images, register_array
+from vsodpipe.runtime import cluster, locks
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store import features, shards
+from vsodpipe.store.reader import Store
+
+TOLERANCE = 0.02
+"""Relative difference up to which stored features count as those of an encoder. Devices differ by
+less, also with TF32."""
+
+
+@dataclass(frozen=True)
+class Compute:
+    """Where features are computed."""
+
+    device: str = "cpu"
+    cluster: str | None = None
+
+
+def add_features(
+    store: Store, encoder: nn.Module, data: Data, compute: Compute, reporter: Reporter
+) -> features.FeatureLayout:
+    """Compute the features that a stage with `data` reads, unless stored, and open them in `store`.
+
+    `encoder` is left on the CPU. Raises the errors of `encode_frames`, and DataError for a store
+    that is damaged or cannot be written.
+    """
+    frames = _select_frames(store, data)
+    device = compute.device if compute.cluster is None else "cpu"
+    try:
+        encoder.to(device).eval()
+        (first,) = encoder_worker.encode_frames(encoder, store, frames[:1], data, device)
+        origin = {
+            **frozen.describe_encoder(encoder),
+            "mean": list(data.mean),
+            "std": list(data.std),
+        }
+        lay_out = partial(_lay_out_features, store, origin, frames, first.shape)
+        layout = lay_out(len(store))
+        by_shard: dict[int, list[int]] = {}
+        for frame in frames:
+            by_shard.setdefault(frame // layout.shard_frames, []).append(frame)
+        sizes = {number: _count_bytes(layout, len(part)) for number, part in by_shard.items()}
+        writer = encoder_worker.ShardWriter(store, layout, encoder, data, device)
+        is_local = "://" not in store.url
+        with locks.hold_lock(Path(store.url), reporter.say) if is_local else nullcontext():
+            output = OutputFolder(store.url)
+            for count in outgrown_features.list_frame_counts(output):
+                outgrown_features.adopt_shards(output, lay_out(count), layout, by_shard)
+            missing = _find_missing(writer, by_shard, sizes, reporter)
+            _write_shards(writer, missing, len(frames), compute, reporter)
+            register_array(output, layout.name, layout.encode_metadata())
+    finally:
+        encoder.cpu()
+    store.open_features(layout, sizes)
+    return layout
+
+
+def _select_frames(store: Store, data: Data) -> list[int]:
+    """Return the frames that need features: single frames are only read if they have a mask."""
+    if data.clip == 1 and not data.references and data.labels and store.has("gt").any():
+        return [int(frame) for frame in np.flatnonzero(store.has("gt"))]
+    return list(range(len(store)))
+
+
+def _lay_out_features(
+    store: Store, origin: dict[str, Any], frames: list[int], shape: tuple[int, ...], count: int
+) -> features.FeatureLayout:
+    """Return the array with the features of `frames`, for the first `count` frames of `store`.
+
+    `origin` describes the encoder and its normalisation.
+    """
+    frames = [frame for frame in frames if frame < count]
+    selection = hashlib.sha256(json.dumps(frames).encode()).hexdigest()[:16]
+    provenance = {
+        **origin,
+        "images": fingerprint_images(store.checksums("img")[:count]),
+        "frames": "all" if len(frames) == count else f"annotated, {selection}",
+    }
+    return features.FeatureLayout(provenance, count, shape)
+
+
+def _count_bytes(layout: features.FeatureLayout, frames: int) -> int:
+    """Return the size of a shard that holds so many frames."""
+    chunk = layout.frame_bytes + shards.CRC_BYTES
+    return frames * chunk + shards.count_index_bytes(layout.shard_frames)
+
+
+def _find_missing(
+    writer: encoder_worker.ShardWriter,
+    by_shard: dict[int, list[int]],
+    sizes: dict[int, int],
+    reporter: Reporter,
+) -> list[list[int]]:
+    """Return the frames of each shard that has to be written.
+
+    The code of an encoder is not in the provenance, so one stored frame is computed again. If it
+    differs, all shards are deleted.
+    """
+    store = writer.store
+    layout = writer.layout
+    output = OutputFolder(store.url)
+    files = set(output.list_files())
+    stored = [number for number in by_shard if layout.shard_file(number) in files]
+    if stored:
+        frames = by_shard[stored[0]][:1]
+        fresh = encoder_worker.encode_frames(
+            writer.encoder, store, frames, writer.data, writer.device
+        ).astype(np.float32)
+        cached = np.empty(fresh.shape, np.float16)
+        Store(store.url).open_features(layout, sizes).read_into(frames, cached)
+        if np.linalg.norm(fresh - cached) > TOLERANCE * np.linalg.norm(fresh):
+            reporter.say(f"{store.url}: the encoder gives other features than it did before.")
+            # the compared shard last, so that an interruption here is noticed in the same way
+            output.remove([layout.shard_file(number) for number in stored[1:]])
+            output.remove([layout.shard_file(stored[0])])
+            stored = []
+    return [by_shard[number] for number in sorted(by_shard.keys() - stored)]
+
+
+def _write_shards(
+    writer: encoder_worker.ShardWriter,
+    missing: list[list[int]],
+    total: int,
+    compute: Compute,
+    reporter: Reporter,
+) -> None:
+    if not missing:
+        return
+    store = writer.store
+    layout = writer.layout
+    to_compute = sum(map(len, missing))
+    reporter.say(
+        f"{store.url}: computing the features of the frozen encoder, once "
+        f"({to_compute * layout.frame_bytes / 1e6:.0f} MB, on {compute.cluster or compute.device})"
+    )
+    task: Callable[..., None] = writer
+    if compute.cluster is not None:
+        task = encoder_worker.RemoteShardWriter(
+            url=store.url if "://" in store.url else os.path.abspath(store.url),
+            layout=layout,
+            encoder=encoder_worker.serialize_encoder(writer.encoder),
+            data=writer.data,
+            device=compute.device,
+            threads=cluster.divide_cores(compute.cluster)[0],
+        )
+    finished = total - to_compute
+    with reporter.task(f"features {store.dataset}", total, "frame", finished) as counter:
+        for _ in cluster.map_unordered(
+            task, missing, compute.cluster, advance=counter.advance, say=reporter.say
+        ):
+            pass

@@ -1,0 +1,46 @@
+"""`vsodpipe pack --for NETWORK`: the stage whose data is packed, and its features."""
+
+import torch
+
+from vsodpipe import models
+from vsodpipe.errors import UsageError, shell
+from vsodpipe.models import checkpoint, frozen, own_file
+from vsodpipe.models.choose import choose_stages, name_cpu_stages
+from vsodpipe.models.recipe import Stage
+from vsodpipe.pack.features.add_features import Compute, add_features
+from vsodpipe.runtime import devices
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store.reader import Store
+
+
+def choose_stage(network: str, stage: str | None, device: str) -> Stage:
+    """Return the named stage of `network`, or else the last one that `train` runs on `device`."""
+    model = own_file.register_network(network)
+    on_cpu = name_cpu_stages(model) if devices.resolve_device(device) == "cpu" else ()
+    return choose_stages(model, [stage] if stage else on_cpu, (), None)[-1]
+
+
+def pack_features(
+    url: str, network: str, stage: Stage, compute: Compute, reporter: Reporter
+) -> str:
+    """Add the features of a stage's frozen encoder to a zarr store; return the array's name."""
+    model = own_file.register_network(network)
+    pretrained = checkpoint.locate_pretrained(stage)
+    if pretrained is not None:
+        built = checkpoint.build(checkpoint.read(pretrained, model))
+    else:
+        torch.manual_seed(stage.seed)  # as in training, in case the encoder has random weights
+        built = models.load(model).build(stage.network)
+    if compute.cluster is None:
+        compute = Compute(devices.resolve_device(compute.device))
+    encoder = frozen.require_encoder(built)
+    return add_features(Store(url), encoder, stage.data, compute, reporter).name
+
+
+def check_container(container: str, network: str, stage: Stage) -> None:
+    """Raise UsageError if the stage needs features, which only zarr stores hold."""
+    if stage.data.features and container != "zarr":
+        raise UsageError(
+            f"--format {container}: stage {stage.name} of {shell(network)} needs cached features, "
+            "which only zarr stores hold. Remove --format."
+        )

@@ -1,0 +1,112 @@
+"""The store that a training stage needs: its options, where it lies, and whether one fits.
+
+It is `NAME.zarr` in the data root. If that holds something else, such as another size or other
+videos, it stays, and the stage's store is `NAME.HEIGHTxWIDTH.zarr` beside it.
+"""
+
+from pathlib import Path
+
+from vsodpipe.errors import DataError
+from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.models.recipe import Data
+from vsodpipe.pack import fit
+from vsodpipe.pack.plan import PackOptions
+from vsodpipe.store import filesystem
+from vsodpipe.store.reader import CACHE_BYTES, Store
+
+
+def choose_options(data: Data) -> PackOptions:
+    """Return the size and the kind of flow with which a stage's data is packed."""
+    takes_vectors = data.takes_flow and data.flow == "vectors"
+    return PackOptions(size=data.size, flow="raw" if takes_vectors else "picture")
+
+
+def select_training_splits(splits: tuple[Split, ...]) -> tuple[Split, ...]:
+    """Return the training data among the datasets of a manifest; all, if there is none."""
+    return tuple(split for split in splits if split.split in ("train", None)) or splits
+
+
+def locate_stores(source: Source) -> str:
+    """Return the folder or URL of the stores of a manifest: its root, or where its store lies."""
+    return source.root if source.store is None else source.store[0].rpartition("/")[0]
+
+
+def open_root_store(
+    source: Source, cache: Path | None = None, cache_bytes: int = CACHE_BYTES
+) -> Store | None:
+    """Open the store that is the root of a manifest, if any. Raises DataError if it has changed."""
+    if source.store is None:
+        return None
+    url, fingerprint = source.store
+    store = Store(url, cache, cache_bytes)
+    filesystem.check_fingerprint(store, fingerprint)
+    return store
+
+
+def name_sized_store(source: Source, split: Split, data: Data) -> str:
+    """Return the place of a stage's store if the usual one is taken."""
+    return f"{locate_stores(source)}/{split.dataset}.{data.size[0]}x{data.size[1]}.zarr"
+
+
+def choose_target(source: Source, split: Split, data: Data, options: PackOptions) -> str:
+    """Return where to pack a dataset for a stage, without replacing a store for another purpose."""
+    usual = f"{source.root}/{split.dataset}.zarr"
+    sized = name_sized_store(source, split, data)
+    if "://" in usual:
+        return sized
+    if not Path(usual).exists():
+        return sized if Path(sized).exists() else usual
+    try:
+        store = Store(usual)
+        is_same_kind = fit.read_options(store) == options
+    except DataError:  # `pack` says what is wrong with it, or repairs it
+        return usual
+    # an earlier state of this dataset, not a larger one of which the manifest lists a part
+    has_no_others = set(store.videos) <= {video.name for video in split.videos}
+    return usual if is_same_kind and has_no_others else sized
+
+
+def find_store(
+    source: Source,
+    split: Split,
+    data: Data,
+    cache: Path | None = None,
+    cache_bytes: int = CACHE_BYTES,
+) -> Store | None:
+    """Return a store that is up to date and has what a stage reads, at its size; else None.
+
+    `cache` and `cache_bytes` are as in `Store`. Raises DataError for a damaged local store.
+    """
+    urls = [name_sized_store(source, split, data)]
+    root = open_root_store(source, cache, cache_bytes)
+    if root is not None:
+        if _has_inputs(root, split, data):
+            return root
+    else:
+        urls.insert(0, f"{source.root}/{split.dataset}.zarr")
+        if not data.features:
+            urls.append(f"{source.root}/{split.dataset}.h5")
+    for url in urls:
+        if "://" not in url and not Path(url).exists():
+            continue
+        try:
+            store = Store(url, cache, cache_bytes)
+        except DataError:
+            if "://" in url:  # there is none
+                continue
+            raise
+        if _has_inputs(store, split, data) and fit.find_fault(store, source, split) is None:
+            return store
+    return None
+
+
+def _has_inputs(store: Store, split: Split, data: Data) -> bool:
+    if any(group.size != data.size for group in store.groups):
+        return False
+    needs_flow = split.flow is not None and (data.takes_flow or "flow" in data.aux_inputs)
+    return not needs_flow or ("flow" if data.flow == "vectors" else "flow_picture") in store.arrays
+
+
+def is_storable(data: Data) -> bool:
+    """Return whether a stage can read a store, which has no soft masks or bicubic resizing."""
+    return data.resize == "bilinear" and not (data.labels and data.masks == "soft")

@@ -1,0 +1,135 @@
+"""Assigning the frames of all videos to shards. Nothing here loops over single frames."""
+
+import hashlib
+import json
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+from itertools import accumulate
+from typing import NamedTuple
+
+from vsodpipe.errors import UsageError
+from vsodpipe.pack.shard import Size
+from vsodpipe.pack.videos.scanned import ScannedVideo
+from vsodpipe.pack.videos.settings import MAX_STORE_FRAMES, Settings
+from vsodpipe.store import schema
+
+MAX_SHARD_FRAMES = 256
+"""Maximum frames per shard. Flow is computed at the native size, however small the stored one."""
+
+
+class Span(NamedTuple):
+    """The stored frames `start` to `stop` - 1 of video number `video`."""
+
+    video: int
+    start: int
+    stop: int
+
+
+@dataclass(frozen=True, slots=True)
+class Shard:
+    """One shard of each array."""
+
+    group: schema.SizeGroup
+    number: int
+    spans: tuple[Span, ...]
+    key: str
+    """Hash of its place and of everything that its content depends on."""
+
+    @property
+    def frames(self) -> int:
+        """Number of its frames."""
+        return sum(span.stop - span.start for span in self.spans)
+
+
+def read_capacities(groups: Iterable[schema.SizeGroup]) -> dict[Size, int]:
+    """Return the `capacities` of a layout with these groups."""
+    return {group.size: group.shard for group in groups}
+
+
+@dataclass(frozen=True)
+class Layout:
+    """The videos of a store in order, and where their frames lie."""
+
+    videos: Sequence[ScannedVideo]
+    settings: Settings
+    capacities: Mapping[Size, int] = field(default_factory=dict)
+    """Frames per shard by stored size, where that is decided already, as in an existing store."""
+
+    @cached_property
+    def arrays(self) -> tuple[str, ...]:
+        """The pixel arrays, in the order of the schema."""
+        present = {array for video in self.videos for array in video.labels.arrays}
+        present.update(self.settings.computed_arrays)
+        return tuple(array for array in schema.KINDS if array in present)
+
+    @cached_property
+    def offsets(self) -> list[int]:
+        """Index of the first frame of each video, and the number of all frames."""
+        return [0, *accumulate(video.frames.count for video in self.videos)]
+
+    @cached_property
+    def groups(self) -> list[tuple[schema.SizeGroup, list[int]]]:
+        """Each group of frames of one size, with the numbers of its videos."""
+        by_size: dict[Size, list[int]] = {}
+        for number, video in enumerate(self.videos):
+            by_size.setdefault(self.settings.size or video.frames.size, []).append(number)
+        return [
+            (self._describe_group(size, numbers, is_alone=len(by_size) == 1), numbers)
+            for size, numbers in by_size.items()
+        ]
+
+    @cached_property
+    def shards(self) -> list[Shard]:
+        """All shards, group by group."""
+        settings = json.dumps([self.settings.as_record(), self.arrays], sort_keys=True)
+        return [
+            Shard(group, number, spans, self._hash_shard(settings, group, number, spans))
+            for group, videos in self.groups
+            for number, spans in enumerate(self._fill_shards(videos, group.shard))
+        ]
+
+    def check_size(self) -> None:
+        """Raise UsageError for more frames than a store may hold."""
+        if self.offsets[-1] > MAX_STORE_FRAMES:
+            raise UsageError(
+                f"{self.offsets[-1]} frames: a store holds {MAX_STORE_FRAMES} at most. Pack the "
+                "videos into several stores, or use --stride or --fps."
+            )
+
+    def _describe_group(self, size: Size, videos: list[int], is_alone: bool) -> schema.SizeGroup:
+        return schema.SizeGroup(
+            path="" if is_alone else f"size_{size[0]}x{size[1]}",
+            size=size,
+            frames=sum(self.videos[number].frames.count for number in videos),
+            shard=self.capacities.get(
+                size, min(MAX_SHARD_FRAMES, schema.shard_frames(self.arrays, size))
+            ),
+            bytes={},
+        )
+
+    def _fill_shards(self, videos: list[int], capacity: int) -> Iterator[tuple[Span, ...]]:
+        spans: list[Span] = []
+        free = capacity
+        for number in videos:
+            start = 0
+            count = self.videos[number].frames.count
+            while start < count:
+                stop = min(count, start + free)
+                spans.append(Span(number, start, stop))
+                free -= stop - start
+                start = stop
+                if not free:
+                    yield tuple(spans)
+                    spans = []
+                    free = capacity
+        if spans:
+            yield tuple(spans)
+
+    def _hash_shard(
+        self, settings: str, group: schema.SizeGroup, number: int, spans: tuple[Span, ...]
+    ) -> str:
+        videos = [(self.videos[span.video], span) for span in spans]
+        rows = [(v.frames.content, v.labels.content, span.start, span.stop) for v, span in videos]
+        text = json.dumps([settings, group.path, group.size, group.shard, number, rows])
+        return hashlib.sha256(text.encode()).hexdigest()[:24]

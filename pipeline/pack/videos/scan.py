@@ -1,0 +1,148 @@
+"""Scanning videos on a worker: their frames, shot boundaries and masks, or why they are bad."""
+
+import hashlib
+import math
+from bisect import bisect_left
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+
+import numpy as np
+
+from vsodpipe.errors import DataError, UsageError
+from vsodpipe.flows import shots
+from vsodpipe.io import images, video_index
+from vsodpipe.io.files import make_read_error
+from vsodpipe.io.fingerprints import compute_fingerprints
+from vsodpipe.io.remote_file import RemoteFile
+from vsodpipe.io.video import Location
+from vsodpipe.pack.videos import labels, sources
+from vsodpipe.pack.videos.journal import Journal
+from vsodpipe.pack.videos.network import retry_network
+from vsodpipe.pack.videos.scanned import (
+    BadVideo,
+    Frames,
+    Labels,
+    ScannedVideo,
+    compress,
+    compress_numbers,
+)
+from vsodpipe.pack.videos.settings import MAX_VIDEO_FRAMES, Settings
+from vsodpipe.pack.videos.sources import VideoSource
+
+TIMESTAMP_TOLERANCE = 1e-3
+"""Seconds by which a frame may precede its tick: containers round timestamps to a millisecond."""
+
+Request = tuple[VideoSource, ScannedVideo | None]
+"""A video, and what an earlier scan found."""
+
+
+@dataclass(frozen=True)
+class Scanner:
+    """Scans batches of videos; the results are also kept in the journal."""
+
+    journal: Journal
+    settings: Settings
+    masks: labels.MaskSource
+    skip_bad: bool
+
+    def __call__(
+        self, batch: Sequence[Request], advance: Callable[[], None]
+    ) -> list[ScannedVideo | BadVideo]:
+        """Return a result for each video; without `skip_bad`, the first bad one is the last."""
+        results: list[ScannedVideo | BadVideo] = []
+        for source, known in batch:
+            try:
+                results.append(retry_network(partial(self._scan_video, source, known), source.url))
+            except DataError as error:
+                results.append(BadVideo(source.url, str(error)))
+                if not self.skip_bad:
+                    break
+            advance()
+        pairs = zip(results, batch, strict=False)
+        fresh = [new for new, (_, old) in pairs if isinstance(new, ScannedVideo) and new != old]
+        self.journal.save_scans(fresh)
+        return results
+
+    def _scan_video(self, source: VideoSource, known: ScannedVideo | None) -> ScannedVideo:
+        stamp = source.stamp or sources.read_stamp(source.url)
+        if known is not None and known.stamp == stamp and known.url == source.url:
+            frames = known.frames
+        elif source.frames:
+            frames = _scan_folder(source, self.settings)
+        else:
+            frames = _scan_file(locate_file(source.url, stamp), stamp, self.settings)
+        earlier = known.labels if known and known.frames.count == frames.count else Labels()
+        scanned_labels = labels.scan_labels(source, frames, self.masks, earlier)
+        return ScannedVideo(source.url, source.name, stamp, frames, scanned_labels)
+
+
+def locate_file(url: str, stamp: str) -> Location:
+    """Return a video file for the decoder; `stamp` begins with its size."""
+    return RemoteFile(url, int(stamp.split()[0])) if "://" in url else url
+
+
+def select_frames(times: Sequence[float], settings: Settings, url: str) -> list[int]:
+    """Return the numbers of the frames to store, given the time of each frame of a video.
+
+    With `fps`, that is the first frame at or after each tick. No frame is repeated. Raises
+    DataError if the times are unknown.
+    """
+    if settings.fps is None:
+        return list(range(0, len(times), settings.stride or 1))
+    if any(map(math.isnan, times)):
+        raise DataError(f"{url}: its frames have no timestamps, which --fps needs. Use --stride.")
+    ticks = np.floor((np.array(times) - times[0] + TIMESTAMP_TOLERANCE) * settings.fps)
+    ticks = np.maximum.accumulate(ticks)
+    return [0, *(np.flatnonzero(np.diff(ticks)) + 1).tolist()]
+
+
+def _scan_file(location: Location, stamp: str, settings: Settings) -> Frames:
+    index = video_index.index_video(location, shots.THUMBNAIL, MAX_VIDEO_FRAMES)
+    numbers = select_frames(index.times, settings, str(location))
+    return _describe_frames(_hash_file(location, stamp), index, numbers)
+
+
+def _scan_folder(source: VideoSource, settings: Settings) -> Frames:
+    if settings.fps is not None:
+        raise UsageError(
+            f"--fps: {source.url} is a folder of frames, without a frame rate. Use --stride."
+        )
+    frames = ((math.nan, partial(images.read_image, frame.img)) for frame in source.frames)
+    try:
+        index = video_index.index_images(frames, shots.THUMBNAIL)
+    except DataError as error:
+        raise DataError(f"{source.name}: {error}") from error
+    numbers = select_frames(index.times, settings, source.url)
+    files = [(source.frames[n].name, str(source.frames[n].img)) for n in numbers]
+    (content,) = compute_fingerprints([{str(place): file for place, (_, file) in enumerate(files)}])
+    return _describe_frames(content, index, numbers, compress(files))
+
+
+def _describe_frames(
+    content: str, index: video_index.VideoIndex, numbers: list[int], files: str = ""
+) -> Frames:
+    # cuts are found among all frames: with a stride, every change would look like one
+    cuts = {bisect_left(numbers, cut) for cut in shots.find_cuts(index.changes)}
+    return Frames(
+        content=content,
+        size=index.size,
+        count=len(numbers),
+        total=len(index.times),
+        numbers=compress_numbers(numbers),
+        cuts=tuple(sorted(cuts - {len(numbers)})),
+        seek_points=tuple(index.seek_points),
+        files=files,
+    )
+
+
+def _hash_file(location: Location, stamp: str) -> str:
+    """Return a hash of a file's content; of a large remote one, of its size and version."""
+    if isinstance(location, RemoteFile):
+        content = f"{location.url} {stamp}".encode() if location.content is None else None
+        return hashlib.sha256(content or location.content or b"").hexdigest()[:16]
+    try:
+        with open(location, "rb") as file:
+            return hashlib.file_digest(file, "sha256").hexdigest()[:16]
+    except OSError as error:
+        raise make_read_error(location, error) from error

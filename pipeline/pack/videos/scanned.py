@@ -1,0 +1,106 @@
+"""What a scan finds out about a video. Lists of frames are compressed, as the client keeps all."""
+
+import base64
+import json
+import zlib
+from collections.abc import Sequence
+from dataclasses import dataclass
+from itertools import accumulate
+from typing import Any
+
+from pydantic import TypeAdapter
+
+from vsodpipe.io.video_index import SeekPoint
+from vsodpipe.pack.shard import Size
+
+
+def compress(values: Any) -> str:
+    """Return JSON values as short text."""
+    return base64.b85encode(zlib.compress(json.dumps(values).encode())).decode()
+
+
+def decompress(text: str) -> Any:
+    """Return the values that `compress` was given."""
+    return json.loads(zlib.decompress(base64.b85decode(text)))
+
+
+def compress_numbers(numbers: Sequence[int]) -> str:
+    """Return ascending numbers as text, whose length hardly depends on how many there are."""
+    return compress([b - a for a, b in zip([0, *numbers], numbers, strict=False)])
+
+
+@dataclass(frozen=True, slots=True)
+class Frames:
+    """The frames of a video that go into the store."""
+
+    content: str
+    """Hash of the video's content."""
+    size: Size
+    count: int
+    total: int
+    """Frames of the whole video, before `--stride` or `--fps`."""
+    numbers: str
+    """Their numbers in the video, from `compress_numbers`."""
+    cuts: tuple[int, ...]
+    """Indices of the stored frames that begin a new shot."""
+    seek_points: tuple[SeekPoint, ...] = ()
+    files: str = ""
+    """For a folder of frames, name and file of each stored one, compressed."""
+
+    def list_numbers(self) -> list[int]:
+        """Return the number of each stored frame in its video."""
+        return list(accumulate(decompress(self.numbers)))
+
+    def list_names(self) -> list[str]:
+        """Return the name of each stored frame."""
+        if self.files:
+            return [name for name, _ in decompress(self.files)]
+        return [f"{number:05d}" for number in self.list_numbers()]
+
+
+@dataclass(frozen=True, slots=True)
+class Labels:
+    """The masks of a video, and its depth or thermal images."""
+
+    stamp: str = ""
+    """Hash of the names and versions of all files."""
+    content: str = ""
+    """Hash of their content, and of how the masks are read."""
+    arrays: tuple[str, ...] = ()
+    files: str = ""
+    """Array -> the file of each stored frame or None, compressed."""
+    reading: str = ""
+    """How the masks are read; see `masks.MaskEncoding`."""
+    foreground: float = 0.0
+    """Their mean share of foreground."""
+    note: str = ""
+    """What was assumed to match them to the frames."""
+    fingerprints: tuple[tuple[str, str], ...] = ()
+    """(array, fingerprint) of the files that lie beside the frames, as a manifest has them."""
+
+    def list_files(self) -> dict[str, list[str | None]]:
+        """Return array -> the file of each stored frame, None if it has none."""
+        return decompress(self.files) if self.files else {}
+
+
+@dataclass(frozen=True, slots=True)
+class ScannedVideo:
+    """A video that can be packed."""
+
+    url: str
+    name: str
+    stamp: str
+    frames: Frames
+    labels: Labels = Labels()
+
+
+@dataclass(frozen=True, slots=True)
+class BadVideo:
+    """A video that cannot be packed, and why."""
+
+    url: str
+    reason: str
+
+
+VIDEOS = TypeAdapter(list[ScannedVideo])
+"""Converts scanned videos to and from JSON."""

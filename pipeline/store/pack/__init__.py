@@ -1,1 +1,0 @@
-"""Packing a dataset into a chunked store."""
