@@ -28,8 +28,9 @@ def image():
 def test_both_streams_of_ianet_compute_the_features_of_torchvisions_resnet34(image):
     reference = torchvision.models.resnet34().eval()
     reference.load_state_dict(download("resnet34"))
-    for convolution in (reference.layer4[0].conv1, reference.layer4[0].downsample[0]):
-        convolution.stride = (1, 1)  # as in the published IANet
+    block = reference.layer4[0]  # the published IANet dilates it instead of striding
+    block.conv1.stride = block.downsample[0].stride = (1, 1)
+    block.conv1.dilation = block.conv1.padding = (2, 2)
     expected = torch.nn.Sequential(*list(reference.children())[:-2])(image)
     network = models.create("ianet", backbone_weights="imagenet").eval()
     for stream in (network.rgb, network.flow):
