@@ -4,6 +4,7 @@ They are repeated here because importing the modules that define them would slow
 test compares both. Repeatable options need an enum, since typer does not accept lists of literals.
 """
 
+from collections.abc import Sequence
 from enum import StrEnum
 from typing import Literal
 
@@ -21,6 +22,9 @@ Frames = Literal["trim", "all", "non-empty"]
 MasksAs = Literal["white", "black", "objects", "alpha"]
 Table = Literal["table", "json", "csv", "markdown", "latex"]
 
+OLD_WORDS = {"picture": "images", "raw": "vectors"}
+"""Earlier words that options still accept, and the terms that are shown instead."""
+
 
 class FlowFormat(StrEnum):
     """File formats of `flow --format`."""
@@ -29,6 +33,7 @@ class FlowFormat(StrEnum):
     PNG = "png"
     FLO = "flo"
     KITTI = "kitti"
+    VECTORS = "vectors"
     RAW = "raw"
 
 
@@ -38,3 +43,8 @@ class Log(StrEnum):
     TENSORBOARD = "tensorboard"
     WANDB = "wandb"
     MLFLOW = "mlflow"
+
+
+def hide_old_words(values: Sequence[str]) -> list[str]:
+    """Return the choices of an option without the old words whose terms are among them."""
+    return [value for value in values if OLD_WORDS.get(value) not in values]

@@ -63,10 +63,15 @@ def test_choices_equal_those_in_the_code() -> None:
         (choices.Frames, get_args(protocols.Frames)),
     ):
         assert get_args(choice) == tuple(known)
-    assert [*choices.FlowFormat] == [*flow_formats.FLOW_FORMATS]
+    assert {*choices.FlowFormat} == {*flow_formats.FLOW_FORMATS, "vectors"}
     assert {*choices.Log} == {*loggers.KINDS}
     assert offered("flow", "--tail", "b") == ["backward"]
-    assert offered("flow", "--format", "") == [*flow_formats.FLOW_FORMATS]
+    assert offered("flow", "--format", "v") == ["vectors"]
+
+
+def test_only_old_words_with_a_new_term_are_hidden() -> None:
+    assert choices.hide_old_words([*choices.FlowFormat])[-2:] == ["kitti", "vectors"]
+    assert "raw" in choices.hide_old_words(get_args(choices.Compression))
 
 
 def test_data_sets_cards_and_stores(data_root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
