@@ -1,11 +1,13 @@
 """The typer application, and the options that several commands share."""
 
+import copy
 import functools
 import inspect
 import json
 import os
 import re
 from collections.abc import Callable
+from contextvars import ContextVar
 from importlib import import_module
 from pathlib import Path
 from typing import Annotated, Any, TypeVar, get_type_hints
@@ -24,16 +26,16 @@ from vsodpipe.runtime.tables import print_tables
 Function = TypeVar("Function", bound=Callable[..., Any])
 
 GROUPS = {
-    "Try it": ("predict", "demo", "doctor", "download"),
-    "Prepare data": (
-        *("import", "datasets", "synthetic", "flow", "manifest", "export"),
-        *("pack", "store", "unpack"),
-    ),
-    "Train": ("run", "train", "recipe", "pseudo-labels", "inspect"),
-    "Evaluate": ("test", "eval", "trace"),
-    "Share": ("report", "serve"),
+    "From videos to a trained network": ("import", "flow", "manifest", "pack", "train", "run"),
+    "Evaluate": ("test", "eval", "report", "trace"),
+    "Try it": ("demo", "predict", "serve", "doctor", "download"),
+    "More on data": ("datasets", "stats", "store", "unpack", "export", "synthetic"),
+    "More on networks": ("recipe", "inspect", "pseudo-labels"),
 }
 """The commands as listed by --help."""
+
+json_receiver: ContextVar[Callable[[Any], None] | None] = ContextVar("json_receiver", default=None)
+"""If set, it gets the JSON values of a command's result instead of stdout."""
 
 _HOME = re.compile(r"(?:^|(?<==))~[\w.-]*(?=/|$)")
 """`~` or `~user` at the start of an argument, or after its `=`."""
@@ -62,11 +64,29 @@ class _CommandGroup(TyperGroup):
         return super().parse_args(ctx, expanded)
 
 
+class _StrictCommand(help_page.Command):
+    """Refuses several values for an option that takes one; the parser would keep the last."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        parser = self.make_parser(ctx)
+        options: list[Any] = [p for p in self.params if p.param_type_name == "option"]
+        single_options = [o for o in options if not o.is_flag and not o.multiple]
+        for option in single_options:
+            repeatable = copy.copy(option)
+            repeatable.multiple = True
+            repeatable.add_to_parser(parser, ctx)
+        values = parser.parse_args([*args])[0]
+        for option in single_options:
+            if len(set(values.get(option.name, ()))) > 1 and not ctx.resilient_parsing:
+                ctx.fail(f"{option.opts[0]} takes one value, but got several. Give it once.")
+        return super().parse_args(ctx, args)
+
+
 class _Application(typer.Typer):
-    """Gives every command the help page of `help_page`."""
+    """Makes every command a `_StrictCommand`."""
 
     def command(self, name: str | None = None, **settings: Any) -> Any:
-        return super().command(name, cls=help_page.Command, **settings)
+        return super().command(name, cls=_StrictCommand, **settings)
 
 
 app = _Application(
@@ -249,5 +269,9 @@ def print_text(text: str) -> None:
 
 
 def print_json(value: dict[str, Any]) -> None:
-    """Print JSON on stdout."""
-    typer.echo(json.dumps(value, indent=1, default=str))
+    """Print JSON on stdout, or pass its values to the `json_receiver`."""
+    text = json.dumps(value, indent=1, default=str)
+    if receive := json_receiver.get():
+        receive(json.loads(text))
+    else:
+        typer.echo(text)

@@ -45,7 +45,8 @@ def test_every_parameter_is_listed_without_python_types(vsodpipe: Run, name: str
 def test_the_main_page_lists_all_commands(vsodpipe: Run, arguments: list[str]) -> None:
     _, page, err = vsodpipe(*arguments)
     terms = list(parse_rows(page))
-    assert terms[: len(COMMANDS)] == [name for names in GROUPS.values() for name in names]
+    grouped = [name for names in GROUPS.values() for name in names if name in COMMANDS]
+    assert terms[: len(COMMANDS)] == grouped
     assert "--version" in terms and "error" not in err
 
 
