@@ -13,6 +13,7 @@ if TYPE_CHECKING:  # for editors and type checkers; keep it in step with _MODULE
     from typing import Any
 
     __version__: str
+    from vsodpipe import commands as commands
     from vsodpipe.datasets.video_frames import read_frames as read_frames
     from vsodpipe.errors import VsodpipeError as VsodpipeError
     from vsodpipe.flows.optical_flow import optical_flow as optical_flow
@@ -46,12 +47,14 @@ _MODULES = {
 }
 """Public name -> the module that defines it."""
 
-__all__ = ["__version__", *_MODULES]
+__all__ = ["__version__", "commands", *_MODULES]
 
 
 def __getattr__(name: str) -> Any:
     if name == "__version__":
         value = import_module("importlib.metadata").version("vsodpipe")
+    elif name == "commands":
+        value = import_module("vsodpipe.commands")
     elif name in _MODULES:
         value = getattr(import_module(_MODULES[name]), name)
     else:
@@ -61,4 +64,4 @@ def __getattr__(name: str) -> Any:
 
 
 def __dir__() -> list[str]:
-    return sorted({*globals(), *_MODULES})
+    return sorted({*globals(), *__all__})

@@ -94,7 +94,7 @@ def _format_option(option: Any, annotation: Any) -> str:
     spellings = ", ".join(sorted([*option.opts, *option.secondary_opts], key=len, reverse=True))
     if option.is_flag:
         return spellings
-    by_type = (PLACEHOLDERS[part] for part in _walk_type(annotation) if part in PLACEHOLDERS)
+    by_type = (PLACEHOLDERS[part] for part in walk_type(annotation) if part in PLACEHOLDERS)
     return f"{spellings} {option.metavar or next(by_type, 'NAME')}"
 
 
@@ -104,16 +104,16 @@ def _describe_parameter(parameter: Any, annotation: Any) -> str:
     has_default = not parameter.required and parameter.default is not None
     if has_default and not isinstance(parameter.default, bool):
         text = f"{text.removesuffix('.')} (default: {parameter.default})."
-    if choices := _list_choices(annotation):
+    if choices := list_choices(annotation):
         text += f" Choices: {', '.join(choices)}."
     if parameter.required and not _is_argument(parameter):  # the usage line shows the arguments
         text += " Required."
     return text
 
 
-def _list_choices(annotation: Any) -> list[str]:
+def list_choices(annotation: Any) -> list[str]:
     """Return the values of the `Literal` or enum in an annotation, if it has one."""
-    for part in _walk_type(annotation):
+    for part in walk_type(annotation):
         if get_origin(part) is Literal:
             return [str(value) for value in get_args(part)]
         if isinstance(part, type) and issubclass(part, Enum):
@@ -121,8 +121,8 @@ def _list_choices(annotation: Any) -> list[str]:
     return []
 
 
-def _walk_type(annotation: Any) -> Iterator[Any]:
+def walk_type(annotation: Any) -> Iterator[Any]:
     """Yield a type and all types in it: for `list[Path] | None`, also `list[Path]` and `Path`."""
     yield annotation
     for part in get_args(annotation):
-        yield from _walk_type(part)
+        yield from walk_type(part)

@@ -1,5 +1,6 @@
-"""Progress on stderr: a bar on a terminal, plain lines in a pipe, or JSON lines for programs."""
+"""Progress: a bar in a terminal or notebook, plain lines in a pipe, or JSON lines for programs."""
 
+import html
 import json
 import math
 import os
@@ -8,6 +9,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
+from importlib import import_module
 from typing import Any
 
 from rich import progress
@@ -21,6 +23,8 @@ PLAIN_SECONDS = 10.0
 """Interval between two plain lines of a task."""
 JSON_SECONDS = 0.2
 """Interval between two JSON lines of a task (VSODPIPE_PROGRESS=json)."""
+NOTEBOOK_SECONDS = 0.25
+"""Interval between two updates of a bar in a notebook."""
 
 
 class Counter:
@@ -86,11 +90,14 @@ class Counter:
 
 
 class Reporter:
-    """Prints messages and progress to stderr; `quiet` leaves only warnings."""
+    """Prints messages and progress to stderr, or below a cell; `quiet` leaves only warnings."""
 
     def __init__(self, quiet: bool = False) -> None:
         self.quiet = quiet
-        self.console = Console(stderr=True, highlight=False, soft_wrap=True)
+        self._notebook = _is_in_notebook()  # which would show all of stderr as an error
+        self.console = Console(
+            stderr=not self._notebook, highlight=False, soft_wrap=True, force_jupyter=False
+        )
         self._json = os.environ.get("VSODPIPE_PROGRESS") == "json"
 
     def say(self, text: str) -> None:
@@ -108,9 +115,13 @@ class Reporter:
         counter = Counter(title, total, unit, done)
         if self.quiet:
             yield counter
-        elif self._json:
-            counter.show = partial(_print_json_line, counter)
-            counter.every = JSON_SECONDS
+        elif self._json or self._notebook:
+            if self._json:
+                counter.show = partial(_print_json_line, counter)
+                counter.every = JSON_SECONDS
+            else:
+                counter.show = _NotebookBar(counter).show
+                counter.every = NOTEBOOK_SECONDS
             counter.show()
             try:
                 yield counter
@@ -138,6 +149,33 @@ class Reporter:
                 counter.show()
 
 
+def _is_in_notebook() -> bool:
+    """Return whether this is a kernel of Jupyter, Colab or VS Code."""
+    get_shell = getattr(sys.modules.get("IPython"), "get_ipython", None)
+    return get_shell is not None and hasattr(get_shell(), "kernel")
+
+
+class _NotebookBar:
+    """A bar below a cell that is updated in place, as plain HTML: it needs no widgets."""
+
+    def __init__(self, counter: Counter) -> None:
+        self._counter = counter
+        self._output: Any = None
+
+    def show(self) -> None:
+        """Draw the bar, or update it."""
+        counter = self._counter
+        counter.printed = time.monotonic()
+        text = _format_plain_line(counter)
+        bar = f'<progress max="{counter.total}" value="{counter.done}"></progress>'
+        content = {"text/plain": text, "text/html": f"{bar} {html.escape(text)}"}
+        if self._output is None:
+            display = import_module("IPython.display").display
+            self._output = display(content, raw=True, display_id=True)
+        else:
+            self._output.update(content, raw=True)
+
+
 def _print_json_line(counter: Counter) -> None:
     counter.printed = time.monotonic()
     print(json.dumps({"progress": counter.record()}), file=sys.stderr, flush=True)
@@ -146,9 +184,13 @@ def _print_json_line(counter: Counter) -> None:
 def _print_plain_line(counter: Counter) -> None:
     counter.printed = time.monotonic()
     counter.every = PLAIN_SECONDS
+    print(_format_plain_line(counter), file=sys.stderr, flush=True)
+
+
+def _format_plain_line(counter: Counter) -> str:
     note = f", {counter.note}" if counter.note else ""
     line = f"{counter.title}: {counter.done}/{counter.total} {counter.unit}s"
-    print(f"{line} ({counter.status()}{note})", file=sys.stderr, flush=True)
+    return f"{line} ({counter.status()}{note})"
 
 
 class _StatusColumn(progress.ProgressColumn):

@@ -25,16 +25,15 @@ def test_type_checkers_see_the_same_names() -> None:
     (block,) = (node for node in tree.body if isinstance(node, ast.If))
     imports = [node for node in block.body if isinstance(node, ast.ImportFrom)]
     imports = [node for node in imports if (node.module or "").startswith("vsodpipe")]
-    assert {alias.name: node.module for node in imports for alias in node.names} == (
-        vsodpipe._MODULES
-    )
+    names = {alias.name: node.module for node in imports for alias in node.names}
+    assert names == {**vsodpipe._MODULES, "commands": "vsodpipe"}
 
 
 def test_no_name_equals_a_sub_package() -> None:
     """Importing the sub-package would replace the function."""
     folders = [FILE.parent, ROOT]
     modules = {path.stem for folder in folders for path in folder.iterdir()}
-    assert not modules & set(vsodpipe.__all__)
+    assert not modules & set(vsodpipe._MODULES)
 
 
 @pytest.mark.parametrize("name", vsodpipe.__all__)

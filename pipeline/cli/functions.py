@@ -1,0 +1,217 @@
+"""Commands as Python functions, built from their declarations; `vsodpipe.commands` has them."""
+
+import inspect
+import keyword
+import os
+import re
+import sys
+import textwrap
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from importlib.machinery import ModuleSpec
+from numbers import Real
+from pathlib import Path
+from typing import Any
+
+import typer
+
+from vsodpipe.cli import help_page, main, parameters
+from vsodpipe.cli.app import json_receiver
+from vsodpipe.cli.parameters import REQUIRED, Parameter
+from vsodpipe.errors import Interrupted, UsageError, unknown, unwritable
+from vsodpipe.runtime.progress import Reporter
+
+DOCSTRING_WIDTH = 96
+"""Columns of a docstring, without its indentation."""
+_OUTPUT_PARAMETERS = ("as_json", "form")
+"""Parameters that choose how a result is printed; a function returns it instead."""
+_FLAG = re.compile(r"(?<![\w-])--([a-z][a-z-]*)")
+
+
+class _TypeText(str):
+    """An annotation that `help()` shows without quotes."""
+
+    __repr__ = str.__str__
+
+
+def build_functions() -> dict[str, Callable[..., Any]]:
+    """Return a function for each command that has a result, by its Python name."""
+    program = parameters.load_program()
+    names = [n for n in program.list_commands(None) if "json" in parameters.list_parameters(n)]
+    return {_to_identifier(name): _build_function(name) for name in names}
+
+
+def _to_identifier(name: str) -> str:
+    """Return the Python name of a command or option: `pseudo_labels`, `import_`, `with_`."""
+    return f"{name}_" if keyword.iskeyword(name) else name.replace("-", "_")
+
+
+def _build_function(command: str) -> Callable[..., Any]:
+    declared = {
+        _to_identifier(json_name): parameter
+        for json_name, parameter in parameters.list_parameters(command).items()
+        if parameter.name not in _OUTPUT_PARAMETERS
+    }
+
+    def run_command(*arguments: Any, **options: Any) -> Any:
+        try:
+            values = _bind_values(declared, arguments, options)
+            return _run(parameters.format_command_line(command, {**values, "json": True}))
+        except main.ParserError as error:
+            reason = error.format_message().replace("Value error, ", "")  # type: ignore[attr-defined]
+            reason = _spell_as_keywords(reason, declared).rstrip(".")
+            manual = f"help(vsodpipe.commands.{run_command.__name__})"
+            raise UsageError(f"{reason}. See: {manual}") from None
+
+    run_command.__name__ = run_command.__qualname__ = _to_identifier(command)
+    run_command.__module__ = "vsodpipe.commands"
+    run_command.__doc__ = _write_docstring(command, declared)
+    run_command.__signature__ = _build_signature(declared)  # type: ignore[attr-defined]
+    return run_command
+
+
+# calling
+
+
+def _bind_values(
+    declared: Mapping[str, Parameter], arguments: Iterable[Any], options: Mapping[str, Any]
+) -> dict[str, Any]:
+    """Return the values of a call by their JSON names. Raises UsageError."""
+    for name in options.keys() - declared.keys():
+        raise unknown("keyword", name, declared)
+    remaining = []
+    for argument in arguments:
+        items = _list_items(argument)
+        if not items:  # such as a glob without matches, which must not mean all datasets
+            raise UsageError("expected at least one name or path, got an empty list.")
+        remaining += items
+    values = dict(options)
+    for name, parameter in declared.items():
+        if parameter.flag is None and remaining:
+            if name in values:
+                raise UsageError(f"{name}: got it both by position and by keyword. Remove one.")
+            count = len(remaining) if parameter.is_list else 1
+            values[name] = remaining[:count] if parameter.is_list else remaining[0]
+            del remaining[:count]
+    if remaining:
+        raise UsageError(f"unexpected argument {remaining[0]!r}. Pass options by keyword.")
+    return {
+        name.removesuffix("_"): _convert_value(name, declared[name], value)
+        for name, value in values.items()
+        if value is not None
+    }
+
+
+def _list_items(value: Any) -> list[Any]:
+    """Return the items of a list, tuple or generator; anything else is one item."""
+    is_several = isinstance(value, Iterable) and not isinstance(value, (str, bytes, Mapping))
+    return list(value) if is_several else [value]
+
+
+def _convert_value(name: str, parameter: Parameter, value: Any) -> bool | list[str]:
+    """Return whether a flag is set, or the words of another parameter. Raises UsageError."""
+    if parameter.is_flag:
+        if isinstance(value, bool):
+            return value
+    elif items := _list_items(value) if parameter.is_list else [value]:
+        if all(isinstance(i, (str, os.PathLike, Real)) and not isinstance(i, bool) for i in items):
+            return [os.fspath(i) if isinstance(i, os.PathLike) else str(i) for i in items]
+    elif parameter.name in ("assignments", "init"):  # elsewhere, none would select everything
+        return []
+    expected = _format_type(parameter, is_list=parameter.is_list)
+    raise UsageError(f"{name}: expected {expected}, got {value!r}. {parameter.help}")
+
+
+def _run(words: list[str]) -> Any:
+    """Run a command line that has --json; return what it would print."""
+    program = parameters.load_program()
+    results: list[Any] = []
+    token = json_receiver.set(results.append)
+    try:
+        with _hide_main_script(), program.make_context("vsodpipe", words) as context:
+            program.invoke(context)
+    except typer.Exit:  # an exit code that repeats the result, such as weights that do not load
+        pass
+    except Interrupted as error:  # so that `except VsodpipeError` does not swallow Ctrl-C
+        Reporter().say(str(error))
+        raise KeyboardInterrupt from error
+    except OSError as error:
+        error_class = type(unwritable("", error))
+        raise error_class(f"{error.filename or 'a file'}: {error.strerror or error}.") from error
+    finally:
+        json_receiver.reset(token)
+    return results[-1] if results else None
+
+
+@contextmanager
+def _hide_main_script() -> Iterator[None]:
+    """Keep worker processes from running the caller's script again, which they do not need.
+
+    So a script works without `if __name__ == "__main__"`: multiprocessing imports no main module
+    of that name.
+    """
+    script = sys.modules["__main__"]
+    spec = getattr(script, "__spec__", None)
+    script.__spec__ = ModuleSpec("__main__", None)
+    try:
+        yield
+    finally:
+        script.__spec__ = spec
+
+
+# describing
+
+
+def _build_signature(declared: Mapping[str, Parameter]) -> inspect.Signature:
+    """Return the signature: arguments by position, options by keyword."""
+    entries = []
+    for name, parameter in declared.items():
+        is_variadic = parameter.flag is None and parameter.is_list
+        is_path = isinstance(parameter.default, Path)
+        default = str(parameter.default) if is_path else parameter.default
+        is_first = not entries and parameter.flag is None
+        takes_list = parameter.is_list or (is_first and "more" in declared)
+        annotation = _format_type(parameter, is_list=takes_list)
+        if default is None and not is_variadic:
+            annotation += " | None"
+        entry = inspect.Parameter(
+            name, inspect.Parameter.KEYWORD_ONLY, default=default, annotation=_TypeText(annotation)
+        )
+        if is_variadic:
+            entry = entry.replace(kind=entry.VAR_POSITIONAL, default=REQUIRED)
+        elif parameter.flag is None:
+            entry = entry.replace(kind=entry.POSITIONAL_OR_KEYWORD)
+        entries.append(entry)
+    return inspect.Signature(entries, return_annotation=_TypeText("dict[str, Any]"))
+
+
+def _format_type(parameter: Parameter, *, is_list: bool) -> str:
+    """Return the type of a parameter as source code; where a list fits, one value does too."""
+    parts = list(help_page.walk_type(parameter.annotation))
+    plain_types = (kind.__name__ for kind in (bool, int, float) if kind in parts)
+    text = next(plain_types, "str | int" if parameter.name == "size" else "str | Path")
+    if choices := help_page.list_choices(parameter.annotation):
+        text = f"Literal{choices}"
+    return f"{text} | Iterable[{text}]" if is_list else text
+
+
+def _write_docstring(command: str, declared: Mapping[str, Parameter]) -> str:
+    summary = " ".join(parameters.load_program().commands[command].help.split())
+    lines = [*textwrap.wrap(summary, DOCSTRING_WIDTH - len('"""')), "", "Args:"]
+    for name, parameter in declared.items():
+        text = _spell_as_keywords(parameter.help, declared).replace("; repeatable", "; or a list")
+        lines += textwrap.wrap(
+            f"{name}: {text}", DOCSTRING_WIDTH, initial_indent=" " * 4, subsequent_indent=" " * 8
+        )
+    lines += ["", f"Returns what `vsodpipe {command} --json` prints. Raises VsodpipeError."]
+    return "\n".join(lines)
+
+
+def _spell_as_keywords(text: str, declared: Mapping[str, Parameter]) -> str:
+    """Replace the command's own flags in `text` with their keywords: max_side for --max-side."""
+
+    def spell(match: re.Match[str]) -> str:
+        name = _to_identifier(match[1])
+        return name if name in declared else match[0]
+
+    return _FLAG.sub(spell, text)

@@ -1,0 +1,646 @@
+# Generated from the declarations of the commands by: python -m vsodpipe.cli.stub
+
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any, Literal
+
+def import_(
+    name: str | Path,
+    *source: str | Path | Iterable[str | Path],
+    own: bool = False,
+    masks: str | Path | None = None,
+    class_: str | Path | Iterable[str | Path] | None = None,
+    stride: int | None = None,
+    damaged: bool = False,
+    masks_as: Literal["white", "black", "objects", "alpha"] | None = None,
+    data: str | Path | None = None,
+    force: bool = False,
+    quiet: bool = False,
+) -> dict[str, Any]:
+    """Check a downloaded dataset, or your own videos, and link it into the data root.
+
+    Args:
+        name: Dataset card, such as davis; with own, a new name.
+        source: Downloaded folder or archive; with own, your videos.
+        own: Import your own videos: folders of frames, video files, globs, archives.
+        masks: With own: folder, archive or export of masks (default: found near the videos).
+        class_: With own: only masks of this class; or a list.
+        stride: Import every Nth frame (default: as the card says).
+        damaged: With own: accept video files with corrupt frames.
+        masks_as: What counts as foreground in the masks (default: detected).
+        data: Data root (default: $VSODPIPE_DATA or ./datasets).
+        force: Replace existing results.
+        quiet: Print warnings and errors only.
+
+    Returns what `vsodpipe import --json` prints. Raises VsodpipeError.
+    """
+
+def flow(
+    *names: str | Path | Iterable[str | Path],
+    engine: str | Path = "raft_large",
+    weights: str | Path | None = None,
+    updates: int | None = None,
+    preset: Literal["ultrafast", "fast", "medium"] | None = None,
+    precision: Literal["fp32", "tf32", "bf16", "fp16"] | None = None,
+    batch: int | None = None,
+    compile: bool = False,
+    memory: float | None = None,
+    max_side: int | None = None,
+    direction: Literal["forward", "backward", "both"] = "forward",
+    gap: int = 1,
+    tail: Literal["backward", "repeat", "zero", "none"] = "backward",
+    format: Literal["jpg", "png", "flo", "kitti", "raw"]
+    | Iterable[Literal["jpg", "png", "flo", "kitti", "raw"]]
+    | None = None,
+    colour: str | Path = "frame",
+    occlusion: bool = False,
+    out: str | Path | None = None,
+    video: str | Path | Iterable[str | Path] | None = None,
+    preview: str | Path | None = None,
+    dry_run: bool = False,
+    cluster: str | Path | None = None,
+    device: str | Path = "auto",
+    data: str | Path | None = None,
+    force: bool = False,
+    quiet: bool = False,
+) -> dict[str, Any]:
+    """Compute the optical flow of datasets or videos.
+
+    Args:
+        names: Datasets, folders of frames, video files, or quoted globs.
+        engine: raft_large, raft_small, dis (fast on a CPU), or your own: FILE.py.
+        weights: RAFT weights: a file, which also selects its network, or a name such as C_T_V1.
+        updates: RAFT iterations per frame pair (default: 20).
+        preset: DIS preset (default: medium).
+        precision: Precision of the convolutions of RAFT (default: fp32).
+        batch: RAFT batch size in frame pairs (default: by device).
+        compile: Use torch.compile for RAFT: slow start, then faster.
+        memory: Limit of RAFT's peak memory, RAM or VRAM (default: what is free).
+        max_side: Compute flow on frames downscaled to this longest side, in pixels.
+        direction: forward: frame t to t+gap; backward: t to t-gap.
+        gap: Distance between the two frames of a pair.
+        tail: Flow of the last frame; backward: to the frame before it.
+        format: Flow images (jpg, png) or flow vectors; or a list (default: jpg).
+        colour: Normalisation of flow images: by the largest motion of the frame or of the video, or
+            radius:N for N pixels.
+        occlusion: Also write occlusion masks as PNG (255: occluded).
+        out: Output folder (default: next to the frames).
+        video: Only this video; or a list.
+        preview: Visualise frames next to their flow: .png, .jpg or .mp4.
+        dry_run: Only estimate size, memory and time.
+        cluster: Dask cluster: local:N for N processes, or the tcp:// address of a scheduler.
+        device: auto, cpu, cuda, cuda:1, xpu or mps.
+        data: Data root (default: $VSODPIPE_DATA or ./datasets).
+        force: Replace existing results.
+        quiet: Print warnings and errors only.
+
+    Returns what `vsodpipe flow --json` prints. Raises VsodpipeError.
+    """
+
+def manifest(
+    *names: str | Path | Iterable[str | Path],
+    name: str | Path | None = None,
+    split: str | Path | None = None,
+    video: str | Path | Iterable[str | Path] | None = None,
+    sample: int | None = None,
+    seed: int | None = None,
+    weight: str | Path | Iterable[str | Path] | None = None,
+    check: bool = False,
+    quick: bool = False,
+    root: str | Path | None = None,
+    layout: Literal["dpa", "tmo", "ianet", "a2s", "smcf", "davsod"] | None = None,
+    masks_as: Literal["white", "black", "objects", "alpha"] | None = None,
+    preview: int | None = None,
+    out: str | Path = "manifests",
+    data: str | Path | None = None,
+    quiet: bool = False,
+) -> dict[str, Any]:
+    """Write manifests: checked lists of frames, masks and flow, for training and evaluation.
+
+    Args:
+        names: Datasets, groups, or .json, .txt and .csv manifests (default: all datasets).
+        name: Write a single manifest with this name.
+        split: Only this split: train, val or test.
+        video: Only videos with this name or quoted glob; or a list.
+        sample: Random sample of N videos per dataset.
+        seed: Random seed of sample (default: 0).
+        weight: Sampling weight of a dataset in training; or a list.
+        check: Check existing manifests and all their files.
+        quick: With check: read only the headers of some images.
+        root: Folder that the paths in a .txt are relative to.
+        layout: Read a folder in the layout of this published code.
+        masks_as: What counts as foreground in the masks (default: detected).
+        preview: Also write a contact sheet with N frames per dataset.
+        out: Output folder.
+        data: Data root (default: $VSODPIPE_DATA or ./datasets).
+        quiet: Print warnings and errors only.
+
+    Returns what `vsodpipe manifest --json` prints. Raises VsodpipeError.
+    """
+
+def pack(
+    name: str | Path | Iterable[str | Path],
+    *more: str | Path | Iterable[str | Path],
+    format: Literal["zarr", "hdf5"] = "zarr",
+    size: str | int | None = None,
+    compression: Literal["raw", "lossless", "jpeg", "small"] = "raw",
+    flow: Literal["picture", "raw", "both"] | None = None,
+    for_: str | Path | None = None,
+    stage: str | Path | None = None,
+    out: str | Path | None = None,
+    engine: str | Path | None = None,
+    weights: str | Path | None = None,
+    updates: int | None = None,
+    preset: Literal["ultrafast", "fast", "medium"] | None = None,
+    precision: Literal["fp32", "tf32", "bf16", "fp16"] | None = None,
+    batch: int | None = None,
+    compile: bool = False,
+    memory: float | None = None,
+    max_side: int | None = None,
+    occlusion: bool = False,
+    masks: str | Path | None = None,
+    masks_as: Literal["white", "black", "objects", "alpha"] | None = None,
+    stride: int | None = None,
+    fps: float | None = None,
+    skip_bad: bool = False,
+    dry_run: bool = False,
+    cluster: str | Path | None = None,
+    device: str | Path = "auto",
+    data: str | Path | None = None,
+    force: bool = False,
+    quiet: bool = False,
+) -> dict[str, Any]:
+    """Pack videos or a dataset, with masks and flow, into a zarr or HDF5 store.
+
+    Args:
+        name: Dataset or manifest; or videos: a file, folder, glob, archive, URL or .txt list.
+        more: More videos.
+        format: Store format.
+        size: Stored size in pixels: N, HEIGHTxWIDTH, 480p or native (default: 384).
+        compression: raw loads fastest; small is jpeg at a lower quality.
+        flow: Store flow images (picture), vectors (raw) or both (default: both if the flow is
+            computed here, else flow images).
+        for_: Take size and arrays from the recipe of this network, cached features included.
+        stage: With for_: the stage (default: the last that train runs here).
+        out: Path or URL to write (default: DATA/NAME.zarr, where train finds it).
+        engine: Compute flow while packing: raft_large, raft_small, dis, or your own FILE.py.
+        weights: RAFT weights: a file, which also selects its network, or a name such as C_T_V1.
+        updates: RAFT iterations per frame pair (default: 20).
+        preset: DIS preset (default: medium).
+        precision: Precision of the convolutions of RAFT (default: fp32).
+        batch: RAFT batch size in frame pairs (default: by device).
+        compile: Use torch.compile for RAFT: slow start, then faster.
+        memory: Limit of RAFT's peak memory, RAM or VRAM (default: what is free).
+        max_side: Compute flow on frames downscaled to this longest side, in pixels.
+        occlusion: Also store occlusion masks (forward-backward consistency).
+        masks: Folder, archive or URL with a folder of masks for each video.
+        masks_as: What counts as foreground in the masks (default: detected).
+        stride: Store every Nth frame of a video.
+        fps: Store at most this many frames per second.
+        skip_bad: List videos that cannot be read, and continue without them.
+        dry_run: Only estimate size and time.
+        cluster: Dask cluster: local:N for N processes, or the tcp:// address of a scheduler.
+        device: auto, cpu, cuda, cuda:1, xpu or mps.
+        data: Data root (default: $VSODPIPE_DATA or ./datasets).
+        force: Replace existing results.
+        quiet: Print warnings and errors only.
+
+    Returns what `vsodpipe pack --json` prints. Raises VsodpipeError.
+    """
+
+def train(
+    model: str | Path,
+    *,
+    manifest: str | Path,
+    stage: str | Path | Iterable[str | Path] | None = None,
+    recipe: str | Path | None = None,
+    set: str | Path | Iterable[str | Path] | None = None,
+    backbone_weights: str | Path | None = None,
+    task: str | Path | None = None,
+    init: str | Path | Iterable[str | Path] | None = None,
+    strict_data: bool = False,
+    run: str | Path | None = None,
+    resume: str | Path | None = None,
+    log: Literal["tensorboard", "wandb", "mlflow"]
+    | Iterable[Literal["tensorboard", "wandb", "mlflow"]]
+    | None = None,
+    compile: bool = False,
+    workers: int | None = None,
+    cache_dir: str | Path | None = None,
+    cache_size: float = 16.0,
+    device: str | Path = "auto",
+    cluster: str | Path | None = None,
+    quiet: bool = False,
+) -> dict[str, Any]:
+    """Train a network with its published recipe or your own. Multi-GPU (DDP) with torchrun.
+
+    Args:
+        model: Network, such as dbsnet, your own FILE.py, or a2s-v2 for both its stages.
+        manifest: Manifest: a .json, .txt or .csv file, a folder, or a URL.
+        stage: Stage to run; or a list (default: the paper's; dbsnet without a GPU: cpu).
+        recipe: Recipe file, as printed by `vsodpipe recipe`.
+        set: Override a recipe key, such as optim.lr=1e-4; or a list.
+        backbone_weights: Pretrained weights of the backbone: imagenet, a file, or none (random).
+        task: For a2s-v2: c (RGB), d (RGB-D), o (video), t (RGB-T), or several jointly: cdot.
+        init: Run, checkpoint or state dict to start from; repeat it to join several.
+        strict_data: Fail if the manifest lacks a dataset of the recipe.
+        run: Run folder; the same command resumes it (default: runs/MODEL-TIME).
+        resume: Run folder to resume, with its saved recipe.
+        log: Additional logger; or a list.
+        compile: Use torch.compile.
+        workers: Data loading threads (default: 4 on CUDA, else 0).
+        cache_dir: Local cache for a remote store (default: none).
+        cache_size: Maximum size of the cache.
+        device: auto, cpu, cuda, cuda:1, xpu or mps.
+        cluster: Dask cluster for packing stores and features: local:N or tcp://SCHEDULER:PORT.
+        quiet: Print warnings and errors only.
+
+    Returns what `vsodpipe train --json` prints. Raises VsodpipeError.
+    """
+
+def run(
+    name: str | Path,
+    source: str | Path | None = None,
+    *,
+    network: str | Path | Iterable[str | Path] | None = None,
+    with_: str | Path | Iterable[str | Path] | None = None,
+    no_objects: bool = False,
+    stage: str | Path | Iterable[str | Path] | None = None,
+    set: str | Path | Iterable[str | Path] | None = None,
+    backbone_weights: str | Path | None = None,
+    task: str | Path | None = None,
+    engine: str | Path | None = None,
+    weights: str | Path | None = None,
+    updates: int | None = None,
+    preset: Literal["ultrafast", "fast", "medium"] | None = None,
+    precision: Literal["fp32", "tf32", "bf16", "fp16"] | None = None,
+    max_side: int | None = None,
+    out: str | Path | None = None,
+    manifests: str | Path = "manifests",
+    dry_run: bool = False,
+    force: bool = False,
+    cluster: str | Path | None = None,
+    device: str | Path = "auto",
+    data: str | Path | None = None,
+    quiet: bool = False,
+) -> dict[str, Any]:
+    """Go from a download to a table: import, flow, train, test and compare networks.
+
+    Args:
+        name: Dataset, such as davis; or cars for your own cars_train and cars_test.
+        source: Its downloaded folder or archive, unless it is imported.
+        network: Network to train: a name, a2s-v2, or your FILE.py; or a list (default: dbsnet).
+        with_: Add the training split of another imported dataset, such as duts; or a list.
+        no_objects: Leave out the pretrained network objects and its download.
+        stage: Stage of every network; or a list (default: the paper's; on a CPU, cpu).
+        set: Change a recipe key of every network, such as epochs=2; or a list.
+        backbone_weights: Backbone weights of every network: imagenet, a FILE, or none (random).
+        task: For a2s-v2: c, d, o or t (default: o for videos, c for still images).
+        engine: Flow engine (default: that of existing flow, else raft_large; dis on a CPU).
+        weights: RAFT weights: a file, which also selects its network, or a name such as C_T_V1.
+        updates: RAFT iterations per frame pair (default: 20).
+        preset: DIS preset (default: medium).
+        precision: Precision of the convolutions of RAFT (default: fp32).
+        max_side: Compute flow on frames downscaled to this longest side, in pixels.
+        out: Folder for runs, table and report (default: runs/NAME).
+        manifests: Folder for the manifest.
+        dry_run: Only print the plan.
+        force: Replace flow and maps of other settings, but never a run.
+        cluster: Dask cluster: local:N for N processes, or the tcp:// address of a scheduler.
+        device: auto, cpu, cuda, cuda:1, xpu or mps.
+        data: Data root (default: $VSODPIPE_DATA or ./datasets).
+        quiet: Print warnings and errors only.
+
+    Returns what `vsodpipe run --json` prints. Raises VsodpipeError.
+    """
+
+def test(
+    model: str | Path,
+    *,
+    checkpoint: str | Path,
+    manifest: str | Path,
+    dataset: str | Path | Iterable[str | Path] | None = None,
+    out: str | Path | None = None,
+    crf: Literal["dss", "a2s"] | None = None,
+    batch: int = 0,
+    device: str | Path = "auto",
+    network: str | Path | Iterable[str | Path] | None = None,
+    force: bool = False,
+    quiet: bool = False,
+) -> dict[str, Any]:
+    """Run inference on a manifest: saliency maps for all its datasets but the training sets.
+
+    Args:
+        model: Network, such as dbsnet, or your own: FILE.py.
+        checkpoint: Run folder or checkpoint file.
+        manifest: Manifest: a .json, .txt or .csv file, a folder, or a URL.
+        dataset: Use only this dataset of the manifest; or a list.
+        out: Folder for the saliency maps (default: maps in the run folder).
+        crf: Refine the saliency maps with a dense CRF; they go to maps-NAME.
+        batch: Batch size; 0 means 8 frames on CUDA, else 1 frame or clip.
+        device: auto, cpu, cuda, or a list for multi-GPU inference: cuda:0,cuda:1.
+        network: Python file of your own network, if the run used one.
+        force: Replace existing results.
+        quiet: Print warnings and errors only.
+
+    Returns what `vsodpipe test --json` prints. Raises VsodpipeError.
+    """
+
+def eval(
+    *folders: str | Path | Iterable[str | Path],
+    manifest: str | Path | Iterable[str | Path] | None = None,
+    truth: str | Path | None = None,
+    protocol: Literal["davis16", "davsod", "pysod", "a2s", "fbms", "ytobj", "tmo"] | None = None,
+    frames: Literal["trim", "all", "non-empty"] | None = None,
+    resize: bool = False,
+    partial: bool = False,
+    masks_as: Literal["white", "black", "objects", "alpha"] | None = None,
+    workers: int | None = None,
+    metric: str | Path | Iterable[str | Path] | None = None,
+    curves: str | Path | None = None,
+    attributes: str | Path | None = None,
+    compare: bool = False,
+    quiet: bool = False,
+) -> dict[str, Any]:
+    """Evaluate saliency maps or optical flow of one or more methods, per video and in total.
+
+    Args:
+        folders: Folders or zip files of saliency maps: one per method, dataset or video. With
+            truth: folders of flow.
+        manifest: Manifest with the ground truth; or a list. Needed for saliency maps.
+        truth: Evaluate flow against this ground truth: .flo or KITTI PNG.
+        protocol: Evaluation protocol (default: that of the dataset).
+        frames: Frames to evaluate (default: as the protocol says).
+        resize: Resize saliency maps to the size of the ground truth.
+        partial: Evaluate even if some saliency maps are missing.
+        masks_as: What counts as foreground in the masks (default: detected).
+        workers: Number of processes (default: one per core).
+        metric: Metric to show, such as max_f; or a list (default: as the protocol says).
+        curves: Plot precision-recall and F-measure curves: .png, .svg or .pdf.
+        attributes: Metrics per attribute, from the db_info.yml of DAVIS.
+        compare: Significance test of the first method against the others.
+        quiet: Print warnings and errors only.
+
+    Returns what `vsodpipe eval --json` prints. Raises VsodpipeError.
+    """
+
+def report(
+    *places: str | Path | Iterable[str | Path],
+    manifest: str | Path | Iterable[str | Path] | None = None,
+    out: str | Path = "report.html",
+    protocol: Literal["davis16", "davsod", "pysod", "a2s", "fbms", "ytobj", "tmo"] | None = None,
+    frames: Literal["trim", "all", "non-empty"] | None = None,
+    resize: bool = False,
+    partial: bool = False,
+    workers: int | None = None,
+    quoted: str | Path | None = None,
+    quiet: bool = False,
+) -> dict[str, Any]:
+    """Write an HTML report that compares runs: metrics, curves, example frames, training.
+
+    Args:
+        places: Run folders, or folders of saliency maps as for eval.
+        manifest: Manifest with the ground truth; or a list (default: that of the run).
+        out: HTML file to write.
+        protocol: Evaluation protocol (default: that of the dataset).
+        frames: Frames to evaluate (default: as the protocol says).
+        resize: Resize saliency maps to the size of the ground truth.
+        partial: Evaluate even if some saliency maps are missing.
+        workers: Number of processes (default: one per core).
+        quoted: CSV file of published results to show beside yours; see docs/evaluation.md.
+        quiet: Print warnings and errors only.
+
+    Returns what `vsodpipe report --json` prints. Raises VsodpipeError.
+    """
+
+def trace(path: str | Path) -> dict[str, Any]:
+    """Show the provenance of a result, step by step, and which inputs have changed since.
+
+    Args:
+        path: Metrics, saliency maps, run, checkpoint, store, manifest, flow or report.
+
+    Returns what `vsodpipe trace --json` prints. Raises VsodpipeError.
+    """
+
+def demo(*, out: str | Path = "vsodpipe-demo", quiet: bool = False) -> dict[str, Any]:
+    """Try every step offline on small synthetic clips, in about a minute.
+
+    Args:
+        out: Output folder.
+        quiet: Print warnings and errors only.
+
+    Returns what `vsodpipe demo --json` prints. Raises VsodpipeError.
+    """
+
+def predict(
+    *names: str | Path | Iterable[str | Path],
+    checkpoint: str | Path | Iterable[str | Path] | None = None,
+    out: str | Path | None = None,
+    no_overlay: bool = False,
+    write: str | Path = "maps,overlay",
+    audio: bool = False,
+    fps: float | None = None,
+    keep_flow: bool = False,
+    network: str | Path | Iterable[str | Path] | None = None,
+    crf: Literal["dss", "a2s"] | None = None,
+    engine: str | Path | None = None,
+    weights: str | Path | None = None,
+    updates: int | None = None,
+    preset: Literal["ultrafast", "fast", "medium"] | None = None,
+    precision: Literal["fp32", "tf32", "bf16", "fp16"] | None = None,
+    max_side: int | None = None,
+    colour: str | Path | None = None,
+    tail: Literal["backward", "repeat", "zero"] | None = None,
+    batch: int = 0,
+    device: str | Path = "auto",
+    data: str | Path | None = None,
+    force: bool = False,
+    quiet: bool = False,
+) -> dict[str, Any]:
+    """Run inference on any video: saliency maps, and a video that shows them beside the flow.
+
+    Args:
+        names: Video files, folders of frames or videos, or quoted globs.
+        checkpoint: Run folder or checkpoint, or NAME=PATH; repeat it to compare networks (default:
+            `objects`, or `motion` if the backbones of `objects` cannot be downloaded).
+        out: Output folder (default: next to the videos).
+        no_overlay: Write only the saliency maps, no side-by-side video.
+        write: Outputs: maps (saliency maps), overlay (side by side), tint (the tinted video), matte
+            (the saliency maps as a video), cutout (transparent PNG files), prores, webm
+            (transparent videos), boxes (JSON as in COCO).
+        audio: Copy the video's audio track into the overlay.
+        fps: Frame rate for folders of frames (default: 24).
+        keep_flow: Also save the optical flow, as `vsodpipe flow` does.
+        network: Python file of your own network, if the run used one.
+        crf: Refine the saliency maps with a dense CRF.
+        engine: Flow engine (default: as in training if known, else raft_large).
+        weights: RAFT weights: a file, which also selects its network, or a name such as C_T_V1.
+        updates: RAFT iterations per frame pair (default: 20).
+        preset: DIS preset (default: medium).
+        precision: Precision of the convolutions of RAFT (default: fp32).
+        max_side: Compute flow on frames downscaled to this longest side, in pixels.
+        colour: Flow image normalisation: frame, video or radius:N (default: as in training).
+        tail: Flow of the last frame (default: as in training).
+        batch: Batch size; 0 means 8 frames on CUDA, else 1 frame or clip.
+        device: auto, cpu, cuda, cuda:1, xpu or mps.
+        data: Data root (default: $VSODPIPE_DATA or ./datasets).
+        force: Replace existing results.
+        quiet: Print warnings and errors only.
+
+    Returns what `vsodpipe predict --json` prints. Raises VsodpipeError.
+    """
+
+def doctor() -> dict[str, Any]:
+    """Show versions and devices of this machine, and what is missing for which command.
+
+    Args:
+
+    Returns what `vsodpipe doctor --json` prints. Raises VsodpipeError.
+    """
+
+def download(
+    *names: str | Path | Iterable[str | Path], out: str | Path | None = None, quiet: bool = False
+) -> dict[str, Any]:
+    """Download pretrained weights in advance, to work offline.
+
+    Args:
+        names: Networks and flow engines, such as objects, dbsnet, raft_large (default: all).
+        out: Also copy the files to this folder, for an offline machine.
+        quiet: Print warnings and errors only.
+
+    Returns what `vsodpipe download --json` prints. Raises VsodpipeError.
+    """
+
+def datasets(
+    name: str | Path | None = None, *, data: str | Path | None = None, quiet: bool = False
+) -> dict[str, Any]:
+    """List datasets and what is installed, or show how to get one.
+
+    Args:
+        name: Dataset to describe (default: list all).
+        data: Data root (default: $VSODPIPE_DATA or ./datasets).
+        quiet: Print warnings and errors only.
+
+    Returns what `vsodpipe datasets --json` prints. Raises VsodpipeError.
+    """
+
+def store(
+    url: str | Path,
+    *,
+    check: bool = False,
+    preview: str | Path | None = None,
+    data: str | Path | None = None,
+    quiet: bool = False,
+) -> dict[str, Any]:
+    """Show the contents of a store, or verify its checksums.
+
+    Args:
+        url: Path or URL of a .zarr or .h5 store.
+        check: Verify all checksums, also those of the source files.
+        preview: Write a contact sheet of its frames: .jpg or .png.
+        data: Data root (default: $VSODPIPE_DATA or ./datasets).
+        quiet: Print warnings and errors only.
+
+    Returns what `vsodpipe store --json` prints. Raises VsodpipeError.
+    """
+
+def unpack(
+    url: str | Path, *, out: str | Path, force: bool = False, quiet: bool = False
+) -> dict[str, Any]:
+    """Turn a store back into image files.
+
+    Args:
+        url: Path or URL of a .zarr or .h5 store.
+        out: Data root to write to.
+        force: Replace existing results.
+        quiet: Print warnings and errors only.
+
+    Returns what `vsodpipe unpack --json` prints. Raises VsodpipeError.
+    """
+
+def export(
+    *names: str | Path | Iterable[str | Path],
+    layout: Literal["dpa", "tmo", "ianet", "a2s", "smcf", "davsod"],
+    out: str | Path,
+    data: str | Path | None = None,
+    quiet: bool = False,
+) -> dict[str, Any]:
+    """Link datasets into the folder layout that a published code base expects.
+
+    Args:
+        names: Datasets, groups, or .json manifests.
+        layout: Published code base whose layout to write.
+        out: Output folder: new, or of an earlier export.
+        data: Data root (default: $VSODPIPE_DATA or ./datasets).
+        quiet: Print warnings and errors only.
+
+    Returns what `vsodpipe export --json` prints. Raises VsodpipeError.
+    """
+
+def synthetic(
+    name: str | Path,
+    *,
+    videos: int,
+    seed: int = 0,
+    images: str | Path | None = None,
+    processes: int | None = None,
+    data: str | Path | None = None,
+    force: bool = False,
+    quiet: bool = False,
+) -> dict[str, Any]:
+    """Render synthetic videos with ground-truth masks, for training without real data.
+
+    Args:
+        name: Name of the new dataset, such as SYNTHETIC_train.
+        videos: Number of videos; each has three frames.
+        seed: Random seed.
+        images: Dataset of still images with masks, whose objects move through the videos.
+        processes: Number of processes (default: one per core).
+        data: Data root (default: $VSODPIPE_DATA or ./datasets).
+        force: Replace existing results.
+        quiet: Print warnings and errors only.
+
+    Returns what `vsodpipe synthetic --json` prints. Raises VsodpipeError.
+    """
+
+def inspect(
+    file: str | Path, *, network: str | Path | Iterable[str | Path] | None = None
+) -> dict[str, Any]:
+    """Identify a weights file: its network, its origin, and whether it loads.
+
+    Args:
+        file: Weights file or run folder.
+        network: Python file of your own network, if the run used one.
+
+    Returns what `vsodpipe inspect --json` prints. Raises VsodpipeError.
+    """
+
+def pseudo_labels(
+    *,
+    checkpoint: str | Path,
+    manifest: str | Path,
+    out: str | Path,
+    task: str | Path | None = None,
+    dataset: str | Path | Iterable[str | Path] | None = None,
+    crf: Literal["dss", "a2s"] = "a2s",
+    batch: int = 0,
+    device: str | Path = "auto",
+    force: bool = False,
+    quiet: bool = False,
+) -> dict[str, Any]:
+    """Generate pseudo-labels with a trained a2s network, for stage 2 of A2S-v2.
+
+    Args:
+        checkpoint: Run folder or checkpoint of a2s.
+        manifest: Manifest: a .json, .txt or .csv file, a folder, or a URL.
+        out: Output folder for the labels and their manifest.
+        task: Label the training sets of this task: c, d, o or t.
+        dataset: Use only this dataset of the manifest; or a list.
+        crf: Parameters of the dense CRF.
+        batch: Batch size; 0 means 8 frames on CUDA, else 1 frame or clip.
+        device: auto, cpu, cuda, cuda:1, xpu or mps.
+        force: Replace existing results.
+        quiet: Print warnings and errors only.
+
+    Returns what `vsodpipe pseudo-labels --json` prints. Raises VsodpipeError.
+    """
