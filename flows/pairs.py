@@ -78,18 +78,59 @@ def compute_frame_flows(
         first_frame = ends.count - tail_length if way == "forward" else 0
         frames = range(first_frame, first_frame + tail_length)
         fills: Iterable[_FlowAndReverse] = ()
-        if tail == "backward":
+        if tail == "backward" and ends.count > 1:
             # backward flow belongs to the later frame of each pair
             last = list(ends.last)
             order = last[gap:] + last[:gap] if way == "forward" else ends.first
             fills = _run_engine(engine, order, "both" if with_reverse else "forward", gap)
         elif tail == "repeat" and way == "forward" and last_forward is not None:
             fills = [last_forward] * tail_length
-        elif tail == "zero" and ends.last:
+        elif tail in ("zero", "backward") and ends.last:  # a lone frame has no neighbour
             zero = np.zeros((*ends.last[-1].shape[:2], 2), np.float32)
-            fills = [(zero, zero)] * tail_length
+            fills = [(zero, zero if with_reverse else None)] * tail_length
         for frame, (flow, reverse) in zip(frames, fills, strict=False):
             yield FrameFlow(way, frame, flow, reverse, None)
+
+
+def compute_shot_flows(
+    engine: Engine,
+    images: Iterable[Image],
+    *,
+    has_previous: bool = False,
+    has_next: bool = False,
+    with_reverse: bool = False,
+) -> Iterator[tuple[Image, FrameFlow]]:
+    """Yield consecutive frames of one shot, each with its forward flow.
+
+    The last frame of a shot has its flow back to the one before it, or zero if there is none.
+
+    Args:
+        engine: Computes the flow.
+        images: The frames, read as needed, with the neighbours that the next two arguments name.
+            Neighbours are not yielded.
+        has_previous: Whether the first image is the frame before them.
+        has_next: Whether the last image is the frame after them; if not, they end the shot.
+        with_reverse: Whether to compute `FrameFlow.reverse`, too.
+    """
+    waiting: deque[Image] = deque()
+
+    def remember_images() -> Iterator[Image]:
+        for number, image in enumerate(images):
+            if number or not has_previous:
+                waiting.append(image)
+            yield image
+
+    results = compute_frame_flows(
+        engine,
+        remember_images(),
+        ("forward",),
+        1,
+        "none" if has_next else "backward",
+        lambda _: None,
+        with_reverse=with_reverse,
+        first_pair=int(has_previous),
+    )
+    return ((waiting.popleft(), result) for result in results)
 
 
 class _VideoEnds:
