@@ -5,54 +5,33 @@ Folders appear only when complete, and an interrupted run resumes within a video
 
 import time
 from collections.abc import Callable, Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass
 from functools import partial
 from pathlib import Path
 from typing import Any
 
-from vsodpipe import flows
 from vsodpipe.datasets import catalogue, flow_hints, frame_names, select
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
-from vsodpipe.errors import UsageError, counted, few, shell
-from vsodpipe.flows import Engine
+from vsodpipe.errors import counted, few, shell
+from vsodpipe.flows import Engine, creation
 from vsodpipe.flows import video as flow_video
 from vsodpipe.flows.compute_video import WrittenFlow, compute_video_flow
+from vsodpipe.flows.engine_options import DEFAULT_ENGINE, EngineOptions
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.flows.formats import FLOW_FORMATS
 from vsodpipe.flows.video import FlowTask, plan_tasks
 from vsodpipe.flows.workers import EngineSpec, require_engine
 from vsodpipe.runtime import cluster as clusters
-from vsodpipe.runtime import own_code
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter, format_duration
 
-_ENGINE_OPTIONS = (
-    "weights",
-    "updates",
-    "preset",
-    "precision",
-    "batch",
-    "compile",
-    "memory",
-    "max_side",
-)
-"""The fields of `JobOptions` that are passed on to the engine."""
-
 
 @dataclass(frozen=True, kw_only=True)
-class JobOptions(FlowOptions):
+class JobOptions(EngineOptions, FlowOptions):
     """The options of `vsodpipe flow`, which explains them with --help."""
 
     names: Sequence[str]
-    engine: str = "raft_large"
-    weights: str | None = None
-    updates: int | None = None
-    preset: str | None = None
-    precision: str | None = None
-    batch: int | None = None
-    compile: bool = False
-    memory: float | None = None
-    max_side: int | None = None
+    engine: str = DEFAULT_ENGINE
     out: Path | None = None
     video: Sequence[str] | None = None
     preview: Path | None = None
@@ -61,18 +40,6 @@ class JobOptions(FlowOptions):
     device: str = "auto"
     data: Path | None = None
     force: bool = False
-
-    @property
-    def engine_files(self) -> dict[str, str]:
-        """The absolute paths of an engine and of weights that are files."""
-        files = (
-            {"engine": own_code.make_spec_absolute(self.engine)}
-            if own_code.parse_file_spec(self.engine)
-            else {}
-        )
-        if self.weights is not None and Path(self.weights).is_file():
-            files["weights"] = str(Path(self.weights).absolute())
-        return files
 
 
 @dataclass(frozen=True)
@@ -147,45 +114,16 @@ def _propose_next(options: JobOptions, root: Path) -> str:
     return shell("vsodpipe", "manifest", *data)
 
 
-def _match_engine_to_weights(options: JobOptions, reporter: Reporter) -> JobOptions:
-    """Return the options with the RAFT network whose weights are in the file `--weights`."""
-    if options.engine != JobOptions.engine or "weights" not in options.engine_files:
-        return options
-    from vsodpipe.flows.engines.raft import weights  # imports torch
-
-    engine = weights.identify_engine(Path(options.engine_files["weights"]))
-    if engine is None or engine == options.engine:
-        return options
-    reporter.say(f"note: {options.weights} has weights of {engine}, so that engine is used")
-    return replace(options, engine=engine)
-
-
 def create_engine(options: JobOptions, reporter: Reporter) -> tuple[Engine, EngineSpec | None]:
     """Return the engine of this process, and what the workers of a cluster create theirs from."""
-    options = _match_engine_to_weights(options, reporter)
-    name = own_code.make_spec_absolute(options.engine)
-    given = {key: getattr(options, key) for key in _ENGINE_OPTIONS}
-    settings = {k: v for k, v in given.items() if v is not None and v is not False}
-    worker_settings = dict(settings)
-    if "device" in flows.options(name):
-        from vsodpipe.runtime.devices import (
-            resolve_device,  # imports torch, which DIS does not need
-        )
-
-        settings["device"] = resolve_device(options.device)
-        worker_settings["device"] = options.device
-    elif options.device not in ("auto", "cpu"):
-        raise UsageError(f"{name} runs on the CPU only. Leave out --device {options.device}.")
-    if options.dry_run and "untrained" in flows.options(name):
-        settings["untrained"] = True  # an estimate needs no download
-    engine = flows.create(name, **settings)
-    if options.cluster is None:
-        return engine, None
-    if options.weights is not None and Path(options.weights).is_file():
-        worker_settings["weights"] = str(Path(options.weights).absolute())
-    if "precision" in flows.options(name):  # the same on every worker
-        worker_settings["precision"] = engine.fingerprint["precision"]
-    return engine, EngineSpec(name, worker_settings, *clusters.divide_cores(options.cluster))
+    return creation.create_engine(
+        options.engine,
+        options.engine_settings,
+        device=options.device,
+        cluster=options.cluster,
+        dry_run=options.dry_run,
+        say=reporter.say,
+    )
 
 
 def compute_dataset_flow(

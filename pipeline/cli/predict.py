@@ -7,12 +7,11 @@ from typing import Annotated, Literal
 from typer import Argument, Option
 
 from vsodpipe.cli import app, choices, completion
+from vsodpipe.cli.engine import ENGINE_SECTION as ENGINE_SECTION
+from vsodpipe.cli.engine import add_engine_flags
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.runtime.tables import print_tables
-
-ENGINE_SECTION = "Flow engine"
-"""Title of the section of --help with the options of the flow engine."""
 
 WeightsOption = Annotated[
     str | None,
@@ -113,17 +112,10 @@ ColourOption = Annotated[
 
 
 @app.command(job="flows.job:run", epilog="Example: vsodpipe flow DAVIS_train --engine dis")
+@add_engine_flags()
 def flow(
     names: FlowNames,
     engine: EngineOption = "raft_large",
-    weights: WeightsOption = None,
-    updates: UpdatesOption = None,
-    preset: PresetOption = None,
-    precision: PrecisionOption = None,
-    batch: FlowBatchOption = None,
-    compile: CompileOption = False,
-    memory: MemoryOption = None,
-    max_side: MaxSideOption = None,
     direction: Annotated[
         choices.Direction, Option(help="forward: frame t to t+gap; backward: t to t-gap.")
     ] = "forward",
@@ -183,6 +175,7 @@ RateOption = Annotated[
 
 
 @app.command(job="predict.job:run", epilog="Example: vsodpipe predict holiday.mp4")
+@add_engine_flags("--flow-batch")
 def predict(
     names: Annotated[
         list[str],
@@ -208,11 +201,6 @@ def predict(
         choices.Crf | None, Option(help="Refine the saliency maps with a dense CRF.")
     ] = None,
     engine: PredictEngineOption = None,
-    weights: WeightsOption = None,
-    updates: UpdatesOption = None,
-    preset: PresetOption = None,
-    precision: PrecisionOption = None,
-    max_side: MaxSideOption = None,
     colour: Annotated[
         str | None,
         Option(
@@ -226,7 +214,7 @@ def predict(
         Literal["backward", "repeat", "zero"] | None,
         Option(help="Flow of the last frame (default: as in training)."),
     ] = None,
-    batch: app.BatchOption = 0,
+    network_batch: app.BatchOption = 0,
     device: app.DeviceOption = "auto",
     data: app.DataOption = None,
     force: app.ForceOption = False,

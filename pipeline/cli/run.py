@@ -5,10 +5,12 @@ from typing import Annotated
 
 from typer import Argument, Option
 
-from vsodpipe.cli import app, completion, predict
+from vsodpipe.cli import app, completion
+from vsodpipe.cli.engine import ENGINE_SECTION, add_engine_flags
 
 
 @app.command(job="run.job:run", epilog="Example: vsodpipe run davis ~/Downloads/DAVIS")
+@add_engine_flags("--flow-batch")
 def run(
     name: Annotated[
         str,
@@ -70,15 +72,10 @@ def run(
         str | None,
         Option(
             help="Flow engine (default: that of existing flow, else raft_large; dis on a CPU).",
-            rich_help_panel=predict.ENGINE_SECTION,
+            rich_help_panel=ENGINE_SECTION,
             autocompletion=completion.suggest_engines,
         ),
     ] = None,
-    weights: predict.WeightsOption = None,
-    updates: predict.UpdatesOption = None,
-    preset: predict.PresetOption = None,
-    precision: predict.PrecisionOption = None,
-    max_side: predict.MaxSideOption = None,
     out: Annotated[
         Path | None, Option(help="Folder for runs, table and report (default: runs/NAME).")
     ] = None,

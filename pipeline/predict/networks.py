@@ -26,18 +26,20 @@ def load_predictors(
     for saved in checkpoints.values():
         check_inputs(saved)
     with_flow = sum(saved.stage.data.takes_flow for saved in checkpoints.values())
-    if not with_flow and (options.engine is not None or options.engine_options):
+    if not with_flow and options.engine_arguments:
         raise UsageError("none of these networks uses flow. Remove the flow options.")
     engines: dict[str, Engine] = {}
     predictors = {}
     for label, saved in checkpoints.items():
-        predictor = Predictor(saved, device=device, crf=options.crf, batch_size=options.batch)
+        predictor = Predictor(
+            saved, device=device, crf=options.crf, batch_size=options.network_batch
+        )
         predictors[label] = predictor
         predictor.say = reporter.warn
         if predictor.takes_flow:
             predictor.look = flow_settings.choose_options(saved, options.colour, options.tail)
-            engine = flow_settings.create_engine(
-                saved, options.engine, options.engine_options, device, with_flow
+            engine = flow_settings.prepare_engine(
+                saved, options.engine, options.engine_settings, device, with_flow
             )
             # networks with the same flow share it
             engine = engines.setdefault(repr(sorted(engine.fingerprint.items())), engine)

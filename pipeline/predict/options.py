@@ -3,11 +3,12 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+
+from vsodpipe.flows.engine_options import EngineOptions
 
 
 @dataclass(frozen=True, kw_only=True)
-class PredictOptions:
+class PredictOptions(EngineOptions):
     """Which videos to predict with which networks, and what to write."""
 
     names: Sequence[str]
@@ -20,22 +21,11 @@ class PredictOptions:
     keep_flow: bool = False
     network: Sequence[str] = ()
     crf: str | None = None
-    batch: int = 0
+    network_batch: int = 0
+    """The batch size of the networks; `batch` is that of RAFT."""
     device: str = "auto"
     data: Path | None = None
     force: bool = False
-    # of the flow; the default is that of each network's training
-    engine: str | None = None
-    weights: str | None = None
-    updates: int | None = None
-    preset: str | None = None
-    precision: str | None = None
-    max_side: int | None = None
+    # as for the engine, the default is that of each network's training
     colour: str | None = None
     tail: str | None = None
-
-    @property
-    def engine_options(self) -> dict[str, Any]:
-        """The chosen options of the flow engine."""
-        names = ("weights", "updates", "preset", "precision", "max_side")
-        return {name: getattr(self, name) for name in names if getattr(self, name) is not None}

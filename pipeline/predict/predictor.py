@@ -120,7 +120,7 @@ class Predictor(FramePredictor):
         if not self.takes_flow:
             return None
         if self._engine is None or isinstance(self._engine, str):
-            return flow_settings.create_engine(
+            return flow_settings.prepare_engine(
                 self.saved, self._engine, self._engine_options, self.device
             )
         if isinstance(self._engine, flows.Engine):

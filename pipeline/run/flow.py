@@ -8,6 +8,7 @@ from vsodpipe import flows
 from vsodpipe.datasets import flow_hints
 from vsodpipe.datasets.catalogue import Dataset
 from vsodpipe.flows import job as flow_job
+from vsodpipe.flows.engine_options import DEFAULT_ENGINE
 from vsodpipe.run.datasets import Splits, has_videos
 from vsodpipe.run.options import RunOptions
 from vsodpipe.runtime import devices, own_code
@@ -35,7 +36,7 @@ def choose_flow(options: RunOptions, splits: Splits, root: Path) -> FlowChoice:
     started = [dataset for dataset in datasets if _count_videos_with_flow(dataset)]
     settings: dict[str, Any] = {}
     reason = ""
-    if not options.engine_options:
+    if not options.engine_arguments:
         datasets = [d for d in datasets if _count_videos_with_flow(d) < len(d.videos)]
     if options.engine is None and started:
         settings = _read_settings(started[0], root)
@@ -43,10 +44,11 @@ def choose_flow(options: RunOptions, splits: Splits, root: Path) -> FlowChoice:
     elif options.engine is None and options.weights is None:
         if devices.resolve_device(options.device) == "cpu":
             settings = {"engine": CPU_ENGINE}
-            default = flow_job.JobOptions.engine
-            reason = f"as {default} takes hours on a CPU; to use it: --engine {default}"
-    settings |= options.engine_options
-    engine = own_code.make_spec_absolute(settings.get("engine", flow_job.JobOptions.engine))
+            reason = (
+                f"as {DEFAULT_ENGINE} takes hours on a CPU; to use it: --engine {DEFAULT_ENGINE}"
+            )
+    settings |= options.engine_arguments
+    engine = own_code.make_spec_absolute(settings.get("engine", DEFAULT_ENGINE))
     if datasets and "device" in flows.options(engine):
         settings["device"] = options.device
     jobs = (

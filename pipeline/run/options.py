@@ -3,13 +3,10 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 from vsodpipe.datasets import catalogue
+from vsodpipe.flows.engine_options import EngineOptions
 from vsodpipe.models.recipe import Stage
-
-ENGINE_OPTIONS = ("engine", "weights", "updates", "preset", "precision", "max_side")
-"""The options that go to `vsodpipe flow`."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -35,7 +32,7 @@ class Network:
 
 
 @dataclass(frozen=True, kw_only=True)
-class RunOptions:
+class RunOptions(EngineOptions):
     """Which networks to compare on which data."""
 
     name: str
@@ -52,12 +49,6 @@ class RunOptions:
     assignments: Sequence[str] = ()
     backbone_weights: str | None = None
     task: str | None = None
-    engine: str | None = None
-    weights: str | None = None
-    updates: int | None = None
-    preset: str | None = None
-    precision: str | None = None
-    max_side: int | None = None
     out: Path | None = None
     manifests: Path = Path("manifests")
     data: Path | None = None
@@ -77,8 +68,3 @@ class RunOptions:
     def folder(self) -> Path:
         """The folder of all runs, maps and results."""
         return self.out or Path("runs", self.name.lower())
-
-    @property
-    def engine_options(self) -> dict[str, Any]:
-        """The options of the flow engine that were given."""
-        return {key: value for key in ENGINE_OPTIONS if (value := getattr(self, key)) is not None}

@@ -5,21 +5,18 @@ such as published weights, the defaults of `vsodpipe flow` are used.
 """
 
 from collections.abc import Mapping
-from pathlib import Path
+from dataclasses import fields
 from typing import Any
 
 from vsodpipe import flows, models
 from vsodpipe.errors import UsageError, WeightsError, shell
 from vsodpipe.flows import record as flow_record
+from vsodpipe.flows.creation import create_engine
+from vsodpipe.flows.engine_options import DEFAULT_ENGINE, EngineOptions, find_weights_file
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.flows.formats import FLOW_FORMATS
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.runtime import own_code
-
-DEFAULT_ENGINE = "raft_large"
-"""Default engine, as in `vsodpipe flow`."""
-ENGINE_OPTIONS = ("preset", "updates", "precision", "max_side")
-"""Engine options that the metadata contains under the same name."""
 
 
 def read_trained_flow(saved: Checkpoint) -> dict[str, Any]:
@@ -104,11 +101,10 @@ def choose_engine(
     if that engine needs a file from the user.
     """
     trained = read_trained_flow(saved).get("engine")
-    file = chosen.get("weights")
-    if name is None and isinstance(file, str | Path) and Path(file).is_file():
+    if name is None and (file := find_weights_file(chosen.get("weights"))) is not None:
         from vsodpipe.flows.engines.raft.weights import identify_engine
 
-        name = identify_engine(Path(file))
+        name = identify_engine(file)
         if trained and trained.get("engine") == name:
             name = None  # with the options of the training
     if name is not None or not trained:
@@ -121,7 +117,8 @@ def choose_engine(
             f"{saved.file}: was trained with flow from your own engine {name}. Add its file: "
             "--engine FILE.py."
         )
-    own = {key: trained[key] for key in ENGINE_OPTIONS if key in trained}
+    keys = (key.name for key in fields(EngineOptions) if key.name not in ("engine", "weights"))
+    own = {key: trained[key] for key in keys if key in trained}
     if own.get("precision") == "tf32":
         own["precision"] = "fp32"  # which every device supports
     weights = trained.get("weights")
@@ -138,7 +135,7 @@ def choose_engine(
     return name, {**own, **chosen}
 
 
-def create_engine(
+def prepare_engine(
     saved: Checkpoint, name: str | None, chosen: Mapping[str, Any], device: str, sharing: int = 1
 ) -> flows.Engine:
     """Return the flow engine for a checkpoint, on `device` if it supports that.
@@ -150,13 +147,14 @@ def create_engine(
         # the network shrinks larger flow anyway
         settings.setdefault("max_side", max(saved.stage.data.size))
     parameters = flows.options(engine_name)
-    if "device" in parameters:
-        settings.setdefault("device", device)
+    if "device" not in parameters:
+        device = "cpu"
     if "memory" in parameters and "memory" not in settings:
         from vsodpipe.flows.engines.raft.memory import GIB, get_memory_budget
 
-        settings["memory"] = get_memory_budget(settings["device"], None) / GIB / 2 / sharing
-    return flows.create(engine_name, **settings)
+        settings["memory"] = get_memory_budget(device, None) / GIB / 2 / sharing
+    engine, _ = create_engine(engine_name, settings, device=device)
+    return engine
 
 
 def _make_metadata_error(saved: Checkpoint) -> WeightsError:

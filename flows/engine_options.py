@@ -1,0 +1,58 @@
+"""The options of a flow engine, which `flow`, `pack`, `predict` and `run` share.
+
+A new option is a field here and a flag in `vsodpipe.cli.engine`.
+"""
+
+from dataclasses import dataclass, fields
+from pathlib import Path
+from typing import Any
+
+from vsodpipe.runtime import own_code
+
+DEFAULT_ENGINE = "raft_large"
+
+
+@dataclass(frozen=True, kw_only=True)
+class EngineOptions:
+    """An engine and its options, as --help explains them. The options of a job inherit them.
+
+    Options that are not given are left to the engine, which refuses those that it does not have.
+    """
+
+    engine: str | None = None
+    weights: str | None = None
+    updates: int | None = None
+    preset: str | None = None
+    precision: str | None = None
+    batch: int | None = None
+    compile: bool = False
+    memory: float | None = None
+    max_side: int | None = None
+
+    @property
+    def engine_arguments(self) -> dict[str, Any]:
+        """The engine and the options that were given, to pass them on to another job."""
+        values = {field.name: getattr(self, field.name) for field in fields(EngineOptions)}
+        return {name: v for name, v in values.items() if v is not None and v is not False}
+
+    @property
+    def engine_settings(self) -> dict[str, Any]:
+        """The options that were given, without the engine, as `create_engine` takes them."""
+        return {name: value for name, value in self.engine_arguments.items() if name != "engine"}
+
+    @property
+    def engine_files(self) -> dict[str, str]:
+        """The absolute paths of an engine and of weights that are files."""
+        files = {}
+        if self.engine is not None and own_code.parse_file_spec(self.engine):
+            files["engine"] = own_code.make_spec_absolute(self.engine)
+        if (weights := find_weights_file(self.weights)) is not None:
+            files["weights"] = str(weights)
+        return files
+
+
+def find_weights_file(weights: object) -> Path | None:
+    """Return the absolute path of `weights` if they are a file, and not a name or a state dict."""
+    if isinstance(weights, str | Path) and Path(weights).is_file():
+        return Path(weights).absolute()
+    return None
