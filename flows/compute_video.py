@@ -11,10 +11,10 @@ from functools import partial
 from itertools import groupby
 from pathlib import Path
 
-from vsodpipe.datasets import flow_hints, folders
+from vsodpipe.datasets import flow_hints
 from vsodpipe.datasets.catalogue import VideoFiles
 from vsodpipe.errors import DataError, VsodpipeError
-from vsodpipe.flows import Engine
+from vsodpipe.flows import Engine, shared_folder
 from vsodpipe.flows import pairs as flow_pairs
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.colour import longest_motion
@@ -231,15 +231,17 @@ def _open_outputs(
         record = flow_record.make_derived_record({**output.record, "source": made_from})
         if options.engine_files:
             record.made[flow_hints.FILES] = options.engine_files
-        draft = derived.build_result(
-            output.folder / folders.FLOW_RECORD,
-            record,
-            partial(hash_sources, video),
-            force=True,  # `plan_tasks` has checked the existing flow
-            resume=True,
-            is_whole=partial(has_all_entries, video, output),
-            say=say,
-        )
+        inputs = partial(hash_sources, video)
+        is_whole = partial(has_all_entries, video, output)
+        file = output.record_file
+        if output.shared_as:
+            draft = shared_folder.build_result(
+                file, output.shared_as, record, inputs, is_whole, say
+            )
+        else:  # with force, since `plan_tasks` has checked the existing flow
+            draft = derived.build_result(
+                file, record, inputs, force=True, resume=True, is_whole=is_whole, say=say
+            )
         if (folder := stack.enter_context(draft)) is None:
             continue
         stack.enter_context(_remove_unless_resumable(folder))

@@ -7,13 +7,14 @@ datasets/Foo_train/bear/FLOW_COLOUR/00000.jpg       its flow image, with a flow.
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
+from functools import cache
 from pathlib import Path
 from typing import Any, TypeVar
 
-from vsodpipe.datasets import folders, frame_names
+from vsodpipe.datasets import flat, folders, frame_names
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
-from vsodpipe.errors import DataError
-from vsodpipe.flows import alignment
+from vsodpipe.errors import DataError, few
+from vsodpipe.flows import alignment, shared_folder
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.formats import FLOW_FORMATS, JPEG_QUALITY
@@ -46,14 +47,80 @@ def find_existing_flow(dataset: Dataset, reporter: Reporter) -> FoundFlow:
 
     Vectors are converted to flow images in `FLOW_COLOUR` once. With N - 1 flows for N frames,
     `alignment` finds their frames, and the one that is left reuses the nearest. Raises DataError
-    for frames without flow, and vice versa.
+    for frames without flow, and vice versa. A folder of flow with another name is used if it is the
+    only flow, and else reported.
     """
-    records = {video.name: flow_record.read_metadata(video.flow_folder) for video in dataset.videos}
-    foreign: dict[str, list[Path]] = {}
+    records = {
+        video.name: flow_record.read_metadata(video.flow_folder, video.name)
+        for video in dataset.videos
+    }
+    usual = _list_foreign_flow([v for v in dataset.videos if records[v.name] is None])
+    other_names = _find_other_names(dataset)
+    if len(other_names) == 1 and not usual and not any(records.values()):
+        return _use_other_name(dataset, other_names[0], reporter)
+    if other_names:
+        used_name = dataset.videos[0].flow_base.name
+        reporter.warn(
+            f"{dataset.name}: the flow in {few(other_names)} is not used. To use "
+            f"{'it' if len(other_names) == 1 else 'one'}, rename it to {used_name}."
+        )
+    return _attach_flow(dataset, records, usual, reporter)
+
+
+def _find_other_names(dataset: Dataset) -> list[str]:
+    """Return the names of folders with flow beside the usual one, such as OF_FlowNet2."""
+    list_folders = cache(folders.list_other_flow_folders)
+    names: set[str] = set()
     for video in dataset.videos:
-        files = _list_flow_files(video.flow_folder) if records[video.name] is None else []
+        if dataset.root not in video.flow_base.parents:  # beside a bare folder of frames
+            continue
+        for folder in list_folders(video.flow_base.parent):
+            if folder != video.flow_base and folder.name not in names:
+                if _list_foreign_flow([replace(video, flow_base=folder)]):
+                    names.add(folder.name)
+    return sorted(names)
+
+
+def _use_other_name(dataset: Dataset, name: str, reporter: Reporter) -> FoundFlow:
+    """Return `dataset` with the flow in its folders called `name`; without, if it does not fit."""
+    videos = [replace(v, flow_base=v.flow_base.with_name(name)) for v in dataset.videos]
+    records: dict[str, dict[str, Any] | None] = {video.name: None for video in videos}
+    try:
+        flow = _attach_flow(dataset, dict(records), _list_foreign_flow(videos), reporter)
+    except DataError as error:
+        reporter.warn(f"{dataset.name}: the flow in {name} is not used: {error}")
+        return FoundFlow(dataset, records, 0)
+    reporter.say(f"note: {dataset.name}: using the flow in {name}")
+    return flow
+
+
+def _list_foreign_flow(videos: Sequence[VideoFiles]) -> dict[str, list[Path]]:
+    """Return the files in the flow folder of each of these videos that has any."""
+
+    @cache
+    def list_shared(folder: Path) -> dict[str, list[Path]]:
+        return flat.group_by_video(_list_flow_files(folder))
+
+    foreign = {}
+    for video in videos:
+        if not video.is_flat:
+            files = _list_flow_files(video.flow_folder)
+        elif shared_folder.is_unfinished(video.flow_folder / f"{video.name}.{folders.FLOW_RECORD}"):
+            files = []
+        else:
+            files = list_shared(video.flow_folder).get(video.name, [])
         if files:
             foreign[video.name] = files
+    return foreign
+
+
+def _attach_flow(
+    dataset: Dataset,
+    records: dict[str, dict[str, Any] | None],
+    foreign: Mapping[str, list[Path]],
+    reporter: Reporter,
+) -> FoundFlow:
+    """Return `dataset` with the `foreign` flow files of some videos; the others have `records`."""
     if not foreign:
         return FoundFlow(dataset, records, 0)
     without_flow = [v.name for v in dataset.videos if not (records[v.name] or v.name in foreign)]
@@ -142,7 +209,8 @@ def _convert_to_images(
     kind = detect_format(next(iter(flows.values())))
     if not kind:
         counter.advance(len(flows))
-        return flows, UNKNOWN_METADATA
+        # an export links to flow of ours, and a renamed folder keeps its record
+        return flows, flow_record.read_beside(next(iter(flows.values()))) or UNKNOWN_METADATA
     folder = video.flow_beside("_COLOUR")
     settings = {
         "version": 1,

@@ -9,7 +9,7 @@ import numpy as np
 from PIL import Image as PilImage
 from PIL import ImageOps
 
-from vsodpipe.datasets import folders
+from vsodpipe.datasets import flat, folders, frame_names
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.errors import DataError, UsageError, check_suffix
 from vsodpipe.flows import Engine
@@ -42,6 +42,13 @@ class VideoWithFlow(NamedTuple):
     video: VideoFiles
     folder: Path
 
+    def list_flow_images(self) -> dict[str, Path]:
+        """Return its flow images by frame, in order."""
+        if not self.video.is_flat:
+            return folders.list_frames(self.folder)
+        by_video = flat.group_by_video(folders.list_images(self.folder))
+        return frame_names.sort_frames(by_video.get(self.video.flow_inner, ()))
+
 
 def find_flow_images(dataset: Dataset, engine: Engine, options: FlowOptions) -> list[VideoWithFlow]:
     """Return every video of `dataset` with the first folder of flow images that `options` give."""
@@ -68,7 +75,7 @@ def write_preview(path: Path, sources: Sequence[VideoWithFlow]) -> None:
 
     Raises DataError if there are no flow images.
     """
-    if not any(folders.list_frames(folder) for _, folder in sources):
+    if not any(source.list_flow_images() for source in sources):
         raise DataError("preview: no flow images found. Add --format jpg, or use longer videos.")
     if path.suffix.lower() == ".mp4":
         _write_video(path, sources)
@@ -77,7 +84,7 @@ def write_preview(path: Path, sources: Sequence[VideoWithFlow]) -> None:
 
 
 def _render_sheet(sources: Sequence[VideoWithFlow]) -> Image:
-    entries = [(source, name) for source in sources for name in folders.list_frames(source.folder)]
+    entries = [(source, name) for source in sources for name in source.list_flow_images()]
     chosen = images.spaced(entries, SHEET_COLUMNS * SHEET_BLOCKS)
     titles = []
     frames = []
@@ -116,7 +123,7 @@ def _write_video(path: Path, sources: Sequence[VideoWithFlow]) -> None:
         partial_file = stack.enter_context(replace_atomically(path))
         writer: video_writer.VideoWriter | None = None
         for source in sources:
-            for _, frame, flow in _read_images(source, list(folders.list_frames(source.folder))):
+            for _, frame, flow in _read_images(source, list(source.list_flow_images())):
                 if writer is None:
                     height = max(2, min(MAX_VIDEO_HEIGHT, frame.shape[0]) // 2 * 2)
                     width = max(2, round(frame.shape[1] * height / frame.shape[0] / 2) * 2)
@@ -131,7 +138,7 @@ def _write_video(path: Path, sources: Sequence[VideoWithFlow]) -> None:
 
 def _read_images(source: VideoWithFlow, names: Sequence[str]) -> Iterator[tuple[str, Image, Image]]:
     """Yield name, frame and flow image of the entries of these `names`, in order."""
-    flows = folders.list_frames(source.folder)
+    flows = source.list_flow_images()
     if source.video.file is None:
         files = {frame.name: frame.img for frame in source.video.frames}
         for name in names:

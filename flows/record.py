@@ -9,7 +9,8 @@ from typing import Any
 
 from vsodpipe.datasets import flow_hints
 from vsodpipe.datasets.catalogue import data_option, data_root
-from vsodpipe.datasets.folders import FLOW_RECORD
+from vsodpipe.datasets.folders import FLOW_RECORD, locate_flow_record
+from vsodpipe.datasets.frame_names import parse_video_name
 from vsodpipe.errors import DataError, shell
 from vsodpipe.io import derived
 
@@ -23,13 +24,14 @@ def add_fingerprint(settings: Mapping[str, Any]) -> dict[str, Any]:
     return {**settings, "fingerprint": hashlib.sha256(text.encode()).hexdigest()[:16]}
 
 
-def read_metadata(folder: Path | str) -> dict[str, Any] | None:
+def read_metadata(folder: Path | str, video: str = "") -> dict[str, Any] | None:
     """Return the metadata of the flow in a folder or URL, or None without flow.
 
-    Its `source` has the digest of every source frame.
+    Its `source` has the digest of every source frame. `video` names the one to read in a local
+    folder that several videos may share.
     """
     note = derived.read_record(
-        folder / FLOW_RECORD if isinstance(folder, Path) else f"{folder}/{FLOW_RECORD}"
+        locate_flow_record(folder, video) if isinstance(folder, Path) else f"{folder}/{FLOW_RECORD}"
     )
     if note is None:
         return None
@@ -42,9 +44,10 @@ def read_metadata(folder: Path | str) -> dict[str, Any] | None:
 def read_beside(flow_image: Path) -> dict[str, Any] | None:
     """Return the flow.json next to a flow image, following links."""
     # resolve() would raise for circular links
-    return read_metadata(flow_image.parent) or read_metadata(
-        Path(os.path.realpath(flow_image)).parent
-    )
+    for file in (flow_image, Path(os.path.realpath(flow_image))):
+        if record := read_metadata(file.parent, parse_video_name(file.stem)):
+            return record
+    return None
 
 
 def validate_metadata(record: Any) -> dict[str, Any]:

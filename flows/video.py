@@ -9,7 +9,7 @@ from typing import Any
 from vsodpipe.datasets import folders
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.errors import DataError
-from vsodpipe.flows import Engine
+from vsodpipe.flows import Engine, shared_folder
 from vsodpipe.flows import pairs as flow_pairs
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.flow_options import FlowOptions
@@ -27,6 +27,14 @@ class Output:
     way: flow_pairs.Way
     folder: Path
     record: dict[str, Any]
+    shared_as: str = ""
+    """The name of the video, if the folder has the flow images of other videos, too."""
+
+    @property
+    def record_file(self) -> Path:
+        """The file with the provenance of the flow, which appears when that is complete."""
+        prefix = f"{self.shared_as}." if self.shared_as else ""
+        return self.folder / f"{prefix}{folders.FLOW_RECORD}"
 
 
 @dataclass(frozen=True)
@@ -60,7 +68,8 @@ def list_outputs(
                 del settings["colour"]
             suffix = ("_BACKWARD" if way == "backward" else "") + OUTPUT_FORMATS[form].folder
             record = flow_record.add_fingerprint(settings)
-            folders_to_write.append(Output(form, way, video.flow_beside(suffix), record))
+            shared_as = video.flow_inner if video.is_flat and not suffix else ""
+            folders_to_write.append(Output(form, way, video.flow_beside(suffix), record, shared_as))
     return tuple(folders_to_write)
 
 
@@ -77,6 +86,7 @@ def redirect_flow(dataset: Dataset, out: Path, several: bool = False) -> Dataset
             flow_inner=video.name if len(dataset.videos) > 1 else "",
             flow_is_here=not several,
             flow_is_elsewhere=True,
+            is_flat=False,
         )
         for video in dataset.videos
     )
@@ -155,8 +165,11 @@ def is_done(
     the rest.
     """
     made_from = hash_sources(video) if made_from is None else made_from
+    if output.shared_as and not output.record_file.is_file():
+        shared_folder.check_is_free(output.record_file, output.shared_as)
+        return False
     return derived.can_reuse_result(
-        output.folder / folders.FLOW_RECORD,
+        output.record_file,
         flow_record.make_derived_record({**output.record, "source": made_from}),
         force=force,
         chosen=video.flow_is_elsewhere,

@@ -12,7 +12,7 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.datasets import folders, frame_names
+from vsodpipe.datasets import flat, folders, frame_names
 from vsodpipe.datasets.card import PRIVATE_FOLDER, find_card, load_cards
 from vsodpipe.datasets.folders import NAMES, is_folder, list_entries, list_images
 from vsodpipe.errors import DataError, UsageError, few, shell, similar
@@ -53,15 +53,17 @@ class VideoFiles:
     """Whether the user chose `flow_base`, which may then have flow of other videos."""
     masks: tuple[Path, ...] = ()
     """Its masks, if they are not to be matched to the frames yet."""
+    is_flat: bool = False
+    """Whether its flow images are directly in `flow_base`, with those of the other videos."""
 
     @property
     def flow_folder(self) -> Path:
         """The folder of the flow images."""
-        return self.flow_base / self.flow_inner
+        return self.flow_base if self.is_flat else self.flow_base / self.flow_inner
 
     def flow_beside(self, suffix: str) -> Path:
         """Return the folder of another flow format, given its `suffix`, such as `_FLO`."""
-        if self.flow_is_here:
+        if self.flow_is_here or not suffix:
             return self.flow_folder
         return self.flow_base.with_name(self.flow_base.name + suffix) / self.flow_inner
 
@@ -172,12 +174,17 @@ def present(root: Path) -> list[str]:
     names = []
     for path in list_entries(root):
         try:
-            is_dataset = is_of_pictures(path, path.name) or layout_of(path) is not None
+            is_dataset = is_of_pictures(path, path.name) or has_videos(path)
         except DataError:  # unreadable; commands that use it report this
             is_dataset = True
         if is_dataset:
             names.append(path.name)
     return sorted(names, key=io_images.natural_key)
+
+
+def has_videos(folder: Path) -> bool:
+    """Return whether `folder` is a dataset of videos, nested or flat."""
+    return layout_of(folder) is not None or flat.find_frame_folder(folder) is not None
 
 
 def find(name: str, root: Path, *, matched: bool = True) -> Dataset:
@@ -294,6 +301,8 @@ def _scan_folder(folder: Path, name: str, matched: bool = True) -> Dataset:
         )
     if is_of_pictures(folder, name):
         return Dataset(name, folder, pictures_of(folder))
+    if frame_folder := flat.find_frame_folder(folder):
+        return Dataset(name, folder, _read_flat_videos(frame_folder, matched))
     if layout := layout_of(folder):
         names = video_names(folder, layout)
         _check_single_layout(folder, layout, names)
@@ -308,6 +317,32 @@ def _scan_folder(folder: Path, name: str, matched: bool = True) -> Dataset:
     raise DataError(
         f"{folder}: no frames found. Expected images in the folder itself or in {patterns}."
     )
+
+
+def _read_flat_videos(frame_folder: Path, matched: bool) -> tuple[VideoFiles, ...]:
+    """Return the videos whose frames are all in `frame_folder`; see `flat`."""
+    folder = frame_folder.parent
+    if layout := layout_of(folder):
+        nested = layout.img.format(video=video_names(folder, layout)[0])
+        raise DataError(
+            f"{folder}: has frames in {frame_folder.name}, and also in {nested}. Use one layout "
+            "for all, or move them away."
+        )
+    frames = flat.list_frames(frame_folder)
+    others = {
+        kind: flat.list_files(folder, kind, frames) for kind in ("gt", *folders.AUXILIARY_KINDS)
+    }
+    flow_base = flat.find_flow_folder(folder)
+    flows = flat.group_by_video(list_images(flow_base))
+    videos = []
+    for name, files in frames.items():
+        auxiliary = {kind: by_video.get(name, []) for kind, by_video in others.items()}
+        masks = () if matched else tuple(auxiliary.pop("gt"))
+        has_record = folders.locate_flow_record(flow_base, name).is_file()
+        flow_files = flows.get(name, []) if has_record else []
+        paired = _pair_frame_files(frame_names.sort_frames(files), auxiliary, flow_files)
+        videos.append(VideoFiles(name, flow_base, name, paired, masks=masks, is_flat=True))
+    return tuple(videos)
 
 
 def of_frames(folder: Path, frames: dict[str, Path], name: str) -> Dataset:

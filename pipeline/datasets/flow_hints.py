@@ -8,7 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.datasets import catalogue, folders
+from vsodpipe.datasets import catalogue, flat, folders
 from vsodpipe.errors import DataError
 from vsodpipe.io import derived
 from vsodpipe.runtime import hints
@@ -82,14 +82,21 @@ def reproduce_options(
 
 def _read_records(folder: Path) -> Iterator[derived.Record]:
     """Yield the records of the flow that vsodpipe has computed for the dataset in `folder`."""
-    layout = catalogue.layout_of(folder)
-    for video in catalogue.video_names(folder, layout) if layout else ():
-        assert layout is not None
-        base, inner = layout.flow_place(folder, video)
+    for base, inner, video in _list_flow_places(folder):
         for suffix in _FORMAT_FOLDERS:
-            record = derived.read_record(
-                base.with_name(base.name + suffix) / inner / folders.FLOW_RECORD
-            )
+            place = base.with_name(base.name + suffix) / (inner or video if suffix else inner)
+            record = derived.read_record(folders.locate_flow_record(place, video))
             engine = record.settings.get("engine") if record else None
             if record and isinstance(engine, dict) and engine.get("engine") != "unknown":
                 yield record
+
+
+def _list_flow_places(folder: Path) -> Iterator[tuple[Path, str, str]]:
+    """Yield each video's flow folder, the path inside it, and its name if the folder is shared."""
+    if layout := catalogue.layout_of(folder):
+        for video in catalogue.video_names(folder, layout):
+            yield *layout.flow_place(folder, video), ""
+    elif frame_folder := flat.find_frame_folder(folder):
+        flow_folder = flat.find_flow_folder(folder)
+        for video in flat.list_frames(frame_folder):
+            yield flow_folder, "", video

@@ -1,5 +1,6 @@
 """The folders of a dataset: their usual names, and the images in them."""
 
+import os
 import re
 import stat
 from collections.abc import Collection
@@ -28,6 +29,10 @@ DOCUMENT_SUFFIXES: list[str] = NAMES["endings"]["documents"]
 """Suffixes of other files that often come with videos."""
 _PROXY_SUFFIXES = (".lrv", ".thm")
 """Suffixes of the proxies and thumbnails that GoPro cameras save beside a video."""
+_FLOW_NAME = re.compile(r"(?i:flow(?!er)|^of$|^of[_-]|(^|[_-])raft|^optical)")
+"""Part of the name of a folder with optical flow."""
+_OWN_FLOW_SUFFIX = re.compile(r"_(BACKWARD|COLOUR|FLO|KITTI|OCCLUSION|RAW)$")
+"""End of the name of a folder with another format or direction of the flow beside it."""
 OVERLAY_SUFFIX = ".vsod.mp4"
 """Suffix of the side-by-side videos that `vsodpipe predict` writes."""
 
@@ -93,6 +98,26 @@ def find_proxies(paths: Collection[Path]) -> set[Path]:
     proxies = [path for path in paths if path.suffix.lower() in _PROXY_SUFFIXES]
     videos = {get_recording(path) for path in paths if path.suffix.lower() == ".mp4"}
     return {path for path in proxies if get_recording(path) in videos}
+
+
+def locate_flow_record(folder: Path, video: str = "") -> Path:
+    """Return the record of the flow of `video` in `folder`, which other videos may share."""
+    own_record = folder / f"{video}.{FLOW_RECORD}"
+    return own_record if video and os.path.isfile(own_record) else folder / FLOW_RECORD
+
+
+def list_other_flow_folders(folder: Path) -> list[Path]:
+    """Return the folders in `folder` that are named like flow, such as OF_FlowNet2 or flow_raft.
+
+    Those that `vsodpipe flow` writes beside FLOW, such as FLOW_RAW, are left out.
+    """
+    return sorted(
+        path
+        for path in list_entries(folder)
+        if _FLOW_NAME.search(path.name)
+        and not _OWN_FLOW_SUFFIX.search(path.name)
+        and is_folder(path)
+    )
 
 
 def has_record(folder: Path) -> bool:

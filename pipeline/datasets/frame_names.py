@@ -91,6 +91,12 @@ def parse_frame_numbers(names: Iterable[str]) -> dict[str, int]:
     return dict(sorted(numbered.items(), key=lambda pair: pair[1]))
 
 
+def parse_video_name(stem: str) -> str:
+    """Return the video of a file in a flat folder: `bear` for `bear_00000`; empty if none."""
+    video, _, number = stem.rpartition("_")
+    return video if number.isdecimal() else ""
+
+
 def are_times(names: Iterable[str]) -> bool:
     """Return whether frames are named by time, so that their numbers do not show gaps.
 

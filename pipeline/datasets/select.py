@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from vsodpipe.datasets import catalogue, folders, frame_names
+from vsodpipe.datasets import catalogue, flat, folders, frame_names
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.errors import DataError, UsageError, few, unknown
 from vsodpipe.io import archive, images, stacks
@@ -49,7 +49,7 @@ def find_videos(names: Sequence[str], root: Path, reporter: Reporter | None = No
         )
     if len(datasets) == 1:
         return datasets[0]
-    videos = {v.flow_folder.absolute(): (d, v) for d in datasets for v in d.videos}
+    videos = {(v.flow_base / v.flow_inner).absolute(): (d, v) for d in datasets for v in d.videos}
     pairs = list(videos.values())
     title = names[0] if len(names) == 1 else f"{len(pairs)} videos"
     named = zip(_make_unique_names(pairs), pairs, strict=True)
@@ -177,6 +177,8 @@ def _find_in_folder(folder: Path, name: str, reporter: Reporter) -> list[Dataset
     """
     if catalogue.is_of_pictures(folder, folder.name):
         return [catalogue.find(str(folder), folder.parent)]
+    if flat.find_frame_folder(folder):
+        return [catalogue.find(str(folder), folder.parent, matched=False)]
     inside = sorted(folders.list_entries(folder), key=lambda path: images.natural_key(path.name))
     inside = [path for path in inside if not _is_sidecar(path)]
     stills = [path for path in inside if _is_still_image(path)]

@@ -78,7 +78,7 @@ class DatasetCheck:
     def check_names(self) -> Iterator[Fault]:
         """Yield faults in the manifest itself, and flow.json files that do not match it."""
         paths: set[str] = set()
-        first_flow_by_folder: dict[str, tuple[str, str]] = {}
+        first_flow_by_folder: dict[tuple[str, str], tuple[str, str]] = {}
         for video in self.split.videos:
             yield from self.check_video(video)
             for number, frame in enumerate(video.frames):
@@ -93,10 +93,9 @@ class DatasetCheck:
                     paths.add(normalised)
                 if frame.flow is not None:
                     flow_file = self.source.path(frame.flow)
-                    first_flow_by_folder.setdefault(
-                        posixpath.dirname(flow_file), (place, flow_file)
-                    )
-        if self.split.flow:
+                    folder = video.name, posixpath.dirname(flow_file)  # videos may share one
+                    first_flow_by_folder.setdefault(folder, (place, flow_file))
+        if self.split.flow and self.source.store is None:  # a store has its provenance inside
             for place, flow_file in first_flow_by_folder.values():
                 yield from _check_flow_metadata(place, flow_file, self.split.flow)
 

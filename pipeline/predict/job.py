@@ -77,7 +77,11 @@ def _find_videos(options: PredictOptions, reporter: Reporter) -> Dataset:
         return dataset
     videos = (  # with the flow in folders named as next to the videos
         replace(
-            video, flow_base=options.out / f"{video.name}_FLOW", flow_inner="", flow_is_here=False
+            video,
+            flow_base=options.out / f"{video.name}_FLOW",
+            flow_inner="",
+            flow_is_here=False,
+            is_flat=False,
         )
         for video in dataset.videos
     )

@@ -89,7 +89,7 @@ class LayoutReader:
                 stem = values.pop("frame")
                 name = values.pop("set", default_name)
                 if place.is_flat:
-                    video = _parse_video_name(stem)
+                    video = frame_names.parse_video_name(stem)
                 else:
                     video = stem if place.stills else "_".join(values.values())
                 if place.is_flat and not video:
@@ -161,7 +161,7 @@ class LayoutReader:
         frames = {
             n: videos[video]
             for n in stills
-            if (video := sanitise_name(_parse_video_name(n))) in videos
+            if (video := sanitise_name(frame_names.parse_video_name(n))) in videos
         }
         if not frames:
             return stills
@@ -203,12 +203,6 @@ class LayoutReader:
 
 def _strip_suffix(path: str) -> str:
     return posixpath.splitext(path)[0]
-
-
-def _parse_video_name(stem: str) -> str:
-    """Return the video of a file in a flat folder; empty if none."""
-    video, _, number = stem.rpartition("_")
-    return video if number.isdecimal() else ""
 
 
 def _index_by_frame(files: Files, folder: Path) -> Files:

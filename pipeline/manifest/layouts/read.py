@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from vsodpipe.datasets import card, catalogue, file_tree
+from vsodpipe.datasets import card, catalogue, file_tree, flat
 from vsodpipe.datasets.folders import list_images
 from vsodpipe.datasets.importing import locate
 from vsodpipe.errors import DataError, UsageError, shell
@@ -114,6 +114,8 @@ def _is_single_dataset(folder: Path, data: Path | None) -> bool:
     """
     if catalogue.is_of_pictures(folder, folder.name):
         return True
+    if flat.find_frame_folder(folder):
+        return folder.name not in ALIASES
     layout = catalogue.layout_of(folder)
     if layout is None:
         return False
