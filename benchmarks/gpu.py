@@ -40,7 +40,7 @@ from vsodpipe.manifest.schema import Source, read_manifest
 from vsodpipe.models import outputs, recipe
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack import job as pack_job
-from vsodpipe.pack.plan import PackOptions
+from vsodpipe.pack.settings import PackSettings
 from vsodpipe.predict.predictor import Predictor
 from vsodpipe.runtime import cores, devices
 from vsodpipe.runtime.progress import Reporter
@@ -196,7 +196,7 @@ def write_dataset(folder: Path, small: bool) -> Source:
     flow_job.compute_dataset_flow(catalogue.find(SPLIT, root), engine, both, QUIET)
     made = build_manifests([], root, folder, QUIET)["made"]
     source = read_manifest(write_manifest(made, folder, root)[0])
-    options = PackOptions((32, 32) if small else (384, 384), flow="both")
+    options = PackSettings((32, 32) if small else (384, 384), flow="both")
     pack_job.pack(source.split(SPLIT), source.root, root / f"{SPLIT}.zarr", options, QUIET)
     return source
 

@@ -35,7 +35,7 @@ from vsodpipe.manifest.faults import DatasetCheck
 from vsodpipe.manifest.schema import Frame, Manifest, Split, Video, read_manifest
 from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.pack import job as pack_job
-from vsodpipe.pack.plan import PackOptions
+from vsodpipe.pack.settings import PackSettings
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import match_maps
 from vsodpipe.store.reader import Store
@@ -153,7 +153,7 @@ def run_soak_test(samples: int, workers: int) -> None:
         source = read_manifest(folder / "big.json")
         split = source.manifest.datasets[0]
         pack_job.pack(
-            split, source.root, folder / "big.zarr", PackOptions((48, 64)), Reporter(True)
+            split, source.root, folder / "big.zarr", PackSettings((48, 64)), Reporter(True)
         )
         readers = {"files": FileReader(source, split), "store": Store(str(folder / "big.zarr"))}
         for kind, reader in readers.items():

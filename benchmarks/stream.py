@@ -45,7 +45,7 @@ from vsodpipe.io import images
 from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video
 from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.pack import job as pack_job
-from vsodpipe.pack.plan import PackOptions
+from vsodpipe.pack.settings import PackSettings
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import shards
 from vsodpipe.store.reader import Store
@@ -130,7 +130,7 @@ def pack_if_missing(
     target = cache / "BENCH_train.zarr"
     if not target.is_dir():
         cache.mkdir(parents=True, exist_ok=True)
-        options = PackOptions((size, size), compression)
+        options = PackSettings((size, size), compression)
         pack_job.pack(split, str(data), target, options, Reporter(quiet=True))
     made = Manifest(name="bench", root=str(cache), datasets=(split,))
     return Source(manifest=made, file=cache / "bench.json", root=str(cache))

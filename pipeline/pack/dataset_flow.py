@@ -11,7 +11,8 @@ from vsodpipe.flows import job as flow_job
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.formats import FLOW_FORMATS
 from vsodpipe.pack.options import JobOptions
-from vsodpipe.pack.plan import VECTOR_FORMATS, Flow
+from vsodpipe.pack.plan import VECTOR_FORMATS
+from vsodpipe.pack.settings import Flow
 from vsodpipe.runtime.progress import Reporter
 
 IMAGE_FORMATS = tuple(name for name, form in FLOW_FORMATS.items() if form.is_flow_image)

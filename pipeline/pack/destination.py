@@ -12,12 +12,13 @@ from vsodpipe.io import derived
 from vsodpipe.io.derived import PLAN
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.pack import shard
-from vsodpipe.pack.plan import PackOptions, PackPlan
+from vsodpipe.pack.plan import PackPlan
+from vsodpipe.pack.settings import PackSettings
 from vsodpipe.store import hdf5_format, reader, schema, zarr_format
 from vsodpipe.store.zarr_format import ROOT
 
 
-def check_name(url: str, options: PackOptions) -> None:
+def check_name(url: str, options: PackSettings) -> None:
     """Raise UsageError if the suffix of `url` does not fit the container in `options`."""
     is_hdf5 = url.endswith(hdf5_format.SUFFIXES)
     if options.container == "hdf5" and (not is_hdf5 or "://" in url):

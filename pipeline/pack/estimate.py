@@ -8,7 +8,7 @@ from vsodpipe.io.output import OutputFolder
 from vsodpipe.manifest.schema import Split
 from vsodpipe.pack import plan as pack_plan
 from vsodpipe.pack import shard
-from vsodpipe.pack.plan import PackOptions
+from vsodpipe.pack.settings import PackSettings
 from vsodpipe.store import schema, shards
 
 MEASURED_FRAMES = 4
@@ -29,7 +29,7 @@ class PackEstimate:
     """Number of frames that were measured."""
 
 
-def estimate_pack(split: Split, root: str, options: PackOptions) -> PackEstimate:
+def estimate_pack(split: Split, root: str, options: PackSettings) -> PackEstimate:
     """Return what `pack` would write for the same arguments, measured on the first frames."""
     plan = pack_plan.make_plan(split, root, options)
     task = next(plan.tasks(OutputFolder("")))

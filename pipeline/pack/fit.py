@@ -11,7 +11,7 @@ from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import KINDS, Source, Split
 from vsodpipe.pack import plan as pack_plan
-from vsodpipe.pack.plan import PackOptions
+from vsodpipe.pack.settings import PackSettings
 from vsodpipe.store.reader import CACHE_BYTES, Store
 
 
@@ -105,7 +105,7 @@ def check_against_dataset(store: Store) -> None:
         raise DataError(f"{store.url}: was packed before these changed: {few(changed)}. {remedy}")
 
 
-def read_options(store: Store) -> PackOptions:
+def read_options(store: Store) -> PackSettings:
     """Return the options that a store was packed with."""
     return _parse_options(_read_record(store))
 
@@ -115,16 +115,16 @@ def _read_record(store: Store) -> derived.Record:
     return derived.parse_record(store.attributes.get("packed_from"), store.url, remedy)
 
 
-def _parse_options(record: derived.Record) -> PackOptions:
-    settings: dict[str, Any] = {f.name: record.settings.get(f.name) for f in fields(PackOptions)}
+def _parse_options(record: derived.Record) -> PackSettings:
+    settings: dict[str, Any] = {f.name: record.settings.get(f.name) for f in fields(PackSettings)}
     size = settings["size"]
-    return PackOptions(**{**settings, "size": tuple(size) if isinstance(size, list) else None})
+    return PackSettings(**{**settings, "size": tuple(size) if isinstance(size, list) else None})
 
 
 def _format_pack_command(record: derived.Record, root: str, name: str) -> str:
     """Return the command that packs a dataset or manifest again with the same options."""
     options = _parse_options(record)
-    defaults = PackOptions()
+    defaults = PackSettings()
     words = ["vsodpipe", "pack", name, "--force"]
     if options.size != defaults.size:
         words += ["--size", "x".join(map(str, options.size)) if options.size else "native"]

@@ -10,15 +10,15 @@ from vsodpipe.errors import DataError
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Data
 from vsodpipe.pack import fit
-from vsodpipe.pack.plan import PackOptions
+from vsodpipe.pack.settings import PackSettings
 from vsodpipe.store import filesystem
 from vsodpipe.store.reader import CACHE_BYTES, Store
 
 
-def choose_options(data: Data) -> PackOptions:
+def choose_options(data: Data) -> PackSettings:
     """Return the size and the kind of flow with which a stage's data is packed."""
     takes_vectors = data.takes_flow and data.flow == "vectors"
-    return PackOptions(size=data.size, flow="raw" if takes_vectors else "picture")
+    return PackSettings(size=data.size, flow="raw" if takes_vectors else "picture")
 
 
 def select_training_splits(splits: tuple[Split, ...]) -> tuple[Split, ...]:
@@ -48,7 +48,7 @@ def name_sized_store(source: Source, split: Split, data: Data) -> str:
     return f"{locate_stores(source)}/{split.dataset}.{data.size[0]}x{data.size[1]}.zarr"
 
 
-def choose_target(source: Source, split: Split, data: Data, options: PackOptions) -> str:
+def choose_target(source: Source, split: Split, data: Data, options: PackSettings) -> str:
     """Return where to pack a dataset for a stage, without replacing a store for another purpose."""
     usual = f"{source.root}/{split.dataset}.zarr"
     sized = name_sized_store(source, split, data)

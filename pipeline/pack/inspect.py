@@ -15,6 +15,7 @@ from vsodpipe.io.output import OutputFolder
 from vsodpipe.manifest import preview as manifest_preview
 from vsodpipe.manifest.build import split_of
 from vsodpipe.pack import plan as pack_plan
+from vsodpipe.pack import settings as pack_settings
 from vsodpipe.pack import shard
 from vsodpipe.pack.features import feature_index
 from vsodpipe.runtime.progress import Reporter
@@ -119,7 +120,7 @@ def _plan_sources(store: Store, root: Path, reporter: Reporter) -> pack_plan.Pac
     """Return the source files of the store, None if they are not in the data root."""
     if "skipped" in store.attributes:  # packed from videos: `pack` compares these itself
         return None
-    flow: pack_plan.Flow = "picture"
+    flow: pack_settings.Flow = "picture"
     if "flow" in store.arrays:
         flow = "both" if "flow_picture" in store.arrays else "raw"
     try:
@@ -130,7 +131,7 @@ def _plan_sources(store: Store, root: Path, reporter: Reporter) -> pack_plan.Pac
     split = split_of(dataset, root, reporter)
     try:
         plan = pack_plan.make_plan(
-            split, str(root.resolve()), pack_plan.PackOptions(None, flow=flow)
+            split, str(root.resolve()), pack_settings.PackSettings(None, flow=flow)
         )
     except DataError as error:  # raw flow is often deleted after packing
         reporter.warn(f"checking only the store, without its source files: {error}")

@@ -14,10 +14,10 @@ from vsodpipe.manifest.open import open_manifest
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack import dataset_flow, for_stage, next_step
-from vsodpipe.pack import plan as pack_plan
+from vsodpipe.pack import settings as pack_settings
 from vsodpipe.pack.estimate import estimate_pack
 from vsodpipe.pack.options import JobOptions as JobOptions
-from vsodpipe.pack.plan import PackOptions
+from vsodpipe.pack.settings import PackSettings
 from vsodpipe.pack.videos import job as video_job
 from vsodpipe.pack.videos import sources as video_sources
 from vsodpipe.pack.write import pack as pack
@@ -30,8 +30,8 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
     """Pack a dataset, all of a manifest, or videos; or estimate it. See `pack` for the errors."""
     cluster.check_cluster(options.cluster)
     stage = _choose_stage(options)
-    size = pack_plan.parse_size(options.size or "384")
-    how = PackOptions(size, options.compression, options.container, options.flow or "picture")
+    size = pack_settings.parse_size(options.size or "384")
+    how = PackSettings(size, options.compression, options.container, options.flow or "picture")
     if stage is not None:
         recipe = for_stage.choose_options(stage.data)
         how = replace(how, size=recipe.size, flow=recipe.flow)
@@ -48,7 +48,7 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
 
 
 def _pack_videos(
-    options: JobOptions, how: PackOptions, stage: Stage | None, reporter: Reporter
+    options: JobOptions, how: PackSettings, stage: Stage | None, reporter: Reporter
 ) -> Outcome:
     """Decode videos and compute their flow, without intermediate files."""
     if options.flow is None and stage is None and options.engine is not None:
@@ -62,7 +62,7 @@ def _pack_videos(
 def _complete_and_pack(
     completion: dataset_flow.Completion,
     options: JobOptions,
-    how: PackOptions,
+    how: PackSettings,
     stage: Stage | None,
     reporter: Reporter,
 ) -> Outcome:
@@ -81,7 +81,7 @@ def _complete_and_pack(
 
 
 def _pack_files(
-    options: JobOptions, how: PackOptions, stage: Stage | None, reporter: Reporter
+    options: JobOptions, how: PackSettings, stage: Stage | None, reporter: Reporter
 ) -> Outcome:
     """Pack the frames, masks and flow that a manifest lists."""
     source = open_manifest(options.name, reporter, data=options.data, masks_as=options.masks_as)
@@ -114,7 +114,7 @@ def _propose_next(
     source: Source,
     first: Split,
     target: str,
-    how: PackOptions,
+    how: PackSettings,
     stage: Stage | None,
 ) -> str:
     """Return the command to run next: a training if the data allows one, else `vsodpipe store`."""
@@ -144,7 +144,7 @@ def _choose_stage(options: JobOptions) -> Stage | None:
 
 
 def _choose_target(
-    options: JobOptions, source: Source, split: Split, how: PackOptions, stage: Stage | None
+    options: JobOptions, source: Source, split: Split, how: PackSettings, stage: Stage | None
 ) -> str:
     """Return the path or URL of the store of a dataset."""
     if options.out is not None:
@@ -159,7 +159,7 @@ def _choose_target(
 
 
 def _estimate_split(
-    options: JobOptions, root: str, split: Split, target: str, how: PackOptions, reporter: Reporter
+    options: JobOptions, root: str, split: Split, target: str, how: PackSettings, reporter: Reporter
 ) -> tuple[dict[str, Any], str]:
     """Return the JSON result and the summary line of a dry run."""
     estimate = estimate_pack(split, root, how)
@@ -173,7 +173,7 @@ def _estimate_split(
 
 
 def _pack_split(
-    options: JobOptions, root: str, split: Split, target: str, how: PackOptions, reporter: Reporter
+    options: JobOptions, root: str, split: Split, target: str, how: PackSettings, reporter: Reporter
 ) -> tuple[dict[str, Any], str]:
     """Pack one dataset; return the JSON result and the summary line."""
     store = pack(split, root, target, how, reporter, where=options.cluster, force=options.force)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.flows import job as flow_job
-from vsodpipe.pack.plan import Container, Flow
+from vsodpipe.pack.settings import Container, Flow
 
 ENGINE_OPTIONS = ("weights", "updates", "preset", "precision", "batch", "memory", "max_side")
 """The options of `vsodpipe flow` that go to the engine, besides `compile`."""

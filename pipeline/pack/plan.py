@@ -3,16 +3,15 @@
 import hashlib
 import json
 import os
-import re
 from collections.abc import Iterator
 from dataclasses import asdict, dataclass
 from functools import cached_property
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.masks import MaskEncoding
-from vsodpipe.errors import DataError, UsageError
+from vsodpipe.errors import DataError
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.formats import FLOW_FORMATS
 from vsodpipe.io.derived import Record
@@ -20,31 +19,12 @@ from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.manifest import current, mask_reading
 from vsodpipe.manifest.schema import KINDS, Manifest, Source, Split
+from vsodpipe.pack.settings import PackSettings
 from vsodpipe.pack.shard import Entry, ShardTask, Size
 from vsodpipe.store import schema
 
-Container = Literal["zarr", "hdf5"]
-Flow = Literal["picture", "raw", "both"]
 VECTOR_FORMATS = ("raw", "flo", "kitti")
 """The file formats that the vectors of a store are read from, in order of preference."""
-SIZE_480P = (480, 854)
-
-
-@dataclass(frozen=True)
-class PackOptions:
-    """What decides the content of a store, besides its source files."""
-
-    size: Size | None = (384, 384)
-    """Stored (height, width) in pixels, None for the original size."""
-    compression: str = "raw"
-    container: Container = "zarr"
-    flow: Flow = "picture"
-
-    def __post_init__(self) -> None:
-        if self.container == "hdf5" and self.compression in ("jpeg", "small"):
-            raise UsageError(
-                f"--compression {self.compression}: not available in HDF5. Use --format zarr."
-            )
 
 
 @dataclass(frozen=True)
@@ -61,7 +41,7 @@ class PackPlan:
     """Everything needed to write a store."""
 
     split: Split
-    options: PackOptions
+    options: PackSettings
     arrays: tuple[str, ...]
     groups: tuple[schema.SizeGroup, ...]
     """Without `bytes`, which are known after packing."""
@@ -116,19 +96,7 @@ class PackPlan:
                 yield ShardTask(output, number, group, codecs, self.masks, entries)
 
 
-def parse_size(text: str) -> Size | None:
-    """Parse 384, 384x640 (height x width), 480p or native (None). Raises UsageError."""
-    if text == "native":
-        return None
-    if text == "480p":
-        return SIZE_480P
-    sides = text.split("x")
-    if len(sides) > 2 or not all(re.fullmatch("[1-9][0-9]{0,3}", side) for side in sides):
-        raise UsageError(f"--size {text}: expected N, HEIGHTxWIDTH, 480p or native, as in 384x640.")
-    return int(sides[0]), int(sides[-1])
-
-
-def make_plan(split: Split, root: str, options: PackOptions) -> PackPlan:
+def make_plan(split: Split, root: str, options: PackSettings) -> PackPlan:
     """Return the plan for `split`, whose files are relative to `root`.
 
     Raises DataError if raw flow is requested but missing.
@@ -163,7 +131,7 @@ def _list_files(folder: str) -> dict[str, Path]:
 
 
 def _list_entries(
-    split: Split, root: str, options: PackOptions, raw: RawFlowSource | None
+    split: Split, root: str, options: PackSettings, raw: RawFlowSource | None
 ) -> Iterator[Entry]:
     """Yield each frame of `split` with its source files."""
     for number, video in enumerate(split.videos):

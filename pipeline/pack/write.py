@@ -18,7 +18,8 @@ from vsodpipe.manifest.schema import Split
 from vsodpipe.pack import destination, metadata, shard
 from vsodpipe.pack import plan as pack_plan
 from vsodpipe.pack.features import feature_index
-from vsodpipe.pack.plan import PackOptions, PackPlan
+from vsodpipe.pack.plan import PackPlan
+from vsodpipe.pack.settings import PackSettings
 from vsodpipe.runtime import cluster
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import hdf5_format, reader, schema, zarr_format
@@ -43,7 +44,7 @@ def pack(
     split: Split,
     root: str,
     target: str | Path,
-    options: PackOptions,
+    options: PackSettings,
     reporter: Reporter,
     *,
     where: str | None = None,

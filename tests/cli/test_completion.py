@@ -23,7 +23,7 @@ from vsodpipe.flows.engines import dis
 from vsodpipe.flows.engines.raft import engine as raft_engine
 from vsodpipe.manifest.layouts import table as layouts_table
 from vsodpipe.manifest.schema import Source
-from vsodpipe.pack import plan as pack_plan
+from vsodpipe.pack import settings as pack_settings
 from vsodpipe.predict import crf
 from vsodpipe.score import protocols
 from vsodpipe.store import schema as store_schema
@@ -53,9 +53,9 @@ def test_choices_equal_those_in_the_code() -> None:
         (choices.Tail, get_args(flow_pairs.Tail)),
         (choices.Preset, dis.PRESETS),
         (choices.Precision, tuple(raft_engine.PRECISIONS)),
-        (choices.Container, get_args(pack_plan.Container)),
+        (choices.Container, get_args(pack_settings.Container)),
         (choices.Compression, store_schema.COMPRESSIONS),
-        (choices.StoredFlow, get_args(pack_plan.Flow)),
+        (choices.StoredFlow, get_args(pack_settings.Flow)),
         (choices.Layout, layouts_table.LAYOUTS),
         (choices.Crf, crf.PARAMETERS),
         (choices.MasksAs, mask_survey.CHOICES),

@@ -46,7 +46,7 @@ from vsodpipe.models import checkpoint, identify, recipe
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.networks import _hub
 from vsodpipe.pack import job as pack_job
-from vsodpipe.pack import plan as pack_plan
+from vsodpipe.pack import settings as pack_settings
 from vsodpipe.report import reproduce
 from vsodpipe.report import runs as report_runs
 from vsodpipe.runtime.progress import Reporter
@@ -463,8 +463,8 @@ def _packed(folder: Path, suffix: str, compression: str = "lossless") -> Path:
             write_bytes(folder / f"TINY_train/{name}/GT/{number}.png", images.encode_png(grey))
     split = split_of(catalogue.find("TINY_train", folder), folder, QUIET)
     out = folder / f"t{suffix}"
-    container: pack_plan.Container = "hdf5" if suffix == ".h5" else "zarr"
-    options = pack_plan.PackOptions((8, 10), compression, container)
+    container: pack_settings.Container = "hdf5" if suffix == ".h5" else "zarr"
+    options = pack_settings.PackSettings((8, 10), compression, container)
     pack_job.pack(split, str(folder), out, options, QUIET)
     return out
 

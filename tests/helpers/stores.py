@@ -14,7 +14,7 @@ from vsodpipe import flows
 from vsodpipe.datasets import catalogue
 from vsodpipe.flows import job as flow_job
 from vsodpipe.manifest.schema import Source
-from vsodpipe.pack.plan import PackOptions
+from vsodpipe.pack.settings import PackSettings
 from vsodpipe.pack.write import PackResult, pack
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import reader
@@ -42,7 +42,7 @@ def pack_train(source: Source, target: Path | str, **options: Any) -> PackResult
     """Pack TINY_train."""
     split = options.pop("split", source.split("TINY_train"))
     run = {key: options.pop(key) for key in ("where", "force") if key in options}
-    chosen = PackOptions(**{"size": SIZE, **options})
+    chosen = PackSettings(**{"size": SIZE, **options})
     return pack(split, source.root, target, chosen, Reporter(quiet=True), **run)
 
 

@@ -28,7 +28,7 @@ from vsodpipe.io.derived import Record
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.build import split_of
 from vsodpipe.pack import job as pack_job
-from vsodpipe.pack.plan import PackOptions
+from vsodpipe.pack.settings import PackSettings
 from vsodpipe.runtime.progress import Counter, Reporter
 from vsodpipe.store.reader import Store
 from vsodpipe.store.unpack import unpack
@@ -137,7 +137,7 @@ def flow(root: Path, reporter: Reporter, setting: int, force: bool) -> None:
 
 def pack(root: Path, reporter: Reporter, setting: int, force: bool) -> None:
     split = split_of(catalogue.find("S_train", root), root, Reporter(quiet=True))
-    options = PackOptions(size=(16 * setting, 16))
+    options = PackSettings(size=(16 * setting, 16))
     pack_job.pack(split, str(root), root / "s.zarr", options, reporter, force=force)
 
 

@@ -21,7 +21,7 @@ from vsodpipe.flows.files import read_flo
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.schema import Source
-from vsodpipe.pack import plan as pack_plan
+from vsodpipe.pack import settings as pack_settings
 from vsodpipe.pack import shard as pack_shard
 from vsodpipe.pack.estimate import estimate_pack
 from vsodpipe.store import reader, zarr_format
@@ -249,7 +249,7 @@ def test_sparse_masks_depth_and_thermal(source: Source, tmp_path: Path) -> None:
 
 
 def test_an_estimate_is_close(source: Source, tmp_path: Path) -> None:
-    found = estimate_pack(source.split("TINY_train"), source.root, pack_plan.PackOptions(SIZE))
+    found = estimate_pack(source.split("TINY_train"), source.root, pack_settings.PackSettings(SIZE))
     done = pack_train(source, tmp_path / "t.zarr")
     assert found.frames == done.frames
     assert abs(found.bytes - done.bytes) < 0.05 * done.bytes
@@ -265,10 +265,10 @@ def test_missing_vectors_name_the_command(source: Source, tmp_path: Path) -> Non
 
 
 def test_sizes() -> None:
-    assert pack_plan.parse_size("384") == (384, 384)
-    assert pack_plan.parse_size("48x64") == (48, 64)
-    assert pack_plan.parse_size("480p") == (480, 854)
-    assert pack_plan.parse_size("native") is None
+    assert pack_settings.parse_size("384") == (384, 384)
+    assert pack_settings.parse_size("48x64") == (48, 64)
+    assert pack_settings.parse_size("480p") == (480, 854)
+    assert pack_settings.parse_size("native") is None
     for text in ("0", "x", "3x4x5", "-1", "1e3", ""):
         with pytest.raises(UsageError, match="expected N"):
-            pack_plan.parse_size(text)
+            pack_settings.parse_size(text)

@@ -16,7 +16,7 @@ from vsodpipe.errors import DataError
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.pack import job as pack_job
-from vsodpipe.pack.plan import PackOptions
+from vsodpipe.pack.settings import PackSettings
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import cache as store_cache
 from vsodpipe.store.cache import ShardCache
@@ -113,7 +113,7 @@ def test_a_remote_store_gives_the_samples_of_the_local_one(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     target = Path(source.root) / "TINY_train.zarr"
-    pack_job.pack(source.split("TINY_train"), source.root, target, PackOptions((48, 64)), quiet)
+    pack_job.pack(source.split("TINY_train"), source.root, target, PackSettings((48, 64)), quiet)
     system = fsspec.filesystem("memory")
     system.put(str(target), "memory://far/TINY_train.zarr", recursive=True)
     data = Data(datasets=("TINY_train",), source="store", size=(48, 64), clip=2, window=1)

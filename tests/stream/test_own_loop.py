@@ -19,7 +19,7 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest.schema import Source, dump
 from vsodpipe.models.recipe import override
 from vsodpipe.pack import job as pack_job
-from vsodpipe.pack.plan import PackOptions
+from vsodpipe.pack.settings import PackSettings
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import buffers, loader, readers
@@ -105,7 +105,7 @@ def test_labelled_and_unlabelled_data_mix(data_root, tmp_path, stored, keys):
     if stored:
         files = VideoDataset(places[0]).readers[0]
         places[0] = tmp_path / "unlabelled"
-        pack_job.pack(files.split, files.source.root, places[0], PackOptions(None), Reporter(True))
+        pack_job.pack(files.split, files.source.root, places[0], PackSettings(None), Reporter(True))
     data = VideoDataset(places, frames_per_clip=2, keys=keys, transform=v2.CenterCrop(40))
     (batch,) = VideoLoader(data, 14)
     assert batch["valid"].tolist() == [[False] * 2] * 5 + [[True] * 2] * 9

@@ -16,7 +16,7 @@ from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.pack import job as pack_job
-from vsodpipe.pack.plan import PackOptions
+from vsodpipe.pack.settings import PackSettings
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stream import augmentation, loader, readers, sampling, transforms
 
@@ -92,7 +92,7 @@ def test_a_store_gives_the_samples_of_the_files(
 ) -> None:
     plain = replace(STAGE, data=replace(DATA, size=(48, 64)))
     target = Path(source.root) / "TINY_train.zarr"
-    pack_job.pack(source.split("TINY_train"), source.root, target, PackOptions((48, 64)), quiet)
+    pack_job.pack(source.split("TINY_train"), source.root, target, PackSettings((48, 64)), quiet)
     stored = clips(source, replace(plain, data=replace(plain.data, source="store")))
     files = clips(source, plain)
     for item in ((0, 0, 0), (0, 1, 5), (2, 7, 8)):
@@ -104,11 +104,11 @@ def test_a_store_of_other_files_is_refused(source: Source, tmp_path: Path, quiet
     target = Path(source.root) / "TINY_train.zarr"
     split = source.split("TINY_train")
     other = split.model_copy(update={"flow": {**(split.flow or {}), "fingerprint": "other"}})
-    pack_job.pack(other, source.root, target, PackOptions((48, 64)), quiet)
+    pack_job.pack(other, source.root, target, PackSettings((48, 64)), quiet)
     with pytest.raises(DataError, match="Run: vsodpipe pack TINY_train --force --size 48x64"):
         readers.open_reader(source, "TINY_train", "store")
     fewer = split.model_copy(update={"videos": split.videos[:1]})
-    pack_job.pack(fewer, source.root, target, PackOptions((48, 64)), quiet, force=True)
+    pack_job.pack(fewer, source.root, target, PackSettings((48, 64)), quiet, force=True)
     with pytest.raises(DataError, match="other frames or another flow"):
         readers.open_reader(source, "TINY_train", "store")
 

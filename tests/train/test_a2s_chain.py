@@ -19,7 +19,7 @@ from vsodpipe.manifest.build import build_manifests, write_manifest
 from vsodpipe.manifest.schema import Source, read_manifest
 from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.pack import job as pack_job
-from vsodpipe.pack.plan import PackOptions
+from vsodpipe.pack.settings import PackSettings
 from vsodpipe.predict import crf, manifest_maps
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import reader
@@ -98,7 +98,7 @@ def test_depth_belongs_to_its_frame_in_files_and_stores(mini: Source, quiet: Rep
     assert plain["depth"].shape == (3, 3, *SIZE) and plain["img"].min() < 0
     expected = torch.from_numpy(grey.transpose(2, 0, 1).copy()) / 255
     torch.testing.assert_close(plain["depth"][0], expected)
-    pack_job.pack(split, mini.root, f"{mini.root}/RGBD-TR_train.zarr", PackOptions(None), quiet)
+    pack_job.pack(split, mini.root, f"{mini.root}/RGBD-TR_train.zarr", PackSettings(None), quiet)
     for flip in (0.0, 1.0):
         turned = replace(stage, augment=Augment(flip=flip))
         stored = replace(turned, data=replace(turned.data, source="store"))
@@ -245,7 +245,7 @@ def test_the_joint_chain_from_stores(mini: Source, tmp_path: Path, vsodpipe: Run
     for name in ("DUTS_train", "RGBD-TR_train", "VT5000_train"):
         split = mini.split(name)
         quiet = Reporter(quiet=True)
-        pack_job.pack(split, mini.root, f"{mini.root}/{name}.zarr", PackOptions((64, 64)), quiet)
+        pack_job.pack(split, mini.root, f"{mini.root}/{name}.zarr", PackSettings((64, 64)), quiet)
     run = tmp_path / "run"
     stores = ("--set", "data.source=store")
     call = ("train", "a2s-v2", "--task", "cdt", "--manifest", mini.file, "--run", run)
@@ -301,7 +301,7 @@ def test_the_chain_of_video_from_stores_and_files(
     made = build_manifests([], with_flow, tmp_path / "m", quiet)["davis"]
     source = read_manifest(write_manifest(made, tmp_path / "m", with_flow)[0])
     split = source.split("DAVIS_train")
-    options = PackOptions(None, "lossless")
+    options = PackSettings(None, "lossless")
     pack_job.pack(split, source.root, with_flow / "DAVIS_train.zarr", options, quiet)
     call = ("train", "a2s-v2", "--task", "o", "--manifest", source.file, "--json")
     small = ("--stage", "debug", "--set", "steps_per_epoch=2", "--set", "data.size=[32,48]")
@@ -322,7 +322,12 @@ def test_the_chain_of_video_from_stores_and_files(
     assert stored.attributes["compression"] == "lossless" and stored.stored == split.videos[0].size
     # a store of another size; the store of the labels gets the same size
     pack_job.pack(
-        split, source.root, with_flow / "DAVIS_train.zarr", PackOptions((40, 56)), quiet, force=True
+        split,
+        source.root,
+        with_flow / "DAVIS_train.zarr",
+        PackSettings((40, 56)),
+        quiet,
+        force=True,
     )
     labelled = read_manifest(Path("of store/pseudo-o/pseudo.json"))
     given = (source, "DAVIS_train", labelled, "DAVIS_pseudo", tmp_path / "like.zarr", quiet)

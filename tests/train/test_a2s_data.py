@@ -24,7 +24,7 @@ from vsodpipe.models.networks._a2s_tasks import (
 )
 from vsodpipe.models.recipe import Augment, Stage
 from vsodpipe.pack import job as pack_job
-from vsodpipe.pack.plan import PackOptions
+from vsodpipe.pack.settings import PackSettings
 from vsodpipe.predict import crf
 from vsodpipe.predict.inference.batches import load_sample
 from vsodpipe.runtime.progress import Reporter
@@ -61,7 +61,7 @@ def files(expected: Expected, tmp_path_factory: pytest.TempPathFactory) -> Sourc
     source = read_manifest(write_manifest(made, root / "m", root)[0])
     for name in ("DUTS_train", "RGBD-TR_train"):
         pack_job.pack(
-            source.split(name), source.root, f"{root}/{name}.zarr", PackOptions(None), quiet
+            source.split(name), source.root, f"{root}/{name}.zarr", PackSettings(None), quiet
         )
     return source
 

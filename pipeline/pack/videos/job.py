@@ -15,7 +15,7 @@ from vsodpipe.io import archive, images, video
 from vsodpipe.manifest.build import group_in
 from vsodpipe.manifest.open import FILES
 from vsodpipe.pack.options import JobOptions
-from vsodpipe.pack.plan import PackOptions
+from vsodpipe.pack.settings import PackSettings
 from vsodpipe.pack.videos import manifest, naming, scan, sources
 from vsodpipe.pack.videos.labels import MaskSource
 from vsodpipe.pack.videos.pack import PackedVideos, VideoPack, pack_videos
@@ -32,7 +32,7 @@ LISTED_FAULTS = 10
 """Skipped videos that the summary names; the store has all."""
 
 
-def run(options: JobOptions, how: PackOptions, reporter: Reporter) -> Outcome:
+def run(options: JobOptions, how: PackSettings, reporter: Reporter) -> Outcome:
     """Pack the named videos with their flow, or estimate it. See `pack_videos` for the errors."""
     _check_options(options)
     root = catalogue.data_root(options.data)

@@ -6,7 +6,7 @@ from typing import Any
 
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.formats import FLOW_FORMATS
-from vsodpipe.pack.plan import Flow
+from vsodpipe.pack.settings import Flow
 from vsodpipe.pack.shard import Size
 from vsodpipe.store import schema
 

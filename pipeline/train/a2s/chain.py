@@ -28,7 +28,7 @@ from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.models.choose import check_losses, choose_stages
 from vsodpipe.models.networks import _a2s_tasks as a2s_tasks
 from vsodpipe.pack import job as pack_job
-from vsodpipe.pack.plan import PackOptions
+from vsodpipe.pack.settings import PackSettings
 from vsodpipe.predict import job as predict_job
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.outcome import Outcome
@@ -355,7 +355,7 @@ def _pack_pseudo_dataset(
     sizes = {opened.stored_size(int(opened.offsets[video])) for video in videos}
     own = all(opened.stored_size(int(opened.offsets[v])) == opened.size(v) for v in videos)
     size = None if own or len(sizes) > 1 else sizes.pop()
-    options = PackOptions(size, opened.attributes["compression"])
+    options = PackSettings(size, opened.attributes["compression"])
     pack_job.pack(labelled.split(name), labelled.root, store, options, reporter)
 
 
