@@ -18,6 +18,7 @@ OPTIONS = {
     "preset": "medium",
     "weights": "C_T_SKHT_V2",
     "updates": 20,
+    "tolerance": None,
     "precision": None,
     "max_side": None,
     "direction": "forward",
@@ -28,7 +29,7 @@ OPTIONS = {
 """Options of `vsodpipe flow` that are in a record, with their defaults."""
 FILES = "files"
 """Key in a record's `made`: the paths that `--engine` and `--weights` had, if they were files."""
-_WHOLE_NUMBERS = ("updates", "max_side", "gap")
+_NUMBER_TYPES = {"updates": int, "tolerance": float, "max_side": int, "gap": int}
 _FORMAT_FOLDERS = ("", "_RAW", "_FLO", "_KITTI")
 
 
@@ -59,7 +60,7 @@ def propose_arguments(dataset: str, root: Path) -> dict[str, Any]:
         if name == "format":
             arguments[name] = [value]
         else:
-            arguments[name] = int(value) if name in _WHOLE_NUMBERS else value
+            arguments[name] = _NUMBER_TYPES.get(name, str)(value)
     return arguments
 
 

@@ -6,9 +6,9 @@ import os
 import posixpath
 import re
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Annotated, Any, Literal, Self
 from urllib.parse import quote, unquote
@@ -130,6 +130,7 @@ Text = Annotated[str, AfterValidator(plain)]
 InsidePath = Annotated[Text, AfterValidator(inside)]
 Name = Annotated[Text, AfterValidator(one_part), AfterValidator(make_name_key)]
 Pixels = Annotated[int, Field(gt=0, le=images.MAX_PIXELS)]
+Fingerprint = Annotated[str, Field(pattern=r"^[0-9a-f]{16}$")]
 FlowRecord = Annotated[
     dict[str, Any],
     AfterValidator(flow_record.validate_metadata),
@@ -184,6 +185,12 @@ class Split(_StrictModel):
 
     dataset: Name
     split: Text | None = None
+    origin: Name | None = None
+    """The dataset that its videos belong to, if that has another name, as after a hold-out."""
+    root: Text | None = None
+    """Its own root, if it does not share that of the manifest, and written like that one."""
+    store: Fingerprint | None = None
+    """If its own `root` is a store, the fingerprint of that."""
     flow: FlowRecord | None = None
     masks: MaskReading | None = None
     """How masks are read, such as `grey background=0 foreground=255`; if absent, it is detected."""
@@ -192,6 +199,17 @@ class Split(_StrictModel):
     weight: Annotated[float, Field(gt=0, allow_inf_nan=False)] | None = None
     """Sampling weight: average number of times a sample is used per epoch (default: 1)."""
     videos: Annotated[tuple[Video, ...], FailFast(), Field(min_length=1), _require_unique("name")]
+
+    @model_validator(mode="after")
+    def _check_store(self) -> Self:
+        if self.store is not None and self.root is None:
+            raise ValueError("store: expected a root, the path or URL of the store")
+        return self
+
+    @property
+    def original_name(self) -> str:
+        """The name of its folder or store, and of its split on a card."""
+        return self.origin or self.dataset
 
     @property
     def frames(self) -> int:
@@ -211,7 +229,7 @@ class Manifest(_StrictModel):
     version: Literal[1] = 1
     name: Name
     root: Text
-    store: Annotated[str, Field(pattern=r"^[0-9a-f]{16}$")] | None = None
+    store: Fingerprint | None = None
     """If `root` is a store, its fingerprint. Paths then name its frames: VIDEO/KIND/FRAME.png."""
     made_by: Text | None = None
     """The command that made a selection or mixture; absent for complete datasets."""
@@ -233,6 +251,18 @@ class Source:
     file: Path | str
     """The file or URL of the manifest, or the folder it was built from."""
     root: str
+    """That of the manifest. A dataset may have its own: see `of`."""
+    roots: Mapping[str, str] = field(default_factory=dict)
+    """The root of every dataset, if they differ."""
+
+    def of(self, split: Split) -> Self:
+        """Return the same manifest with the `root` and `store` of one of its datasets."""
+        return replace(self, root=self.roots[split.dataset]) if self.roots else self
+
+    @property
+    def location(self) -> str:
+        """The folder, or the path or URL of the store, that is its root, as users know it."""
+        return self.store[0] if self.store else self.root
 
     @property
     def store(self) -> tuple[str, str] | None:
@@ -297,10 +327,25 @@ def read_manifest(file: Path | str) -> Source:
         raise DataError(f"{file}: not a JSON file ({words}). Run vsodpipe manifest.") from error
     with valid(f"{file}: not a valid manifest", "Rewrite it with vsodpipe manifest."):
         manifest = Manifest.model_validate(values)
-    root = resolve_root(manifest.root, file)
-    if manifest.store is not None:  # see `store.filesystem`
-        root = f"{STORE_SCHEME}://{manifest.store}@{quote(root, safe='')}"
-    return Source(manifest=manifest, file=file, root=root)
+    return attach_roots(manifest, file)
+
+
+def attach_roots(manifest: Manifest, file: Path | str) -> Source:
+    """Return `manifest` with the absolute roots that it has when it is saved as `file`."""
+
+    def locate(root: str, store: str | None) -> str:
+        location = resolve_root(root, file)
+        return location if store is None else name_store_root(location, store)
+
+    shared = locate(manifest.root, manifest.store)
+    own = {s.dataset: locate(s.root, s.store) for s in manifest.datasets if s.root is not None}
+    roots = {s.dataset: own.get(s.dataset, shared) for s in manifest.datasets} if own else {}
+    return Source(manifest, file, shared, roots)
+
+
+def name_store_root(url: str, fingerprint: str) -> str:
+    """Return the root below which the frames of a store are files; see `store.filesystem`."""
+    return f"{STORE_SCHEME}://{fingerprint}@{quote(url, safe='')}"
 
 
 def resolve_root(root: str, file: Path | str) -> str:
