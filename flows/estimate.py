@@ -128,7 +128,7 @@ def _complete_weights_hash(
         return
     for video in dataset.videos:
         for output in list_outputs(video, fingerprint, options):
-            engine = (record.read_metadata(output.folder) or {}).get("engine", {})
+            engine = (record.read_metadata(output.folder, output.shared_as) or {}).get("engine", {})
             digest = str(engine.get("weights_sha256"))
             if digest.startswith(prefix) and all(engine[n] == fingerprint[n] for n in names):
                 fingerprint["weights_sha256"] = digest

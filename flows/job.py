@@ -109,7 +109,7 @@ def _propose_next(options: JobOptions, root: Path) -> str:
     data = catalogue.data_option(root)
     for name in names if options.video else ():
         videos = catalogue.find(name, root).videos
-        if len({video.flow_folder.is_dir() for video in videos}) > 1:
+        if len({any(frame.flow for frame in video.frames) for video in videos}) > 1:
             return shell("vsodpipe", "flow", name, *flow_hints.propose_options(name, root), *data)
     return shell("vsodpipe", "manifest", *data)
 
@@ -181,7 +181,7 @@ def compute_dataset_flow(
         frames=total - missing + sum(video.entries for video in written),
         computed=computed,
         kept=len(tasks) - len(computed_here),
-        folders=tuple(output.folder for task in tasks for output in task.outputs),
+        folders=tuple(dict.fromkeys(output.folder for task in tasks for output in task.outputs)),
         record=tasks[0].outputs[0].record,
         largest=max((video.largest for video in written), default=0.0),
         still=still,

@@ -94,7 +94,7 @@ class VideoFlow:
         video = source.video
         if flow.options.is_flow_image and (video.file or video.frames):
             output = flow.describe_output(video)
-            record = flow_record.read_metadata(output.folder)
+            record = flow_record.read_metadata(output.folder, output.shared_as)
             if record is not None and record["fingerprint"] == output.record["fingerprint"]:
                 is_whole = flow_video.is_done(video, output, force=True)
                 self._folder = output.folder if is_whole and source.is_original() else None
