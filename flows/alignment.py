@@ -17,7 +17,7 @@ from numpy.typing import NDArray
 
 from vsodpipe import flows
 from vsodpipe.errors import counted, few
-from vsodpipe.flows import Flow, Image
+from vsodpipe.flows import Flow, Image, warping
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.io import images
 from vsodpipe.runtime.progress import Reporter
@@ -135,18 +135,14 @@ def detect_direction(video: VideoFlow) -> Direction | None:
 
 def _compare_warps(first: Image, second: Image, flow: NDArray[np.generic]) -> Direction | None:
     """Return the direction in which the flow warps one frame onto the other."""
-    height, width = flow.shape[:2]
-    rows, columns = np.mgrid[:height, :width].astype(np.float32)
-    u, v = flow.astype(np.float32).transpose(2, 0, 1)
-    x = columns + u
-    y = rows + v
-    is_inside = (x >= 0) & (x <= width - 1) & (y >= 0) & (y <= height - 1)
-    is_used = is_inside & (np.hypot(u, v) > MIN_MOTION)
+    vectors = flow.astype(np.float32)
+    targets = warping.make_pixel_grid(*flow.shape[:2]) + vectors
+    is_used = warping.is_inside(targets) & (np.linalg.norm(vectors, axis=2) > MIN_MOTION)
     if not is_used.any():
         return None
 
     def measure_error(source: Image, target: Image) -> float:
-        warped = cv2.remap(target, x, y, cv2.INTER_LINEAR)
+        warped = warping.warp_image(target, targets)
         return cv2.mean(cv2.absdiff(warped, source), is_used.astype(np.uint8))[1] + ERROR_FLOOR
 
     forward = measure_error(first, second)

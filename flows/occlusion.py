@@ -4,7 +4,7 @@ import cv2
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.flows import Flow
+from vsodpipe.flows import Flow, warping
 
 RELATIVE_TOLERANCE = 0.01
 """Allowed squared round-trip error, as a share of the squared lengths of both flows."""
@@ -18,13 +18,11 @@ def find_occlusion(flow: Flow, reverse: Flow) -> NDArray[np.bool_]:
     `reverse` is the flow from its target frame back. A pixel is occluded if the two do not lead
     back to it, or if it leaves the frame.
     """
-    height, width = flow.shape[:2]
-    u, v = cv2.split(np.asarray(flow, np.float32))
-    x = u + np.arange(width, dtype=np.float32)
-    y = v + np.arange(height, dtype=np.float32)[:, None]
-    warped = cv2.remap(reverse, x, y, cv2.INTER_LINEAR, borderMode=cv2.BORDER_REPLICATE)
-    back_u, back_v = cv2.split(warped)
+    flow = np.asarray(flow, np.float32)
+    u, v = cv2.split(flow)
+    targets = warping.make_pixel_grid(*flow.shape[:2]) + flow
+    back_u, back_v = cv2.split(warping.warp_image(reverse, targets))
     error = np.square(u + back_u) + np.square(v + back_v)
     lengths = np.square(u) + np.square(v) + np.square(back_u) + np.square(back_v)
-    leaves = (x < -0.5) | (x > width - 0.5) | (y < -0.5) | (y > height - 0.5)
+    leaves = ~warping.is_inside(targets, margin=-0.5)
     return np.asarray(leaves | (error > RELATIVE_TOLERANCE * lengths + ABSOLUTE_TOLERANCE))

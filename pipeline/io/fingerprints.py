@@ -103,9 +103,14 @@ def _hash_file(file: Path | str) -> str:
         raise make_read_error(file, error) from error
 
 
+def locate_cache() -> Path:
+    """Return the folder of vsodpipe in the user's cache; it may not exist yet."""
+    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "vsodpipe"
+
+
 def _open_cache() -> sqlite3.Connection:
     """Open the cache. Raises OSError or sqlite3.Error if that fails."""
-    home = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "vsodpipe"
+    home = locate_cache()
     home.mkdir(parents=True, exist_ok=True)
     database = sqlite3.connect(home / "digests.sqlite", timeout=10)
     database.execute("CREATE TABLE IF NOT EXISTS folders (path TEXT PRIMARY KEY, files TEXT)")

@@ -10,10 +10,10 @@ from torch import nn
 
 import vsodpipe as vp
 from vsodpipe.datasets.folders import MAPS_RECORD
-from vsodpipe.io import images, video, video_writer
+from vsodpipe.io import bars, images, video, video_writer
 from vsodpipe.predict.inference import frame_predictor, video_pass
 from vsodpipe.predict.inference.frame_pass import NetworkTask
-from vsodpipe.predict.inputs import bars, repeats, video_source
+from vsodpipe.predict.inputs import repeats, video_source
 from vsodpipe.predict.inputs.scene_check import SceneCheck, SceneLog
 from vsodpipe.runtime.progress import Reporter
 

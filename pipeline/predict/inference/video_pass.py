@@ -14,6 +14,7 @@ from itertools import accumulate, chain, dropwhile
 
 import numpy as np
 
+from vsodpipe.io.bars import Bars
 from vsodpipe.predict.flow.live import LiveFlow
 from vsodpipe.predict.inference.background_subtraction import Background, estimate_backgrounds
 from vsodpipe.predict.inference.frame_pass import (
@@ -23,7 +24,6 @@ from vsodpipe.predict.inference.frame_pass import (
     predict_frames,
 )
 from vsodpipe.predict.inputs import scene
-from vsodpipe.predict.inputs.bars import Bars
 from vsodpipe.predict.inputs.repeats import DeduplicatedSource
 from vsodpipe.predict.inputs.scene_check import SceneCheck
 from vsodpipe.predict.inputs.video_source import Frame, VideoSource

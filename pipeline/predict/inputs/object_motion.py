@@ -13,6 +13,7 @@ import cv2
 import numpy as np
 from numpy.typing import NDArray
 
+from vsodpipe.flows import warping
 from vsodpipe.flows.engines.dis import MIN_SIDE
 from vsodpipe.io.memory import Image
 
@@ -91,29 +92,21 @@ class ObjectMotion:
     def _compare_frames(
         self, now: NDArray[Any], earlier: NDArray[Any], background: Mask
     ) -> Comparison:
-        height, width = now.shape
-        grid = np.dstack(np.meshgrid(np.arange(width), np.arange(height))).astype(np.float32)
+        grid = warping.make_pixel_grid(*now.shape)
         by_flow = grid + self._dis.calc(now, earlier, None)
         points = np.zeros_like(background)
         points[GRID_SPACING // 2 :: GRID_SPACING, GRID_SPACING // 2 :: GRID_SPACING] = True
         if (points & background).sum() >= 0.1 * points.sum():
             points &= background
-        homography = cv2.findHomography(
-            grid[points], by_flow[points], cv2.RANSAC, MAX_INLIER_RESIDUAL
-        )[0]
-        by_camera = grid if homography is None else cv2.perspectiveTransform(grid, homography)
+        by_camera = warping.fit_camera(by_flow, points, MAX_INLIER_RESIDUAL)
 
         def measure_error(positions: NDArray[Any]) -> NDArray[Any]:
-            warped = cv2.remap(
-                earlier, positions, None, cv2.INTER_LINEAR, None, cv2.BORDER_REPLICATE
-            )
+            warped = warping.warp_image(earlier, positions)
             return cv2.blur(cv2.absdiff(now, warped).astype(np.float32), (5, 5))
 
-        x, y = cv2.split(by_camera)
-        is_inside = (x >= 1) & (x <= width - 2) & (y >= 1) & (y <= height - 2)
         differs = cv2.magnitude(*cv2.split(by_flow - by_camera)) > MIN_RESIDUAL_FLOW
         moving = (
-            is_inside
+            warping.is_inside(by_camera, margin=1)
             & differs
             & (measure_error(by_camera) - measure_error(by_flow) > MIN_PHOTOMETRIC_GAIN)
         )

@@ -5,9 +5,9 @@ from dataclasses import replace
 from itertools import chain
 from pathlib import Path
 
-from vsodpipe.io import derived
+from vsodpipe.io import bars, derived
 from vsodpipe.io.memory import Image
-from vsodpipe.predict.inputs import bars, repeats, scene_check
+from vsodpipe.predict.inputs import repeats, scene_check
 from vsodpipe.predict.inputs.video_source import Frame, VideoSource
 from vsodpipe.runtime.progress import Reporter
 

@@ -10,8 +10,9 @@ from numpy.typing import NDArray
 
 from vsodpipe.errors import counted, few
 from vsodpipe.flows import shots
+from vsodpipe.io import bars
 from vsodpipe.io.memory import Image
-from vsodpipe.predict.inputs import bars, object_motion
+from vsodpipe.predict.inputs import object_motion
 from vsodpipe.predict.inputs.video_source import VideoSource
 from vsodpipe.runtime.progress import Reporter
 
