@@ -11,6 +11,7 @@ from typing import Any
 
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import read_bytes, summarise_error
+from vsodpipe.runtime.progress import escape_unprintable
 
 MAX_BYTES = 2**26
 """Size limit of text files in bytes; manifests have their own."""
@@ -116,6 +117,12 @@ def split_cells(row: str, separator: str) -> list[str]:
         return [cell.strip() for cell in next(reader)]
     except csv.Error:  # no program writes such long cells
         return [row]
+
+
+def escape_csv(name: str) -> str:
+    """Return a name that a spreadsheet does not take for a formula."""
+    text = escape_unprintable(name)
+    return f"'{text}" if text.startswith(("=", "+", "-", "@")) else text
 
 
 def make_name_key(name: str) -> str:

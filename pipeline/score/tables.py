@@ -14,6 +14,7 @@ from typing import Any
 from rich.markup import escape
 from rich.table import Table
 
+from vsodpipe.io.text import escape_csv
 from vsodpipe.runtime import progress
 from vsodpipe.runtime.tables import make_table
 from vsodpipe.score.protocols import METRICS, Metric
@@ -268,12 +269,6 @@ def _rank_cells(
     for name, row in rows:
         texts = [format_metric(row.get(metric.key)) for metric in metrics]
         yield name, [(text, rank.get(text, 0)) for text, rank in zip(texts, ranks, strict=True)]
-
-
-def escape_csv(name: str) -> str:
-    """Return a name that a spreadsheet does not take for a formula."""
-    text = progress.escape_unprintable(name)
-    return f"'{text}" if text.startswith(("=", "+", "-", "@")) else text
 
 
 def _escape_markdown(name: str) -> str:
