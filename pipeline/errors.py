@@ -3,10 +3,14 @@
     VsodpipeError                exit 1   the work failed
     ├── UsageError               exit 2   unknown name, option or recipe key
     ├── DataError                exit 2   a file or folder is missing or invalid
+    │   └── MissingFileError     exit 2   there is no file at a URL
+    ├── RemoteError              exit 1   a server is unavailable, or a file changed while read
+    │   └── RefusedError         exit 2   a server refuses the request
     ├── WeightsError             exit 2   weights are missing or do not match the network
     └── Interrupted              exit 130 stopped by the user
 
-A message says what failed, what was expected, where, and what to do next.
+A message says what failed, what was expected, where, and what to do next. The URLs in it are
+redacted.
 """
 
 import errno
@@ -18,11 +22,16 @@ from numbers import Integral
 from pathlib import Path
 from typing import Any
 
+from vsodpipe.redaction import redact
+
 
 class VsodpipeError(Exception):
     """Base class of all errors that this package raises on purpose."""
 
     exit_code = 1
+
+    def __init__(self, *args: object) -> None:
+        super().__init__(*(redact(arg) if isinstance(arg, str) else arg for arg in args))
 
 
 class UsageError(VsodpipeError):
@@ -33,6 +42,20 @@ class UsageError(VsodpipeError):
 
 class DataError(VsodpipeError):
     """A file or folder is missing or invalid."""
+
+    exit_code = 2
+
+
+class MissingFileError(DataError):
+    """There is no file at a URL: its server says so."""
+
+
+class RemoteError(VsodpipeError):
+    """A remote file cannot be read or written now. It is no DataError: the file may be fine."""
+
+
+class RefusedError(RemoteError):
+    """A server refuses a request, so that repeating it does not help."""
 
     exit_code = 2
 
