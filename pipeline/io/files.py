@@ -17,10 +17,13 @@ MAX_JSON_BYTES = 2**26
 
 
 def read_bytes(path: str | Path, limit: int | None = None) -> bytes:
-    """Return the content of a path or URL, of up to `limit` bytes. Raises DataError."""
+    """Return the content of a path or URL, of up to `limit` bytes.
+
+    Raises DataError, and RemoteError if the server of a URL fails or refuses.
+    """
     max_bytes = -1 if limit is None else limit + 1
     if isinstance(path, str) and "://" in path:
-        data = _read_url(path, max_bytes)
+        data = remote.read_file(path, None if limit is None else max_bytes)
     else:
         try:
             with open(path, "rb") as file:
@@ -32,16 +35,6 @@ def read_bytes(path: str | Path, limit: int | None = None) -> bytes:
     if limit is not None and len(data) > limit:
         raise DataError(f"{path}: larger than the limit of {limit} bytes. Split it.")
     return data
-
-
-def _read_url(url: str, max_bytes: int) -> bytes:
-    system, path = remote.open_filesystem(url)
-    try:
-        with system.open(path, "rb") as file:
-            data: bytes = file.read(max_bytes)
-            return data
-    except Exception as error:  # each remote file system has its own exceptions
-        raise remote.diagnose_refusal(url, error) or make_read_error(url, error) from error
 
 
 def read_json(path: str | Path, remedy: str = "Restore the file and run again.") -> Any:
@@ -198,8 +191,6 @@ def make_read_error(path: str | Path, error: Exception) -> DataError:
         target = os.readlink(path)
         return DataError(f"{path}: links to {target}, which is gone. Import the data again.")
     reason = summarise_error(error)
-    if reason == str(path):  # the message of fsspec for missing files
-        reason = "not found"
     remedy = "Change its permissions" if isinstance(error, PermissionError) else "Check the path"
     return DataError(f"{path}: cannot be read: {reason}. {remedy}.")
 

@@ -1,95 +1,94 @@
 """Output folders, local or at any URL that fsspec can write to."""
 
 import os
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from itertools import islice
 from pathlib import Path
-from typing import Any
 
-import fsspec
+from vsodpipe.errors import MissingFileError
+from vsodpipe.io import files, remote, remote_listing
 
-from vsodpipe.errors import VsodpipeError
-from vsodpipe.io import files, remote
+PARALLEL_REQUESTS = 32
+"""Files that are read at the same time."""
 
 
 @dataclass(frozen=True)
 class OutputFolder:
-    """A folder or URL in which files appear complete or not at all."""
+    """A folder or URL in which files appear complete or not at all.
+
+    At a URL, the methods raise the errors of `remote`.
+    """
 
     url: str
 
     def write(self, name: str, data: bytes) -> None:
         """Write `data` as the file `name`, atomically."""
-        if "://" not in self.url:
-            files.write_bytes(Path(self.url, name), data)
-            return
-        with self._open_filesystem() as (system, base):
-            system.pipe_file(f"{base}/{name}", data)
+        if folder := self._local_folder:
+            files.write_bytes(folder / name, data)
+        else:
+            remote.write_file(remote.join_url(self.url, name), data)
 
     def read(self, name: str) -> bytes | None:
         """Return the content of the file `name`, None if it does not exist."""
-        with self._open_filesystem() as (system, base):
-            try:
-                return bytes(system.cat_file(f"{base}/{name}"))
-            except FileNotFoundError:
-                return None
+        try:
+            if folder := self._local_folder:
+                return (folder / name).read_bytes()
+            return remote.read_file(remote.join_url(self.url, name))
+        except (FileNotFoundError, NotADirectoryError, MissingFileError):
+            return None
 
-    def list_files(self) -> list[str]:
-        """Return the sorted names of all files, including those in subfolders."""
-        with self._open_filesystem() as (system, base):
-            system.invalidate_cache()
-            try:
-                paths = system.find(base)
-            except FileNotFoundError:
-                return []
-            finally:  # s3fs would take this listing for the truth, also after others have written
-                system.invalidate_cache()
-            start = len(base.strip("/")) + 1
-            return sorted(path.strip("/")[start:] for path in paths)
+    def read_many(self, names: Iterable[str]) -> Iterator[bytes | None]:
+        """Yield the content of each file, in order, as `read` does; at a URL, many at once."""
+        if self._local_folder:
+            yield from map(self.read, names)
+            return
+        waiting = iter(names)
+        with ThreadPoolExecutor(PARALLEL_REQUESTS) as pool:
+            while batch := list(islice(waiting, 8 * PARALLEL_REQUESTS)):
+                yield from pool.map(self.read, batch)
 
-    def remove(self, names: list[str]) -> None:
+    def list_files(self, subfolder: str = "") -> list[str]:
+        """Return the sorted names of all files, or of those in and below a `subfolder`.
+
+        The names include the subfolder. In a bucket, a thousand files cost one request.
+        """
+        if folder := self._local_folder:
+            return sorted(
+                Path(parent, name).relative_to(folder).as_posix()
+                for parent, _, names in os.walk(folder / subfolder)
+                for name in names
+            )
+        urls = remote_listing.list_tree(remote.join_url(self.url, subfolder))
+        return sorted(url[len(self.url.rstrip("/")) + 1 :] for url in urls)
+
+    def remove(self, names: Iterable[str]) -> None:
         """Delete files, ignoring missing ones."""
-        with self._open_filesystem() as (system, base):
-            if present := sorted(set(names) & set(self.list_files())):
-                system.rm([f"{base}/{name}" for name in present])
-                # s3fs reports no error for what it may not delete
-                if remaining := set(present) & set(self.list_files()):
-                    raise VsodpipeError(
-                        f"{self.url}/{min(remaining)}: cannot be deleted. Check the permissions."
-                    )
+        if folder := self._local_folder:
+            for name in names:
+                (folder / name).unlink(missing_ok=True)
+        else:
+            remote.remove_files([remote.join_url(self.url, name) for name in names])
 
     def remove_empty_folders(self) -> None:
         """Delete the empty folders below a local one, which zarr would take for broken arrays."""
-        if "://" in self.url:
-            return
-        for folder, _, _ in os.walk(self.url, topdown=False):
-            if folder != self.url and not os.listdir(folder):
-                os.rmdir(folder)
+        if root := self._local_folder:
+            for folder, _, _ in os.walk(root, topdown=False):
+                if Path(folder) != root and not os.listdir(folder):
+                    os.rmdir(folder)
 
     def move(self, name: str, target: str) -> None:
         """Replace the file `target` with the file `name`."""
-        if "://" not in self.url:
-            Path(self.url, target).parent.mkdir(parents=True, exist_ok=True)
-            os.replace(Path(self.url, name), Path(self.url, target))
-            return
-        with self._open_filesystem() as (system, base):
-            system.cp_file(f"{base}/{name}", f"{base}/{target}")
-            system.rm_file(f"{base}/{name}")
+        if folder := self._local_folder:
+            (folder / target).parent.mkdir(parents=True, exist_ok=True)
+            os.replace(folder / name, folder / target)
+        else:
+            remote.move_file(remote.join_url(self.url, name), remote.join_url(self.url, target))
 
-    @contextmanager
-    def _open_filesystem(self) -> Iterator[tuple[Any, str]]:
-        """Yield the file system of the URL and the path in it; report remote errors on one line."""
-        if "://" not in self.url:
-            yield fsspec.filesystem("file"), Path(os.path.abspath(self.url)).as_posix()
-            return
-        system, base = remote.open_filesystem(self.url)
-        try:
-            yield system, base.rstrip("/")
-        except VsodpipeError:
-            raise
-        except Exception as error:
-            reason = " ".join(f"{type(error).__name__} {error}".split())
-            raise VsodpipeError(
-                f"{self.url}: cannot be written: {reason}. Check the connection and run again."
-            ) from error
+    @property
+    def _local_folder(self) -> Path | None:
+        """The folder if it is on this machine, also for a `file://` URL."""
+        if self.url.startswith(("file://", "local://")):
+            return Path(remote.open_filesystem(self.url)[1])
+        return None if "://" in self.url else Path(self.url)

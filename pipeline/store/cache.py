@@ -6,27 +6,20 @@ downloaded again, and an open one stays readable after its deletion.
 
 import hashlib
 import os
-import random
 import tempfile
 import threading
 import time
-from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import TypeVar
+from typing import BinaryIO
 
 from vsodpipe.errors import DataError
 from vsodpipe.io import remote
-from vsodpipe.io.files import remove, summarise_error
+from vsodpipe.io.files import remove
+from vsodpipe.io.remote_retry import ATTEMPTS, FIRST_WAIT, retry  # noqa: F401  (for pack/videos)
 from vsodpipe.runtime import locks
 
-T = TypeVar("T")
-
-ATTEMPTS = 5
-"""Attempts per request, with pauses of about 0.2, 0.4, 0.8 and 1.6 s."""
-FIRST_WAIT = 0.2
-"""Seconds before the first retry; each further pause is twice as long."""
 PART_BYTES = 2 * 2**20
 """Files are downloaded in parts of this size, many at once, as a single connection is slow; larger
 parts cost time for memory allocation."""
@@ -36,59 +29,32 @@ STALE_SECONDS = 3600
 """Age after which a partial download that nobody holds a lock on is deleted."""
 
 
-def not_found_error(url: str) -> DataError:
-    """Return the error for a missing remote file."""
-    return DataError(f"{url}: no such file. Check the URL, or re-pack the store.")
-
-
-def retry(fetch: Callable[[], T], url: str) -> T:
-    """Return `fetch()`, trying up to ATTEMPTS times with growing pauses.
-
-    Raises DataError with the last failure, and at once if the file does not exist.
-    """
-    for attempt in range(ATTEMPTS):
-        try:
-            return fetch()
-        except DataError:
-            raise
-        except FileNotFoundError as error:
-            raise not_found_error(url) from error
-        except Exception as error:  # each remote file system has its own exceptions
-            if refused := remote.diagnose_refusal(url, error):
-                raise refused from error
-            if attempt + 1 == ATTEMPTS:
-                raise DataError(
-                    f"{url}: cannot be read after {ATTEMPTS} attempts: {summarise_error(error)}. "
-                    "Check the connection and run again."
-                ) from error
-            # random, so that many readers do not retry at the same moment
-            time.sleep(FIRST_WAIT * 2**attempt * random.uniform(0.5, 1.5))
-    raise AssertionError("unreachable")
-
-
 class ShardCache:
-    """Local copies of remote files in `folder`, up to `limit` bytes (or one larger file)."""
+    """Local copies of remote files in `folder`, up to `limit` bytes (or one larger file).
 
-    def __init__(self, folder: Path, limit: int) -> None:
+    `sends_parts` is False if the server is known to send whole files only.
+    """
+
+    def __init__(self, folder: Path, limit: int, sends_parts: bool = True) -> None:
         self.folder = folder
         self.limit = limit
+        self._sends_parts = sends_parts
         self._reset_state()
 
     def _reset_state(self) -> None:
         self._lock = threading.Lock()
         self._downloads: dict[Path, threading.Lock] = {}
         self._process = os.getpid()
-        self._sends_parts = False
 
-    def __reduce__(self) -> tuple[type, tuple[Path, int]]:
-        return ShardCache, (self.folder, self.limit)
+    def __reduce__(self) -> tuple[type, tuple[Path, int, bool]]:
+        return ShardCache, (self.folder, self.limit, self._sends_parts)
 
     def fetch_file(self, url: str, tag: str = "") -> Path:
         """Return the local copy of `url`, downloading it if necessary.
 
         `tag` distinguishes versions of a file, such as the fingerprint of its store. Open the copy
         at once: other readers may evict it, so on FileNotFoundError call this again. Raises
-        DataError if the download fails.
+        the errors of `remote` if the download fails.
         """
         if self._process != os.getpid():  # threads that held a lock do not survive a fork
             self._reset_state()
@@ -104,18 +70,9 @@ class ShardCache:
         return path
 
     def _download(self, url: str, path: Path) -> None:
-        """Download `url` in parallel parts to a temporary file, then rename it to `path`."""
-        system, where = remote.open_filesystem(url)
-        size: int | None = retry(lambda: system.size(where), url)
-        first = b""
-        if size is None:  # a server may send a file without telling its size
-            first = retry(lambda: system.cat_file(where), url)
-            size = len(first)
-        elif not self._sends_parts:  # not known yet: some servers only send whole files
-            first = retry(lambda: system.cat_file(where, start=0, end=min(PART_BYTES, size)), url)
-            if len(first) not in (PART_BYTES, size):
-                raise DataError(f"{url}: got {len(first)} bytes, expected {size}. Run again.")
-            self._sends_parts = len(first) < size
+        """Download `url` to a temporary file, then rename it to `path`."""
+        status = remote.read_status(url)
+        size = status.size or 0
         with ExitStack() as stack:
             with self._lock:  # from here on, the partial file counts towards the limit
                 self._make_room(size)
@@ -124,28 +81,31 @@ class ShardCache:
                 file = stack.enter_context(open(handle, "wb"))
                 stack.enter_context(locks.hold_lock(Path(partial)))  # marks it as in use
                 file.truncate(size)
-                file.write(first)
-            writing = threading.Lock()
-
-            def download_part(start: int) -> None:
-                end = min(start + PART_BYTES, size)
-                data = retry(lambda: system.cat_file(where, start=start, end=end), url)
-                if len(data) != end - start:
-                    raise DataError(
-                        f"{url}: got {len(data)} bytes, expected {end - start}. Run again."
-                    )
-                with writing:
-                    file.seek(start)
-                    file.write(data)
-
-            with ThreadPoolExecutor(PARALLEL_REQUESTS) as pool:
-                list(pool.map(download_part, range(len(first), size, PART_BYTES)))
+            if not (size and self._sends_parts and self._download_parts(url, file, size)):
+                remote.download_file(url, file, status)
             file.close()  # Windows neither renames nor replaces an open file
             try:
                 os.replace(partial, path)
             except PermissionError:
                 if not path.exists():  # else another process has downloaded it, too
                     raise
+
+    def _download_parts(self, url: str, file: BinaryIO, size: int) -> bool:
+        """Download parts in parallel. Returns False if the server only sends whole files."""
+        writing = threading.Lock()
+
+        def download_part(start: int) -> bool:
+            data = remote.read_range(url, start, min(start + PART_BYTES, size))
+            if data is None:
+                self._sends_parts = False
+                return False
+            with writing:
+                file.seek(start)
+                file.write(data)
+            return True
+
+        with ThreadPoolExecutor(PARALLEL_REQUESTS) as pool:
+            return all(pool.map(download_part, range(0, size, PART_BYTES)))
 
     def _make_room(self, size: int) -> None:
         """Delete the least recently used files until `size` more bytes fit."""

@@ -5,7 +5,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Literal
 
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, RefusedError
+from vsodpipe.io import remote
 from vsodpipe.store import hdf5_format, schema, zarr_format
 from vsodpipe.store.fetch import Files
 from vsodpipe.store.zip_files import ZipFiles
@@ -30,7 +31,8 @@ def detect_container(url: str) -> Container | None:
     requests.
     """
     url = url.rstrip("/")
-    by_name = next((kind for end, kind in SUFFIXES.items() if url.lower().endswith(end)), None)
+    name = (url.partition("?")[0] if remote.is_web_url(url) else url).lower()
+    by_name = next((kind for end, kind in SUFFIXES.items() if name.endswith(end)), None)
     if "://" in url:
         return by_name or _detect_remote(url)
     if os.path.isfile(f"{url}/{zarr_format.ROOT}"):
@@ -45,10 +47,10 @@ def detect_container(url: str) -> Container | None:
 
 def _detect_remote(url: str) -> Container | None:
     files = Files(url, None, 0)
-    with suppress(DataError):
+    with suppress(DataError, RefusedError):  # a bucket may refuse what it does not have
         files.read_whole([zarr_format.ROOT])
         return "zarr"
-    with suppress(DataError):
+    with suppress(DataError, RefusedError):
         return SIGNATURES.get(bytes(files.read_ranges([("", 0, SIGNATURE_BYTES)])[0]))
     return None
 

@@ -22,7 +22,9 @@ from numpy.typing import NDArray
 from vsodpipe.errors import DataError
 from vsodpipe.io import remote
 from vsodpipe.io.files import read_bytes
-from vsodpipe.store.cache import ShardCache, not_found_error, retry
+from vsodpipe.io.remote_file import RemoteFile
+from vsodpipe.redaction import redact
+from vsodpipe.store.cache import ShardCache
 from vsodpipe.store.shards import Data, corruption_error
 
 log = logging.getLogger(__name__)
@@ -85,7 +87,7 @@ class Files:
 
     def path(self, name: str) -> str:
         """Return the path or URL of a file."""
-        return f"{self.url}/{name}" if name else self.url
+        return remote.join_url(self.url, name)
 
     def _resolve_path(self, name: str) -> str:
         return os.path.join(self.location, name) if name else self.location
@@ -129,8 +131,7 @@ class Files:
         if not self.is_local:
             self._fetch_ranges([("", 0, 1)])  # finds out whether the server sends parts
             if self.cache is None:
-                system, path = remote.open_filesystem(self.url)
-                return system.open(path, "rb")
+                return RemoteFile.locate(self.url).open()
         file = self._open_new_file("")  # closes when it goes out of scope
         return os.fdopen(os.dup(file.descriptor), "rb")
 
@@ -187,36 +188,11 @@ class Files:
             ) from error
 
     def _fetch_ranges(self, wanted: Sequence[tuple[str, int | None, int | None]]) -> Sequence[Data]:
-        """Read ranges of remote files in parallel, and retry failed ones.
+        """Read ranges of remote files in parallel.
 
         If the server sends whole files instead, keep them in a temporary cache.
         """
-        received: dict[int, bytes] = {}
-        absent: list[str] = []
-
-        def fetch() -> None:
-            system, base = remote.open_filesystem(self.url)
-            todo = [n for n in range(len(wanted)) if n not in received]
-            paths = [f"{base}/{wanted[n][0]}" if wanted[n][0] else base for n in todo]
-            starts = [wanted[n][1] for n in todo]
-            ends = [wanted[n][2] for n in todo]
-            # not `cat`, which interprets wildcards and returns in any order
-            parts = system.cat_ranges(paths, starts, ends, on_error="return")
-            failed = None
-            for number, part in zip(todo, parts, strict=True):
-                if isinstance(part, FileNotFoundError):
-                    absent.append(wanted[number][0])
-                elif isinstance(part, Exception):
-                    failed = part
-                else:
-                    received[number] = bytes(part)
-            if failed is not None and not absent:
-                raise failed
-
-        retry(fetch, self.url)
-        if absent:
-            raise not_found_error(self.path(absent[0]))
-        parts = [received[number] for number in range(len(wanted))]
+        parts = remote.read_ranges([(self.path(name), first, end) for name, first, end in wanted])
         ranges = [(name, first, end) for name, first, end in wanted if first is not None and end]
         if len(ranges) < len(wanted) or all(
             len(part) <= end - first for part, (_, first, end) in zip(parts, ranges, strict=True)
@@ -228,11 +204,11 @@ class Files:
     def _start_temporary_cache(self) -> None:
         """Download whole files from now on, into at most half of the free temporary space."""
         log.warning(
-            f"{self.url}: its server sends whole files instead of parts. They are downloaded to a "
-            "temporary folder; train with --cache-dir to keep them for the next run."
+            f"{redact(self.url)}: its server sends whole files instead of parts. They are "
+            "downloaded to a temporary folder; train with --cache-dir to keep them for next time."
         )
         folder = make_temporary_folder(self)
-        self.cache = ShardCache(folder, shutil.disk_usage(folder).free // 2)
+        self.cache = ShardCache(folder, shutil.disk_usage(folder).free // 2, sends_parts=False)
 
 
 def make_temporary_folder(owner: object) -> Path:

@@ -18,6 +18,7 @@ from numpy.typing import NDArray
 
 from vsodpipe.errors import DataError, unwritable
 from vsodpipe.io.files import remove, summarise_error
+from vsodpipe.redaction import redact
 from vsodpipe.store.fetch import Files, Range, make_temporary_folder
 from vsodpipe.store.shards import Data, corruption_error
 from vsodpipe.store.zarr_format import ROOT
@@ -54,8 +55,8 @@ class ZipFiles(Files):
         self._extracted = Files(str(make_temporary_folder(self)), None, 0)
         if size > SMALL_BYTES:
             log.warning(
-                f"{url}: is compressed, so up to {size / 2**30:.1f} GB are extracted to a "
-                "temporary folder. An archive made with zip -0 is read in place."
+                f"{redact(url)}: is compressed, so up to {size / 2**30:.1f} GB are extracted to "
+                "a temporary folder. An archive made with zip -0 is read in place."
             )
 
     def _list_members(self) -> dict[str, zipfile.ZipInfo]:

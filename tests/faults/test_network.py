@@ -11,9 +11,9 @@ from faults.proxy import Proxy, proxy
 from helpers import s3
 from helpers.slow import slow_except
 from helpers.stores import have_same_files, pack_train, use_small_shards
-from vsodpipe.errors import DataError, VsodpipeError
+from vsodpipe.errors import RemoteError, VsodpipeError
+from vsodpipe.io import remote_retry
 from vsodpipe.manifest.schema import Source
-from vsodpipe.store import cache as store_cache
 from vsodpipe.store import reader
 
 s3fs = pytest.importorskip("s3fs", reason="s3fs is not installed (pip install s3fs)")
@@ -30,7 +30,7 @@ URL = "s3://bucket/t.zarr"
 def between(s3_server: s3.S3Server, monkeypatch: pytest.MonkeyPatch) -> Iterator[Proxy]:
     """A proxy in front of an empty bucket."""
     use_small_shards(monkeypatch)
-    monkeypatch.setattr(store_cache, "FIRST_WAIT", 0.01)
+    monkeypatch.setattr(remote_retry, "FIRST_WAIT", 0.001)
     monkeypatch.setattr("botocore.retryhandler.delay_exponential", lambda **_: 0.01)
     with proxy(s3.HOST, s3_server.port) as started, pytest.MonkeyPatch.context() as patch:
         patch.setenv("AWS_ENDPOINT_URL", f"http://{s3.HOST}:{started.port}")
@@ -79,7 +79,7 @@ def test_pack_continues_after_a_lost_connection(
     quick_to_give_up(monkeypatch)
     between.done.clear()
     between.plan = lambda number: "pass" if number < requests else "drop"
-    with pytest.raises(VsodpipeError, match="cannot be (written|read)") as error:
+    with pytest.raises(VsodpipeError, match="cannot be (written|read|listed|deleted)") as error:
         pack_train(source, URL)
     assert URL in str(error.value) and "\n" not in str(error.value)
     between.plan = lambda _: "pass"
@@ -112,7 +112,7 @@ def test_a_store_that_does_not_answer_gives_one_line(
     quick_to_give_up(monkeypatch)
     opened = reader.Store(URL)
     between.plan = lambda _: "drop"
-    with pytest.raises(DataError, match="cannot be read after 5 attempts.*Check the connection"):
+    with pytest.raises(RemoteError, match="cannot be read after 8 attempts.*Check the connection"):
         opened.read(0, 0, "img")
 
 

@@ -158,7 +158,7 @@ def test_ffmpeg_prints_nothing_about_broken_videos(tmp_path: Path, forks: Zygote
     ("path", "words"),
     [
         ("foo://x", "foo://x: cannot be reached: Protocol not known"),
-        ("memory://nothing", "memory://nothing: cannot be read"),
+        ("memory://nothing", "memory://nothing: no such file"),
         ("a\0b", "cannot be read"),
         ("", "cannot be read"),
     ],

@@ -13,10 +13,9 @@ import numpy as np
 import pytest
 
 from helpers.stores import ORDER, pack_train, read_batch, serve_folder
-from vsodpipe.errors import DataError
-from vsodpipe.io import remote
+from vsodpipe.errors import DataError, RemoteError
+from vsodpipe.io import remote, remote_retry
 from vsodpipe.manifest.schema import Source
-from vsodpipe.store import cache as store_cache
 from vsodpipe.store import fetch, reader, shards
 
 
@@ -263,7 +262,7 @@ def test_failed_requests_are_repeated(packed: Path, monkeypatch: pytest.MonkeyPa
     failures = [3]
     system.put(str(packed), "/again/t.zarr", recursive=True)
     opened = reader.Store("memory://again/t.zarr")
-    monkeypatch.setattr(store_cache, "FIRST_WAIT", 0.001)
+    monkeypatch.setattr(remote_retry, "FIRST_WAIT", 0.001)
     real = type(system).cat_file
 
     def fails(*arguments: object, **options: object) -> bytes:
@@ -276,5 +275,5 @@ def test_failed_requests_are_repeated(packed: Path, monkeypatch: pytest.MonkeyPa
     np.testing.assert_array_equal(read_batch(opened), read_batch(reader.Store(str(packed))))
     assert failures == [0]
     failures[0] = 10**6
-    with pytest.raises(DataError, match="after 5 attempts: 503 busy"):
+    with pytest.raises(RemoteError, match="after 8 attempts: 503 busy"):
         opened.read(0, 0, "img")

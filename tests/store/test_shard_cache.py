@@ -12,7 +12,8 @@ import pytest
 import torch
 from fsspec.implementations.memory import MemoryFileSystem
 
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, RemoteError
+from vsodpipe.io import remote_retry
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.pack import job as pack_job
@@ -40,7 +41,7 @@ def bucket(monkeypatch: pytest.MonkeyPatch) -> Iterator[list[str]]:
         return data
 
     monkeypatch.setattr(MemoryFileSystem, "cat_file", counted)
-    monkeypatch.setattr(store_cache, "FIRST_WAIT", 0.0)
+    monkeypatch.setattr(remote_retry, "FIRST_WAIT", 0.0)
     yield asked
     system.rm("memory://bucket", recursive=True)
 
@@ -96,9 +97,9 @@ def test_failures_are_retried_and_the_last_one_reported(
     cache = ShardCache(tmp_path, 3000)
     assert cache.fetch_file(URL.format(1)).read_bytes() == bytes([1]) * 1000
     failures[0] = 99
-    with pytest.raises(DataError, match="file2: cannot be read after 5 attempts: reset by peer"):
+    with pytest.raises(RemoteError, match="file2: cannot be read after 8 attempts: reset by peer"):
         cache.fetch_file(URL.format(2))
-    assert failures[0] == 99 - 5
+    assert failures[0] == 99 - 8
     with pytest.raises(DataError, match="no such file"):
         cache.fetch_file(URL.format(7))
     assert [f.suffix for f in tmp_path.iterdir()] == [".shard"], "partial files are left"

@@ -1,0 +1,162 @@
+"""Remote files: what is missing, refused, unavailable or changed, and finding them."""
+
+import hashlib
+import os
+import random
+import traceback
+
+import fsspec
+import pytest
+
+from helpers.web import DROP, SHORT, serve_site
+from vsodpipe.errors import DataError, MissingFileError, RefusedError, RemoteError
+from vsodpipe.io import remote, remote_file, remote_listing, remote_retry
+from vsodpipe.io.output import OutputFolder
+from vsodpipe.io.remote_file import RemoteFile
+
+pytest.importorskip("aiohttp", reason="aiohttp is not installed")
+
+DATA = random.Random(0).randbytes(1000)
+READS = (
+    remote.read_status,
+    remote.read_file,
+    lambda url: remote.read_range(url, 0, 10),
+    lambda url: remote.read_ranges([(url, 0, 10)]),
+)
+with_bucket = pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore::ResourceWarning")
+
+
+@pytest.fixture
+def site(tmp_path, monkeypatch):
+    monkeypatch.setattr(remote_retry, "FIRST_WAIT", 0)
+    monkeypatch.setattr(remote_file, "MAX_IN_MEMORY_BYTES", 100)
+    monkeypatch.setattr(remote_file, "BLOCK_BYTES", 100)
+    (tmp_path / "a.bin").write_bytes(DATA)
+    with serve_site(tmp_path) as server:
+        yield server
+
+
+@pytest.mark.parametrize(
+    ("fault", "kind", "words", "attempts"),
+    [
+        (404, MissingFileError, "no such file", 1),
+        (410, MissingFileError, "no such file", 1),
+        (403, RefusedError, "HTTP 403.*has expired", 1),
+        (400, RefusedError, "HTTP 400.*Check the URL", 1),
+        (429, RemoteError, "after 8 attempts: HTTP 429", 8),
+        (503, RemoteError, "after 8 attempts: HTTP 503", 8),
+        (DROP, RemoteError, "after 8 attempts.*Check the connection", None),  # aiohttp repeats too
+    ],
+)
+def test_missing_refused_and_unavailable_are_told_apart(site, fault, kind, words, attempts):
+    site.fault = lambda _: fault
+    url = f"{site.url}/a.bin?Signature=hush"
+    for read in READS:
+        site.requests.clear()
+        with pytest.raises(kind, match=words) as caught:
+            read(url)
+        assert caught.type is kind and attempts in (None, len(site.requests))
+        assert "hush" not in "".join(traceback.format_exception(caught.value))
+    assert issubclass(kind, DataError) == (kind is MissingFileError)
+
+
+def test_only_a_demand_for_a_token_advises_one(site):
+    for status in (401, 403):
+        site.fault = lambda _, status=status: status
+        with pytest.raises(RefusedError) as caught:
+            remote.read_file(f"{site.url}/a.bin")
+        assert ("VSODPIPE_TOKEN" in str(caught.value)) == (status == 401)
+
+
+@pytest.mark.parametrize(("ranges", "lengths"), [(True, True), (False, True), (False, False)])
+def test_a_file_reads_the_same_from_any_server_in_spite_of_faults(site, ranges, lengths):
+    site.ranges, site.lengths = ranges, lengths
+    faults = [None, 503, DROP, *[SHORT] * lengths] * 30  # without a length, nothing is short
+    site.fault = lambda _: faults.pop()
+    file = RemoteFile.locate(f"{site.url}/a.bin")
+    with file.open() as opened:
+        assert opened.seek(-250, os.SEEK_END) == 750 and opened.read(300) == DATA[750:]
+        assert opened.seek(0) == 0 and opened.read() == DATA
+    requests = len(site.requests)
+    assert file.compute_sha256() == hashlib.sha256(DATA).hexdigest()
+    assert len(site.requests) == requests
+    assert remote.read_file(file.url, 7) == DATA[:7]
+
+
+@pytest.mark.parametrize("server", ["ranges", "whole files", "memory"])
+def test_a_file_that_changes_is_noticed(site, tmp_path, server):
+    site.ranges = server == "ranges"
+    url = "memory://a.bin" if server == "memory" else f"{site.url}/a.bin"
+    remote.write_file("memory://a.bin", DATA)
+    file = RemoteFile.locate(url)
+    remote.write_file("memory://a.bin", DATA[::-1])
+    (tmp_path / "new").write_bytes(DATA[::-1])
+    os.replace(tmp_path / "new", tmp_path / "a.bin")
+    with pytest.raises(RemoteError, match="has changed"), file.open() as opened:
+        with pytest.raises(RemoteError):
+            opened.read(1)
+        assert opened.read(1) == b""
+        raise DataError("what a decoder makes of that")
+
+
+def test_the_proxy_of_the_environment_is_used_except_for_this_machine(site, monkeypatch):
+    for name in ("no_proxy", "NO_PROXY"):
+        monkeypatch.delenv(name, raising=False)
+    monkeypatch.setenv("http_proxy", site.url)
+    assert remote.read_file("http://videos.invalid/a.bin") == remote.read_file(f"{site.url}/a.bin")
+    assert [path for path, _ in site.requests] == ["http://videos.invalid/a.bin", "/a.bin"]
+
+
+NAMES = ["a.mp4", "b [x].mp4", "b x.mp4", "c::d.mp4", "set [1]/e.mp4", "set [1]/deep/f.mp4"]
+GLOBS = {
+    "*.mp4": NAMES[:4],
+    "b [x].mp4": ["b [x].mp4"],
+    "set [1]/*.mp4": ["set [1]/e.mp4"],
+    "*/*/*.mp4": NAMES[5:],
+    "**/*.mp4": NAMES,
+    "**/deep/*": NAMES[5:],
+    "none/*": [],
+}
+
+
+def check_globs(folder):
+    for pattern, names in GLOBS.items():
+        urls = remote_listing.match_files(f"{folder}/{pattern}")
+        assert sorted(remote.read_file(url).decode() for url in urls) == sorted(names), pattern
+    assert len(remote_listing.list_folder(folder)) == 4
+
+
+def test_a_web_folder_is_listed_whole_in_spite_of_faults(site, tmp_path):
+    for name in NAMES:
+        OutputFolder(f"file://{tmp_path}/raw").write(name, name.encode())
+    faults = [None, 503, DROP, DROP] * 100
+    site.fault = lambda _: faults.pop()
+    check_globs(f"{site.url}/raw")
+
+
+@with_bucket
+def test_a_bucket_with_odd_names_and_empty_folders(s3_server):
+    output = OutputFolder("s3://bucket/raw")
+    fsspec.filesystem("s3").call_s3("put_object", Bucket="bucket", Key="raw/", Body=b"")
+    assert output.list_files() == []
+    for name in NAMES:
+        output.write(name, name.encode())
+    check_globs(output.url)
+    assert list(remote_listing.match_files(f"{output.url}/[ab].mp4")) == [f"{output.url}/a.mp4"]
+    assert output.list_files("set [1]") == sorted(NAMES[4:])
+    output.write("empty", b"")
+    assert list(output.read_many(["empty", "none", "a.mp4"])) == [b"", None, b"a.mp4"]
+    output.remove(["b [x].mp4", "none"])
+    output.remove(["empty", "none", "a.mp4"])
+    assert output.list_files() == sorted(NAMES[2:])
+    with pytest.raises(MissingFileError, match="cannot be written: no such bucket"):
+        OutputFolder("s3://other/raw").write("a", b"")
+
+
+def test_listed_urls_keep_host_and_user(monkeypatch):
+    remote.write_file("memory://clips/a.mp4", b"a")
+    memory = fsspec.filesystem("memory")
+    monkeypatch.setattr(remote, "open_filesystem", lambda _: (memory, "/clips"))  # as ftp does
+    assert list(remote_listing.list_folder("ftp://ada@host/clips")) == [
+        "ftp://ada@host/clips/a.mp4"
+    ]
