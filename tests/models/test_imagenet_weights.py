@@ -1,4 +1,4 @@
-"""The real ImageNet weights of ResNet-34 and VGG-16 load into both streams of IANet and DPA."""
+"""The real ImageNet weights load into the encoders of IANet, DPA and SMCF."""
 
 import pytest
 import torch
@@ -49,3 +49,10 @@ def test_both_streams_of_dpa_compute_the_features_of_torchvisions_vgg16(image):
         for number in range(1, 6):
             features = stream.vgg.apply_stage(number, features)
         torch.testing.assert_close(features, expected, atol=1e-4, rtol=1e-4)
+
+
+def test_the_three_trunks_of_smcf_take_the_weights_of_resnet50():
+    expected = download("resnet50")["layer4.2.conv3.weight"]
+    network = models.create("smcf", backbone_weights="imagenet")
+    for trunk in (network.rgb, network.flow, network.merge):
+        assert torch.equal(trunk.layer4[2].conv3.weight, expected)
