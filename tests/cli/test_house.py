@@ -26,11 +26,11 @@ FOLDERS = {
     "vsodpipe.models": "models",
     "vsodpipe.cards": "datasets/cards",
 }
-WHEEL_SUFFIXES = (".py", ".toml", ".pt", ".sql", ".typed", ".html", ".css", ".js", ".webp")
+WHEEL_SUFFIXES = (".py", ".pyi", ".toml", ".pt", ".sql", ".typed", ".html", ".css", ".js", ".webp")
 WINGS = (
-    *("errors", "synthetic", "runtime", "io", "datasets", "flows", "manifest", "models", "store"),
-    *("pack", "stats", "score", "stream", "predict", "train", "report", "run", "demo", "doctor"),
-    *("cli", "commands", "service", "__main__"),
+    *("redaction", "errors", "synthetic", "runtime", "io", "datasets", "flows", "manifest"),
+    *("models", "store", "pack", "stats", "score", "stream", "predict", "train", "report", "run"),
+    *("demo", "doctor", "cli", "commands", "service", "__main__"),
 )
 """Sub-packages in order of the data flow; each only imports from those before it."""
 PLUG_INS = {
