@@ -19,6 +19,7 @@ from typer.core import TyperGroup
 from vsodpipe import __version__
 from vsodpipe.cli import choices, completion, help_page
 from vsodpipe.errors import UsageError
+from vsodpipe.redaction import redact
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter, escape_unprintable, is_main_process
 from vsodpipe.runtime.tables import print_tables
@@ -270,7 +271,7 @@ def print_text(text: str) -> None:
 
 def print_json(value: dict[str, Any]) -> None:
     """Print JSON on stdout, or pass its values to the `json_receiver`."""
-    text = json.dumps(value, indent=1, default=str)
+    text = redact(json.dumps(value, indent=1, default=str))
     if receive := json_receiver.get():
         receive(json.loads(text))
     else:

@@ -5,6 +5,7 @@ parts that an edit list cuts. Each stored frame comes once, whatever the frame r
 pixels, interlacing and transparency are left as they are. `stacks` reads files of several images.
 """
 
+import dataclasses
 import functools
 import itertools
 import os
@@ -103,9 +104,7 @@ def make_converter(path: Location, first: VideoFrame) -> RgbConverter:
     if read_deep_grey(first) is None:
         return RgbConverter(str(path), first)
     if isinstance(path, RemoteFile):  # a copy without the bytes, which the cache would keep
-        return RgbConverter(
-            path.url, first, _estimate_level_range(RemoteFile(path.url, path.size), 0)
-        )
+        return RgbConverter(str(path), first, _estimate_level_range(dataclasses.replace(path), 0))
     return RgbConverter(
         path, first, _estimate_level_range(Path(path), Path(path).stat().st_mtime_ns)
     )
