@@ -1,12 +1,13 @@
 """The engines of cluster workers: each thread creates its own and keeps it for the next video."""
 
+import socket
 import threading
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
 from vsodpipe import flows
-from vsodpipe.errors import VsodpipeError
+from vsodpipe.errors import UsageError, VsodpipeError
 from vsodpipe.runtime import cluster
 
 
@@ -29,26 +30,33 @@ _creation_lock = threading.Lock()
 
 
 def get_engine(spec: EngineSpec) -> flows.Engine:
-    """Return the cached engine of this worker."""
-    engines: dict[str, flows.Engine] = _thread_state.__dict__.setdefault("engines", {})
+    """Return the cached engine of this worker, and tell the client on which device it computes."""
     key = repr((spec.name, sorted(spec.options.items()), spec.threads))
-    if key in engines:
-        return engines[key]
-    with _creation_lock:
-        settings = dict(spec.options)
-        if spec.threads is not None:
-            import cv2
+    if getattr(_thread_state, "key", None) != key:
+        _thread_state.__dict__.clear()  # frees the memory of the last job's engine
+        with _creation_lock:
+            _thread_state.engine, _thread_state.device = _create_engine(spec)
+        _thread_state.key = key
+    if _thread_state.device is not None:
+        cluster.report_device(_thread_state.device)
+    engine: flows.Engine = _thread_state.engine
+    return engine
 
-            cv2.setNumThreads(spec.threads)
-        if "device" in settings:
-            settings["device"] = choose_device(str(settings["device"]), spec.threads)
-        if spec.sharing > 1 and settings.get("device") == "cpu":
-            if "memory" in flows.options(spec.name):
-                # otherwise each would plan with all free memory
-                settings.setdefault("memory", _get_memory_budget() / spec.sharing)
-        engines.clear()  # frees the memory of the last job's engine
-        engines[key] = flows.create(spec.name, **settings)
-    return engines[key]
+
+def _create_engine(spec: EngineSpec) -> tuple[flows.Engine, str | None]:
+    """Return a new engine and its device, None for an engine that has no choice of one."""
+    settings = dict(spec.options)
+    if spec.threads is not None:
+        import cv2
+
+        cv2.setNumThreads(spec.threads)
+    if "device" in settings:
+        settings["device"] = choose_device(str(settings["device"]), spec.threads)
+    if spec.sharing > 1 and settings.get("device") == "cpu":
+        if "memory" in flows.options(spec.name):
+            # otherwise each would plan with all free memory
+            settings.setdefault("memory", _get_memory_budget() / spec.sharing)
+    return flows.create(spec.name, **settings), settings.get("device")
 
 
 def require_engine(spec: EngineSpec, fingerprint: Mapping[str, object]) -> flows.Engine:
@@ -70,7 +78,10 @@ def choose_device(name: str, threads: int | None) -> str:
 
     if threads is not None:
         torch.set_num_threads(threads)
-    device = resolve_device(name)
+    try:
+        device = resolve_device(name)
+    except UsageError as error:
+        raise UsageError(f"cluster: worker on {socket.gethostname()}: {error}") from error
     number = cluster.get_worker_number()
     if device != "cuda" or number is None:
         return device

@@ -7,18 +7,20 @@ thus run twice, but its result is returned once.
 from __future__ import annotations
 
 import logging
+import pickle
 import re
 import secrets
+import threading
 import time
 from asyncio import CancelledError
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
-from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from vsodpipe.errors import UsageError, VsodpipeError, counted
+from vsodpipe.errors import UsageError, VsodpipeError
 from vsodpipe.runtime import allocator
+from vsodpipe.runtime.cluster_watch import ClusterWatch, describe_workers
 from vsodpipe.runtime.cores import count_cores
 from vsodpipe.runtime.signals import ignore_interrupt
 
@@ -36,6 +38,11 @@ _REPORT_SECONDS = 0.2
 """Interval between progress reports of a task."""
 _CLEANUP_SECONDS = 3
 """Longest wait for cancelled tasks to remove their partial files."""
+_MAX_INLINE_BYTES = 2**20
+"""Size of a pickled function up to which each task carries its own copy."""
+
+_running_task = threading.local()
+"""On a worker: the `topic` on which the task of this thread reports."""
 
 
 def map_unordered(
@@ -68,7 +75,7 @@ class Cluster(ExitStack):
         super().__init__()
         self._where = where
         self._say = say
-        self._client: Client | None = None
+        self._connection: tuple[Client, ClusterWatch] | None = None
 
     def map_unordered(
         self, function: Callable[..., R], items: Iterable[T], *, advance: Advance | None = None
@@ -81,27 +88,39 @@ class Cluster(ExitStack):
         tasks = list(items)
         if not tasks:
             return
-        if self._client is None:
-            self._client = self.enter_context(_connect_client(self._where, self._say))
-        with _translate_cluster_errors(self._client, self._where):
-            yield from _run_tasks(self._client, function, tasks, advance)
+        if self._connection is None:
+            client = self.enter_context(_connect_client(self._where, self._say))
+            address = None if parse_local_workers(self._where) else self._where
+            self._connection = client, ClusterWatch(client, address, self._say)
+        client, watch = self._connection
+        with _translate_cluster_errors(client, self._where), watch.keep_watching():
+            yield from _run_tasks(client, function, tasks, advance, watch)
 
 
 def _run_tasks(
-    client: Client, function: Callable[..., R], items: list[T], advance: Advance | None
+    client: Client,
+    function: Callable[..., R],
+    items: list[T],
+    advance: Advance | None,
+    watch: ClusterWatch,
 ) -> Iterator[R]:
     """Submit one task per item and yield the results; cancel the rest after an error."""
     from dask.distributed import as_completed
 
-    inputs: list[Any] = [items]
-    task = function
-    if advance is not None:
-        task = partial(_run_with_progress, function, _subscribe_to_progress(client, advance))
-        inputs.insert(0, range(len(items)))  # tells whose progress is reported
-    futures = client.map(task, *inputs, key="vsodpipe", pure=False)
+    futures = client.map(
+        _run_on_worker,
+        range(len(items)),  # tells whose progress is reported
+        items,
+        function=_send_function(client, function),
+        topic=_subscribe_to_reports(client, advance, watch),
+        has_progress=advance is not None,
+        key="vsodpipe",
+        pure=False,
+    )
     try:
         for future in as_completed(futures):
             yield future.result()
+        watch.report_devices()
     except BaseException:
         if client.status == "running":
             client.cancel(futures, force=True)
@@ -109,6 +128,21 @@ def _run_tasks(
             while time.monotonic() < deadline and any(client.processing().values()):
                 time.sleep(0.1)
         raise
+
+
+def _send_function(client: Client, function: Callable[..., Any]) -> object:
+    """Return `function` pickled; for a large one, such as with a network, a future of that.
+
+    A worker fetches a future once. Unlike scattered data, it survives the death of its worker.
+    """
+    import dask
+    from distributed.protocol.pickle import dumps
+
+    pickled = dumps(function)
+    if len(pickled) <= _MAX_INLINE_BYTES:
+        return pickled
+    with dask.config.set({"distributed.admin.large-graph-warning-threshold": 2 * len(pickled)}):
+        return client.submit(bytes, pickled, key=f"function-{secrets.token_hex(16)}")
 
 
 @contextmanager
@@ -119,9 +153,10 @@ def _translate_cluster_errors(client: Client, cluster: str) -> Iterator[None]:
     try:
         yield
     except KilledWorker as error:
+        limit = "" if parse_local_workers(cluster) else ", and start them with --memory-limit 0"
         raise VsodpipeError(
             "cluster: four workers died running the same task; they may be out of memory. "
-            "Use fewer workers."
+            f"Use fewer workers{limit}."
         ) from error
     except (Exception, CancelledError) as error:
         if client.status != "running" and not isinstance(error, VsodpipeError):
@@ -137,25 +172,35 @@ def _translate_cluster_errors(client: Client, cluster: str) -> Iterator[None]:
         raise
 
 
-def _subscribe_to_progress(client: Client, advance: Advance) -> str:
-    """Return a new topic; `advance` is called for the progress that tasks report there."""
+def _subscribe_to_reports(client: Client, advance: Advance | None, watch: ClusterWatch) -> str:
+    """Return a new topic on which tasks report their progress and their device."""
     topic = f"vsodpipe-{secrets.token_hex(8)}"
     counts: dict[int, int] = {}
 
-    def receive(event: tuple[float, tuple[int, int]]) -> None:
-        number, count = event[1]
-        for _ in range(count - counts.get(number, 0)):  # a second try starts again from 0
-            advance()
-        counts[number] = max(count, counts.get(number, 0))
+    def receive(event: tuple[float, dict[str, Any]]) -> None:
+        report = event[1]
+        if "device" in report:
+            watch.note_device(report["address"], report["device"])
+        elif advance is not None:
+            number = report["task"]
+            for _ in range(report["count"] - counts.get(number, 0)):  # a second try starts from 0
+                advance()
+            counts[number] = max(report["count"], counts.get(number, 0))
 
     client.subscribe_topic(topic, receive)
     return topic
 
 
-def _run_with_progress(function: Callable[..., R], topic: str, number: int, item: Any) -> R:
+def _run_on_worker(
+    number: int, item: Any, *, function: bytes, topic: str, has_progress: bool
+) -> Any:
     """Run a task on a worker, and report its progress from there."""
     from dask.distributed import get_worker
 
+    run = pickle.loads(function)  # from the client, like every task of dask
+    _running_task.topic = topic
+    if not has_progress:
+        return run(item)
     worker = get_worker()
     key = worker.get_current_task()
     count = 0
@@ -169,11 +214,22 @@ def _run_with_progress(function: Callable[..., R], topic: str, number: int, item
             if task is None or task.state == "cancelled":
                 raise VsodpipeError("cluster: this task was cancelled.")
             reported = time.monotonic()
-            worker.log_event(topic, (number, count))
+            worker.log_event(topic, {"task": number, "count": count})
 
-    result = function(item, advance)
-    worker.log_event(topic, (number, count))
+    result = run(item, advance)
+    worker.log_event(topic, {"task": number, "count": count})
     return result
+
+
+def report_device(device: str) -> None:
+    """In a task on a worker, tell the client that it computes on `device`; else do nothing."""
+    topic = getattr(_running_task, "topic", None)
+    if topic is not None and getattr(_running_task, "reported", None) != (topic, device):
+        from dask.distributed import get_worker
+
+        _running_task.reported = topic, device
+        worker = get_worker()
+        worker.log_event(topic, {"address": worker.address, "device": device})
 
 
 def get_worker_number() -> int | None:
@@ -243,8 +299,7 @@ def _connect_client(cluster: str, say: Callable[[str], None]) -> Iterator[Client
             Client(local) as client,
         ):
             client.register_worker_callbacks(partial(ignore_interrupt, 0))  # the parent handles it
-            dashboard = _describe_dashboard(client)
-            say(f"{counted(count, 'worker')} of {local.scheduler_address}{dashboard}")
+            say(describe_workers(count, local.scheduler_address, client.dashboard_link))
             yield client
         return
     logging.getLogger("distributed.client").setLevel(logging.CRITICAL)  # reported below
@@ -257,13 +312,4 @@ def _connect_client(cluster: str, say: Callable[[str], None]) -> Iterator[Client
             f"--cluster {cluster}: no dask scheduler is running there. Start one: dask scheduler"
         ) from error
     with client:
-        workers = len(client.scheduler_info(n_workers=-1)["workers"])
-        say(f"{counted(workers, 'worker')} of {cluster}{_describe_dashboard(client)}")
-        if not workers:
-            say(f"waiting for workers. Start some: dask worker {cluster}")
         yield client
-
-
-def _describe_dashboard(client: Client) -> str:
-    # the dashboard needs bokeh on the scheduler; assume the same packages as here
-    return f", dashboard {client.dashboard_link}" if find_spec("bokeh") else ""
