@@ -1,24 +1,54 @@
 """Shot boundaries: flow across them is meaningless.
 
 A cut is a change between two thumbnails that is large, and much larger than the changes around it.
-So fast motion is no cut, and neither is a flash or a dissolve.
+So fast motion is no cut, and neither is a flash or a dissolve. In dark footage and between black
+bars, no change is large; there it suffices that the thumbnails show something else.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
+
+from vsodpipe.io.memory import Image
+from vsodpipe.io.thumbnails import Change, compare_thumbnails, make_thumbnail
 
 THUMBNAIL = (18, 32)
 """(height, width) at which frames are compared."""
 MIN_CUT_CHANGE = 20.0
-"""Minimum mean difference of two thumbnails at a cut, in grey levels."""
+"""Mean difference of two thumbnails in grey levels that is large, however similar they are."""
+MIN_FAINT_CUT_CHANGE = 3.0
+"""Minimum of that difference at a cut between dissimilar thumbnails; noise stays below it."""
+MAX_FAINT_CUT_SIMILARITY = 0.5
+"""Correlation below which thumbnails are dissimilar."""
 MIN_CUT_RATIO = 3
-"""Minimum ratio of that difference to each of the two before it and the two after it."""
+"""Minimum ratio of the difference to each of the two before it and the two after it."""
 
 
-def find_cuts(changes: Sequence[float]) -> list[int]:
-    """Return the frames that begin a new shot, given how much each differs from the next."""
+def find_cuts(changes: Sequence[Change | float]) -> list[int]:
+    """Return the frames that begin a new shot, given how each differs from the next.
+
+    With plain numbers, which are a `Change.level`, only large changes can be cuts.
+    """
+    levels = [change.level if isinstance(change, Change) else change for change in changes]
     cuts = []
     for t, change in enumerate(changes):
-        around = max((0, *changes[max(0, t - 2) : t], *changes[t + 1 : t + 3]))
-        if change > max(MIN_CUT_CHANGE, MIN_CUT_RATIO * around):
+        around = (*levels[max(0, t - 2) : t], *levels[t + 1 : t + 3])
+        # without other changes to compare with, a faint one may be motion
+        is_faint_cut = bool(around) and isinstance(change, Change) and _is_dissimilar(change)
+        stands_out = levels[t] > MIN_CUT_RATIO * max(around, default=0)
+        if stands_out and (levels[t] > MIN_CUT_CHANGE or is_faint_cut):
             cuts.append(t + 1)
     return cuts
+
+
+def _is_dissimilar(change: Change) -> bool:
+    return change.level > MIN_FAINT_CUT_CHANGE and change.similarity < MAX_FAINT_CUT_SIMILARITY
+
+
+def record_changes(images: Iterable[Image], changes: list[Change]) -> Iterator[Image]:
+    """Yield `images` unchanged, and append to `changes` what `find_cuts` needs."""
+    previous = None
+    for image in images:
+        thumbnail = make_thumbnail(image, THUMBNAIL)
+        if previous is not None:
+            changes.append(compare_thumbnails(previous, thumbnail))
+        previous = thumbnail
+        yield image

@@ -3,31 +3,44 @@
 Headers cannot be trusted with the number of frames, and seeking is not exact in every file. So one
 pass decodes the whole file and notes seek points, each with a checksum of its frame. A reader that
 does not find that frame after seeking decodes from the start instead.
+
+Some videos have few seek points or none. A reader that had to skip many frames therefore leaves its
+decoder open for the next one, so that a process which reads a video part by part decodes it once.
 """
 
+import atexit
+import os
+import threading
 import zlib
-from collections.abc import Iterator, Sequence
+from collections import Counter, deque
+from collections.abc import Hashable, Iterator, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass
 from functools import partial
-from itertools import chain
+from itertools import chain, pairwise
 from pathlib import Path
 from typing import NamedTuple
 
 import av
-import cv2
 import numpy as np
 from av.video.frame import VideoFrame
 from av.video.reformatter import VideoReformatter
-from numpy.typing import NDArray
 
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.io import stacks, video
 from vsodpipe.io.memory import Image
+from vsodpipe.io.remote_file import RemoteFile
+from vsodpipe.io.thumbnails import Change, Thumbnail, compare_thumbnails, make_thumbnail
 from vsodpipe.io.video import Location
 
 MIN_SEEK_DISTANCE = 64
 """Minimum number of frames between two seek points; decoding fewer is quicker than seeking."""
+MAX_SKIPPED_FRAMES = 512
+"""A decoder stays open if it skipped more frames to reach the first wanted one."""
+MAX_OPEN_DECODERS = 4
+"""Decoders that stay open in a process, whose threads may read different videos."""
+OVERLAP = 2
+"""Frames at the end of one part of a video with which the next part may begin."""
 
 
 class SeekPoint(NamedTuple):
@@ -46,8 +59,8 @@ class VideoIndex:
     """(height, width) of the upright frames."""
     times: list[float]
     """Timestamp of each frame in seconds; NaN if it has none."""
-    changes: list[float]
-    """Mean difference between the grey thumbnails of each frame and the next."""
+    changes: list[Change]
+    """How the thumbnail of each frame differs from that of the next."""
     seek_points: list[SeekPoint]
 
 
@@ -59,30 +72,29 @@ def index_video(location: Location, thumbnail: tuple[int, int], limit: int) -> V
     if video.is_stack(location):
         return index_images(stacks.decode_frames(Path(str(location))), thumbnail)
     times: list[float] = []
-    changes: list[float] = []
+    changes: list[Change] = []
     points: list[SeekPoint] = []
     reformatter = VideoReformatter()
     previous = None
     first = None
-    last_pts = None
-    is_seekable = True
+    pts_counts: Counter[int | None] = Counter()
     size = (0, 0)
     for number, frame in enumerate(video.decode(location, None, limit)):
         if first is None:
             first = frame
             size = video.make_converter(location, frame)(frame).shape[:2]
-        is_seekable &= frame.pts is not None and (last_pts is None or frame.pts > last_pts)
-        last_pts = frame.pts
+        pts_counts[frame.pts] += 1
         is_due = number - (points[-1].frame if points else 0) >= MIN_SEEK_DISTANCE
-        if is_seekable and is_due and frame.key_frame and _has_same_format(frame, first):
-            points.append(SeekPoint(number, int(frame.pts or 0), _compute_checksum(frame)))
+        if is_due and frame.key_frame and frame.pts is not None and _has_same_format(frame, first):
+            points.append(SeekPoint(number, frame.pts, _compute_checksum(frame)))
         small = reformatter.reformat(frame, *thumbnail[::-1], "gray", interpolation="AREA")
-        grey = small.to_ndarray().astype(np.int16)
+        grey = np.asarray(small.to_ndarray(), np.uint8).copy()
         if previous is not None:
-            changes.append(float(np.abs(grey - previous).mean()))
+            changes.append(compare_thumbnails(previous, grey))
         previous = grey
         times.append(np.nan if frame.time is None else frame.time)
-    return VideoIndex(size, times, changes, points if is_seekable else [])
+    # the checksum cannot tell equal frames apart, so the timestamp has to
+    return VideoIndex(size, times, changes, [p for p in points if pts_counts[p.pts] == 1])
 
 
 def index_images(
@@ -93,7 +105,7 @@ def index_images(
     Raises DataError if they differ in size.
     """
     times: list[float] = []
-    thumbnails: list[NDArray[np.int16]] = []
+    thumbnails: list[Thumbnail] = []
     size = (0, 0)
     for number, (time, load) in enumerate(frames):
         image = load()
@@ -103,12 +115,9 @@ def index_images(
                 f"{size[1]}x{size[0]}. Use one size for a video."
             )
         size = image.shape[:2]
-        grey = cv2.cvtColor(np.ascontiguousarray(image[::4, ::4]), cv2.COLOR_RGB2GRAY)
-        small = cv2.resize(grey, thumbnail[::-1], interpolation=cv2.INTER_AREA)
-        thumbnails.append(small.astype(np.int16))
+        thumbnails.append(make_thumbnail(image, thumbnail))
         times.append(time)
-    pairs = zip(thumbnails, thumbnails[1:], strict=False)
-    return VideoIndex(size, times, [float(np.abs(a - b).mean()) for a, b in pairs], [])
+    return VideoIndex(size, times, [compare_thumbnails(*p) for p in pairwise(thumbnails)], [])
 
 
 def read_frames(
@@ -118,16 +127,120 @@ def read_frames(
 
     Raises DataError if the video has fewer frames.
     """
-    remaining = iter(numbers)
-    wanted = next(remaining)
-    with closing(_decode_from(location, seek_point)) as frames:
-        for number, load in frames:
+    decoder = _open_decoders.take(location, numbers, seek_point) or _Decoder(location, seek_point)
+    try:
+        for number in numbers[:-1]:
+            yield decoder.read_frame(number)
+        last = decoder.read_frame(numbers[-1])
+        # before the last frame, after which the caller need not come back
+        should_stay_open = decoder.has_skipped_far and not decoder.is_finished()
+    except BaseException:
+        decoder.close()
+        raise
+    if should_stay_open:
+        _open_decoders.add(decoder)
+    else:
+        decoder.close()
+    yield last
+
+
+class _Decoder:
+    """Reads frames of a video by ascending number, from a seek point on."""
+
+    def __init__(self, location: Location, point: SeekPoint | None) -> None:
+        self.identity = _identify_file(location)
+        self.position = -1
+        """The number of the last frame that was read."""
+        self.has_skipped_far = False
+        self._location = location
+        self._frames = _decode_from(location, point)
+        self._ahead: tuple[int, video.LazyImage] | None = None
+        self._recent: deque[tuple[int, Image]] = deque(maxlen=OVERLAP)
+
+    def can_read(self, numbers: Sequence[int]) -> bool:
+        """Return whether these frames are still to come, or among the last that were read."""
+        recent = dict(self._recent)
+        return all(number > self.position or number in recent for number in numbers)
+
+    def read_frame(self, wanted: int) -> Image:
+        """Return a frame that it `can_read`. Raises DataError if the video ends before it."""
+        if wanted <= self.position:
+            return dict(self._recent)[wanted]
+        ahead = [self._ahead] if self._ahead else []
+        self._ahead = None
+        for skipped, (number, load) in enumerate(chain(ahead, self._frames)):
             if number == wanted:
-                yield load()
-                wanted = next(remaining, -1)
-                if wanted < 0:
-                    return
-    raise DataError(f"{location}: has no frame {wanted}: it has changed. Run again.")
+                self.has_skipped_far |= self.position < 0 and skipped > MAX_SKIPPED_FRAMES
+                self.position = number
+                image = load()
+                self._recent.append((number, image))
+                return image
+        raise DataError(f"{self._location}: has no frame {wanted}: it has changed. Run again.")
+
+    def is_finished(self) -> bool:
+        """Return whether the last frame of the video has been read."""
+        self._ahead = self._ahead or next(self._frames, None)
+        return self._ahead is None
+
+    def close(self) -> None:
+        """Close the file."""
+        self._frames.close()
+
+
+class _OpenDecoders:
+    """The decoders of this process that wait for the next part of their video."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._decoders: list[_Decoder] = []
+
+    def take(
+        self, location: Location, numbers: Sequence[int], point: SeekPoint | None
+    ) -> _Decoder | None:
+        """Return the decoder that is nearest to these frames, unless seeking `point` is nearer."""
+        identity = _identify_file(location)
+        with self._lock:
+            usable = [d for d in self._decoders if d.identity == identity and d.can_read(numbers)]
+            nearest = max(usable, key=lambda decoder: decoder.position, default=None)
+            if nearest is None:
+                return None
+            self._decoders.remove(nearest)
+        if point is not None and point.frame - nearest.position > MIN_SEEK_DISTANCE:
+            self._discard(nearest)
+            return None
+        return nearest
+
+    def add(self, decoder: _Decoder) -> None:
+        """Keep `decoder` open, in place of the oldest if there are too many."""
+        with self._lock:
+            self._decoders.append(decoder)
+        self.trim(MAX_OPEN_DECODERS)
+
+    def trim(self, count: int = 0) -> None:
+        """Close all decoders but the `count` newest."""
+        with self._lock:
+            oldest = [self._decoders.pop(0) for _ in range(len(self._decoders) - count)]
+        for decoder in oldest:
+            self._discard(decoder)
+
+    @staticmethod
+    def _discard(decoder: _Decoder) -> None:
+        with suppress(VsodpipeError):  # of reading frames that nobody has asked for
+            decoder.close()
+
+
+_open_decoders = _OpenDecoders()
+atexit.register(_open_decoders.trim)
+
+
+def _identify_file(location: Location) -> Hashable:
+    """Return a value that differs for another file, and for another version of this one."""
+    if isinstance(location, RemoteFile):
+        return location
+    with suppress(OSError):  # the decoder reports it
+        status = os.stat(location)
+        return os.path.abspath(location), status.st_ino, status.st_size, status.st_mtime_ns
+    return None
 
 
 def _decode_from(location: Location, point: SeekPoint | None) -> video.NumberedFrames:
@@ -139,8 +252,9 @@ def _decode_from(location: Location, point: SeekPoint | None) -> video.NumberedF
             frames: Iterator[VideoFrame] = iter(())
             with suppress(av.FFmpegError):  # not every container can seek
                 container.seek(point.pts, stream=stream)
-                frames = (f for f in container.decode(stream) if (f.pts or 0) >= point.pts)
-                first = next(frames, None)
+                frames = container.decode(stream)
+                # only keyframes: in AVI, the timestamps of the frames between them are out of order
+                first = next((f for f in frames if f.key_frame and (f.pts or 0) >= point.pts), None)
             if first and first.pts == point.pts and _compute_checksum(first) == point.checksum:
                 convert = video.make_converter(location, first)
                 for number, frame in enumerate(chain([first], frames), point.frame):

@@ -15,6 +15,8 @@ FORMATS = [
     ("refresh.mkv", "libx264", {"x264-params": "intra-refresh=1", "bf": "0"}),
     ("a.ts", "libx264", {}),
     ("a.avi", "mpeg4", {}),
+    ("b.avi", "libx264", {}),
+    ("open.avi", "libx264", {"x264-params": "open-gop=1"}),
     ("a.h264", "libx264", {}),
 ]
 
@@ -29,21 +31,74 @@ def test_frames_after_a_seek_are_the_same(tmp_path, name, codec, options):
     file = write_file(tmp_path / name, render_shot(0, 30), codec=codec, **options)
     frames, index = list(video.frames(file)), video_index.index_video(file, THUMBNAIL, 100)
     assert len(index.times) == len(frames) == 30 and index.size == (48, 64)
-    assert index.seek_points or name != "a.mp4"
+    assert index.seek_points or name not in ("a.mp4", "b.avi")
     for point in (None, *index.seek_points):
         numbers = range(point.frame if point else 0, 30, 3)
         read = list(video_index.read_frames(file, numbers, point))
         np.testing.assert_array_equal(read, [frames[number] for number in numbers])
 
 
-def test_a_seek_point_spares_the_frames_before_it_unless_it_is_wrong(tmp_path, monkeypatch):
-    file = write_file(tmp_path / "a.mp4", render_shot(0, 30))
+@pytest.mark.parametrize("name", ["a.mp4", "a.avi"])
+def test_a_seek_point_spares_the_frames_before_it_unless_it_is_wrong(tmp_path, monkeypatch, name):
+    file = write_file(tmp_path / name, render_shot(0, 30))
     last = list(video.frames(file))[-1]
     first, *_, point = video_index.index_video(file, THUMBNAIL, 100).seek_points
     wrong = point._replace(pts=first.pts)
     np.testing.assert_array_equal(*video_index.read_frames(file, [29], wrong), last)
     monkeypatch.delattr(video, "decode_lazily")
     np.testing.assert_array_equal(*video_index.read_frames(file, [29], point), last)
+
+
+def test_a_timestamp_that_occurs_twice_is_no_seek_point(tmp_path):
+    """Joined recordings start their clocks again, and may show the same frame at the same time."""
+    shot = render_shot(0, 30)
+    parts = [write_file(tmp_path / "a.ts", shot[:count]).read_bytes() for count in (12, 30)]
+    (tmp_path / "a.ts").write_bytes(b"".join(parts))
+    points = video_index.index_video(tmp_path / "a.ts", THUMBNAIL, 100).seek_points
+    assert [point.frame for point in points] == [12 + 16, 12 + 24]
+
+
+@pytest.fixture
+def decoded(monkeypatch):
+    """The frames that are decoded from the start of a video; decoders stay open early."""
+    frames = []
+    decode = video.decode
+
+    def count_frames(*arguments):
+        for frame in decode(*arguments):
+            frames.append(frame)
+            yield frame
+
+    monkeypatch.setattr(video, "decode", count_frames)
+    monkeypatch.setattr(video_index, "MAX_SKIPPED_FRAMES", 2)
+    yield frames
+    video_index._open_decoders.trim()
+
+
+@pytest.mark.parametrize(("overlap", "stride"), [(0, 1), (1, 1), (2, 3)])
+def test_a_video_without_seek_points_is_decoded_once(tmp_path, decoded, overlap, stride):
+    file = write_file(tmp_path / "a.h264", render_shot(0, 61))
+    frames = list(video.frames(file))
+    decoded.clear()
+    numbers = range(0, 61, stride)
+    for start in range(0, len(numbers), 4):
+        part = numbers[max(0, start - overlap) : start + 4]
+        read = list(video_index.read_frames(file, part, None))
+        np.testing.assert_array_equal(read, [frames[number] for number in part])
+    assert len(decoded) <= 61 + 4 * stride
+    assert not video_index._open_decoders._decoders
+
+
+def test_an_open_decoder_serves_neither_earlier_frames_nor_a_changed_file(tmp_path, decoded):
+    file = write_file(tmp_path / "a.h264", render_shot(0, 20))
+    frames = list(video.frames(file))
+    for number in (10, 5, 11):
+        np.testing.assert_array_equal(
+            *video_index.read_frames(file, [number], None), frames[number]
+        )
+    write_file(tmp_path / "b.h264", render_shot(1, 20)).replace(file)
+    expected = list(video.frames(file))[12]
+    np.testing.assert_array_equal(*video_index.read_frames(file, [12], None), expected)
 
 
 @pytest.mark.parametrize("whole_bytes", [0, 2**20])
