@@ -22,6 +22,7 @@ class EngineOptions:
     engine: str | None = None
     weights: str | None = None
     updates: int | None = None
+    tolerance: float | None = None
     preset: str | None = None
     precision: str | None = None
     batch: int | None = None

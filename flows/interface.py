@@ -1,8 +1,9 @@
 """The interface of flow engines, and helpers to implement it. `vsodpipe.flows` exports them."""
 
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from threading import Lock
 from typing import Any, Protocol, runtime_checkable
 
 import numpy as np
@@ -30,6 +31,29 @@ class MemoryPlan:
     """Approximate peak working memory, without the network's weights."""
 
 
+class IterationTally:
+    """Counts the flow fields that an iterative engine computes, and its iterations for them."""
+
+    _lock = Lock()  # of the class, so that engines can be pickled
+
+    def __init__(self) -> None:
+        self._fields = 0
+        self._iterations = 0
+
+    def add(self, iterations: Sequence[int]) -> None:
+        """Count flow fields with these numbers of `iterations`; any thread may call this."""
+        with self._lock:
+            self._fields += len(iterations)
+            self._iterations += sum(iterations)
+
+    def take(self) -> tuple[int, int]:
+        """Return the flow fields and iterations since the last call."""
+        with self._lock:
+            counts = self._fields, self._iterations
+            self._fields = self._iterations = 0
+        return counts
+
+
 def silent(message: str) -> None:
     """The default of `Engine.say`: print nothing."""
 
@@ -39,7 +63,8 @@ class Engine(Protocol):
     """Interface of all flow engines.
 
     An engine whose flow of a pair depends on earlier pairs, as with a warm start, also sets
-    `stateful = True`. An interrupted video then starts again instead of continuing.
+    `stateful = True`. An interrupted video then starts again instead of continuing. One that
+    iterates may count that in `tally`, an `IterationTally`, for the summary of a job.
     """
 
     fingerprint: dict[str, object]

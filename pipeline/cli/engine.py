@@ -48,6 +48,13 @@ def _list_flags(batch_flag: str) -> list[inspect.Parameter]:
         _declare_flag(
             "updates", int | None, "RAFT iterations per frame pair (default: 20).", min=1
         ),
+        _declare_flag(
+            "tolerance",
+            float | None,
+            "Stop RAFT for a pair once an iteration moves its flow by less than this on average, "
+            "such as 0.1; --updates is then the maximum.",
+            metavar="PX",
+        ),
         _declare_flag("preset", choices.Preset | None, "DIS preset (default: medium)."),
         _declare_flag(
             "precision",

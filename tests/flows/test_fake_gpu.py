@@ -9,7 +9,7 @@ from torch._subclasses import FakeTensorMode
 from torchvision.models import optical_flow
 
 from helpers.fake_gpu import GPU, watched
-from vsodpipe.flows.engines.raft import stream
+from vsodpipe.flows.engines.raft import refinement, stream
 from vsodpipe.flows.engines.raft.volume import KINDS
 from vsodpipe.runtime.devices import convolution_precision
 
@@ -48,13 +48,20 @@ def test_a_pair_has_one_device_and_no_waiting(
         pictures = [torch.zeros(128, 136, 3, dtype=torch.uint8, device=GPU) for _ in range(2)]
         with watched():
             before, after = map(streaming.encode, pictures)
-        volume = streaming.allocate_volume(
-            1, before, kind
-        )  # once per clip, with constants from the host
+        # once per clip, with constants from the host
+        volume = streaming.allocate_volume(2, before, kind)
         with watched():
             volume.fill([(before, after)])
-            flow = streaming.compute_flow([before], volume, iterations=2)
+            flow, _ = streaming.compute_flow([before], volume, iterations=2)
             volume.reverse([(before, after)])
+        if name == "raft_small":
+            # one pair stops at the first poll, the other before the second
+            answers = iter([[3, 0], [5]])
+            monkeypatch.setattr(refinement, "_poll_stops", lambda _: next(answers))
+            with watched():
+                volume.fill([(before, after), (after, before)])
+                _, counts = streaming.compute_flow([before, after], volume, 20, tolerance=0.1)
+            assert counts == [3, 5]
     assert flow.shape == (1, 2, 128, 136) and flow.device == GPU
 
 

@@ -13,7 +13,7 @@ from typing import Any
 
 import torch
 
-from vsodpipe.flows import Flow, Image, cropped
+from vsodpipe.flows import Flow, Image, IterationTally, cropped
 from vsodpipe.flows.engines.raft.memory import detect_out_of_memory
 from vsodpipe.flows.engines.raft.stream import EncodedFrame, StreamingRaft
 from vsodpipe.flows.engines.raft.volume import CorrelationVolume
@@ -29,6 +29,8 @@ class PairProcessor:
     network: StreamingRaft
     device: str
     iterations: int
+    tolerance: float | None
+    tally: IterationTally
     volume_kind: str
     """One of `volume.KINDS`."""
     direction: str
@@ -60,9 +62,11 @@ class PairProcessor:
             for source_index in range(2 if self.direction == "both" else 1):
                 if source_index == 1:
                     volume.reverse(pairs)
-                flows = self.network.compute_flow(
-                    [pair[source_index] for pair in pairs], volume, self.iterations
+                sources = [pair[source_index] for pair in pairs]
+                flows, counts = self.network.compute_flow(
+                    sources, volume, self.iterations, self.tolerance
                 )
+                self.tally.add(counts)
                 arrays = flows.permute(0, 2, 3, 1).cpu().numpy()
                 flows_by_direction.append([cropped(flow, self.window) for flow in arrays])
         if self.direction == "both":

@@ -12,12 +12,14 @@ from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import AbstractContextManager, closing
 from itertools import chain
+from math import inf
+from numbers import Real
 from typing import Any
 
 import torch
 
 from vsodpipe.errors import UsageError, check_whole, unknown
-from vsodpipe.flows import Image, MemoryPlan, check_clip, checked, padded
+from vsodpipe.flows import Image, IterationTally, MemoryPlan, check_clip, checked, padded
 from vsodpipe.flows.engines.raft.clip import PairProcessor, process_in_batches, process_per_thread
 from vsodpipe.flows.engines.raft.memory import OutOfMemoryError
 from vsodpipe.flows.engines.raft.plan import MemoryPlanner
@@ -46,7 +48,9 @@ class Raft:
         name: `raft_large` or `raft_small`.
         weights: The name of torchvision weights, a state dict, or its file.
         device: A torch device.
-        updates: Number of refinement iterations.
+        updates: Number of refinement iterations; with `tolerance`, their maximum.
+        tolerance: A pair stops after the iteration that moves its flow by less than this many
+            pixels on average, but not before the third.
         batch: Batch size in frame pairs. The default is 4 on a GPU; on a CPU it is one pair per
             thread, or 1 if memory is short.
         precision: That of the convolutions: `fp32`, `tf32` (NVIDIA since Ampere), `bf16`, `fp16`.
@@ -63,6 +67,7 @@ class Raft:
         weights: Weights | None = None,
         device: str = "cpu",
         updates: int = 20,
+        tolerance: float | None = None,
         batch: int | None = None,
         precision: str = "fp32",
         memory: float | None = None,
@@ -71,6 +76,7 @@ class Raft:
     ) -> None:
         check_whole(f"{name} updates", updates, 1)
         check_whole(f"{name} batch", 1 if batch is None else batch, 1)
+        _check_tolerance(name, tolerance)
         _check_precision(precision, device)
         state, source, identity, digest = load_weights(name, weights, untrained)
         dtype = PRECISIONS[precision]
@@ -82,8 +88,10 @@ class Raft:
         if compile:
             self._network.compile()
         self._planner = MemoryPlanner(name, device, batch, memory, dtype.itemsize, use_winograd)
-        self._device = device
+        self.device = device
         self._iterations = updates
+        self._tolerance = None if tolerance is None else float(tolerance)
+        self.tally = IterationTally()
         self._precision = precision
         # Device, torch version and memory plan are left out: they only change rounding. (A float16
         # volume changes the flow by thousandths of a pixel, see `volume`.)
@@ -94,6 +102,8 @@ class Raft:
             "updates": updates,
             "precision": precision,
         }
+        if tolerance is not None:
+            self.fingerprint["tolerance"] = self._tolerance
 
     def plan(self, height: int, width: int, direction: str = "forward", gap: int = 1) -> MemoryPlan:
         """See `vsodpipe.flows.Engine.plan`. Depends on the free memory."""
@@ -140,7 +150,7 @@ class Raft:
                 failure = error.with_traceback(None)  # the traceback would keep tensors alive
             images = chain(unfinished, images)
             gc.collect()
-            free_cache(self._device)
+            free_cache(self.device)
             plan = self._planner.reduce_plan(size, gap, plan, failure)
 
     def _run_plan(
@@ -154,8 +164,10 @@ class Raft:
         """Yield the flows of padded frames, computed as `plan` says."""
         processor = PairProcessor(
             self._network,
-            self._device,
+            self.device,
             self._iterations,
+            self._tolerance,
+            self.tally,
             plan.volume,
             direction,
             window,
@@ -168,7 +180,7 @@ class Raft:
 
     def _set_precision(self) -> AbstractContextManager[None]:
         """Return a context that sets the precision of convolutions."""
-        return convolution_precision(self._device, tf32=self._precision == "tf32")
+        return convolution_precision(self.device, tf32=self._precision == "tf32")
 
 
 def _track_frames(images: Iterator[Image], seen: deque[Image]) -> Iterator[Image]:
@@ -179,6 +191,19 @@ def _track_frames(images: Iterator[Image], seen: deque[Image]) -> Iterator[Image
 
 
 create = Raft
+
+
+def _check_tolerance(name: str, tolerance: object) -> None:
+    if tolerance is None:
+        return
+    if (
+        isinstance(tolerance, bool)
+        or not isinstance(tolerance, Real)
+        or not 0 < float(tolerance) < inf
+    ):
+        raise UsageError(
+            f"{name} tolerance: expected a number of pixels above 0, got {tolerance!r}."
+        )
 
 
 def _check_precision(precision: str, device: str) -> None:

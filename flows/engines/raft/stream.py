@@ -4,7 +4,7 @@
     before, after = network.encode(image0), network.encode(image1)  # once per frame
     volume = network.allocate_volume(1, before)
     volume.fill([(before, after)])
-    flow = network.compute_flow([before], volume, iterations=20)
+    flow, _ = network.compute_flow([before], volume, iterations=20)
 
 Differences to `torchvision.models.optical_flow.RAFT`, which only change rounding: the features of a
 frame are reused for all its pairs; levels 1 to 3 of the correlation pyramid are products with
@@ -29,6 +29,7 @@ from torchvision.models.optical_flow.raft import ConvGRU, FeatureEncoder
 
 from vsodpipe.flows.engines.raft.compile import compile_strictly
 from vsodpipe.flows.engines.raft.free_memory import release_freed_memory
+from vsodpipe.flows.engines.raft.refinement import PairBatch, Refinement, concatenate
 from vsodpipe.flows.engines.raft.volume import CorrelationVolume, create_volume
 from vsodpipe.flows.engines.raft.winograd import Convolution, replace_convolutions
 
@@ -113,29 +114,38 @@ class StreamingRaft:
         return create_volume(kind, pairs, like.size, levels, radius, like.levels[0])
 
     def compute_flow(
-        self, sources: Sequence[EncodedFrame], volume: CorrelationVolume, iterations: int
-    ) -> Tensor:
-        """Return the flow that starts from `sources`, (B, 2, H, W) in pixels, float32.
+        self,
+        sources: Sequence[EncodedFrame],
+        volume: CorrelationVolume,
+        iterations: int,
+        tolerance: float | None = None,
+    ) -> tuple[Tensor, list[int]]:
+        """Return the flow from `sources`, (B, 2, H, W) in pixels, and the iterations of each pair.
 
-        `volume` must be filled with their pairs.
+        `volume` must be filled with their pairs. With a `tolerance` in pixels, `iterations` is the
+        maximum; see `refinement`.
         """
         contexts = [self._encode_context(source) for source in sources]
-        # the memory layout that an iteration returns, so that each size is compiled only once
-        hidden = self._to_channels_last(_concatenate([context.hidden for context in contexts]))
-        context_terms = [
-            _concatenate(list(unit))
-            for unit in zip(*(c.context_terms for c in contexts), strict=True)
-        ]
-        start = _make_coordinate_grid(sources[0].size, hidden.device).expand(
-            len(sources), -1, -1, -1
+        grid = _make_coordinate_grid(sources[0].size, contexts[0].hidden.device)
+        batch = PairBatch(
+            slots=list(range(len(sources))),
+            # the memory layout that an iteration returns, so that each size is compiled only once
+            flow=self._to_channels_last(grid.new_zeros(len(sources), *grid.shape[1:])),
+            hidden=self._to_channels_last(concatenate([context.hidden for context in contexts])),
+            context_terms=[
+                concatenate(list(unit))
+                for unit in zip(*(context.context_terms for context in contexts), strict=True)
+            ],
         )
-        flow = self._to_channels_last(torch.zeros_like(start))
-        for _ in range(iterations):
-            # not stored in a variable, which would keep it in memory during the upsampling
-            flow, hidden = self._run_iteration(
-                flow, hidden, volume.lookup(start + flow).to(self._dtype), context_terms
+        refinement = Refinement(self._run_iteration, volume, grid)
+        if tolerance is None:
+            flow, hidden, counts = refinement.run_fixed(batch, iterations)
+        else:
+            flow, hidden, counts = refinement.run_until_converged(
+                batch, iterations, tolerance / SCALE
             )
-        return self._upsample_flow(flow, hidden)
+        del batch  # memory peaks during the upsampling
+        return self._upsample_flow(flow, hidden), counts
 
     def compile(self) -> None:
         """Compile the update block at its first call for each frame size."""
@@ -280,10 +290,6 @@ def _make_coordinate_grid(size: tuple[int, int], device: torch.device) -> Tensor
     """Return each pixel's (x, y), (1, 2, h, w)."""
     rows, columns = (torch.arange(side, dtype=torch.float32, device=device) for side in size)
     return torch.stack(torch.meshgrid(columns, rows, indexing="xy"))[None]
-
-
-def _concatenate(tensors: list[Tensor]) -> Tensor:
-    return tensors[0] if len(tensors) == 1 else torch.cat(tensors)
 
 
 def _make_direct_convolution(weight: Tensor, bias: Tensor | None) -> Callable[..., Tensor]:

@@ -46,8 +46,11 @@ class CorrelationVolume(Protocol):
         """Turn the volume of `pairs` into that of the reverse direction."""
         ...
 
-    def lookup(self, centres: Tensor) -> Tensor:
-        """Return the windows around `centres`, (B, 2, h, w), as (B, levels * k * k, h, w)."""
+    def lookup(self, centres: Tensor, first_pair: int = 0) -> Tensor:
+        """Return the windows around `centres`, (B, 2, h, w), as (B, levels * k * k, h, w).
+
+        They are those of B consecutive pairs, from number `first_pair` on.
+        """
         ...
 
 
@@ -104,7 +107,7 @@ class FullVolume(_StoredVolume):
         # reused by all lookups: allocating it each time is slow
         self._grid = like.new_empty(pairs * size[0] * size[1], 2, self._window**2)
 
-    def lookup(self, centres: Tensor) -> Tensor:
+    def lookup(self, centres: Tensor, first_pair: int = 0) -> Tensor:
         """See `CorrelationVolume`."""
         batch, _, h, w = centres.shape
         centres = centres.permute(0, 2, 3, 1).reshape(-1, 2, 1)
@@ -115,7 +118,7 @@ class FullVolume(_StoredVolume):
             grid = torch.add(normalised, self._offsets[number], out=self._grid[: len(normalised)])
             # a view of (B * n, 2, k * k) as (B * n, k, k, 2), without copying
             grid = grid.unflatten(2, (self._window, self._window)).permute(0, 2, 3, 1)
-            planes = level[:batch].view(-1, 1, *self._sizes[number])
+            planes = level[first_pair : first_pair + batch].view(-1, 1, *self._sizes[number])
             parts = zip(
                 planes.split(_MAX_GRID_SAMPLE_BATCH),
                 grid.split(_MAX_GRID_SAMPLE_BATCH),
@@ -136,14 +139,14 @@ class HalfVolume(_StoredVolume):
         super().__init__(pairs, size, levels, like, torch.float16)
         self._radius = radius
 
-    def lookup(self, centres: Tensor) -> Tensor:
+    def lookup(self, centres: Tensor, first_pair: int = 0) -> Tensor:
         """See `CorrelationVolume`."""
         batch, _, h, w = centres.shape
         points = centres.permute(0, 2, 3, 1).reshape(-1, 2)
         correlations = points.new_empty(len(points), len(self._levels), (2 * self._radius + 1) ** 2)
         rows = count_block_rows(centres.device, 12 * (2 * self._radius + 2) ** 2)
         for number, level in enumerate(self._levels):
-            planes = level[:batch].flatten(0, 1)
+            planes = level[first_pair : first_pair + batch].flatten(0, 1)
             for first in range(0, len(points), rows):
                 part = slice(first, first + rows)
                 window = _LookupWindows(points[part] / 2**number, self._sizes[number], self._radius)
@@ -168,13 +171,13 @@ class OnDemandVolume:
         """See `CorrelationVolume`."""
         self._pairs = [(target, source) for source, target in pairs]
 
-    def lookup(self, centres: Tensor) -> Tensor:
+    def lookup(self, centres: Tensor, first_pair: int = 0) -> Tensor:
         """See `CorrelationVolume`."""
         batch, _, h, w = centres.shape
         points = centres.permute(0, 2, 3, 1).reshape(batch, h * w, 2)
         window_size = (2 * self._radius + 1) ** 2
         correlations = points.new_empty(batch, h * w, len(self._sizes), window_size)
-        for number, (source, target) in enumerate(self._pairs):
+        for number, (source, target) in enumerate(self._pairs[first_pair : first_pair + batch]):
             for level, features in enumerate(target.levels):
                 self._correlate_level(
                     points[number], source.levels[0], features, level, correlations[number]
