@@ -4,9 +4,9 @@ Folders appear only when complete. An interrupted run resumes at the last checkp
 journals.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from itertools import groupby
 from pathlib import Path
@@ -14,10 +14,11 @@ from pathlib import Path
 from vsodpipe.datasets import flow_hints
 from vsodpipe.datasets.catalogue import VideoFiles
 from vsodpipe.errors import DataError, VsodpipeError
-from vsodpipe.flows import Engine, shared_folder
+from vsodpipe.flows import Engine, IterationTally, shared_folder, shots
 from vsodpipe.flows import pairs as flow_pairs
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.colour import longest_motion
+from vsodpipe.flows.engines.resized import unwrap_engine
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.flows.formats import OCCLUSION, Entry, FlowWriter
 from vsodpipe.flows.journal import Checkpoint, Journal
@@ -32,6 +33,7 @@ from vsodpipe.flows.video import (
 from vsodpipe.flows.writers import create_writer
 from vsodpipe.io import derived
 from vsodpipe.io.files import remove
+from vsodpipe.io.thumbnails import Change
 from vsodpipe.runtime.background import read_ahead, run_behind
 
 WRITER_THREADS = 2
@@ -63,6 +65,10 @@ class WrittenFlow:
     """Whether another process had already written them."""
     resumed: int = 0
     """Entries that an interrupted run had computed."""
+    cuts: Mapping[str, list[str]] = field(default_factory=dict)
+    """The name of the video -> the names of the frames that begin a new shot, if there are any."""
+    iterations: tuple[int, int] = (0, 0)
+    """The flow fields of an iterative engine, and its iterations for them."""
 
 
 @dataclass(frozen=True)
@@ -125,10 +131,12 @@ def _fill_outputs(
 ) -> WrittenFlow:
     """Compute and write what the `opened` folders lack, with regular checkpoints."""
     ways = tuple(way for way in options.directions if any(way == o.output.way for o in opened))
-    has_checkpoints = not _is_stateful(engine)
+    # the flow of a stateful engine depends on earlier pairs, so a run cannot resume
+    has_checkpoints = not getattr(unwrap_engine(engine), "stateful", False)
     first_pair = min(folder.start.pairs for folder in opened)
     motions: dict[int, float] = {}
     damage: list[str] = []
+    changes: list[Change] = []
     length = 0
 
     def check_frame_count(frames: int) -> None:
@@ -138,7 +146,7 @@ def _fill_outputs(
 
     def write_entry(result: flow_pairs.FrameFlow) -> None:
         frame = result.frame
-        name = video.frames[frame].name if video.frames else f"{frame:05d}"
+        name = _name_frame(video, frame)
         motion = longest_motion(result.flow)
         if result.way == ways[0]:
             motions[frame] = motion
@@ -153,7 +161,9 @@ def _fill_outputs(
         say(f"video {video.name}: continuing after {first_pair} frames of an interrupted run")
         for _ in range(first_pair):
             advance()
-    with read_ahead(video.images(damage.append), PREFETCHED_FRAMES) as images:
+    _take_iterations(engine)  # those of earlier work
+    frames = shots.record_changes(video.images(damage.append), changes)
+    with read_ahead(frames, PREFETCHED_FRAMES) as images:
         results = flow_pairs.compute_frame_flows(
             engine,
             images,
@@ -181,13 +191,26 @@ def _fill_outputs(
         motions = {frame: motion for frame, motion in motions.items() if first <= frame < last}
     still = sum(motion < MIN_MOTION for motion in motions.values())
     largest = max(motions.values(), default=0.0)
-    return WrittenFlow(expected, largest, still, "".join(damage), resumed=resumed)
+    cuts = [_name_frame(video, frame) for frame in shots.find_cuts(changes)]
+    return WrittenFlow(
+        expected,
+        largest,
+        still,
+        "".join(damage),
+        resumed=resumed,
+        cuts={video.name: cuts} if cuts else {},
+        iterations=_take_iterations(engine),
+    )
 
 
-def _is_stateful(engine: Engine) -> bool:
-    """Return whether the flow of a pair depends on earlier pairs, so that a run cannot resume."""
-    inner = getattr(engine, "engine", None)  # of `Resized`
-    return any(getattr(candidate, "stateful", False) for candidate in (engine, inner))
+def _name_frame(video: VideoFiles, frame: int) -> str:
+    return video.frames[frame].name if video.frames else f"{frame:05d}"
+
+
+def _take_iterations(engine: Engine) -> tuple[int, int]:
+    """Return the flow fields and iterations since the last call, if `engine` counts them."""
+    tally = getattr(unwrap_engine(engine), "tally", None)
+    return tally.take() if isinstance(tally, IterationTally) else (0, 0)
 
 
 def _find_last_checkpoint(result: flow_pairs.FrameFlow) -> int | None:

@@ -3,15 +3,18 @@
 import itertools
 import math
 import time
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from rich import filesize
 
+from vsodpipe import flows
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.errors import counted
 from vsodpipe.flows import Engine, record
-from vsodpipe.flows.flow_options import FlowOptions
+from vsodpipe.flows.engines.resized import unwrap_engine
+from vsodpipe.flows.flow_options import FlowOptions, name_format
 from vsodpipe.flows.video import FlowTask, list_outputs, plan_tasks
 from vsodpipe.io import images
 from vsodpipe.io import video as video_files
@@ -27,6 +30,14 @@ PIXEL_BYTES = {
 }
 """Bytes per pixel: measured at 480p; exact for flo, an upper limit for raw, which is compressed."""
 FLO_HEADER_BYTES = 12
+RAFT_ENGINES = ("raft_large", "raft_small")
+MIN_ANNOUNCED_BATCHES = 20
+"""Size of a job from which its duration is measured in advance, at a tenth of its time or less."""
+LONG_SECONDS = 600
+"""Duration of a job above which a faster setting is proposed."""
+
+Sizes = Mapping[str, tuple[int, int]]
+"""The name of each video -> height and width of its frames."""
 
 
 @dataclass
@@ -76,15 +87,7 @@ def estimate_job(
     direction = _get_engine_direction(options)
     plans = [engine.plan(*size, direction, options.gap) for size in set(sizes.values())]
     largest = max(plans, key=lambda plan: plan.bytes, default=None)
-    seconds = None
-    measured = 0
-    if todo:
-        first = todo[0].video
-        batch = engine.plan(*sizes[first.name], direction, options.gap).batch
-        seconds_per_pair, measured = _time_pairs(first, engine, options, batch)
-        if measured:
-            pixels = sum(task.entries * math.prod(sizes[task.video.name]) for task in todo)
-            seconds = seconds_per_pair * pixels / math.prod(sizes[first.name])
+    seconds, measured = _estimate_seconds(todo, sizes, engine, options) if todo else (None, 0)
     return FlowEstimate(
         videos=len(tasks),
         frames=sum(task.entries for task in tasks),
@@ -99,10 +102,57 @@ def estimate_job(
     )
 
 
-def _estimate_files(
-    tasks: list[FlowTask], sizes: dict[str, tuple[int, int]]
-) -> dict[str, FormatEstimate]:
-    """Return files and bytes by format and direction; `sizes` has the frame size of each video."""
+def announce_duration(
+    tasks: Sequence[FlowTask], engine: Engine, options: FlowOptions, say: Callable[[str], None]
+) -> None:
+    """Say how long the unfinished `tasks` take with RAFT on a CPU, and if that is long, with DIS.
+
+    This times two batches, so it leaves out jobs that are not much larger.
+    """
+    todo = [task for task in tasks if task.todo]
+    name = engine.fingerprint.get("engine")
+    if (
+        not todo
+        or name not in RAFT_ENGINES
+        or getattr(unwrap_engine(engine), "device", "") != "cpu"
+    ):
+        return
+    frames = sum(task.entries for task in todo)
+    size = _read_frame_size(todo[0].video)
+    batch = engine.plan(*size, _get_engine_direction(options), options.gap).batch
+    if frames < MIN_ANNOUNCED_BATCHES * batch:
+        return
+    sizes = {task.video.name: _read_frame_size(task.video) for task in tasks}
+    seconds, _ = _estimate_seconds(todo, sizes, engine, options)
+    if seconds is None:
+        return
+    text = f"{name} on this CPU will take about {format_duration(seconds)} for {frames} frames."
+    if seconds > LONG_SECONDS:
+        # all videos, since a dataset cannot mix the flow of two engines
+        faster, _ = _estimate_seconds(tasks, sizes, flows.create("dis"), options)
+        if faster is not None:
+            force = " --force" if len(todo) < len(tasks) else ""
+            text += (
+                f" --engine dis{force} is less accurate, and takes about {format_duration(faster)}."
+            )
+    say(text)
+
+
+def _estimate_seconds(
+    tasks: Sequence[FlowTask], sizes: Sizes, engine: Engine, options: FlowOptions
+) -> tuple[float | None, int]:
+    """Return the engine's time for `tasks`, and how many pairs of the first video were timed."""
+    first = tasks[0].video
+    batch = engine.plan(*sizes[first.name], _get_engine_direction(options), options.gap).batch
+    seconds_per_pair, measured = _time_pairs(first, engine, options, batch)
+    if not measured:
+        return None, 0
+    pixels = sum(task.entries * math.prod(sizes[task.video.name]) for task in tasks)
+    return seconds_per_pair * pixels / math.prod(sizes[first.name]), measured
+
+
+def _estimate_files(tasks: list[FlowTask], sizes: Sizes) -> dict[str, FormatEstimate]:
+    """Return files and bytes by format and direction."""
     estimates: dict[str, FormatEstimate] = {}
     for task in tasks:
         pixels = math.prod(sizes[task.video.name])
@@ -169,7 +219,9 @@ def format_estimate(plan: FlowEstimate) -> list[str]:
     if plan.kept:
         text[0] += f", {plan.kept} videos are already done"
     for kind, form in plan.written.items():
-        text.append(f"{kind}: {counted(form.files, 'file')}, about {filesize.decimal(form.bytes)}")
+        key, way = kind.split()
+        size = filesize.decimal(form.bytes)
+        text.append(f"{name_format(key)} {way}: {counted(form.files, 'file')}, about {size}")
     if plan.memory is not None:
         volume = "" if plan.volume == "none" else f", correlation {plan.volume}"
         text.append(

@@ -8,6 +8,14 @@ from vsodpipe.flows import DIRECTIONS
 from vsodpipe.flows import pairs as flow_pairs
 from vsodpipe.flows.formats import FLOW_FORMATS, OCCLUSION
 
+VECTORS = "vectors"
+"""What users call the format that has the key `raw`."""
+
+
+def name_format(key: str) -> str:
+    """Return what help and messages call the format with this `key`."""
+    return VECTORS if key == "raw" else key
+
 
 @dataclass(frozen=True)
 class FlowOptions:
@@ -19,7 +27,7 @@ class FlowOptions:
     colour: str = "frame"
     """Where colours saturate: at the largest motion of the `frame` or `video`, or `radius:N` px."""
     formats: tuple[str, ...] = ("jpg",)
-    """File formats: `jpg` or `png` (the flow image), `flo`, `kitti`, `raw`."""
+    """File formats: `jpg` or `png` (the flow image), `flo`, `kitti`, `vectors` (or `raw`)."""
     direction: str = "forward"
     """`forward` (t to t+gap), `backward` (t to t-gap) or `both`."""
     gap: int = 1
@@ -28,16 +36,20 @@ class FlowOptions:
     """Whether to write occlusion masks, too."""
 
     def __post_init__(self) -> None:
+        keys = tuple("raw" if form == VECTORS else form for form in self.formats)
+        object.__setattr__(self, "formats", keys)
+        names = [name_format(form) for form in keys]
+        known_names = [name_format(form) for form in FLOW_FORMATS]
         for kind, name, known in (
             ("tail rule", self.tail, get_args(flow_pairs.Tail)),
             ("flow direction", self.direction, DIRECTIONS),
-            *(("flow format", form, FLOW_FORMATS) for form in self.formats),
+            *(("flow format", name, known_names) for name in names),
         ):
             if name not in known:
                 raise unknown(kind, name, known)
         self.parse_radius()
         if not self.formats or len(set(self.formats)) < len(self.formats):
-            formats = ", ".join(self.formats)
+            formats = ", ".join(names)
             raise UsageError(f"expected one or more flow formats, none twice, got {formats!r}.")
         if sum(FLOW_FORMATS[form].is_flow_image for form in self.formats) > 1:
             raise UsageError("flow images are either jpg or png. Choose one.")

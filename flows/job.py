@@ -4,8 +4,8 @@ Folders appear only when complete, and an interrupted run resumes within a video
 """
 
 import time
-from collections.abc import Callable, Sequence
-from dataclasses import asdict, dataclass
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import asdict, dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -13,7 +13,7 @@ from typing import Any
 from vsodpipe.datasets import catalogue, flow_hints, frame_names, select
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.errors import counted, few, shell
-from vsodpipe.flows import Engine, creation
+from vsodpipe.flows import Engine, creation, estimate
 from vsodpipe.flows import video as flow_video
 from vsodpipe.flows.compute_video import WrittenFlow, compute_video_flow
 from vsodpipe.flows.engine_options import DEFAULT_ENGINE, EngineOptions
@@ -62,12 +62,16 @@ class FlowSummary:
     still: int
     """Computed frames with less than 1 px of motion."""
     seconds: float
+    iterations: float | None = None
+    """Mean iterations of RAFT per computed flow field; None for other engines."""
+    cuts: dict[str, list[str]] = field(default_factory=dict)
+    """Computed videos with cuts -> the names of the frames that begin a new shot."""
 
 
 def run(options: JobOptions, reporter: Reporter) -> Outcome:
     """Compute the flow of the named videos, or estimate it. Raises as `compute_dataset_flow`."""
     # imported here because it needs OpenCV's windows and video encoders
-    from vsodpipe.flows import estimate, preview
+    from vsodpipe.flows import preview
 
     clusters.check_cluster(options.cluster)
     if options.preview is not None:
@@ -151,6 +155,8 @@ def compute_dataset_flow(
     missing = sum(task.entries for task in todo)
     write: Callable[..., WrittenFlow] = partial(compute_video_flow, engine, options, reporter.say)
     engine.say = reporter.say
+    if not reporter.quiet and (where is None or clusters.parse_local_workers(where)):
+        estimate.announce_duration(tasks, engine, options, reporter.say)
     if where is not None:
         assert spec is not None
         write = partial(_compute_on_worker, spec, dict(engine.fingerprint), options)
@@ -175,6 +181,10 @@ def compute_dataset_flow(
             f"{still} of {computed} frames have less than 1 px of motion, so their images "
             "mostly show noise. Use --colour video or radius:N."
         )
+    cuts = dict(sorted(item for video in written for item in video.cuts.items()))
+    _warn_of_cuts(cuts, reporter)
+    flow_fields = sum(video.iterations[0] for video in written)
+    iterations = sum(video.iterations[1] for video in written)
     return FlowSummary(
         videos=len(tasks),
         # count what was written: a video file's header only estimates its length
@@ -186,7 +196,18 @@ def compute_dataset_flow(
         largest=max((video.largest for video in written), default=0.0),
         still=still,
         seconds=time.monotonic() - started,
+        iterations=iterations / flow_fields if flow_fields else None,
+        cuts=cuts,
     )
+
+
+def _warn_of_cuts(cuts: Mapping[str, Sequence[str]], reporter: Reporter) -> None:
+    if cuts:
+        places = [f"{video} (at frame {few(frames)})" for video, frames in cuts.items()]
+        reporter.warn(
+            f"there seem to be cuts in {few(places)}, and flow across a cut is meaningless. Split "
+            "the videos there, or let vsodpipe pack --engine compute the flow of each shot."
+        )
 
 
 def warn_of_gaps(videos: Sequence[VideoFiles], reporter: Reporter) -> None:
@@ -213,6 +234,10 @@ def format_summary(summary: FlowSummary) -> list[str]:
             f"Computed {summary.computed} in {format_duration(summary.seconds)}; the largest "
             f"motion is {summary.largest:.1f} px"
         )
+    engine = summary.record["engine"]
+    if summary.iterations is not None and "tolerance" in engine:
+        limit = f", of at most {engine['updates']}" if "updates" in engine else ""
+        text.append(f"{summary.iterations:.1f} iterations per pair on average{limit}")
     other_folders = len(summary.folders) - 1
     text.append(
         f"Flow is in {summary.folders[0]}"

@@ -64,6 +64,11 @@ class Resized:
             yield _resize(frame, fit_size(height, width, self._max_side), cv2.INTER_AREA)
 
 
+def unwrap_engine(engine: Engine) -> Engine:
+    """Return the engine that does the work: `engine`, or the one that it wraps."""
+    return engine.engine if isinstance(engine, Resized) else engine
+
+
 def fit_size(height: int, width: int, max_side: int) -> tuple[int, int]:
     """Return height and width scaled to fit `max_side`, with the same aspect ratio."""
     longer = max(height, width)

@@ -96,7 +96,12 @@ EngineOption = Annotated[
 ]
 FormatsOption = Annotated[
     list[choices.FlowFormat] | None,
-    Option("--format", help="Flow images (jpg, png) or flow vectors; repeatable (default: jpg)."),
+    Option(
+        "--format",
+        help="Flow images (jpg, png), a file of vectors per frame (flo, kitti), or one zarr "
+        "array per video (vectors); repeatable (default: jpg).",
+        autocompletion=completion.suggest_values(*choices.hide_old_words([*choices.FlowFormat])),
+    ),
 ]
 ColourOption = Annotated[
     str,

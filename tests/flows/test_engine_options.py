@@ -9,12 +9,13 @@ from vsodpipe.cli.main import app
 from vsodpipe.errors import UsageError
 from vsodpipe.flows.creation import create_engine
 from vsodpipe.flows.engine_options import EngineOptions
+from vsodpipe.flows.flow_options import FlowOptions
 
 SCHEDULER = "tcp://127.0.0.1:1"
 """Creating an engine does not connect to it."""
 
 
-@pytest.mark.parametrize("command", ["flow", "pack", "predict", "run"])
+@pytest.mark.parametrize("command", ["flow", "predict", "run"])
 def test_every_command_has_every_option(command):
     parameters = {
         parameter.name: parameter for parameter in get_command(app).commands[command].params
@@ -47,3 +48,12 @@ def test_device_and_precision_are_those_of_the_workers():
 def test_workers_on_this_machine_need_its_device(cluster):
     with pytest.raises(UsageError, match="this machine has"):
         create_engine("raft_small", {}, device="cuda:99", cluster=cluster, dry_run=True)
+
+
+def test_the_format_vectors_has_an_older_name():
+    assert FlowOptions(formats=("vectors",)) == FlowOptions(formats=("raw",))
+    with pytest.raises(UsageError, match="'vectors, vectors'"):
+        FlowOptions(formats=("raw", "vectors"))
+    with pytest.raises(UsageError, match="vectors") as error:
+        FlowOptions(formats=("zarr",))
+    assert "raw" not in str(error.value)
