@@ -17,6 +17,7 @@ import typer
 
 from vsodpipe.cli import help_page, main, parameters
 from vsodpipe.cli.app import json_receiver
+from vsodpipe.cli.choices import hide_old_words
 from vsodpipe.cli.parameters import REQUIRED, Parameter
 from vsodpipe.errors import Interrupted, UsageError, unknown, unwritable
 from vsodpipe.runtime.progress import Reporter
@@ -190,7 +191,7 @@ def _format_type(parameter: Parameter, *, is_list: bool) -> str:
     parts = list(help_page.walk_type(parameter.annotation))
     plain_types = (kind.__name__ for kind in (bool, int, float) if kind in parts)
     text = next(plain_types, "str | int" if parameter.name == "size" else "str | Path")
-    if choices := help_page.list_choices(parameter.annotation):
+    if choices := hide_old_words(help_page.list_choices(parameter.annotation)):
         text = f"Literal{choices}"
     return f"{text} | Iterable[{text}]" if is_list else text
 

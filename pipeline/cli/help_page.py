@@ -18,6 +18,8 @@ from rich.table import Table
 from rich.text import Text
 from typer.core import TyperCommand
 
+from vsodpipe.cli.choices import hide_old_words
+
 PLACEHOLDERS = {Path: "PATH", int: "N", float: "NUMBER"}
 """Type of a value -> its placeholder. Strings and fixed choices are a NAME."""
 
@@ -104,7 +106,7 @@ def _describe_parameter(parameter: Any, annotation: Any) -> str:
     has_default = not parameter.required and parameter.default is not None
     if has_default and not isinstance(parameter.default, bool):
         text = f"{text.removesuffix('.')} (default: {parameter.default})."
-    if choices := list_choices(annotation):
+    if choices := hide_old_words(list_choices(annotation)):
         text += f" Choices: {', '.join(choices)}."
     if parameter.required and not _is_argument(parameter):  # the usage line shows the arguments
         text += " Required."

@@ -17,6 +17,8 @@ from rich.console import Console
 from rich.markup import escape
 from rich.text import Text
 
+from vsodpipe.redaction import redact
+
 FIRST_PLAIN_SECONDS = 2.0
 """Delay before the first plain line of a task."""
 PLAIN_SECONDS = 10.0
@@ -205,7 +207,8 @@ def is_main_process() -> bool:
 
 
 def escape_unprintable(text: str) -> str:
-    """Escape control characters, which a terminal would execute, in untrusted `text`."""
+    """Make untrusted `text` fit to print: redact its URLs, and escape control characters."""
+    text = redact(text)
     if text.isprintable():
         return text
     characters = (c if c.isprintable() or c in "\n\t" else repr(c)[1:-1] for c in text)
