@@ -22,7 +22,7 @@ from numpy.typing import NDArray
 from torch.utils.data import Dataset
 
 from vsodpipe import models
-from vsodpipe.errors import unknown
+from vsodpipe.errors import counted, few, unknown
 from vsodpipe.models.recipe import Data, Stage, override
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import arguments, selection, sources
@@ -226,6 +226,19 @@ class VideoDataset(Dataset[dict[str, Any]]):
         """The shards that are shuffled together; None if all samples are."""
         self._builders: dict[bool, BatchBuilder] = {}
         self._runner = TransformRunner(clips=data.sample != "frame", turn_flow=turn_flow)
+
+    def __repr__(self) -> str:
+        data = self._stage.data
+        if data.sample == "frame":
+            samples = counted(len(self), "frame")
+        else:
+            samples = f"{counted(len(self), 'clip')} of {counted(data.clip, 'frame')}"
+        names = few([reader.dataset for reader in self.readers], 3)
+        size = "" if self._size is None else f" at {self._size[0]}x{self._size[1]}"
+        return (
+            f"<{type(self).__name__} {names}: {samples} from {counted(len(self.videos), 'video')}, "
+            f"with {', '.join(self.keys)}{size}>"
+        )
 
     def __len__(self) -> int:
         """Return the number of samples per epoch."""

@@ -148,6 +148,12 @@ class VideoLoader:
                 "every process gets all samples. Initialise it, or pass rank and world_size."
             )
 
+    def __repr__(self) -> str:
+        order = f"shuffled with seed {self.seed}" if self.shuffle else "in order"
+        return (
+            f"<{type(self).__name__}: batches of {self.batch_size}, {order}, of {self.dataset!r}>"
+        )
+
     def __len__(self) -> int:
         """Return the number of batches per epoch, which is the same on every rank."""
         full, rest = divmod(len(self.dataset), self.batch_size)
