@@ -12,7 +12,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 import torch
-import torchvision.transforms.functional as TF
 from torch import Tensor, nn
 
 from vsodpipe.errors import UsageError
@@ -207,7 +206,10 @@ def objective(network: nn.Module, sample: dict[str, Tensor], stage: Stage, epoch
     """Return the loss of `network` for a batch in `epoch` (from 0) of `stage`."""
     logits = network(sample["img"], sample.get("features"))
     if stage.network.encoder == "dinov2":  # takes 0..1, but the loss is tuned to normalised colours
-        sample = {**sample, "img": TF.normalize(sample["img"], _dinov2.MEAN, _dinov2.STD)}
+        # with numbers, as a GPU would wait for the copy of a tensor
+        levels = zip(sample["img"].unbind(-3), _dinov2.MEAN, _dinov2.STD, strict=True)
+        img = torch.stack([(channel - mean) / std for channel, mean, std in levels], -3)
+        sample = {**sample, "img": img}
     return loss(logits, sample, stage.loss_weights, progress=epoch / stage.epochs)
 
 

@@ -16,11 +16,15 @@ from torch._subclasses.fake_tensor import (
     DynamicOutputShapeException,
     FakeTensorMode,
 )
+from torchvision.transforms.functional import normalize
 
 from helpers.batches import make_debug_batch
 from helpers.fake_gpu import GPU, Waits, place, present, watched
 from vsodpipe import models
 from vsodpipe.models import contract, recipe
+from vsodpipe.models.networks import _dinov2, a2s
+from vsodpipe.models.networks._objects import training_cache
+from vsodpipe.models.networks._objects.mask_corruption import EncodedImage, Example
 from vsodpipe.models.recipe import Stage
 from vsodpipe.stream import transforms
 from vsodpipe.train import data as train_data
@@ -71,6 +75,24 @@ def test_a_step_has_one_device_and_no_waiting(name: str, monkeypatch: pytest.Mon
         with watched():
             loss = loop.train_step(job, state, batch, Position())
         assert loss.device == GPU
+
+
+def test_a2s_normalises_its_images_without_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(a2s, "loss", lambda _, sample, *__, **___: sample["img"])
+    stage = models.stages("a2s")["cpu"]
+    img = torch.rand(2, 3, 4, 4)
+    expected = normalize(img, _dinov2.MEAN, _dinov2.STD)
+    torch.testing.assert_close(a2s.objective(lambda *_: None, {"img": img}, stage, 0), expected)
+    with FakeTensorMode(), present():
+        sample = {"img": torch.rand(2, 3, 4, 4, device=GPU)}
+        with watched():
+            assert a2s.objective(lambda *_: None, sample, stage, 0).device == GPU
+
+
+def test_the_cache_of_objects_moves_whole_examples() -> None:
+    example = Example(EncodedImage(*torch.zeros(3, 1)), torch.zeros(1))
+    ((image, prior),) = training_cache._move_tensors([example], torch.device("meta"))
+    assert all(tensor.is_meta for tensor in (image.tokens, image.img, image.gt, prior))
 
 
 @pytest.mark.parametrize("bf16", [True, False])
