@@ -3,7 +3,7 @@
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from typing import Any
 
 import torch
@@ -156,24 +156,24 @@ _TF32_SWITCH = _Tf32Switch()
 @contextmanager
 def _set_cudnn_tf32(tf32: bool) -> Iterator[None]:
     cudnn: Any = torch.backends.cudnn
-    # before torch 2.9, `allow_tf32`; since then, that fails in programs that set `fp32_precision`
-    conv = getattr(cudnn, "conv", None)
-    if conv is None:
-        allowed = cudnn.allow_tf32
-        cudnn.allow_tf32 = tf32
-        try:
-            yield
-        finally:
-            cudnn.allow_tf32 = allowed
-        return
-    previous = conv.fp32_precision
-    conv.fp32_precision = "tf32" if tf32 else "ieee"
-    try:
+    with ExitStack() as stack:
+        # Since torch 2.9, each operation has a switch, and reading the old one fails unless all
+        # three agree. A network may read it, as `cudnn.flags` does.
+        switches = [getattr(cudnn, name) for name in ("conv", "rnn") if hasattr(cudnn, "conv")]
+        for switch in switches:
+            stack.callback(_restore_precision, switch, switch.fp32_precision)
+        with suppress(RuntimeError):  # the program has set the new switches
+            stack.callback(setattr, cudnn, "allow_tf32", cudnn.allow_tf32)
+            cudnn.allow_tf32 = tf32
+        for switch in switches:
+            switch.fp32_precision = "tf32" if tf32 else "ieee"
         yield
-    finally:
-        conv.fp32_precision = "none"  # that of torch.backends, unless it had one of its own
-        if conv.fp32_precision != previous:
-            conv.fp32_precision = previous
+
+
+def _restore_precision(switch: Any, precision: str) -> None:
+    switch.fp32_precision = "none"  # that of torch.backends, unless it had one of its own
+    if switch.fp32_precision != precision:
+        switch.fp32_precision = precision
 
 
 def use_threads(pixels: int) -> None:

@@ -103,3 +103,14 @@ def test_threads_with_one_precision_compute_at_once():
 
     with ThreadPoolExecutor(2) as pool:
         assert list(pool.map(work, ["cuda:0", "cuda:1"])) == [False, False]
+
+
+@pytest.mark.parametrize("tf32", [False, True])
+def test_a_network_can_use_the_old_switch(tf32):
+    cudnn = torch.backends.cudnn
+    default = cudnn.allow_tf32
+    with devices.convolution_precision("cuda", tf32):
+        with cudnn.flags(enabled=True):
+            pass
+        assert cudnn.allow_tf32 == uses_tf32() == tf32
+    assert cudnn.allow_tf32 == default
