@@ -1,6 +1,11 @@
 """The program `vsodpipe`, or `python -m vsodpipe`: all commands, run locally or on a server."""
 
+import os
 import sys
+
+# Older versions of torch lack some operations on Apple's GPUs, such as antialiased resizing. With
+# this, which is read when torch is imported, it runs them on the CPU and warns.
+os.environ.setdefault("PYTORCH_ENABLE_MPS_FALLBACK", "1")
 
 try:
     from vsodpipe.cli.app import app
