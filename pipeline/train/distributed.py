@@ -9,12 +9,17 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from datetime import timedelta
 from typing import Any
 
 import torch
 from torch import distributed
 
 from vsodpipe.errors import UsageError
+
+MAX_BARRIER_WAIT = timedelta(days=30)
+"""Longest wait at a barrier: rank 0 may pack a store meanwhile, and torch would allow 30 minutes.
+A rank that dies ends the wait at once."""
 
 
 @dataclass(frozen=True)
@@ -23,6 +28,8 @@ class Distributed:
 
     rank: int = 0
     world: int = 1
+    barrier_group: Any = None
+    """The process group of barriers, which has their time limit."""
 
     @property
     def is_main(self) -> bool:
@@ -56,7 +63,7 @@ class Distributed:
     def barrier(self) -> None:
         """Wait until all ranks are here."""
         if self.world > 1:
-            distributed.barrier()
+            distributed.barrier(self.barrier_group)
 
 
 def assign_device(device: str) -> str:
@@ -97,6 +104,7 @@ def join_process_group(device: str) -> Iterator[Distributed]:
         torch.cuda.set_device(device)
     distributed.init_process_group("cpu:gloo,cuda:nccl" if cuda else "gloo")
     try:
-        yield Distributed(distributed.get_rank(), distributed.get_world_size())
+        group = distributed.new_group(backend="gloo", timeout=MAX_BARRIER_WAIT)
+        yield Distributed(distributed.get_rank(), distributed.get_world_size(), group)
     finally:
         distributed.destroy_process_group()
