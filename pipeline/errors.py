@@ -153,10 +153,11 @@ def counted(number: int, noun: str) -> str:
 def shell(*words: object) -> str:
     """Join `words` to a shell command, quoted and with unprintable characters escaped.
 
-    Every command in a message or record is written with this function.
+    Every command in a message or record is written with this function, which redacts its URLs.
     """
+    texts = (redact(str(word)) for word in words)
     return " ".join(
-        shlex.quote(word) if word.isprintable() else _escape_word(word) for word in map(str, words)
+        shlex.quote(text) if text.isprintable() else _escape_word(text) for text in texts
     )
 
 

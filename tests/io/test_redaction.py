@@ -5,7 +5,7 @@ from urllib.parse import quote
 
 import pytest
 
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, shell
 from vsodpipe.redaction import has_secrets, redact
 
 SIGNED = {
@@ -32,6 +32,7 @@ def test_secrets_are_removed_from_urls_messages_and_json(url, public):
     message = "{0}: cannot be read ({0}). Is it {0}? Write to ada@example.org."
     assert str(DataError(message.format(url))).startswith(f"{public}: cannot be read ({public}).")
     assert "SECRET" not in redact(message.format(url))
+    assert shell("train", url) == shell("train", public)
     assert json.loads(redact(json.dumps({url: [url, "a@b"]}))) == {public: [public, "a@b"]}
 
 
