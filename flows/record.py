@@ -13,6 +13,8 @@ from vsodpipe.datasets.folders import FLOW_RECORD, locate_flow_record
 from vsodpipe.datasets.frame_names import parse_video_name
 from vsodpipe.errors import DataError, shell
 from vsodpipe.io import derived
+from vsodpipe.io.remote import STORE_SCHEME
+from vsodpipe.runtime import hints
 
 _NOT_SETTINGS = frozenset({"engine", "fingerprint", "version", "source"})
 """Keys of flow.json that a description leaves out."""
@@ -104,6 +106,9 @@ def format_remedy(dataset: str, root: str | Path, more: str = "") -> str:
     It has the settings of the flow that is already there. `more` are further options, which replace
     those of the same name.
     """
+    if str(root).startswith(f"{STORE_SCHEME}://"):
+        engine = hints.suggest_options("flow") or ("--engine", "raft_large")
+        return f"It is a store: pack its videos again with {shell(*engine)}."
     default_root = data_root(None)
     # the root that has the files first, as the default one may have another dataset of this name
     roots = [default_root] if "://" in str(root) else [Path(root), default_root]

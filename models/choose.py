@@ -10,6 +10,7 @@ from vsodpipe.errors import DataError, UsageError, shell, unknown
 from vsodpipe.io.text import read_toml
 from vsodpipe.models import recipe
 from vsodpipe.models.recipe import Stage
+from vsodpipe.runtime.progress import Reporter
 
 
 def choose_stages(
@@ -49,6 +50,48 @@ def choose_stages(
                 network = recipe.update(stage.network, {"backbone_weights": weights}, "network.")
                 stages[number] = replace(stage, network=network)
     return tuple(stages)
+
+
+def takes_cpu_stages(device: str, *, is_changed: bool, began_with: bool | None = None) -> bool:
+    """Return whether a training takes the small stages for a CPU, and not the full recipe.
+
+    Every command that trains, or packs for a training, asks here.
+
+    Args:
+        device: The resolved device.
+        is_changed: Whether an option addresses the full recipe: --backbone-weights, and in
+            `vsodpipe train` also --set and --init.
+        began_with: Whether the run has begun with the stages for a CPU; None for a new run. A run
+            keeps its choice on any device.
+    """
+    return device == "cpu" and not is_changed if began_with is None else began_with
+
+
+def choose_stage_names(
+    model: str, device: str, *, is_changed: bool = False, begun: Sequence[str] = ()
+) -> tuple[str, ...]:
+    """Return the stages of `model` that run without --stage; see `takes_cpu_stages`.
+
+    `begun` are the stages of a run that is continued.
+    """
+    on_cpu = name_cpu_stages(model)
+    full = tuple(models.load(model).CHAIN)
+    began_with = tuple(begun) == on_cpu if begun and tuple(begun) in (on_cpu, full) else None
+    is_small = takes_cpu_stages(device, is_changed=is_changed, began_with=began_with)
+    return on_cpu if on_cpu and is_small else full
+
+
+def warn_of_full_recipe(option: str, model: str, command: str, reporter: Reporter) -> None:
+    """Warn that `option` has selected the full recipe on a CPU; `command` takes the small one."""
+    reporter.warn(
+        f"with {option}, {model} trains its full recipe, which takes weeks on a CPU. For its small "
+        f"variant, which takes minutes to hours, stop it and run: {command}"
+    )
+
+
+def name_variant(stage: str) -> str | None:
+    """Return `cpu` for a stage for a CPU, whose network is not that of the full recipe."""
+    return "cpu" if stage.partition("_")[0] == "cpu" else None
 
 
 def name_cpu_stages(model: str) -> tuple[str, ...]:

@@ -4,6 +4,7 @@
 
     provenance["trained_on"]   stage -> dataset -> video -> fingerprint of its frames, or None if
                                unknown; also in run.json
+    provenance["validated_on"] the same for the videos that choose the best checkpoint
     training["progress"]       epoch, epochs, the following stages, and whether the stage has ended
 """
 
@@ -88,9 +89,25 @@ def find_seen_videos(saved: checkpoint.Checkpoint, source: Source, split: Split)
         raise WeightsError(f"{saved.file}: corrupt record of its training data.") from error
 
 
+def find_selection_videos(saved: checkpoint.Checkpoint, source: Source, split: Split) -> list[str]:
+    """Return the videos of a dataset on which `saved` was chosen as the best, including copies.
+
+    Raises WeightsError for bad records.
+    """
+    if "proxy" not in saved.training:  # only the best checkpoint has the validation's metrics
+        return []
+    try:
+        names = saved.provenance.get("best_chosen_on", {}).get(saved.stage.name, {})
+        known: dict[str, Videos] = {name: dict.fromkeys(videos) for name, videos in names.items()}
+        known |= saved.provenance.get("validated_on", {}).get(saved.stage.name, {})
+        return find_common_videos(known, source, split)
+    except (AttributeError, TypeError, ValueError) as error:
+        raise WeightsError(f"{saved.file}: corrupt record of its validation data.") from error
+
+
 def find_common_videos(known: Mapping[str, Videos], source: Source, split: Split) -> list[str]:
     """Return the videos of `split` that are in `known` (dataset -> videos), including copies."""
-    names = known.get(split.dataset, {})
+    names = {*known.get(split.dataset, ()), *known.get(split.original_name, ())}
     frames = {digest for own in known.values() for digest in own.values() if digest}
     return [
         n

@@ -2,8 +2,8 @@
 
 Fan, Su, Zhang, Liu: "Dense Bidirectional Spatio-temporal Feature Propagation Network for
 Unsupervised Video Object Segmentation", ACM MM 2022, doi 10.1145/3503161.3548039. The
-code was never released and only the abstract is public. It names the modules and their roles; the
-equations are our reconstruction (section numbers refer to its specification).
+code was never released, and of the paper we have read only the abstract, besides the README of its
+repository. They name the modules and their roles; all equations are our reconstruction.
 
 The option `encoder = "dinov2"` is ours: it replaces the two MobileViTs by those of `_dbsnet`, so
 that the network trains on a CPU.
@@ -40,7 +40,7 @@ class Options:
     """Constructor options."""
 
     encoder: Literal["mobilevit", "dinov2"] = "mobilevit"
-    """mobilevit: `backbone` for frames and flow, as published; dinov2: a frozen DINOv2-small for
+    """mobilevit: `backbone` for frames and flow; dinov2: a frozen DINOv2-small for
     frames, and a small encoder for the flow that the camera does not explain."""
     backbone: str = "mobilevit_s"
     """mobilevit_xxs, mobilevit_xs or mobilevit_s."""
@@ -83,7 +83,7 @@ class Options:
 
 
 class DenseConvLSTM(nn.Module):
-    """ConvLSTM that sees the hidden states of the last K steps (3.2), like a DenseNet over time.
+    """ConvLSTM that sees the hidden states of the last K steps, like a DenseNet over time.
 
     The abstract only says dense; the authors' README credits DenseNet and ConvLSTM.
     """
@@ -113,7 +113,7 @@ class DenseConvLSTM(nn.Module):
 
 
 class BiPropagation(nn.Module):
-    """Forward and backward cells in parallel, added to their input (3.2)."""
+    """Forward and backward cells in parallel, added to their input."""
 
     def __init__(self, dim: int, lags: int) -> None:
         super().__init__()
@@ -130,7 +130,7 @@ class BiPropagation(nn.Module):
 
 
 class RefineBlock(nn.Module):
-    """Pre-norm Transformer block over all pixels of all frames of a clip (3.3).
+    """Pre-norm Transformer block over all pixels of all frames of a clip.
 
     It has no temporal encoding, because the recurrent states already contain the order, so it works
     for any number of frames. The zero padding of the depthwise convolution encodes positions.
@@ -197,7 +197,7 @@ def axial_attention(q: Tensor, k: Tensor, v: Tensor) -> Tensor:
 
 
 class CoDGA(nn.Module):
-    """Co-operative direction-aware graph attention between the two streams of a frame (3.4).
+    """Co-operative direction-aware graph attention between the two streams of a frame.
 
     Nodes are the pixels of both streams; each pixel is linked to its row and column in the *other*
     stream. Lists of two modules have appearance first, motion second.
@@ -330,7 +330,7 @@ class DBSNet(NetworkWithDino):
         return [lateral(y) for lateral, y in zip(laterals, maps, strict=True)]
 
     def _decode(self, fused: list[Tensor]) -> list[Tensor]:
-        """Top-down addition and refinement (3.5) of maps at strides 4, 8, 16, 32."""
+        """Top-down addition and refinement of maps at strides 4, 8, 16, 32."""
         maps = [fused[3]]
         for level in (2, 1, 0):
             up = F.interpolate(maps[0], size=fused[level].shape[-2:], mode="bilinear")
@@ -346,7 +346,7 @@ class DBSNet(NetworkWithDino):
 
 
 def loss(logits: Tensors, sample: Tensors, weights: Mapping[str, float] = {}) -> Tensor:
-    """Return the mean over annotated frames of BCE + soft IoU, side maps at 0.4 (section 4).
+    """Return the mean over annotated frames of BCE + soft IoU, side maps at 0.4.
 
     `logits` as from forward, `sample["gt"]` (B, T, 1, H, W) in 0..1, `sample["valid"]` (B, T) bool.
     `weights` replace the factors of the heads. Without masks the loss is 0, with a gradient.

@@ -10,7 +10,7 @@ from rich.table import Table
 from typer import Argument, Option
 
 from vsodpipe.cli import app, choices, completion
-from vsodpipe.errors import counted, shell, unknown
+from vsodpipe.errors import counted, unknown
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter, escape_unprintable
 from vsodpipe.runtime.tables import make_table
@@ -35,27 +35,28 @@ def datasets(
     """List datasets and what is installed, or show how to get one."""
     from vsodpipe.datasets import card as dataset_cards
     from vsodpipe.datasets import catalogue, inventory
+    from vsodpipe.resolve.inventory import inspect_datasets
+    from vsodpipe.resolve.names import list_datasets
 
     root = catalogue.data_root(data)
     cards = dataset_cards.load_cards(root)
     if name is not None and name not in cards:
         owner = dataset_cards.find_card(name, root)
-        installed = catalogue.present(root)
+        installed = list_datasets(root)
         if owner is not None:  # DAVIS_train is described by the card davis
             name = owner[0].key
         elif name not in installed:
             raise unknown("dataset", name, {*cards, *installed})
-    states = inventory.inspect_datasets(root, name)
+    states = inspect_datasets(root, name)
     about = {"card": dataset_cards.card_to_dict(cards[name])} if name in cards else {}
     value = {"root": str(root), **about, "datasets": {s.dataset: vars(s) for s in states}}
     if name is None:
         hint = "To see how to get a dataset: vsodpipe datasets CARD"
         return Outcome(value, (hint,), shown=(_tabulate_datasets(root, states),))
     card = cards.get(name)
-    text = (
-        inventory.describe_card(card, root) if card else inventory.describe_own_dataset(name, root)
-    )
-    return Outcome(value, shown=(text,))
+    if card is None:
+        return Outcome(value, shown=tuple(inventory.describe_own_dataset(s, root) for s in states))
+    return Outcome(value, shown=(inventory.describe_card(card, root, states),))
 
 
 def _tabulate_datasets(root: Path, states: Iterable["DatasetState"]) -> Table:
@@ -65,7 +66,7 @@ def _tabulate_datasets(root: Path, states: Iterable["DatasetState"]) -> Table:
         table.add_row(
             escape(escape_unprintable(state.dataset)),
             escape(escape_unprintable(state.card or "-")),
-            state.state,
+            f"{state.state} (store)" if state.store else state.state,
             _format_count(state.videos, state.expected_videos),
             _format_count(state.frames, state.expected_frames),
             str(state.masks or ""),
@@ -143,7 +144,7 @@ def synthetic(
     reporter: Reporter,
 ) -> Outcome:
     """Render synthetic videos with ground-truth masks, for training without real data."""
-    from vsodpipe.datasets import catalogue, flow_hints, synthetic_dataset
+    from vsodpipe.datasets import catalogue, next_step, synthetic_dataset
     from vsodpipe.runtime.cores import count_cores
 
     root = catalogue.data_root(data)
@@ -152,14 +153,14 @@ def synthetic(
         name, videos, root, reporter, seed=seed, images=images, processes=processes, force=force
     )
     summary = f"{result.folder}: {counted(result.videos, 'video')}, {result.drawn} of them new"
-    flow_options = [*flow_hints.propose_options(name, root), *catalogue.data_option(root)]
-    return Outcome(vars(result), (summary,), shell("vsodpipe", "flow", name, *flow_options))
+    following = next_step.propose_command([next_step.inspect_folder(name, root)])
+    return Outcome(vars(result), (summary,), following)
 
 
 NamesArgument = Annotated[
     list[str] | None,
     Argument(
-        help="Datasets, groups, or .json, .txt and .csv manifests (default: all datasets).",
+        help="Datasets, groups, folders, stores or manifests (default: all datasets).",
         autocompletion=completion.suggest_datasets,
     ),
 ]
@@ -172,7 +173,7 @@ SplitOption = Annotated[
 ]
 
 
-@app.command(job="manifest.job:run", epilog="Example: vsodpipe manifest DAVIS_train DAVIS_test")
+@app.command(job="curate.job:run", epilog="Example: vsodpipe manifest DAVIS_train DAVIS_test")
 def manifest(
     names: NamesArgument = None,
     name: Annotated[str | None, Option(help="Write a single manifest with this name.")] = None,
@@ -183,7 +184,15 @@ def manifest(
     sample: Annotated[
         int | None, Option(min=1, help="Random sample of N videos per dataset.")
     ] = None,
-    seed: Annotated[int | None, Option(help="Random seed of --sample (default: 0).")] = None,
+    hold_out: Annotated[
+        float | None,
+        Option(
+            metavar="FRACTION", help="Split by video into train and val; about this share is val."
+        ),
+    ] = None,
+    seed: Annotated[
+        int | None, Option(help="Random seed of --sample and --hold-out (default: 0).")
+    ] = None,
     weight: Annotated[
         list[str] | None,
         Option(metavar="DATASET=W", help="Sampling weight of a dataset in training; repeatable."),
@@ -226,8 +235,8 @@ def export(
     reporter: Reporter,
 ) -> Outcome:
     """Link datasets into the folder layout that a published code base expects."""
+    from vsodpipe.curate import export as layouts_export
     from vsodpipe.datasets import catalogue
-    from vsodpipe.manifest.layouts import export as layouts_export
 
     exported = layouts_export.run(names, layout, out, catalogue.data_root(data), reporter)
     next_step = f"train the published code on {out}, and evaluate its maps with vsodpipe eval"

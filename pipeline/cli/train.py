@@ -79,7 +79,7 @@ def train(
     stage: Annotated[
         list[str] | None,
         Option(
-            help="Stage to run; repeatable (default: the paper's; dbsnet without a GPU: cpu).",
+            help="Stage to run; repeatable (default: the full recipe; without a GPU: cpu).",
             autocompletion=completion.suggest_stages,
         ),
     ] = None,
@@ -121,7 +121,7 @@ def train(
         ),
     ] = None,
 ) -> None:
-    """Train a network with its published recipe or your own. Multi-GPU (DDP) with torchrun."""
+    """Train a network with its built-in recipe or your own. Multi-GPU (DDP) with torchrun."""
 
 
 @app.command(

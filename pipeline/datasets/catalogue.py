@@ -5,7 +5,7 @@ by video and frame number, never by their position in a sorted list.
 """
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -13,7 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.datasets import flat, folders, frame_names
-from vsodpipe.datasets.card import PRIVATE_FOLDER, find_card, load_cards
+from vsodpipe.datasets.card import PRIVATE_FOLDER, Card, find_card, find_card_among, load_cards
 from vsodpipe.datasets.folders import NAMES, is_folder, list_entries, list_images
 from vsodpipe.errors import DataError, UsageError, few, shell, similar
 from vsodpipe.io import images as io_images
@@ -139,6 +139,9 @@ def _expand_pattern(pattern: str, folder: Path, video: str) -> tuple[Path, str]:
 LAYOUTS = tuple(VideoLayout(**layout) for layout in NAMES["layouts"])
 """The common layouts; vsodpipe writes the first."""
 
+SPLITS = ("train", "val", "test")
+"""Name endings that group datasets without a card, in manifest order."""
+
 RESOLUTIONS = ("JPEGImages/480p", "JPEGImages/Full-Resolution", "JPEGImages/1080p")
 """Folders of DAVIS that hold the videos, and are not videos themselves."""
 
@@ -171,15 +174,31 @@ def cards_root(root: str) -> Path:
 
 def present(root: Path) -> list[str]:
     """Return the names of the datasets in the data root `root`, in natural order."""
-    names = []
-    for path in list_entries(root):
-        try:
-            is_dataset = is_of_pictures(path, path.name) or has_videos(path)
-        except DataError:  # unreadable; commands that use it report this
-            is_dataset = True
-        if is_dataset:
-            names.append(path.name)
+    names = (path.name for path in list_entries(root) if is_dataset(path))
     return sorted(names, key=io_images.natural_key)
+
+
+def is_dataset(folder: Path) -> bool:
+    """Return whether `folder` is a dataset of videos or of still images."""
+    try:
+        return is_of_pictures(folder, folder.name) or has_videos(folder)
+    except DataError:  # unreadable; commands that use it report this
+        return True
+
+
+def group_in(cards: Mapping[str, Card], dataset: str) -> tuple[str, str | None]:
+    """Return (davis, train) for DAVIS_train, by its card or the end of its name."""
+    if card_and_split := find_card_among(dataset, cards):
+        return card_and_split[0].key, card_and_split[1]
+    stem, _, end = dataset.lower().rpartition("_")
+    return (stem or end, end) if end in SPLITS else (dataset.lower(), None)
+
+
+def list_group(group: str, root: Path) -> list[str]:
+    """Return the folders of `root` that are splits of a group: DAVIS_train and more for davis."""
+    cards = load_cards(root)
+    groups = {name: group_in(cards, name) for name in present(root)}
+    return [name for name, (key, split) in groups.items() if split and key == group]
 
 
 def has_videos(folder: Path) -> bool:
@@ -198,17 +217,34 @@ def find(name: str, root: Path, *, matched: bool = True) -> Dataset:
     path = Path(name)
     if is_bare(name):
         folder = in_root(path.name, root)
-        if is_folder(folder):
+        if is_folder(folder) and not folders.is_store(folder):
             return _scan_folder(folder, path.name)
     if path.name in ("", ".."):  # these paths do not end in a name
         path = path.resolve()
+    check_is_files(path)
     if is_folder(path):
         return _scan_folder(path, path.name, matched)
     if os.path.isfile(path):
         # keep the suffix, as clip.avi, clip.mp4 and a folder `clip` may be side by side
         flow = path.with_name(f"{path.name}_FLOW")
         return Dataset(path.stem, path.parent, (VideoFiles(path.stem, flow, file=path),))
-    raise _make_not_found_error(name, root)
+    for suffix in folders.STORE_SUFFIXES if is_bare(name) else ():
+        check_is_files(root / f"{path.name}{suffix}")
+    raise make_not_found_error(name, root, present(root))
+
+
+def check_is_files(path: Path) -> None:
+    """Raise UsageError if `path` is a store, where videos are needed as files."""
+    if folders.is_store(path):
+        raise make_store_error(str(path))
+
+
+def make_store_error(url: str) -> UsageError:
+    """Return the error for a store in a command that needs image or video files."""
+    return UsageError(
+        f"{url}: is a store, and this command needs files. Name its videos, or unpack it and add "
+        f"--data unpacked: {shell('vsodpipe', 'unpack', url, '--out', 'unpacked')}"
+    )
 
 
 def in_root(name: str, root: Path) -> Path:
@@ -224,11 +260,13 @@ def is_bare(name: str) -> bool:
     return name.rstrip("/") == Path(name).name != ".."
 
 
-def _make_not_found_error(name: str, root: Path) -> UsageError:
-    """Return the error for a dataset that was not found, with the way to get it."""
+def make_not_found_error(name: str, root: Path, in_data_root: Iterable[str]) -> UsageError:
+    """Return the error for a dataset that is none of those `in_data_root`, and how to get it."""
+    if "://" in name and name.rstrip("/").endswith(folders.STORE_SUFFIXES):
+        return make_store_error(name)
     if "://" in name:
         return UsageError(f"{name}: expected a local file or folder. Download it first.")
-    installed = present(root)
+    installed = list(in_data_root)
     content = (
         f"In {root}: {', '.join(installed)}." if installed else f"There are no datasets in {root}."
     )
@@ -305,6 +343,7 @@ def _scan_folder(folder: Path, name: str, matched: bool = True) -> Dataset:
         return Dataset(name, folder, _read_flat_videos(frame_folder, matched))
     if layout := layout_of(folder):
         names = video_names(folder, layout)
+        _check_is_one_dataset(folder, names)
         _check_single_layout(folder, layout, names)
         return Dataset(name, folder, tuple(read_video(folder, layout, v, matched) for v in names))
     if frames := folders.list_frames(folder):
@@ -383,6 +422,15 @@ def pictures_of(folder: Path) -> tuple[VideoFiles, ...]:
         )
         videos.append(VideoFiles(image_name, folder / "FLOW", image_name, (frame,)))
     return tuple(videos)
+
+
+def _check_is_one_dataset(folder: Path, names: list[str]) -> None:
+    """Raise DataError if what look like the videos of `folder` are flat datasets."""
+    for name in names:
+        if flat.is_split_name(name) and flat.has_several_videos(folder / name):
+            raise DataError(
+                f"{folder}: holds datasets, not videos. Name one: {shell(name, '--data', folder)}"
+            )
 
 
 def _check_single_layout(folder: Path, layout: VideoLayout, names: list[str]) -> None:

@@ -15,9 +15,6 @@ from vsodpipe.errors import DataError, few
 from vsodpipe.io import images
 from vsodpipe.io.text import make_name_key
 
-_SPLIT_NAME = re.compile(r".+_(train|val|test)", re.IGNORECASE)
-"""The name of a folder that is a dataset, and not one of its videos."""
-
 
 def find_frame_folder(folder: Path) -> Path | None:
     """Return the folder with the frames of all videos, if `folder` has the flat layout.
@@ -33,8 +30,19 @@ def find_frame_folder(folder: Path) -> Path | None:
     frames_of_videos = sum(len(frames) for frames in videos.values() if len(frames) > 1)
     if 2 * frames_of_videos <= len(files):  # still images, or names without a video
         return None
-    is_flat = _SPLIT_NAME.fullmatch(folder.name) or _are_several_videos(videos)
+    is_flat = is_split_name(folder.name) or _are_several_videos(videos)
     return candidates[0] if is_flat else None
+
+
+def is_split_name(name: str) -> bool:
+    """Return whether a folder is named like a dataset, such as cars_train, and not like a video."""
+    return name.lower().endswith(("_train", "_val", "_test"))
+
+
+def has_several_videos(folder: Path) -> bool:
+    """Return whether `folder` has the flat layout, with more than one video."""
+    frame_folder = find_frame_folder(folder)
+    return frame_folder is not None and len(group_by_video(folders.list_images(frame_folder))) > 1
 
 
 def _are_several_videos(videos: Mapping[str, list[Path]]) -> bool:

@@ -13,7 +13,7 @@ from vsodpipe.errors import DataError
 from vsodpipe.io import derived
 from vsodpipe.runtime import hints
 
-OPTIONS = {
+ENGINE_OPTIONS = {
     "engine": "raft_large",
     "preset": "medium",
     "weights": "C_T_SKHT_V2",
@@ -21,6 +21,10 @@ OPTIONS = {
     "tolerance": None,
     "precision": None,
     "max_side": None,
+}
+"""Options of the engine that are in a record, with their defaults."""
+OPTIONS = {
+    **ENGINE_OPTIONS,
     "direction": "forward",
     "gap": 1,
     "tail": "backward",
@@ -30,7 +34,8 @@ OPTIONS = {
 FILES = "files"
 """Key in a record's `made`: the paths that `--engine` and `--weights` had, if they were files."""
 _NUMBER_TYPES = {"updates": int, "tolerance": float, "max_side": int, "gap": int}
-_FORMAT_FOLDERS = ("", "_RAW", "_FLO", "_KITTI")
+VECTOR_FOLDERS = ("_RAW", "_FLO", "_KITTI")
+"""Endings of the folders with flow vectors, beside FLOW."""
 
 
 def propose_options(dataset: str, root: Path) -> tuple[str, ...]:
@@ -84,7 +89,7 @@ def reproduce_options(
 def _read_records(folder: Path) -> Iterator[derived.Record]:
     """Yield the records of the flow that vsodpipe has computed for the dataset in `folder`."""
     for base, inner, video in _list_flow_places(folder):
-        for suffix in _FORMAT_FOLDERS:
+        for suffix in ("", *VECTOR_FOLDERS):
             place = base.with_name(base.name + suffix) / (inner or video if suffix else inner)
             record = derived.read_record(folders.locate_flow_record(place, video))
             engine = record.settings.get("engine") if record else None

@@ -15,6 +15,8 @@ FLOW_RECORD = "flow.json"
 """File in a flow folder that records how the flow was computed."""
 MAPS_RECORD = "maps.json"
 """File in a folder of saliency maps that records how they were made."""
+STORE_SUFFIXES = (".zarr", ".h5", ".hdf5", ".zarr.zip")
+"""Endings of the stores in a data root. Of several with one name, the first is used."""
 UNFINISHED = ".unfinished"
 """File in a dataset folder during its import, while videos may be missing."""
 NAMES = read_toml(Path(__file__).with_name("names.toml"))
@@ -118,6 +120,11 @@ def list_other_flow_folders(folder: Path) -> list[Path]:
         and not _OWN_FLOW_SUFFIX.search(path.name)
         and is_folder(path)
     )
+
+
+def is_store(path: Path) -> bool:
+    """Return whether `path` exists and has the name of a store."""
+    return path.name.endswith(STORE_SUFFIXES) and os.path.exists(path)
 
 
 def has_record(folder: Path) -> bool:

@@ -1,5 +1,6 @@
 """Compare the data root with the cards, and describe cards for the user."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -26,6 +27,8 @@ class DatasetState:
     expected_frames: int | None
     problem: str | None = None
     """What is missing."""
+    store: str | None = None
+    """Its path, if the dataset is a store."""
 
 
 def inspect_datasets(root: Path, only: str | None = None) -> list[DatasetState]:
@@ -91,18 +94,18 @@ def _inspect_dataset(root: Path, dataset: str, card: Card | None, split: CardSpl
     )
 
 
-def describe_own_dataset(name: str, root: Path) -> str:
+def describe_own_dataset(state: DatasetState, root: Path) -> str:
     """Describe a dataset without a card, for the user."""
-    state = _inspect_dataset(root, name, None, CardSplit())
     problem = f" ({state.problem})" if state.problem else ""
+    place = state.store or root / state.dataset
     return (
-        f"{root / name}: no card, {state.state}: {counted(state.videos, 'video')}, "
+        f"{place}: no card, {state.state}: {counted(state.videos, 'video')}, "
         f"{counted(state.frames, 'frame')}, {counted(state.masks, 'mask')}{problem}"
     )
 
 
-def describe_card(card: Card, root: Path) -> str:
-    """Describe a card and which of its datasets are present, for the user."""
+def describe_card(card: Card, root: Path, states: Iterable[DatasetState]) -> str:
+    """Describe a card and the `states` of its datasets, for the user."""
     lines = [f"{card.key}: {card.title}", f"  home        {card.home}"]
     rows = {
         "download": card.download,
@@ -124,7 +127,7 @@ def describe_card(card: Card, root: Path) -> str:
             + "  ".join(p for p in (layout.img, *layout.gt, layout.depth, layout.thermal) if p)
         )
     lines.append(f"  in {root}:")
-    for state in inspect_datasets(root, card.key):
+    for state in states:
         expected = describe_size(card.kind, state.expected_videos, state.expected_frames)
         content = describe_size(card.kind, state.videos, state.frames)
         text = "" if state.state == "missing" else f", found {content}, {state.masks} masks"

@@ -11,17 +11,18 @@ from vsodpipe.datasets import catalogue, flat, folders, frame_names
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.errors import DataError, UsageError, few, unknown
 from vsodpipe.io import archive, images, stacks
-from vsodpipe.io.text import make_name_key
+from vsodpipe.io.files import shorten_path
+from vsodpipe.io.text import LIST_SUFFIXES, make_name_key
 from vsodpipe.runtime.progress import Reporter
 
 
 def find_videos(names: Sequence[str], root: Path, reporter: Reporter | None = None) -> Dataset:
     """Return the videos with these `names`, in order and without duplicates.
 
-    A name is a dataset of the data root, or anything that `find_at_paths` takes: a file, folder,
-    glob (relative to the working folder, else to the data root) or archive, which is unpacked
-    beside itself. Videos with the same name get parts of their path in front. Raises the errors of
-    `catalogue.find` and `find_at_paths`.
+    A name is a dataset or group of the data root, or anything that `find_at_paths` takes: a file,
+    folder, glob (relative to the working folder, else to the data root) or archive, which is
+    unpacked beside itself. Videos with the same name get parts of their path in front. Raises the
+    errors of `catalogue.find` and `find_at_paths`.
     """
 
     def is_path(name: str) -> bool:  # not a dataset, or nothing that exists
@@ -29,13 +30,20 @@ def find_videos(names: Sequence[str], root: Path, reporter: Reporter | None = No
         return bool(name) and not is_dataset and (Path(name).exists() or glob.has_magic(name))
 
     reporter = reporter or Reporter(quiet=True)
+    if all(
+        name.lower().endswith((".json", *LIST_SUFFIXES)) and Path(name).is_file() for name in names
+    ):
+        raise UsageError(
+            f"{few(names)}: this command reads videos, not a manifest. Name its datasets instead."
+        )
     for name in filter(catalogue.is_bare, names):
         dataset = root / name
         path = Path(name)
         if dataset.is_dir() and path.exists() and not path.samefile(dataset):
             reporter.say(f"note: using the dataset {dataset}; for the folder here, write ./{name}")
     datasets: list[Dataset] = []
-    for are_paths, group in itertools.groupby(names, is_path):
+    expanded = (dataset for name in names for dataset in _expand_group(name, root))
+    for are_paths, group in itertools.groupby(expanded, is_path):
         if not are_paths:
             datasets += [catalogue.find(name, root) for name in group]
             continue
@@ -54,6 +62,14 @@ def find_videos(names: Sequence[str], root: Path, reporter: Reporter | None = No
     title = names[0] if len(names) == 1 else f"{len(pairs)} videos"
     named = zip(_make_unique_names(pairs), pairs, strict=True)
     return Dataset(title, datasets[0].root, tuple(replace(v, name=n) for n, (_, v) in named))
+
+
+def _expand_group(name: str, root: Path) -> list[str]:
+    """Return the datasets of the group `name`, such as davis; else only `name`."""
+    may_be_group = (
+        catalogue.is_bare(name) and not (root / name).exists() and not Path(name).exists()
+    )
+    return (catalogue.list_group(name, root) if may_be_group else []) or [name]
 
 
 def keep_videos(dataset: Dataset, names: Sequence[str]) -> Dataset:
@@ -118,6 +134,7 @@ def find_at_paths(
             matches[number] = path.parent
     datasets: list[Dataset] = []
     for path in dict.fromkeys(matches):
+        catalogue.check_is_files(shorten_path(path))
         if path in clips:
             datasets.append(clips[path])
         elif archive.is_archive(path):

@@ -9,7 +9,7 @@ Paths are relative to the manifest's root and cannot leave it.
 import os
 import posixpath
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -17,6 +17,7 @@ from typing import Any
 
 from vsodpipe.datasets import card as dataset_card
 from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.catalogue import group_in as group_in
 from vsodpipe.datasets.importing import data_folder, own_masks
 from vsodpipe.errors import DataError, UsageError, shell, unwritable
 from vsodpipe.flows import alignment
@@ -29,8 +30,6 @@ from vsodpipe.manifest import current, mask_reading, schema
 from vsodpipe.runtime import locks
 from vsodpipe.runtime.progress import Reporter
 
-SPLITS = ("train", "val", "test")
-"""Name endings that group datasets without a card, in manifest order."""
 Files = dict[str, dict[str, str]]
 """Kind, such as img and gt -> frame -> path relative to the root; `img` has all frames in order."""
 
@@ -79,30 +78,40 @@ def build_manifests(
         name: Put all datasets into one manifest of this name.
         masks_as: How to read ambiguous masks, a value of `--masks-as`.
     """
-    manifests = {}
-    chosen = _select_datasets(names, root, reporter)
+    groups = select_datasets(names, root, reporter)
     if name is not None:
-        chosen = {name: [dataset for datasets in chosen.values() for dataset in datasets]}
-    for group, datasets in chosen.items():
-        splits = tuple(
-            split_of(catalogue.find(d, root), root, reporter, masks_as) for d in datasets
-        )
-        with schema.valid(f"manifest of {group}", "Rename the folders."):
-            base = relative_root(root, out)
-            manifests[group] = schema.Manifest(name=group, root=base, datasets=splits)
+        groups = {name: [dataset for datasets in groups.values() for dataset in datasets]}
+    manifests = {}
+    for group, datasets in groups.items():
+        manifest = describe_folders(group, datasets, root, reporter, masks_as)
+        manifests[group] = manifest.model_copy(update={"root": relative_root(root, out)})
         if name is None:
             warn_of_lost(manifests[group], out, reporter)
     return manifests
 
 
-def _select_datasets(names: list[str], root: Path, reporter: Reporter) -> dict[str, list[str]]:
-    """Return the requested datasets by group, in order and without duplicates."""
+def describe_folders(
+    name: str, datasets: Sequence[str], root: Path, reporter: Reporter, masks_as: str | None
+) -> schema.Manifest:
+    """Return the manifest `name` of these folders of the data root; its root is absolute."""
+    splits = tuple(split_of(catalogue.find(d, root), root, reporter, masks_as) for d in datasets)
+    with schema.valid(f"manifest of {name}", "Rename the folders."):
+        return schema.Manifest(name=name, root=os.path.realpath(root), datasets=splits)
+
+
+def select_datasets(
+    names: Sequence[str], root: Path, reporter: Reporter, stores: Collection[str] = ()
+) -> dict[str, list[str]]:
+    """Return the requested datasets by group, in order and without duplicates.
+
+    `stores` are the names of the datasets in the data root that are not folders.
+    """
     cards = catalogue.load_cards(root)
     downloads = {card.name.lower(): card for card in cards.values()}
-    present = {dataset: group_in(cards, dataset) for dataset in catalogue.present(root)}
+    present = {name: group_in(cards, name) for name in (*catalogue.present(root), *stores)}
     groups: dict[str, set[str]] = {}
     for dataset, (group, _) in present.items():
-        if dataset.lower() not in downloads:
+        if dataset.lower() not in downloads or dataset in stores:
             groups.setdefault(make_name_key(group), set()).add(dataset)
         elif not names:
             key = downloads[dataset.lower()].key
@@ -123,13 +132,15 @@ def _select_datasets(names: list[str], root: Path, reporter: Reporter) -> dict[s
         chosen.setdefault(make_name_key(present[dataset][0]), set()).add(dataset)
     if not chosen:
         raise UsageError(f"no dataset in {root}. Add one with: vsodpipe import davis FOLDER.")
-    # train, val, test, then others
-    sort_keys = {
-        name: ([*SPLITS, split].index(split), name) for name, (_, split) in present.items()
-    }
     return {
-        group: sorted(datasets, key=sort_keys.__getitem__) for group, datasets in chosen.items()
+        group: sorted(datasets, key=lambda name: (rank_split(present[name][1]), name))
+        for group, datasets in chosen.items()
     }
+
+
+def rank_split(split: str | None) -> int:
+    """Return the position of a split in a manifest: train, val, test, then others."""
+    return [*catalogue.SPLITS, split].index(split)
 
 
 def warn_of_lost(manifest: schema.Manifest, out: Path, reporter: Reporter) -> None:
@@ -153,6 +164,7 @@ def write_manifest(manifest: schema.Manifest, out: Path, root: Path | str) -> li
     """Write a txt per split and `NAME.json` to folder `out`; return the paths, JSON first.
 
     The paths in the txt files start with `root`, the folder or URL of the files of `manifest`.
+    A store has no files that other loaders could open, and so gets no txt.
     """
     try:
         out.mkdir(parents=True, exist_ok=True)
@@ -164,23 +176,23 @@ def write_manifest(manifest: schema.Manifest, out: Path, root: Path | str) -> li
 
 def write_files(manifest: schema.Manifest, out: Path, root: Path | str) -> list[Path]:
     """Do the same as `write_manifest` for a folder that this process has locked."""
+    file = out / f"{manifest.name}.json"
     files = row_files(manifest, out)
-    for split in manifest.datasets:
+    for split in (split for split in manifest.datasets if split.dataset in files):
+        rows = _format_rows(split, schema.resolve_root(split.root, file) if split.root else root)
         with replace_atomically(files[split.dataset]) as partial, open(partial, "wb") as opened:
-            opened.writelines(
-                row.encode(errors="surrogateescape") for row in _format_rows(split, root)
-            )
-    write_bytes(out / f"{manifest.name}.json", schema.dump(manifest))
-    return [out / f"{manifest.name}.json", *files.values()]
+            opened.writelines(row.encode(errors="surrogateescape") for row in rows)
+    write_bytes(file, schema.dump(manifest))
+    return [file, *files.values()]
 
 
 def row_files(manifest: schema.Manifest, out: Path) -> dict[str, Path]:
-    """Return the txt file in `out` of each dataset.
+    """Return the txt file in `out` of each dataset that is not a store.
 
     Those of selections and mixtures start with their name (`mix.davis_train.txt`). They are in
     lower case, unless names such as Toy_train and toy_train only differ in that.
     """
-    names = [split.dataset for split in manifest.datasets]
+    names = [s.dataset for s in manifest.datasets if not (s.store if s.root else manifest.store)]
     name_counts = Counter(map(str.lower, names))
     prefix = f"{manifest.name}." if manifest.made_by else ""
     stems = {name: name if name_counts[name.lower()] > 1 else name.lower() for name in names}
@@ -196,18 +208,25 @@ def _format_rows(split: schema.Split, root: Path | str) -> Iterator[str]:
         yield ("\t" if has_blanks else " ").join(paths) + "\n"
 
 
-def group_in(cards: Mapping[str, dataset_card.Card], dataset: str) -> tuple[str, str | None]:
-    """Return (davis, train) for DAVIS_train, by its card or the end of its name."""
-    if card_and_split := dataset_card.find_card_among(dataset, cards):
-        return card_and_split[0].key, card_and_split[1]
-    stem, _, end = dataset.lower().rpartition("_")
-    return (stem or end, end) if end in SPLITS else (dataset.lower(), None)
-
-
 def relative_root(root: Path, out: Path) -> str:
     """Return the data root relative to the manifest's folder, so that both can move together."""
     # resolve() would raise for circular links
     return Path(os.path.relpath(os.path.realpath(root), os.path.realpath(out))).as_posix()
+
+
+def relocate(source: schema.Source, out: Path) -> schema.Manifest:
+    """Return the manifest of `source` for the folder `out`: its local roots are relative to it."""
+
+    def describe_root(part: schema.Source) -> dict[str, str | None]:
+        location = part.location
+        root = location if "://" in location else relative_root(Path(location), out)
+        return {"root": root, "store": part.store[1] if part.store else None}
+
+    def describe_own_root(split: schema.Split) -> dict[str, str | None]:
+        part = source.of(split)
+        return {"root": None, "store": None} if part.root == source.root else describe_root(part)
+
+    return source.manifest.updated(describe_own_root).model_copy(update=describe_root(source))
 
 
 def split_of(

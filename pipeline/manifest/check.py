@@ -92,10 +92,11 @@ def check_manifests(
     threads = threads or (1 if quick else count_cores())
     for source in sources:
         verdict.manifests.append(str(source.file))
-        root = None if "://" in source.root else Path(source.root)
         for split in source.manifest.datasets:
+            source = source.of(split)
+            root = None if "://" in source.root else Path(source.root)
             verdict.frames[split.dataset] = verdict.frames.get(split.dataset, 0) + split.frames
-            owner = find_card(split.dataset, root) or find_card(split.dataset, data)
+            owner = find_card(split.original_name, root) or find_card(split.original_name, data)
             checker = DatasetCheck(source, split, owner[0] if owner else None, quick)
             kinds = set()
             with reporter.task(f"check {split.dataset}", split.frames, "frame") as counter:
@@ -120,7 +121,7 @@ class _SeenImage(NamedTuple):
 
     @property
     def file(self) -> str:
-        return self.dataset.source.path(self.frame.img)
+        return self.dataset.source.format_path(self.frame.img)
 
     @property
     def place(self) -> str:

@@ -32,6 +32,7 @@ def fingerprint_videos(
     Kinds without files are left out. For files at a URL, the fingerprints come from the manifest,
     or are based on file names if it has none.
     """
+    source = source.of(split)
     pairs = [
         (video, key)
         for video in split.videos
@@ -61,11 +62,13 @@ def fingerprint_videos(
 
 def has_local_files(source: Source, split: Split) -> bool:
     """Return whether the files of `split` exist locally; a store can be used without them."""
+    source = source.of(split)
     return "://" in source.root or Path(source.path(split.videos[0].frames[0].img)).is_file()
 
 
 def hash_frames(source: Source, split: Split) -> dict[str, dict[str, str]]:
     """Return video -> frame -> digest of its image (for files at a URL, their paths)."""
+    source = source.of(split)
     if source.store is not None:  # whose paths change whenever a video is added
         images = fingerprint_videos(source, split, ("img",))
         return {
@@ -82,18 +85,17 @@ def hash_frames(source: Source, split: Split) -> dict[str, dict[str, str]]:
     return frame_digests
 
 
-def add_fingerprints(manifest: Manifest, root: Path | str) -> Manifest:
-    """Return `manifest` with fingerprints of its files below `root`."""
-    source = Source(manifest, root, str(root))
-    if "://" in source.root:
-        return manifest
+def add_fingerprints(source: Source) -> Manifest:
+    """Return the manifest with the fingerprints of its local files."""
 
     def update_videos(split: Split) -> dict[str, tuple[Video, ...]]:
+        if "://" in source.of(split).root:
+            return {}
         latest = fingerprint_videos(source, split)
         copies = (v.model_copy(update={"contents": latest[v.name]}) for v in split.videos)
         return {"videos": tuple(copies)}
 
-    return manifest.updated(update_videos)
+    return source.manifest.updated(update_videos)
 
 
 def check_up_to_date(source: Source, datasets: Sequence[str] | None = None) -> None:
@@ -109,10 +111,9 @@ def describe_outdated(source: Source, datasets: Sequence[str] | None = None) -> 
     match the manifest and the current frames. Returns None if all is fine, and for files at a URL,
     which are not checked.
     """
-    if "://" in source.root:
-        return None
     for split in source.manifest.datasets:
-        if datasets is None or split.dataset in datasets:
+        source = source.of(split)
+        if "://" not in source.root and (datasets is None or split.dataset in datasets):
             if changed := _find_file_changes(source, split):
                 remedy = _format_remedy(source, split)
                 return f"{source.file}: {changed} since it was written. {remedy}"
@@ -194,7 +195,7 @@ def find_flow_fault(split: Split, root: Path | str) -> str | None:
             if os.path.islink(file) and frame.flow:  # an export may have renamed it
                 file = os.path.realpath(file)
             if made_from.get(Path(file).stem) != digest_of[f"{root}/{frame.img}"]:
-                remedy = flow_record.format_remedy(split.dataset, root)
+                remedy = flow_record.format_remedy(split.original_name, root)
                 return f"the flow of {place} was made from other frames. {remedy}"
     return None
 
@@ -203,7 +204,7 @@ def _find_file_changes(source: Source, split: Split) -> str | None:
     """Describe added, removed or resized files of `split`."""
     folder = _locate_dataset(source, split)
     if split.files is not None and folder.is_dir():
-        if hash_file_names(catalogue.find(split.dataset, folder.parent)) != split.files:
+        if hash_file_names(catalogue.find(split.original_name, folder.parent)) != split.files:
             return f"frames or masks of {split.dataset} were added, removed or renamed"
     for video in split.videos:
         first = Path(source.path(video.frames[0].img))
@@ -215,8 +216,9 @@ def _find_file_changes(source: Source, split: Split) -> str | None:
 def _locate_dataset(source: Source, split: Split) -> Path:
     """Return the folder of the dataset, which can be below the root in a mixture."""
     parts = split.videos[0].frames[0].img.split("/")
-    inner = next((i for i, part in enumerate(parts) if make_name_key(part) == split.dataset), None)
-    return Path(source.root, *([split.dataset] if inner is None else parts[: inner + 1]))
+    name = split.original_name
+    inner = next((i for i, part in enumerate(parts) if make_name_key(part) == name), None)
+    return Path(source.root, *([name] if inner is None else parts[: inner + 1]))
 
 
 def _format_remedy(source: Source, split: Split) -> str:

@@ -174,7 +174,8 @@ class DatasetCheck:
                 data, fault = self._check_file(file, kind, video.size, reading)
                 if fault:
                     fault_kind, text = fault
-                    faults.append(Fault(fault_kind, self.format_place(video, frame), text, file))
+                    place = self.format_place(video, frame)
+                    faults.append(Fault(fault_kind, place, text, self.source.format_path(path)))
                 if kind == "img" and not self.quick:
                     digest = hashlib.blake2b(data, digest_size=8).digest()
                     digests.append(int.from_bytes(digest, "big") if data else NO_DIGEST)

@@ -54,12 +54,10 @@ def override_encoding(source: Source, choice: str | None) -> Source:
     """Return the manifest with masks read as `choice`; unchanged if that is None."""
     if choice is None:
         return source
-    return replace(
-        source,
-        manifest=source.manifest.updated(
-            lambda split: {"masks": choose_encoding(split.videos, source.root, choice)}
-        ),
+    manifest = source.manifest.updated(
+        lambda split: {"masks": choose_encoding(split.videos, source.of(split).root, choice)}
     )
+    return replace(source, manifest=manifest)
 
 
 def get_mask_reading(split: Split, root: str) -> MaskEncoding:

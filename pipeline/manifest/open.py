@@ -48,10 +48,10 @@ def open_manifest(
     is_name = str(path) == path.name and path.suffix.lower() not in FILES and not path.is_file()
     if is_name and (not path.is_dir() or (root / path).is_dir()):
         (manifest,) = build_manifests([path.name], root, root, reporter, masks_as=masks_as).values()
-        return Source(manifest=manifest, file=root, root=str(root.resolve()))
+        return Source(manifest=manifest, file=root, root=str(root.resolve()), is_built=True)
     if path.is_dir():
         manifest = layouts_read.read_layout(path, None, reporter, root, masks_as)
-        return Source(manifest=manifest, file=path, root=manifest.root)
+        return Source(manifest=manifest, file=path, root=manifest.root, is_built=True)
     if path.suffix.lower() in LIST_SUFFIXES:
         manifest = manifest_txt.read_txt_manifest(path, start, root, masks_as, reporter)
         return Source(manifest=manifest, file=path, root=manifest.root)

@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 from vsodpipe.datasets import masks
 from vsodpipe.io import contact_sheet, images
 from vsodpipe.manifest import mask_reading
-from vsodpipe.manifest.schema import Frame, Manifest, Split, full_path
+from vsodpipe.manifest.schema import Frame, Source, Split, full_path
 
 CELL_HEIGHT = 120
 """Height of an image on the sheet, in pixels."""
@@ -33,19 +33,18 @@ TITLES = (
 Row = tuple[str, list[contact_sheet.Cell]]
 
 
-def write_preview(file: Path, manifest: Manifest, root: Path | str, count: int) -> None:
+def write_preview(file: Path, source: Source, count: int) -> None:
     """Write a JPEG sheet with up to `count` frames of every dataset, evenly spaced.
 
-    `root` is the folder or URL that the paths are relative to. Frames with masks are preferred.
-    Raises DataError for unreadable images and masks of another size.
+    Frames with masks are preferred. Raises DataError for unreadable images and masks of another
+    size.
     """
     rows: list[Row] = []
-    for split in manifest.datasets:
+    for split in source.manifest.datasets:
+        root = source.of(split).root
         chosen = _select_frames(split, count)
-        reading = mask_reading.get_mask_reading(split, str(root))
-        rows += [
-            _read_row(split.dataset, video, frame, str(root), reading) for video, frame in chosen
-        ]
+        reading = mask_reading.get_mask_reading(split, root)
+        rows += [_read_row(split.dataset, video, frame, root, reading) for video, frame in chosen]
     save_sheet(file, rows)
 
 

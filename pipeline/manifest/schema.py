@@ -31,10 +31,12 @@ from vsodpipe.flows import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.remote import STORE_SCHEME
-from vsodpipe.io.text import make_name_key, read_text
+from vsodpipe.io.text import LIST_SUFFIXES, make_name_key, read_text
 
 KINDS = ("img", "gt", "flow", "depth", "thermal")
 """The files that a frame can have."""
+MANIFEST_SUFFIXES = (".json", *LIST_SUFFIXES)
+"""Endings of the files that list frames."""
 MAX_BYTES = 2**29
 """Maximum size of a manifest in bytes, about 2.5 million rows."""
 MAX_KEYS = 1000
@@ -208,7 +210,7 @@ class Split(_StrictModel):
 
     @property
     def original_name(self) -> str:
-        """The name of its folder or store, and of its split on a card."""
+        """The name of the whole dataset that it is a part of, else its own."""
         return self.origin or self.dataset
 
     @property
@@ -249,11 +251,13 @@ class Source:
 
     manifest: Manifest
     file: Path | str
-    """The file or URL of the manifest, or the folder it was built from."""
+    """The file or URL of the manifest, or the name of the data that it was built from."""
     root: str
     """That of the manifest. A dataset may have its own: see `of`."""
     roots: Mapping[str, str] = field(default_factory=dict)
     """The root of every dataset, if they differ."""
+    is_built: bool = False
+    """Whether the manifest was built from the data, and `file` only names that."""
 
     def of(self, split: Split) -> Self:
         """Return the same manifest with the `root` and `store` of one of its datasets."""
@@ -276,9 +280,13 @@ class Source:
         """Return the full path or URL of the file `relative` of the manifest."""
         return full_path(self.root, relative)
 
+    def format_path(self, relative: str) -> str:
+        """Return `path` for a message, where a frame of a store is below the path of the store."""
+        return full_path(self.location, relative)
+
     def sha256(self) -> str:
         """Return the hash of the manifest."""
-        data = dump(self.manifest) if os.path.isdir(self.file) else read_bytes(self.file)
+        data = dump(self.manifest) if self.is_built else read_bytes(self.file)
         return hashlib.sha256(data).hexdigest()
 
     def split(self, dataset: str) -> Split:
@@ -303,11 +311,11 @@ def full_path(root: str, relative: str) -> str:
 def require_flow(split: Split, root: str | Path) -> None:
     """Raise DataError unless every frame of `split` below `root` has flow."""
     if split.flow is None:
-        command = flow_record.format_remedy(split.dataset, root)
+        command = flow_record.format_remedy(split.original_name, root)
         raise DataError(f"{split.dataset} has no flow in its manifest. {command}")
     missing = next((f for v in split.videos for f in v.frames if f.flow is None), None)
     if missing is not None:
-        command = flow_record.format_remedy(split.dataset, root, " --tail backward --force")
+        command = flow_record.format_remedy(split.original_name, root, " --tail backward --force")
         raise DataError(
             f"{split.dataset}: frame {missing.name} has no flow (tail {split.flow.get('tail')}). "
             f"{command}"

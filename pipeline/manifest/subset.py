@@ -18,7 +18,7 @@ from vsodpipe.flows import record as flow_record
 from vsodpipe.io.files import remove
 from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest.build import group_in, row_files
-from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video, read_manifest
+from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video, read_manifest, valid
 
 
 def select_split(manifest: Manifest, name: str) -> Manifest:
@@ -39,8 +39,8 @@ def select_videos(manifest: Manifest, patterns: Sequence[str]) -> Manifest:
     used_patterns: set[str] = set()
 
     def is_selected(split: Split, video: Video) -> bool:
-        names = (video.name, f"{split.dataset}/{video.name}")
-        matches = [p for p in patterns if any(n == p or fnmatchcase(n, p) for n in names)]
+        names = {p: f"{split.dataset}/{video.name}" if "/" in p else video.name for p in patterns}
+        matches = [p for p, name in names.items() if name == p or fnmatchcase(name, p)]
         used_patterns.update(matches)
         return bool(matches)
 
@@ -108,21 +108,38 @@ def parse_weights(texts: Sequence[str]) -> dict[str, float]:
     return weights
 
 
-def merge_manifests(parts: Sequence[Source], name: str) -> tuple[Manifest, str]:
-    """Combine the datasets of all `parts` into one manifest; return it and its absolute root.
+def join_sources(parts: Sequence[Source], name: str) -> Source:
+    """Combine the datasets of all `parts` into one manifest, whose `build.relocate` can be saved.
 
-    The root is the common parent folder or URL. Raises UsageError for a dataset in two parts, and
-    for roots without a common parent.
+    Files share their common parent folder or URL as root, and each store is a root of its own.
+    Raises UsageError for a dataset in two parts, and for files without a common parent.
     """
-    files: dict[str, object] = {}
+    members: dict[str, tuple[Source, Split]] = {}
     for part in parts:
-        for dataset in part.names():
-            if dataset in files:
+        for split in part.manifest.datasets:
+            if split.dataset in members:
+                first = members[split.dataset][0].file
                 raise UsageError(
-                    f"{dataset} is in {files[dataset]} and in {part.file}. Remove one of them."
+                    f"{split.dataset} is in {first} and in {part.file}. Remove one of them."
                 )
-            files[dataset] = part.file
-    roots = [part.root for part in parts]
+            members[split.dataset] = part.of(split), split
+    file_roots = [part.root for part, _ in members.values() if part.store is None]
+    shared = _find_common_root(file_roots) if file_roots else next(iter(members.values()))[0].root
+    roots = {}
+    splits = []
+    for part, split in members.values():
+        prefix = "" if part.store else part.root[len(shared) :].strip("/")
+        roots[split.dataset] = part.root if part.store else shared
+        own_root = {"root": None, "store": None}
+        splits.append(_prefix_split(split, prefix).model_copy(update=own_root))
+    with valid(f"manifest {name}", "Choose another name."):
+        manifest = Manifest(name=name, root=shared, datasets=tuple(splits))
+    file = " and ".join(dict.fromkeys(str(part.file) for part in parts))
+    has_one_root = set(roots.values()) == {shared}
+    return Source(manifest, file, shared, {} if has_one_root else roots, is_built=True)
+
+
+def _find_common_root(roots: Sequence[str]) -> str:
     # commonpath would merge the slashes of a URL
     places = [root.partition("://") if "://" in root else ("", "", root) for root in roots]
     common = ""
@@ -130,16 +147,10 @@ def merge_manifests(parts: Sequence[Source], name: str) -> tuple[Manifest, str]:
         common = posixpath.commonpath([path for _, _, path in places])
     if not common or len({scheme for scheme, _, _ in places}) > 1:
         raise UsageError(
-            f"the roots of the manifests have no common parent: {few(roots)}. "
+            f"the roots of the manifests have no common parent: {few([*dict.fromkeys(roots)])}. "
             "Move the data below one folder or URL."
         )
-    root = "".join(places[0][:2]) + common
-    splits = [
-        _prefix_split(split, part.root[len(root) :].strip("/"))
-        for part in parts
-        for split in part.manifest.datasets
-    ]
-    return Manifest(name=name, root=root, datasets=tuple(splits)), root
+    return "".join(places[0][:2]) + common
 
 
 def _prefix_split(split: Split, prefix: str) -> Split:
@@ -170,13 +181,14 @@ def describe_mixed_flow(manifest: Manifest) -> str | None:
     return f"{manifest.name} mixes flow with {len(kinds)} different settings: {details}"
 
 
-def check_name_is_free(name: str, out: Path) -> None:
-    """Raise UsageError if a selection or mixture `name` would replace a complete manifest.
-
-    Also raised for an invalid name.
-    """
+def check_name(name: str) -> None:
+    """Raise UsageError unless `name` can be that of a manifest's file."""
     if not re.fullmatch(r"\w[\w.-]*", name):
         raise UsageError(f"--name {name!r}: expected letters, digits, _, - and dots.")
+
+
+def check_name_is_free(name: str, out: Path) -> None:
+    """Raise UsageError if a selection or mixture `name` would replace a complete manifest."""
     file = out / f"{name}.json"
     if file.exists() and read_manifest(file).manifest.made_by is None:
         raise UsageError(

@@ -10,7 +10,6 @@ from vsodpipe.datasets.folders import find_run_folder
 from vsodpipe.errors import UsageError, counted, shell, unknown
 from vsodpipe.flows import job as flow_job
 from vsodpipe.io import video_writer
-from vsodpipe.manifest.open import open_manifest
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint as checkpoints
 from vsodpipe.models import own_file
@@ -18,6 +17,7 @@ from vsodpipe.predict import default, manifest_maps, networks, video_maps
 from vsodpipe.predict.options import PredictOptions
 from vsodpipe.predict.outputs.exports import FORMS_WITH_AUDIO, SUFFIXES
 from vsodpipe.predict.predictor import Predictor
+from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
@@ -145,7 +145,7 @@ def test(options: TestOptions, reporter: Reporter) -> Outcome:
             out = path / (f"maps-{options.crf}" if options.crf else "maps")
     source = options.manifest
     if not isinstance(source, Source):
-        source = open_manifest(source, reporter)
+        source = open_source(source, reporter)
     if out is None:
         raise UsageError("--checkpoint is a file: name a folder for the maps with --out.")
     datasets = manifest_maps.choose_datasets(source, list(options.dataset))

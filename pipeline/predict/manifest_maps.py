@@ -28,7 +28,7 @@ from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.io.memory import Image
 from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import Source, Split, require_flow
-from vsodpipe.models import checkpoint, trained
+from vsodpipe.models import checkpoint, choose, trained
 from vsodpipe.models.networks import _a2s_tasks as a2s_tasks
 from vsodpipe.predict.flow import settings as flow_settings
 from vsodpipe.predict.inference import frame_predictor, video_pass
@@ -36,6 +36,7 @@ from vsodpipe.predict.inference.frame_pass import NetworkTask
 from vsodpipe.predict.inputs import scene, video_source
 from vsodpipe.predict.inputs.scene_check import SceneLog
 from vsodpipe.predict.predictor import Predictor
+from vsodpipe.redaction import redact
 from vsodpipe.runtime import devices, locks
 from vsodpipe.runtime.background import run_behind
 from vsodpipe.runtime.progress import Counter, Reporter
@@ -128,9 +129,10 @@ def _check_manifest(saved: checkpoint.Checkpoint, source: Source, datasets: Sequ
     """Raise DataError if required flow is missing, or the manifest is outdated."""
     splits = []
     for split in map(source.split, datasets):
+        source = source.of(split)
         if loader.needs_flow(saved.stage, split):
             if split.flow is None:
-                remedy = _suggest_flow_commands(saved, source, split.dataset)
+                remedy = _suggest_flow_commands(saved, source, split.original_name)
                 if remedy:
                     raise DataError(f"{split.dataset} has no flow in its manifest. {remedy}")
             require_flow(split, source.root)
@@ -187,12 +189,18 @@ def _make_records(
             f"{split.dataset}: the network was trained on {len(seen)} of these {len(split.videos)} "
             f"videos ({few(seen)}), so their scores mean little."
         )
+    selecting = trained.find_selection_videos(saved, source, split)
+    if selecting:
+        reporter.warn(
+            f"{split.dataset}: this checkpoint was chosen on {len(selecting)} of these "
+            f"{len(split.videos)} videos, so their scores are optimistic."
+        )
     records = {}
     for video in split.videos:
         other_inputs = {f"{key} pictures": value for key, value in contents[video.name].items()}
         # relative to the maps, so that the whole project can be moved
         checkpoint_path = os.path.relpath(saved.file, folder / video.name)
-        manifest = str(source.file)
+        manifest = redact(str(source.file))
         if isinstance(source.file, Path):
             manifest = os.path.relpath(source.file, folder / video.name)
         origin = {
@@ -203,6 +211,10 @@ def _make_records(
         }
         if video.name in seen:
             origin["trained_on"] = True
+        if video.name in selecting:
+            origin["chosen_on"] = True
+        if variant := choose.name_variant(saved.stage.name):
+            origin["variant"] = variant
         records[video.name] = Record(
             "vsodpipe test", settings, frames[video.name] | other_inputs, origin
         )

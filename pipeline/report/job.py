@@ -12,12 +12,12 @@ from vsodpipe import __version__
 from vsodpipe.datasets.folders import find_run_folder
 from vsodpipe.errors import DataError, UsageError, check_suffix, few
 from vsodpipe.io.files import shorten_path, write_bytes
-from vsodpipe.manifest.open import open_manifest
 from vsodpipe.manifest.schema import Source
 from vsodpipe.report import page, reproduce
 from vsodpipe.report import runs as report_runs
 from vsodpipe.report import scores as report_scores
 from vsodpipe.report import strips as report_strips
+from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter, escape_unprintable
 from vsodpipe.score import match_maps, significance
@@ -59,7 +59,9 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
     if folders:
         result = report_scores.load_or_evaluate(folders, options, reporter, options.scores)
     strips, thumbnails, notes = report_strips.build_strips(result, folders, reporter)
-    used = [source for source in sources if any(f.source is source for f in folders)]
+    used = [
+        source for source in sources if any(f.source.manifest is source.manifest for f in folders)
+    ]
     datasets = {row["name"]: row for row in report_scores.describe_datasets(result, folders)}
     if options.quoted is not None:
         for name, rows in report_scores.read_published_scores(options.quoted, datasets).items():
@@ -113,7 +115,7 @@ def _find_inputs(
         )
         if not manifests:
             raise UsageError("a manifest is required: --manifest manifests/davis.json")
-    sources = [open_manifest(place, reporter) for place in manifests]
+    sources = [open_source(place, reporter) for place in manifests]
     folders = match_maps.find_folders(scored, sources, reporter) if scored else []
     parent_runs = filter(None, (find_run_folder(shorten_path(folder.root)) for folder in folders))
     return list(dict.fromkeys([*runs, *parent_runs])), sources, folders

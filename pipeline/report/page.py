@@ -14,6 +14,8 @@ from collections.abc import Mapping, Sequence
 from importlib import resources
 from typing import Any
 
+from vsodpipe.redaction import redact
+
 Strip = list[list[str]]
 """The thumbnails of a video as base64 WebP: frame -> layer."""
 
@@ -43,7 +45,7 @@ def render_page(data: Mapping[str, Any], thumbnails: Sequence[Strip]) -> bytes:
 
 def _format_json_block(name: str, value: Any) -> str:
     """Return a script tag with JSON in ASCII, without `<`, `>` and `&`."""
-    text = json.dumps(value, separators=(",", ":"), allow_nan=False)
+    text = redact(json.dumps(value, separators=(",", ":"), allow_nan=False))
     text = re.sub("[<>&]", lambda found: f"\\u{ord(found[0]):04x}", text)
     return f'<script type="application/json" id="{name}">{text}</script>'
 

@@ -135,7 +135,7 @@
     const draw = (keys) => holder.replaceChildren(table(`${dataset.name}: scores of every method`, [
       { title: "method", text: true, value: (row) => row.method, cell: (row) => (row.source
         ? [name(row.method), h("span", { class: "tag", title: row.source }, "quoted")]
-        : [swatch(place(row.method)), name(row.method)]) },
+        : [swatch(place(row.method)), name(row.method), row.variant ? ` (${row.variant})` : ""]) },
       ...keys.map((key) => metricColumn(key, rows)),
       ...costColumns(rows),
     ], rows));

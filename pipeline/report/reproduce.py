@@ -1,7 +1,7 @@
 """The commands that reproduce the results in a report, from import to evaluation."""
 
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -10,9 +10,9 @@ from vsodpipe.datasets import card, catalogue, flow_hints
 from vsodpipe.datasets.folders import find_run_folder
 from vsodpipe.errors import VsodpipeError, few, shell
 from vsodpipe.io.files import shorten_path
-from vsodpipe.manifest.open import open_manifest
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.report.runs import locate_manifest, read_run_record
+from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import escape_unprintable
 from vsodpipe.score import saved
 from vsodpipe.score.match_maps import Folder
@@ -40,18 +40,9 @@ def list_commands(
     for name in map(str, (*map(_find_training_manifest, runs), *map(_find_test_manifest, folders))):
         if name not in complete:
             with suppress(VsodpipeError):  # it may be gone
-                complete[name] = open_manifest(name)
+                complete[name] = open_source(name)
     for source in complete.values():
-        if "://" not in source.root:
-            rows += _build_import_commands(source)
-        for split in source.manifest.datasets:
-            if split.flow and "engine" in split.flow:
-                rows.append(
-                    (
-                        f"flow of {split.dataset}",
-                        [*_build_flow_command(split), *_build_data_option(source)],
-                    )
-                )
+        rows += _build_data_commands(source)
         file = locate_manifest(source)
         if isinstance(file, Path) and file.suffix == ".json":
             rows.append((f"manifest {file}", _build_manifest_command(source, file)))
@@ -102,10 +93,41 @@ def _find_training_manifest(run: Path) -> Path | str:
     return name if "://" in name else shorten_path(saved.resolve_path(name, run / "run.json"))
 
 
-def _build_import_commands(source: Source) -> Iterator[Row]:
+def _build_data_commands(source: Source) -> Iterator[Row]:
+    """Yield the import and the flow of each dataset, or the command that packs its store."""
+    originals = {split.original_name: split for split in source.manifest.datasets}
+    files = {name: split for name, split in originals.items() if source.of(split).store is None}
+    if "://" not in source.root:
+        yield from _build_import_commands(source, [*files])
+    for name, split in originals.items():
+        has_engine = split.flow is not None and "engine" in split.flow
+        if name not in files:
+            location = source.of(split).location
+            store = location if "://" in location else shorten_path(Path(location))
+            engine = _list_flow_options(split, flow_hints.ENGINE_OPTIONS) if has_engine else []
+            masks = ["--masks", "MASKS"] if split.masks else []
+            size = ["--size", _format_size(split)]
+            yield (
+                f"store of {name}",
+                ["vsodpipe", "pack", "VIDEOS", *masks, *engine, *size, "--out", store],
+            )
+        elif has_engine:
+            options = _list_flow_options(split, flow_hints.OPTIONS)
+            yield (
+                f"flow of {name}",
+                ["vsodpipe", "flow", name, *options, *_build_data_option(source)],
+            )
+
+
+def _format_size(split: Split) -> str:
+    sizes = {video.size for video in split.videos}
+    return "x".join(map(str, *sizes)) if len(sizes) == 1 else "native"
+
+
+def _build_import_commands(source: Source, names: Sequence[str]) -> Iterator[Row]:
     """Yield the import of each dataset: of a download, or of the user's own videos."""
     cards: dict[str, list[str]] = {}
-    for dataset in source.names():
+    for dataset in names:
         described = card.find_card(dataset, catalogue.cards_root(source.root))
         cards.setdefault(described[0].key if described else f"--own {dataset}", []).append(dataset)
     for key, datasets in cards.items():
@@ -194,11 +216,11 @@ def _build_test_command(folder: Folder) -> list[object]:
     ]
 
 
-def _build_flow_command(split: Split) -> list[str]:
+def _list_flow_options(split: Split, keys: Iterable[str]) -> list[str]:
     about = split.flow or {}
     settings = {**about, **about["engine"]}
-    words = ["vsodpipe", "flow", split.dataset]
-    for key in flow_hints.OPTIONS:
+    words = []
+    for key in keys:
         if settings.get(key) is not None:
             words += [f"--{key.replace('_', '-')}", str(settings[key])]
     return words

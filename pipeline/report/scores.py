@@ -68,6 +68,7 @@ def describe_datasets(result: Mapping[str, Any], folders: Sequence[Folder]) -> l
                 "methods": [
                     {
                         "name": escape_unprintable(method),
+                        "variant": scored.get("variant"),
                         "total": scored["total"],
                         **read_cost(places[method]),
                         "means": {k: v for k, v in scored.items() if k.endswith("_mean")},

@@ -10,16 +10,16 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.datasets import folders
+from vsodpipe.datasets import catalogue, folders
 from vsodpipe.errors import DataError, VsodpipeError, counted, few
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io import derived, fingerprints
 from vsodpipe.io.files import read_bytes, read_json, shorten_path
 from vsodpipe.manifest import current
-from vsodpipe.manifest.open import FILES, open_manifest
-from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.manifest.schema import MANIFEST_SUFFIXES, Source, Split
 from vsodpipe.models import checkpoint, trained
 from vsodpipe.pack import fit
+from vsodpipe.resolve.names import open_source
 from vsodpipe.score import saved, tables
 from vsodpipe.score.protocols import METRICS
 from vsodpipe.store.reader import Store
@@ -54,8 +54,8 @@ def _trace_path(path: Path) -> Iterator[Step]:
         yield from _trace_scores(read_json(path), path)
     elif suffix in (".zarr", ".h5"):
         yield from _trace_store(path)
-    elif suffix in FILES:
-        source = open_manifest(path)
+    elif suffix in MANIFEST_SUFFIXES:
+        source = open_source(path)
         for split in source.manifest.datasets:
             yield from _trace_dataset(source, split)
     elif (path / "run.json").is_file():
@@ -117,7 +117,8 @@ def _trace_maps(path: Path) -> Iterator[Step]:
         about += f", CRF {crf}" if (crf := first.settings.get("crf")) else ""
         sources = []
         if name := first.made.get("manifest"):
-            sources.append(open_manifest(name if "://" in name else shorten_path(folder / name)))
+            is_file = "://" not in name and (folder / name).exists()
+            sources.append(open_source(shorten_path(folder / name) if is_file else name))
         changed = [
             video
             for source in sources
@@ -175,7 +176,7 @@ def _trace_training(found: checkpoint.Checkpoint, manifest: Path) -> Iterator[St
     """Yield the training data of the weights, compared by content."""
     noted = found.provenance.get("trained_on", {}).get(found.stage.name, {})
     try:
-        source = open_manifest(manifest)
+        source = open_source(manifest)
         latest = {name: trained.fingerprint_videos(source, source.split(name)) for name in noted}
         lost = [
             v for name, old in noted.items() for v in derived.list_changed_keys(old, latest[name])
@@ -194,17 +195,21 @@ def _trace_dataset(source: Source, split: Split) -> Iterator[Step]:
     yield Step("manifest", str(source.file), about, fault)
     if split.flow is not None:
         yield Step("flow", split.dataset, flow_record.describe_metadata(split.flow))
-    root = source.root if "://" in source.root else shorten_path(Path(source.root))
-    yield Step("frames", f"{root}/{split.dataset}", counted(split.frames, "frame"))
+    source = source.of(split)
+    root = source.location if "://" in source.location else shorten_path(Path(source.location))
+    place = str(root) if source.store else f"{root}/{split.original_name}"
+    yield Step("frames", place, counted(split.frames, "frame"))
 
 
 def _trace_store(path: Path) -> Iterator[Step]:
     store = Store(str(path))
     fault = None
-    source = open_manifest(store.dataset, data=path.parent)
-    split = source.split(store.dataset)
+    has_folder = catalogue.is_dataset(path.with_name(store.dataset))
+    source = open_source(store.dataset if has_folder else path, data=path.parent)
+    split = source.split(store.dataset) if has_folder else source.manifest.datasets[0]
     try:
-        fit.choose_store(source, split)
+        if has_folder:
+            fit.choose_store(source, split)
     except DataError as error:
         fault = str(error)
     yield Step("store", str(path), f"{store.dataset}: {counted(len(store), 'frame')}", fault)

@@ -76,6 +76,7 @@ def write_maps(
     baseline: Baseline, source: Source, split: Split, maps: Path, reporter: Reporter
 ) -> None:
     """Write the saliency maps of `baseline` to `maps`/DATASET, unless they are there."""
+    source = source.of(split)
     if baseline.needs_flow:
         require_flow(split, source.root)
     folder = maps / split.dataset

@@ -1,13 +1,35 @@
-"""Find the training and test data of a comparison in the data root."""
+"""Find the training and test data of a comparison."""
 
-from dataclasses import dataclass
+import os
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path
 
+from vsodpipe.curate import hold_out
 from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.catalogue import Dataset
+from vsodpipe.datasets.catalogue import Dataset, FrameFiles, VideoFiles, group_in
 from vsodpipe.errors import DataError, UsageError, shell, unknown
-from vsodpipe.manifest.build import group_in
+from vsodpipe.io.text import make_name_key
+from vsodpipe.manifest.schema import Source, Split, require_flow
+from vsodpipe.resolve import names
 from vsodpipe.run.options import RunOptions
+from vsodpipe.runtime.progress import Reporter
+
+HELD_OUT = 0.2
+"""Share of the videos that is evaluated if a dataset has no test or validation split."""
+
+
+@dataclass(frozen=True)
+class Member:
+    """A dataset as the user has it, before any hold-out."""
+
+    dataset: Dataset
+    """Its videos. The files of a store or manifest are only names."""
+    split: str | None
+    place: str
+    """As `vsodpipe manifest` takes it."""
+    source: Source | None = None
+    """Its manifest, unless it is a folder of the data root."""
 
 
 @dataclass(frozen=True)
@@ -22,11 +44,20 @@ class Splits:
     """Training splits of other datasets."""
     test: tuple[Dataset, ...]
     """The splits of the benchmark that are evaluated."""
+    members: tuple[Member, ...]
+    """Where all of these come from."""
+    held_out_of: str | None = None
+    """The dataset that was split into `own`, as it had no test data."""
 
     @property
     def datasets(self) -> tuple[Dataset, ...]:
         """All datasets of the manifest."""
         return *self.own, *self.extra
+
+    @property
+    def folders(self) -> tuple[Dataset, ...]:
+        """The whole datasets that are folders of the data root, and so can be given flow."""
+        return tuple(member.dataset for member in self.members if member.source is None)
 
     @property
     def test_names(self) -> list[str]:
@@ -38,6 +69,13 @@ class Splits:
         """Whether the test data are videos, not still images."""
         return all(map(has_videos, self.test))
 
+    def follow(self, source: Source) -> "Splits":
+        """Return the splits with the videos that their manifest has on each side."""
+        own = {d.name: _list_videos(source, source.split(d.name)) for d in self.own}
+        return replace(
+            self, own=tuple(own.values()), test=tuple(map(own.__getitem__, self.test_names))
+        )
+
 
 def has_videos(dataset: Dataset) -> bool:
     """Return whether `dataset` has videos, not only still images."""
@@ -45,36 +83,98 @@ def has_videos(dataset: Dataset) -> bool:
 
 
 def find_splits(options: RunOptions, root: Path) -> Splits:
-    """Return the datasets that `options` name in the data root `root`.
+    """Return the datasets that `options` name, in the data root `root` or elsewhere.
 
-    Raises UsageError or DataError if one is not imported, or if training or test data is missing.
+    Training data alone is split by video. Raises UsageError or DataError if a dataset is not
+    imported, or if training or test data is missing.
     """
-    group = options.name.lower()
-    own = _list_splits(group, root)
-    if not own:
-        raise _explain_missing(options.name, root, "run")
-    extra = [name for word in options.extra for name in _list_training_splits(word, root)]
-    extra = [name for name in dict.fromkeys(extra) if name not in own]
-    if not extra and "train" not in own.values():
+    group, own = _find_own(options.name, root)
+    own_names = [member.dataset.name for member in own]
+    extra_names = [name for word in options.extra for name in _list_training_splits(word, root)]
+    extra = [_open_member(n, root) for n in dict.fromkeys(extra_names) if n not in own_names]
+    members = (*own, *extra)
+    _check_flow(members, options)
+    extra_datasets = tuple(member.dataset for member in extra)
+    if len(own) == 1 and own[0].split in ("train", None) and _has_masks(own[0].dataset):
+        train, val = _hold_out(own[0].dataset)
+        return Splits(group, (train, val), extra_datasets, (val,), members, own_names[0])
+    if not extra and not any(member.split in ("train", None) for member in own):
         raise UsageError(
             f"{options.name} has no training split in {root}. Add that of another dataset, such "
             "as: --with duts"
         )
-    own = dict(sorted(own.items(), key=lambda item: item[1] != "train"))
-    datasets = {name: catalogue.find(name, root) for name in (*own, *extra)}
-    test = [name for name, split in own.items() if split not in ("train", "val")]
-    test = test or [name for name, split in own.items() if split == "val"]
-    test = [name for name in test if _has_masks(datasets[name])]
-    if not test:
+    test = [member for member in own if member.split not in ("train", "val", None)]
+    test = test or [member for member in own if member.split == "val"]
+    test_datasets = tuple(member.dataset for member in test if _has_masks(member.dataset))
+    if not test_datasets:
         raise DataError(
-            f"{options.name} has no test split with masks in {root}, only {', '.join(own)}. "
+            f"{options.name} has no test split with masks in {root}, only {', '.join(own_names)}. "
             "Import one, or train without a test: vsodpipe train --help"
         )
-    return Splits(
-        group,
-        own=tuple(datasets[name] for name in own),
-        extra=tuple(datasets[name] for name in extra),
-        test=tuple(datasets[name] for name in test),
+    return Splits(group, tuple(m.dataset for m in own), extra_datasets, test_datasets, members)
+
+
+def _find_own(name: str, root: Path) -> tuple[str, list[Member]]:
+    """Return the common name and the splits of the benchmark, training data first."""
+    group = names.abbreviate(name)
+    if catalogue.is_bare(name):
+        key = make_name_key(name.rstrip("/")).lower()
+        is_card = key in catalogue.load_cards(root)  # whose download may lie in the data root
+        alone = [d for d in names.list_datasets(root) if make_name_key(d).lower() == key]
+        if datasets := [*_list_splits(key, root)] or ([] if is_card else alone):
+            members = [_open_member(dataset, root) for dataset in datasets]
+            return group, sorted(members, key=lambda member: member.split != "train")
+        if is_card or not (os.path.exists(name) or (names.MANIFESTS / f"{name}.json").is_file()):
+            raise _explain_missing(name, root, "run")
+    source = names.open_source(name, data=root)
+    splits = source.manifest.datasets
+    return group, [Member(_list_videos(source, s), s.split, name, source) for s in splits]
+
+
+def _open_member(name: str, root: Path) -> Member:
+    """Return a dataset of the data root."""
+    if catalogue.is_dataset(root / name):
+        split = group_in(catalogue.load_cards(root), name)[1]
+        return Member(catalogue.find(name, root), split, name)
+    source = names.open_source(names.list_datasets(root)[name], data=root)
+    (stored,) = source.manifest.datasets
+    return Member(_list_videos(source, stored), stored.split, name, source)
+
+
+def _list_videos(source: Source, split: Split) -> Dataset:
+    """Return a dataset of a manifest in the form of a folder; its paths are relative."""
+    videos = []
+    for video in split.videos:
+        frames = (
+            FrameFiles(frame.name, **{kind: Path(path) for kind, path in frame.files().items()})
+            for frame in video.frames
+        )
+        videos.append(VideoFiles(video.name, Path(), frames=tuple(frames)))
+    return Dataset(split.dataset, Path(source.of(split).location), tuple(videos))
+
+
+def _check_flow(members: Sequence[Member], options: RunOptions) -> None:
+    """Raise an error if flow is missing or to be computed where `run` cannot write any."""
+    for member in members:
+        if member.source is None or not has_videos(member.dataset):
+            continue
+        split = member.source.split(member.dataset.name)
+        require_flow(split, member.source.of(split).root)
+        if options.engine_arguments and all(other.source for other in members):
+            raise UsageError(
+                f"{member.place} comes with its flow, so no engine runs. Remove its options."
+            )
+
+
+def _hold_out(dataset: Dataset) -> tuple[Dataset, Dataset]:
+    """Return the training and validation part of `dataset`, for the plan."""
+    has_masks = {video.name: any(frame.gt for frame in video.frames) for video in dataset.videos}
+    settings = hold_out.HoldOut(HELD_OUT)
+    held_out = hold_out.choose_videos(dataset.name, has_masks, settings, (), Reporter(quiet=True))
+    train, val = hold_out.name_sides(dataset.name)
+    return (
+        Dataset(train, dataset.root, tuple(v for v in dataset.videos if v.name not in held_out)),
+        Dataset(val, dataset.root, tuple(v for v in dataset.videos if v.name in held_out)),
     )
 
 
@@ -85,7 +185,7 @@ def _has_masks(dataset: Dataset) -> bool:
 def _list_splits(group: str, root: Path) -> dict[str, str]:
     """Return dataset -> split for a group in the data root: DAVIS_train -> train for davis."""
     cards = catalogue.load_cards(root)
-    groups = {name: group_in(cards, name) for name in catalogue.present(root)}
+    groups = {name: group_in(cards, name) for name in names.list_datasets(root)}
     return {name: split for name, (key, split) in groups.items() if key == group and split}
 
 
@@ -95,10 +195,10 @@ def _list_training_splits(word: str, root: Path) -> list[str]:
     splits = _list_splits(group, root)
     if not splits:
         raise _explain_missing(group, root, "import")
-    names = [name for name, split in splits.items() if split == "train"]
-    if not names or (word in splits and word not in names):
+    training = [name for name, split in splits.items() if split == "train"]
+    if not training or (word in splits and word not in training):
         raise UsageError(f"--with {word}: not a training split. Name a dataset that has one.")
-    return names
+    return training
 
 
 def _explain_missing(name: str, root: Path, command: str) -> UsageError:
@@ -107,8 +207,6 @@ def _explain_missing(name: str, root: Path, command: str) -> UsageError:
     if name.lower() in cards:
         words = shell("vsodpipe", command, name.lower(), "DOWNLOAD", *catalogue.data_option(root))
         return UsageError(f"{name} is not imported in {root}. Name its download: {words}")
-    groups = {group_in(cards, dataset) for dataset in catalogue.present(root)}
-    error = unknown("dataset", name, {*cards, *(group for group, split in groups if split)})
-    return UsageError(
-        f"{error} For your own videos, import NAME_train and NAME_test with vsodpipe import --own."
-    )
+    groups = {group_in(cards, dataset)[0] for dataset in names.list_datasets(root)}
+    error = unknown("dataset", name, {*cards, *groups})
+    return UsageError(f"{error} For your own videos, use vsodpipe pack or vsodpipe import --own.")

@@ -5,24 +5,38 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from vsodpipe.curate import job as manifest_job
 from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.catalogue import Dataset
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest import current
-from vsodpipe.manifest import job as manifest_job
 from vsodpipe.manifest.build import group_in
-from vsodpipe.manifest.schema import Source, Split, read_manifest
+from vsodpipe.manifest.schema import Source, read_manifest
+from vsodpipe.resolve.names import is_in_data_root
 from vsodpipe.run import training
-from vsodpipe.run.datasets import Splits
+from vsodpipe.run.datasets import HELD_OUT, Member, Splits
 from vsodpipe.run.options import Network, RunOptions
 from vsodpipe.runtime.progress import Reporter
 
 
 def name_manifest(options: RunOptions, splits: Splits) -> Path:
-    """Return the file of a new manifest: davis.json, or davis-duts.json with DUTS_train."""
+    """Return the file of a new manifest: davis.json, or davis-duts.json with DUTS_train.
+
+    A hold-out is clips-split.json. A manifest that the user has named is used as it is.
+    """
+    if (named := _find_named_manifest(splits)) is not None:
+        return Path(named.file)
     cards = catalogue.load_cards(options.root)
     extra = sorted({group_in(cards, dataset.name)[0] for dataset in splits.extra})
-    return options.manifests / f"{'-'.join([splits.group, *extra])}.json"
+    words = [splits.group, *extra, *(["split"] if splits.held_out_of else [])]
+    return options.manifests / f"{'-'.join(words)}.json"
+
+
+def _find_named_manifest(splits: Splits) -> Source | None:
+    """Return the manifest file that the user has named, if it needs no change."""
+    source = splits.members[0].source
+    if source is None or source.is_built or splits.extra or splits.held_out_of:
+        return None
+    return source
 
 
 def find_manifest(
@@ -30,9 +44,11 @@ def find_manifest(
 ) -> Source | None:
     """Return a manifest that lists exactly `splits` as they are now; None if there is none.
 
-    A run continues only with the very file that it began with, so those of the runs come first,
-    whatever their names.
+    The files that the runs began with come first, whatever their names.
     """
+    if (named := _find_named_manifest(splits)) is not None:
+        current.check_up_to_date(named)
+        return named
     for file in _list_candidates(options, splits, networks):
         with suppress(DataError):  # missing or corrupt
             source = read_manifest(file)
@@ -57,9 +73,14 @@ def write_manifest(options: RunOptions, splits: Splits, reporter: Reporter) -> S
     """Write the manifest of `splits`, and return it."""
     check_replaceable(options, splits)
     file = name_manifest(options, splits)
+    extra = sorted(dataset.name for dataset in splits.extra)
+    own = dict.fromkeys(m.place for m in splits.members if m.dataset.name not in extra)
+    is_in_root = all(is_in_data_root(place, options.root) for place in own)
     job = manifest_job.ManifestOptions(
-        names=[*(d.name for d in splits.own), *sorted(d.name for d in splits.extra)],
-        name=file.stem if splits.extra else None,
+        names=[*own, *extra],
+        name=file.stem if extra or splits.held_out_of or not is_in_root else None,
+        hold_out=HELD_OUT if splits.held_out_of else None,
+        hold_out_of=splits.held_out_of,
         out=options.manifests,
         data=options.data,
     )
@@ -72,22 +93,31 @@ def _list_candidates(
 ) -> Iterator[Path]:
     for network in networks:
         if (origin := training.read_origin(network)) is not None:
-            yield origin.manifest
+            yield origin
     yield name_manifest(options, splits)
 
 
 def _is_current(source: Source, splits: Splits, root: Path) -> bool:
-    datasets = {dataset.name: dataset for dataset in splits.datasets}
     return (
-        source.root == os.path.realpath(root)
-        and set(source.names()) == set(datasets)
-        and all(_is_complete(split, datasets[split.dataset]) for split in source.manifest.datasets)
+        set(source.names()) == {dataset.name for dataset in splits.datasets}
+        and all(_is_complete(source, member, splits, root) for member in splits.members)
         and current.describe_outdated(source) is None
     )
 
 
-def _is_complete(split: Split, dataset: Dataset) -> bool:
-    """Return whether `split` has all videos of `dataset` and their flow, without a weight."""
-    has_flow = any(frame.flow for video in dataset.videos for frame in video.frames)
-    frames = sum(len(video.frames) for video in dataset.videos)
-    return split.weight is None and split.frames == frames and has_flow == (split.flow is not None)
+def _is_complete(source: Source, member: Member, splits: Splits, root: Path) -> bool:
+    """Return whether `source` has all videos of `member` and their flow, without a weight."""
+    dataset = member.dataset
+    names = [d.name for d in splits.own] if dataset.name == splits.held_out_of else [dataset.name]
+    parts = [source.split(name) for name in names]
+    frames = [frame for video in dataset.videos for frame in video.frames]
+    has_flow = any(frame.flow for frame in frames)
+    expected_root = os.path.realpath(root)
+    if member.source is not None:  # that of a store has its fingerprint
+        expected_root = member.source.of(member.source.split(dataset.name)).root
+    return sum(part.frames for part in parts) == len(frames) and all(
+        source.of(part).root == expected_root
+        and part.weight is None
+        and has_flow == (part.flow is not None)
+        for part in parts
+    )

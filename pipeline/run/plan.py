@@ -20,7 +20,7 @@ from vsodpipe.manifest.build import group_in
 from vsodpipe.manifest.schema import Source, read_manifest
 from vsodpipe.run import baselines, evaluation, inference, manifests, training, trial
 from vsodpipe.run.datasets import Splits, find_splits, has_videos
-from vsodpipe.run.flow import choose_flow
+from vsodpipe.run.flow import FlowChoice, choose_flow
 from vsodpipe.run.options import Network, RunOptions
 from vsodpipe.runtime.progress import Reporter, format_duration
 
@@ -49,7 +49,9 @@ def make_plan(options: RunOptions, reporter: Reporter) -> list[Step]:
         if options.source is None:
             raise
         return _plan_with_import(options, options.source, reporter)
-    detail = ", ".join(dataset.name for dataset in splits.datasets)
+    if options.source is not None and splits.held_out_of:  # the download has the test split
+        return _plan_with_import(options, options.source, reporter)
+    detail = ", ".join(member.dataset.name for member in splits.members)
     steps = _plan_after_import(options, splits, options.root, reporter)
     return [Step("import", "done", detail), *steps]
 
@@ -87,6 +89,7 @@ def _plan_after_import(
     options: RunOptions, splits: Splits, root: Path, reporter: Reporter
 ) -> list[Step]:
     networks = training.choose_networks(options, splits)
+    training.warn_of_full_recipes(networks, options, reporter)
     steps = list(_plan_flow(options, splits, root))
     source = None
     if root == options.root and all(step.state == "done" for step in steps):
@@ -97,10 +100,18 @@ def _plan_after_import(
         else:
             _check_datasets_of_run(network, splits)
     if source is not None:
+        splits = splits.follow(source)
         steps.append(Step("manifest", "done", str(source.file)))
     else:
         manifests.check_replaceable(options, splits)
         steps.append(Step("manifest", "to do", str(manifests.name_manifest(options, splits))))
+    if splits.held_out_of:
+        (val,) = splits.test
+        total = sum(len(dataset.videos) for dataset in splits.own)
+        reporter.say(
+            f"note: {splits.held_out_of} has no test split, so {len(val.videos)} of its {total} "
+            f"videos are held out as {val.name}. They choose the checkpoint, and are evaluated."
+        )
     missing = {n.name: inference.count_missing_maps(n, splits.test) for n in networks}
     untested = [network for network in networks if missing[network.name]]
     timings = {}
@@ -125,11 +136,16 @@ def _plan_after_import(
     return [*steps, Step("report", "to do", str(options.folder / "report.html"))]
 
 
+def choose_flow_jobs(options: RunOptions, splits: Splits, root: Path) -> FlowChoice:
+    """Return the flow to compute: that of whole folders, since stores come with theirs."""
+    return choose_flow(options, replace(splits, own=splits.folders, extra=()), root)
+
+
 def _plan_flow(options: RunOptions, splits: Splits, root: Path) -> Iterator[Step]:
-    choice = choose_flow(options, splits, root)
+    choice = choose_flow_jobs(options, splits, root)
     jobs = {job.names[0]: job for job in choice.jobs}
     reason = choice.reason
-    for dataset in filter(has_videos, splits.datasets):
+    for dataset in filter(has_videos, (member.dataset for member in splits.members)):
         name = f"flow {dataset.name}"
         if dataset.name not in jobs:
             yield Step(name, "done", "the flow that is there")
@@ -150,8 +166,10 @@ def _check_datasets_of_run(network: Network, splits: Splits) -> None:
     if (origin := training.read_origin(network)) is None:
         return
     with suppress(DataError):  # its manifest is gone; the new one may be the same
-        names = set(read_manifest(origin.manifest).names())
-        if names != {dataset.name for dataset in splits.datasets}:
+        earlier = read_manifest(origin).manifest.datasets
+        names = {dataset.name for dataset in splits.datasets}
+        lost = [s for s in earlier if s.dataset not in names and s.split in ("train", "val", None)]
+        if lost or names - {*splits.test_names} - {split.dataset for split in earlier}:
             raise training.explain_other_data(network)
 
 

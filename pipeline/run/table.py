@@ -9,7 +9,7 @@ from rich.markup import escape
 from rich.table import Table
 
 from vsodpipe.errors import counted
-from vsodpipe.models import checkpoint, frozen
+from vsodpipe.models import checkpoint, choose, frozen
 from vsodpipe.report.scores import read_cost
 from vsodpipe.run import papers, training
 from vsodpipe.run.evaluation import Evaluation
@@ -30,6 +30,8 @@ class Row:
     """The result of one method on one dataset. None stands for unknown, or not applicable."""
 
     method: str
+    variant: str | None = None
+    """`cpu` for the small variant of a network."""
     dataset: str
     protocol: str
     scores: dict[str, Any]
@@ -45,6 +47,11 @@ class Row:
     device: str | None = None
     """Where `frames_per_second` was measured."""
     paper: papers.Quote | None = None
+
+    @property
+    def label(self) -> str:
+        """Its name in a table, such as dbsnet (cpu)."""
+        return f"{self.method} ({self.variant})" if self.variant else self.method
 
 
 def describe_baseline(evaluation: Evaluation) -> Row:
@@ -72,6 +79,7 @@ def describe_network(network: Network, evaluation: Evaluation) -> Row:
     cost = read_cost(evaluation.folder)
     return replace(
         describe_baseline(evaluation),
+        variant=choose.name_variant(weights.stage.name),
         backbone=_name_backbone(module, weights.stage.network),
         trained_parameters=trained,
         frozen_parameters=cost["parameters"] - trained if "parameters" in cost else None,
@@ -127,7 +135,7 @@ def _format_cells(row: Row) -> list[str]:
         key, value = next(iter(row.paper.scores.items()))
         paper = f"{METRICS[key].heading} {tables.format_metric(value)}"
     return [
-        tables.escape_name(row.method),
+        tables.escape_name(row.label),
         tables.escape_name(row.backbone or "-"),
         *(tables.format_metric(row.scores.get(key)) for key in METRIC_COLUMNS),
         _format_count(row.trained_parameters),
@@ -156,9 +164,14 @@ def _list_footnotes(rows: Sequence[Row]) -> list[str]:
         )
     for row in rows:
         if row.notes:
-            notes.append(f"{row.method}: {'; '.join(row.notes)}.")
+            notes.append(f"{row.label}: {'; '.join(row.notes)}.")
         if row.paper is not None:
             notes.append(f"{row.method}: quoted from {row.paper.source}.")
+    if any(row.variant for row in rows):
+        notes.append(
+            "(cpu): a small variant behind a frozen encoder, not the network of the paper. Such "
+            "rows do not rank the papers."
+        )
     return notes
 
 

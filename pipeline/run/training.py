@@ -1,17 +1,17 @@
 """Choose the networks of a comparison, read the state of their run folders, and train them."""
 
 import json
+from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from vsodpipe import models
+from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError, shell, unknown
 from vsodpipe.io.files import read_json
 from vsodpipe.manifest.schema import Source
-from vsodpipe.models import checkpoint, own_file
-from vsodpipe.models.choose import choose_stages, name_cpu_stages
+from vsodpipe.models import checkpoint, choose, own_file
 from vsodpipe.pack import for_stage
 from vsodpipe.pack import job as pack_job
 from vsodpipe.run.datasets import Splits
@@ -29,14 +29,6 @@ REFERENCE = "objects"
 RESERVED = ("baselines", "scores")
 """Folders beside those of the networks."""
 TASKS = ("c", "d", "o", "t")
-
-
-@dataclass(frozen=True)
-class Origin:
-    """The manifest that a run began with."""
-
-    manifest: Path
-    sha256: str
 
 
 def choose_networks(options: RunOptions, splits: Splits) -> list[Network]:
@@ -76,23 +68,34 @@ def _choose_network(word: str, options: RunOptions, splits: Splits) -> Network:
     name = own_file.register_network(word)
     run = options.folder / name
     names = options.stage or _choose_stage_names(name, run, options)
-    stages = choose_stages(name, names, options.assignments, options.backbone_weights)
+    stages = choose.choose_stages(name, names, options.assignments, options.backbone_weights)
     return Network(name=name, model=word, run=run, maps=run / "maps", stages=stages)
 
 
-def _wants_cpu_stages(options: RunOptions) -> bool:
-    """Return whether new runs take the stages for a CPU, which have a backbone of their own."""
-    return devices.resolve_device(options.device) == "cpu" and options.backbone_weights is None
-
-
 def _choose_stage_names(model: str, run: Path, options: RunOptions) -> tuple[str, ...]:
-    """Return the stages for the device. A run that has begun keeps its choice on another one."""
-    on_cpu = name_cpu_stages(model)
-    published = tuple(models.load(model).CHAIN)
-    begun = tuple(read_metadata(run).get("stages", ()))
-    if begun and begun in (on_cpu, published):
-        return begun
-    return on_cpu if on_cpu and _wants_cpu_stages(options) else published
+    """Return the stages for the device; --set applies to them, whichever they are."""
+    return choose.choose_stage_names(
+        model,
+        devices.resolve_device(options.device),
+        is_changed=options.backbone_weights is not None,
+        begun=read_metadata(run).get("stages", ()),
+    )
+
+
+def warn_of_full_recipes(
+    networks: Sequence[Network], options: RunOptions, reporter: Reporter
+) -> None:
+    """Warn of new runs for which --backbone-weights selects the full recipe on a CPU."""
+    if options.backbone_weights is None or options.stage or options.networks:
+        return
+    if devices.resolve_device(options.device) != "cpu":
+        return
+    for network in networks:
+        if network.stages and read_origin(network) is None and choose.name_cpu_stages(network.name):
+            changes = [word for change in options.assignments for word in ("--set", change)]
+            words = (options.name, "--network", network.model, *changes)
+            command = shell("vsodpipe", "run", *words, *catalogue.data_option(options.root))
+            choose.warn_of_full_recipe("--backbone-weights", network.name, command, reporter)
 
 
 def list_runs(network: Network) -> list[Path]:
@@ -111,12 +114,11 @@ def read_metadata(run: Path) -> dict[str, Any]:
     return metadata
 
 
-def read_origin(network: Network) -> Origin | None:
+def read_origin(network: Network) -> Path | None:
     """Return the manifest that the training of `network` began with; None if it has not begun."""
     for run in list_runs(network)[:1]:
         if metadata := read_metadata(run):
-            file = saved.resolve_path(str(metadata.get("manifest")), run / "run.json")
-            return Origin(file, str(metadata.get("manifest_sha256")))
+            return saved.resolve_path(str(metadata.get("manifest")), run / "run.json")
     return None
 
 
@@ -154,17 +156,16 @@ def sum_training_seconds(network: Network) -> float | None:
 
 def check_run(network: Network, source: Source) -> None:
     """Raise UsageError if the run folder of `network` has a run of other data or settings."""
-    origin = read_origin(network)
-    if origin is None or network.run is None:
+    if read_origin(network) is None:
         return
-    if origin.sha256 != source.sha256():
-        raise explain_other_data(network)
-    if network.stages:
-        stages = run_folder.read_saved_stages(
-            network.run, own_file.register_network(network.model), source
-        )
-        if difference := continuing.compare_recipes(stages, network.stages):
-            raise _explain_misfit(network, f"has other settings ({difference})")
+    run = list_runs(network)[0]
+    model = own_file.register_network(network.model) if network.stages else "a2s"
+    try:
+        stages = run_folder.read_saved_stages(run, model, source)
+    except run_folder.OtherDataError:
+        raise explain_other_data(network) from None
+    if network.stages and (difference := continuing.compare_recipes(stages, network.stages)):
+        raise _explain_misfit(network, f"has other settings ({difference})")
 
 
 def explain_other_data(network: Network) -> UsageError:
@@ -189,6 +190,7 @@ def pack_stores(network: Network, source: Source, options: RunOptions, reporter:
             continue
         splits = [s for s in source.manifest.datasets if s.dataset in stage.data.datasets]
         for split in splits or for_stage.select_training_splits(source.manifest.datasets):
+            source = source.of(split)
             if for_stage.find_store(source, split, stage.data) is None:
                 how = for_stage.choose_options(stage.data)
                 target = for_stage.choose_target(source, split, stage.data, how)
@@ -198,8 +200,10 @@ def pack_stores(network: Network, source: Source, options: RunOptions, reporter:
 def train(network: Network, source: Source, options: RunOptions, reporter: Reporter) -> None:
     """Train `network`, or continue its run. A finished run is checked and kept."""
     stage = options.stage
-    if not stage and options.assignments and _wants_cpu_stages(options):
-        stage = ("cpu",)  # by itself, a2s-v2 applies --set to the paper's stages
+    device = devices.resolve_device(options.device)
+    is_small = choose.takes_cpu_stages(device, is_changed=options.backbone_weights is not None)
+    if not stage and options.assignments and is_small:
+        stage = ("cpu",)  # by itself, a2s-v2 applies --set to its full recipe
     job = train_job.TrainOptions(
         model=network.model,
         manifest=source,

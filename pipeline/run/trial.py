@@ -13,15 +13,16 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from vsodpipe.datasets.card import PRIVATE_FOLDER
-from vsodpipe.datasets.catalogue import Dataset
+from vsodpipe.datasets.card import PRIVATE_FOLDER, load_cards
+from vsodpipe.datasets.catalogue import Dataset, group_in
 from vsodpipe.errors import DataError, Interrupted, UsageError
 from vsodpipe.flows import job as flow_job
-from vsodpipe.manifest.schema import KINDS, Source
+from vsodpipe.io.files import read_bytes, write_bytes
+from vsodpipe.manifest.schema import Source
 from vsodpipe.models.recipe import Stage
 from vsodpipe.predict import default
 from vsodpipe.run import inference, manifests, training
-from vsodpipe.run.datasets import Splits, find_splits, has_videos
+from vsodpipe.run.datasets import Member, Splits, find_splits, has_videos
 from vsodpipe.run.failures import describe_failure
 from vsodpipe.run.options import Network, RunOptions
 from vsodpipe.runtime.progress import Counter, Reporter
@@ -30,6 +31,8 @@ STEPS = 4
 """Training steps of each stage. The first one warms up, and does not count."""
 FRAMES = 16
 """Frames of each dataset; training data has one batch more."""
+_FOLDERS = {"img": "RGB", "gt": "GT", "depth": "DEPTH", "thermal": "THERMAL"}
+"""The files of a frame that a trial needs, with their usual folders."""
 
 
 @dataclass(frozen=True)
@@ -70,11 +73,18 @@ def time_networks(
     with tempfile.TemporaryDirectory(prefix="vsodpipe-trial-") as name:
         folder = Path(name)
         options = replace(
-            options, data=folder / "datasets", manifests=folder / "manifests", cluster=None
+            options,
+            name=group_in(load_cards(root), splits.own[0].name)[0],
+            data=folder / "datasets",
+            manifests=folder / "manifests",
+            cluster=None,
         )
         for dataset in splits.datasets:
             count = FRAMES if dataset.name in splits.test_names else FRAMES + batch
-            _link_frames(dataset, count, root, options.root)
+            is_part = splits.held_out_of and dataset in splits.own
+            origin = splits.held_out_of if is_part else dataset.name
+            (member,) = (m for m in splits.members if m.dataset.name == origin)
+            _link_frames(dataset, member, count, options.root / dataset.name)
         if (root / PRIVATE_FOLDER).is_dir():  # the user's own cards
             (options.root / PRIVATE_FOLDER).symlink_to((root / PRIVATE_FOLDER).resolve())
         try:
@@ -100,14 +110,24 @@ def _is_measurable(network: Network) -> bool:
     return bool(network.stages) or training.is_trained(network)
 
 
-def _link_frames(dataset: Dataset, count: int, root: Path, target: Path) -> None:
-    """Link about `count` frames of the first videos of `dataset` into the data root `target`."""
+def _link_frames(dataset: Dataset, member: Member, count: int, target: Path) -> None:
+    """Link about `count` frames of the first videos of `dataset` into the folder `target`.
+
+    `dataset` is `member`, or a part of it. The frames of a store or manifest are copied.
+    """
+    source = member.source and member.source.of(member.source.split(member.dataset.name))
+    whole_videos = {video.name: video for video in member.dataset.videos}
     for video in dataset.videos:
-        frames = video.frames[: max(count, FRAMES)]
+        frames = whole_videos[video.name].frames[: max(count, FRAMES)]
         for frame in frames:
-            files = (getattr(frame, kind) for kind in KINDS if kind != "flow")
-            for file in filter(None, files):
-                link = target / os.path.relpath(file, root)
+            for kind, folder in _FOLDERS.items():
+                if (file := getattr(frame, kind)) is None:
+                    continue
+                if source is not None:
+                    copy = target / video.name / folder / f"{frame.name}{file.suffix}"
+                    write_bytes(copy, read_bytes(source.path(file.as_posix())))
+                    continue
+                link = target / os.path.relpath(file, member.dataset.root)
                 link.parent.mkdir(parents=True, exist_ok=True)
                 link.symlink_to(os.path.realpath(file))
         count -= len(frames)

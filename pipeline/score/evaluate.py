@@ -1,6 +1,6 @@
 """Evaluate saliency maps against the ground truth of manifests, under named protocols.
 
-    source = open_manifest("manifests/davis.json")
+    source = open_source("manifests/davis.json")
     folders = match_maps.find_folders([Path("runs/RUN/maps")], [source])
     result = evaluate(folders, EvalOptions(), reporter)
     result["methods"]["RUN"]["datasets"]["DAVIS_test"]["total"]["jf"]
@@ -18,6 +18,7 @@ from vsodpipe.datasets import mask_survey
 from vsodpipe.errors import DataError, few
 from vsodpipe.manifest import mask_reading
 from vsodpipe.manifest.schema import Video
+from vsodpipe.redaction import redact
 from vsodpipe.runtime.cores import count_cores
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import frames as score_frames
@@ -56,7 +57,7 @@ class EvalOptions:
 
     def of(self, folder: Folder) -> Protocol:
         """Return the protocol for a `folder` of maps. Raises UsageError for an unknown one."""
-        protocol = self.protocol or protocols.of(folder.split.dataset, folder.cards)
+        protocol = self.protocol or protocols.of(folder.split.original_name, folder.cards)
         protocol = protocols.get(protocol) if isinstance(protocol, str) else protocol
         sizes = "bilinear" if self.resize else protocol.sizes
         return replace(protocol, frames=self.frames or protocol.frames, sizes=sizes)
@@ -78,7 +79,7 @@ def collected(
 ) -> dict[str, Any]:
     """Return the result of `evaluate` from `scored`, the result of `by_folder` for `folders`."""
     result: dict[str, Any] = {
-        "manifests": list(dict.fromkeys(str(folder.source.file) for folder in folders)),
+        "manifests": list(dict.fromkeys(redact(str(folder.source.file)) for folder in folders)),
         "methods": {},
     }
     for folder in folders:
@@ -169,11 +170,12 @@ def _list_frames(
         for title, gt in masks.items()
     ]
     _refuse_ground_truth(folder, frames)
-    usual = protocols.of(split.dataset, folder.cards).name
+    usual = protocols.of(split.original_name, folder.cards).name
     details = {
         "coverage": saved.measure_coverage(folder, protocol.frames, masks),
         "card_protocol": usual if usual != protocol.name else None,
         "of_videos": saved.count_official_videos(folder),
+        "variant": saved.read_variant(folder),
         "notes": saved.collect_notes(folder, reporter),
         "record": saved.build_record(folder),
     }

@@ -8,7 +8,7 @@ from typing import Any
 
 from vsodpipe.datasets.folders import find_run_folder
 from vsodpipe.errors import UsageError, shell
-from vsodpipe.manifest.open import open_manifest
+from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import (
@@ -82,7 +82,7 @@ def run(options: ScoreOptions, reporter: Reporter) -> Outcome:
         attributes.read_attributes(options.attributes) if options.attributes else None
     )
     sources = [
-        open_manifest(place, reporter, masks_as=options.masks_as) for place in options.manifest
+        open_source(place, reporter, masks_as=options.masks_as) for place in options.manifest
     ]
     folders = match_maps.find_folders(options.folders, sources, reporter)
     if options.compare and len({folder.split.dataset for folder in folders}) == len(folders):

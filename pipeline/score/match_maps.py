@@ -48,7 +48,7 @@ class Folder:
     @cached_property
     def card(self) -> Card | None:
         """The card of the dataset, None if it has none."""
-        owner = card.find_card(self.split.dataset, self.cards)
+        owner = card.find_card(self.split.original_name, self.cards)
         return owner[0] if owner else None
 
     @cached_property
@@ -77,7 +77,7 @@ def find_folders(
     that of the run) or archive, with parent folders if needed to distinguish them. Raises DataError
     for no maps, or two folders for a dataset.
     """
-    splits = [(source, split) for source in sources for split in source.manifest.datasets]
+    splits = [(source.of(split), split) for source in sources for split in source.manifest.datasets]
     ((dataset, count),) = Counter(split.dataset for _, split in splits).most_common(1)
     if count > 1:
         raise DataError(f"{dataset} is in {count} manifests. Choose one with --manifest.")

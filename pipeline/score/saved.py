@@ -18,7 +18,7 @@ from vsodpipe.io import derived, fingerprints
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import read_json, write_bytes
 from vsodpipe.manifest import current
-from vsodpipe.manifest.open import open_manifest
+from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter, escape_unprintable
 from vsodpipe.score import match_maps, tables
 from vsodpipe.score.match_maps import Folder, Title
@@ -69,7 +69,7 @@ def compare_with_files(
 
     `result` is what `vsodpipe eval` wrote into `file`. Raises DataError if either is missing.
     """
-    sources = [open_manifest(resolve_path(name, file)) for name in result["manifests"]]
+    sources = [open_source(resolve_path(name, file)) for name in result["manifests"]]
     for dataset, methods in tables.group_by_dataset(result).items():
         for method, scored in methods.items():
             folders = match_maps.find_folders([resolve_path(scored["maps"], file)], sources)
@@ -166,6 +166,12 @@ def read_records(folder: Folder) -> dict[str, Record]:
     return {name: entry for name, entry in by_video.items() if entry is not None}
 
 
+def read_variant(folder: Folder) -> str | None:
+    """Return `cpu` if the maps are of the small variant of a network, else None."""
+    first = derived.read_record(folder.path / folder.split.videos[0].name / MAPS_RECORD)
+    return "cpu" if first is not None and first.made.get("variant") == "cpu" else None
+
+
 def collect_notes(folder: Folder, reporter: Reporter) -> list[str]:
     """Return remarks on the results, from the records of the maps.
 
@@ -193,6 +199,12 @@ def collect_notes(folder: Folder, reporter: Reporter) -> list[str]:
     if seen:
         remarks.append(f"trained on {len(seen)} of these {len(folder.split.videos)} videos")
         reporter.warn(f"{folder.path}: the network was trained on {few(seen)}.")
+    if selecting := [name for name, entry in by_video.items() if entry.made.get("chosen_on")]:
+        count = f"{len(selecting)} of these {len(folder.split.videos)} videos"
+        remarks.append(f"checkpoint chosen on {count}, so optimistic")
+        reporter.warn(
+            f"{folder.path}: the checkpoint was chosen on {count}: scores are optimistic."
+        )
     flow = (folder.split.flow or {}).get("fingerprint")
     if flow and any(entry.made.get("flow", flow) != flow for entry in by_video.values()):
         remarks.append("made with other flow")

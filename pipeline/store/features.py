@@ -94,9 +94,18 @@ class FeatureArray:
         self._files = files
         self._sizes = sizes
         self._indices: dict[int, NDArray[np.uint64]] = {}
+        self._selection: NDArray[np.int64] | None = None
+
+    def select(self, frames: NDArray[np.int64]) -> "FeatureArray":
+        """Return an array of only these `frames`, numbered from 0."""
+        selected = FeatureArray(self._files, self.layout, self._sizes)
+        selected._selection = frames
+        return selected
 
     def read_into(self, frames: Sequence[int], out: NDArray[np.float16]) -> None:
         """Read the features of `frames[i]` into `out[i]`. Raises DataError if they are damaged."""
+        if self._selection is not None:
+            frames = self._selection[list(frames)].tolist()
         ranges = [self._locate_chunk(frame) for frame in frames]
         for (file, _, _), chunk, slot in zip(
             ranges, self._files.read_ranges(ranges), out, strict=True

@@ -35,8 +35,8 @@ def check_fingerprint(store: Store, fingerprint: str) -> None:
     """Raise DataError unless `store` is the one that a manifest was written for."""
     if store.fingerprint != fingerprint:
         raise DataError(
-            f"{store.url}: has changed since its manifest was written. Run the same vsodpipe pack "
-            "command in this folder: it writes the manifest again."
+            f"{store.url}: has changed since its manifest was written. Write that again, with the "
+            "same vsodpipe manifest or vsodpipe pack command."
         )
 
 

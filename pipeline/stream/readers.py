@@ -51,7 +51,7 @@ class FileReader:
     """The files of a dataset in a manifest, decoded on demand."""
 
     def __init__(self, source: Source, split: Split) -> None:
-        self.source = source
+        self.source = source.of(split)
         self.split = split
 
     @cached_property

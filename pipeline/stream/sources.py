@@ -5,14 +5,14 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
-from vsodpipe.datasets import card, catalogue
+from vsodpipe.datasets import catalogue
 from vsodpipe.errors import UsageError
 from vsodpipe.manifest import current
-from vsodpipe.manifest.build import group_in
-from vsodpipe.manifest.open import FILES, open_manifest
-from vsodpipe.pack import fit, for_stage
-from vsodpipe.store.containers import detect_container
+from vsodpipe.pack import fit
+from vsodpipe.resolve import names, stores
+from vsodpipe.resolve.names import is_store as is_store
 from vsodpipe.store.reader import Store
+from vsodpipe.store.view import StoreView
 from vsodpipe.stream.readers import FileReader, Reader
 
 Place = str | os.PathLike[str]
@@ -48,14 +48,6 @@ def open_readers(source: Place | Store | Sequence[Any], split: str | None = None
     return chosen
 
 
-def is_store(place: Place) -> bool:
-    """Return whether a path or URL is meant as a store: it has the content or the name of one."""
-    url = os.fspath(place)
-    if "://" in url and url.partition("?")[0].endswith(FILES):  # needs no request
-        return False
-    return detect_container(url) is not None
-
-
 def check_current(readers: Sequence[Reader], *, with_flow: bool) -> None:
     """Raise DataError if a manifest is outdated; its flow only matters `with_flow`."""
     for reader in readers:
@@ -67,23 +59,21 @@ def check_current(readers: Sequence[Reader], *, with_flow: bool) -> None:
 
 def read_weights(readers: Sequence[Reader]) -> list[float]:
     """Return the weight of each dataset in its manifest; validation and test data have 1."""
+    splits = [r.split if isinstance(r, (FileReader, StoreView)) else None for r in readers]
     return [
-        reader.split.weight or 1.0
-        if isinstance(reader, FileReader) and reader.split.split not in ("val", "test")
-        else 1.0
-        for reader in readers
+        split.weight or 1.0 if split and split.split not in ("val", "test") else 1.0
+        for split in splits
     ]
 
 
 def _open_splits(source: Place | Store) -> list[tuple[str | None, Reader]]:
     """Return the split and a reader of each dataset."""
-    if isinstance(source, Store) or is_store(source):
-        store = source if isinstance(source, Store) else Store(str(source))
+    store = source if isinstance(source, Store) else names.find_store(source)
+    if store is not None:
         fit.check_against_dataset(store)
-        return [(group_in(card.load_cards(catalogue.data_root(None)), store.dataset)[1], store)]
-    opened = open_manifest(os.fspath(source))
-    splits = opened.manifest.datasets
-    root = for_stage.open_root_store(opened)
-    if root is not None and root.videos == [video.name for video in splits[0].videos]:
-        return [(splits[0].split, root)]
-    return [(split.split, FileReader(opened, split)) for split in splits]
+        return [(stores.find_split_name(store, catalogue.data_root(None)), store)]
+    opened = names.open_source(source)
+    return [
+        (split.split, stores.open_store(opened, split) or FileReader(opened, split))
+        for split in opened.manifest.datasets
+    ]

@@ -3,6 +3,8 @@
 import json
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
+from functools import partial
+from itertools import groupby
 
 import numpy as np
 import torch
@@ -18,14 +20,18 @@ from vsodpipe.models import frozen
 from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.runtime.devices import copy_to_device
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store import view
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import loader, transforms
 from vsodpipe.stream.loader import Clips
-from vsodpipe.stream.readers import FileReader, Sample
+from vsodpipe.stream.readers import FileReader, Reader, Sample
 from vsodpipe.train import stores
 from vsodpipe.train.distributed import Distributed
 from vsodpipe.train.run_folder import Job
 from vsodpipe.train.splits import StageData, describe_leakage, split_off_validation
+
+DEBUG_STAGE = "debug"
+"""The quick check of a network, which takes any training data if that of its recipe is missing."""
 
 
 def apply_training_inputs(model: str, stage: Stage) -> Stage:
@@ -41,7 +47,10 @@ def select_data(stage: Stage, source: Source, *, strict: bool = False) -> StageD
     Raises DataError if the manifest has none of the recipe's datasets, or with `strict` not all of
     them, and if flow is missing.
     """
-    named = stage.data.datasets or _find_train_splits(stage, source)
+    named = stage.data.datasets
+    is_foreign = not set(named) & set(source.names())
+    if not named or (is_foreign and stage.name == DEBUG_STAGE and not strict):
+        named = _find_train_splits(stage, source)
     datasets = tuple(name for name in named if name in source.names())
     lacking = tuple(name for name in named if name not in source.names())
     if not datasets or (strict and lacking):
@@ -63,7 +72,7 @@ def select_data(stage: Stage, source: Source, *, strict: bool = False) -> StageD
         )
     for split in (*splits, *validation):
         if loader.needs_flow(stage, split) or split in aux_splits.get("flow", ()):
-            require_flow(split, source.root)
+            require_flow(split, source.of(split).root)
     used = {*datasets, *(split.dataset for split in validation)}
     left_out = tuple(
         split.dataset
@@ -159,7 +168,7 @@ def report_masks(stage: Stage, clips: Clips, data: StageData, reporter: Reporter
     for reader in clips.readers if stage.data.labels else ():
         split = data.training.split(reader.dataset)
         if not isinstance(reader, Store):
-            mask_reading.report_masks(split, data.training.root, reporter)
+            mask_reading.report_masks(split, data.training.of(split).root, reporter)
             continue
         annotated = reader.masked()
         chosen = images.spaced(annotated, mask_survey.SAMPLE_SIZE)
@@ -186,19 +195,27 @@ def open_clips(
     """
     if job.device != "cpu" and stage.data.without_flow != "zero":
         stage = replace(stage, data=replace(stage.data, uint8=True))
-    readers = stores.open_readers(
-        job, stage, data.source, data.datasets, reporter, encoder=encoder, avoid_stores=avoid_stores
+    open_readers = partial(
+        stores.open_readers,
+        job,
+        stage,
+        reporter=reporter,
+        encoder=encoder,
+        avoid_stores=avoid_stores,
     )
-    # files are listed without the held-out videos; a store has them all
-    readers = [
-        FileReader(data.training, data.training.split(r.dataset))
-        if isinstance(r, FileReader)
-        else r
-        for r in readers
-    ]
-    # the store that is a manifest's root may hold more videos than the manifest lists
-    listed = {(s.dataset, video.name) for s in data.source.manifest.datasets for video in s.videos}
-    unlisted = {(reader.dataset, video) for reader in readers for video in reader.videos} - listed
+    splits = [data.source.split(name) for name in data.datasets]
+    readers: list[Reader] = []
+    for _, group in groupby(splits, lambda split: data.source.of(split).root):
+        neighbours = list(group)
+        names = tuple(split.dataset for split in neighbours)
+        opened = open_readers(data.source.of(neighbours[0]), names)
+        # files are listed without the held-out videos; a store has them all
+        readers += [
+            view.select_frames(reader, split)
+            if isinstance(reader, Store)
+            else FileReader(data.training, data.training.split(split.dataset))
+            for split, reader in zip(neighbours, opened, strict=True)
+        ]
     weights = [data.training.split(name).weight or 1.0 for name in data.datasets]
     return Clips(
         readers,
@@ -206,7 +223,7 @@ def open_clips(
         weights,
         rank=ranks.rank,
         world=ranks.world,
-        held_out=data.held_out | unlisted,
+        held_out=data.held_out,
     )
 
 

@@ -215,7 +215,7 @@ def _run_stage(run: StageRun, start: Position, state: TrainState) -> None:
     previews = validate.choose_previews(job, stage, run.data, run.reporter) if run.loggers else []
     with (
         run.reporter.task(f"train {job.model} {stage.name}", total, "step", done) as counter,
-        open(job.events, "a", encoding="utf-8") as events,
+        open(job.events, "a", encoding="utf-8", buffering=1) as events,
         catch_stop_signals(run.reporter.say) as stop,
     ):
         log = StepLog(run, state, events, counter, Throughput(stage.batch, state.device))

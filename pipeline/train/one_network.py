@@ -4,17 +4,19 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from vsodpipe import models
+from vsodpipe.datasets import next_step
 from vsodpipe.errors import UsageError, VsodpipeError, shell
-from vsodpipe.manifest.open import open_manifest
-from vsodpipe.models import own_file
-from vsodpipe.models.choose import choose_stages, name_cpu_stages
+from vsodpipe.manifest import progress
+from vsodpipe.models import choose, own_file
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack.features.add_features import Compute
+from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime import cluster, devices
 from vsodpipe.runtime.cores import choose_loader_threads
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.train import continuing, distributed, loop, next_step, run_folder
+from vsodpipe.stream import loader
+from vsodpipe.train import continuing, distributed, loop, run_folder
 from vsodpipe.train.options import TrainOptions
 from vsodpipe.train.run_folder import Job
 
@@ -46,7 +48,7 @@ def train_network(options: TrainOptions, reporter: Reporter) -> Outcome:
                 raise
             remedy = options.explain_resuming(job.run)
             raise VsodpipeError(f"another process died. {remedy}") from error
-    next_command = next_step.propose_test(options.model, job.stages[-1], job.source, job.run)
+    next_command = _propose_test(options.model, job)
     value = {"run": str(job.run), "weights": str(weights)}
     return Outcome(value, (f"weights: {weights}",), next_command)
 
@@ -69,7 +71,7 @@ def _prepare_job(
     name = own_file.register_network(options.model)
     source = options.manifest
     if isinstance(source, str):
-        source = open_manifest(source, reporter)
+        source = open_source(source, reporter)
     folder = options.choose_folder(name)
     is_started = bool(options.resume) or (folder / "run.json").is_file()
     folder, is_started = ranks.broadcast((folder, is_started))
@@ -77,7 +79,7 @@ def _prepare_job(
     stages = saved
     if not options.resume:
         names = _choose_stage_names(options, name, device, reporter, saved)
-        stages = options.recipe or choose_stages(
+        stages = options.recipe or choose.choose_stages(
             name, names, options.assignments, options.backbone_weights, options.file
         )
     job = Job(
@@ -121,20 +123,45 @@ def _check_same_command(options: TrainOptions, job: Job, saved: Sequence[Stage])
 def _choose_stage_names(
     options: TrainOptions, model: str, device: str, reporter: Reporter, saved: Sequence[Stage] = ()
 ) -> Sequence[str]:
-    """Return the stages of `--stage`, or the model's CPU stages if no option changes the recipe.
+    """Return the stages to run, and say so if a CPU has changed the choice, or should have.
 
     A run with `saved` stages keeps its choice, also on another device.
     """
-    names = name_cpu_stages(model)
-    if options.changes_recipe or not names:
+    on_cpu = choose.name_cpu_stages(model)
+    if options.stage or options.file or options.recipe or not on_cpu:
         return options.stage
-    if saved and tuple(stage.name for stage in saved) != names:
-        return options.stage
-    if device != "cpu":
-        return names if saved else options.stage
-    stages = [word for stage in models.load(model).CHAIN for word in ("--stage", stage)]
-    reporter.say(
-        f"No GPU in use, so {model} trains its stage {', '.join(names)}. The paper's recipe takes "
-        f"weeks on a CPU: {options.format_command('train', options.model, *stages)}"
-    )
+    option = options.recipe_option
+    begun = [stage.name for stage in saved]
+    names = choose.choose_stage_names(model, device, is_changed=bool(option), begun=begun)
+    if device == "cpu" and names == on_cpu:
+        full = options.format_command(
+            "train", options.model, *_list_flags(models.load(model).CHAIN)
+        )
+        reporter.say(
+            f"No GPU in use, so {model} trains its stage {', '.join(names)}. The full recipe takes "
+            f"weeks on a CPU: {full}"
+        )
+    elif device == "cpu" and option and not saved:
+        words = ("train", options.model, *_list_flags(on_cpu), *options.list_changes())
+        choose.warn_of_full_recipe(option, model, options.format_command(*words), reporter)
     return names
+
+
+def _list_flags(stages: Sequence[str]) -> list[str]:
+    return [word for stage in stages for word in ("--stage", stage)]
+
+
+def _propose_test(model: str, job: Job) -> str:
+    """Return the commands that write the saliency maps of a finished run."""
+    stage = job.stages[-1]
+    splits = sorted(
+        job.source.manifest.datasets, key=lambda s: s.dataset not in stage.data.datasets
+    )
+    datasets = []
+    for split in splits:
+        dataset = progress.describe_dataset(job.source, split)
+        datasets.append(
+            dataset if loader.needs_flow(stage, split) else replace(dataset, flow="images")
+        )
+    manifest = progress.describe_manifest(job.source)
+    return next_step.propose_command(datasets, manifest, network=[model], run=job.run)

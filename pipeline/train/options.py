@@ -49,6 +49,21 @@ class TrainOptions:
         return any((*choice, self.recipe))
 
     @property
+    def recipe_option(self) -> str:
+        """The first option that addresses the full recipe, unless --stage is given; or empty."""
+        values = {
+            "--backbone-weights": self.backbone_weights,
+            "--set": self.assignments,
+            "--init": self.init,
+        }
+        return next((option for option, value in values.items() if value), "")
+
+    def list_changes(self) -> list[str]:
+        """Return the options that also apply to the stages for a CPU, as words of a command."""
+        values = {"--set": self.assignments, "--init": self.init, "--run": filter(None, [self.run])}
+        return [str(word) for flag in values for value in values[flag] for word in (flag, value)]
+
+    @property
     def changes_run(self) -> bool:
         """Whether an option changes the recipe or the run folder, which `resume` does not allow."""
         choice = (self.stage, self.file, self.assignments, self.backbone_weights, self.task)

@@ -28,12 +28,17 @@ from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint, recipe, trained
 from vsodpipe.pack.features.add_features import Compute
+from vsodpipe.redaction import redact
 from vsodpipe.runtime import locks
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import CACHE_BYTES, Store
 from vsodpipe.stream.loader import Clips
 from vsodpipe.train.distributed import Distributed
 from vsodpipe.train.splits import StageData
+
+
+class OtherDataError(DataError):
+    """A run was started with other training or validation data."""
 
 
 @dataclass(frozen=True, order=True)
@@ -153,8 +158,9 @@ def build_provenance(
     own = models.code(job.model)
     return {
         **({"network": own} if own else {}),
-        "manifest": str(job.source.file),
+        "manifest": redact(str(job.source.file)),
         "manifest_sha256": job.source.sha256(),
+        "training_data_sha256": _hash_training_data(job.source, job.stages),
         "flow": {name: record["fingerprint"] for name, record in flows.items() if record},
         "flow_records": {name: record for name, record in flows.items() if record},
         "initial_weights": init,
@@ -174,6 +180,12 @@ def build_provenance(
         },
         "recipe_also_names": {
             stage.name: list(data.lacking)
+            for stage, data in zip(job.stages, selections, strict=True)
+        },
+        "validated_on": {
+            stage.name: {
+                s.dataset: trained.fingerprint_videos(job.source, s) for s in data.validation
+            }
             for stage, data in zip(job.stages, selections, strict=True)
         },
         "best_chosen_on": {
@@ -285,7 +297,8 @@ def record_accumulate(job: Job, stage: recipe.Stage, accumulate: int) -> None:
 def read_saved_stages(run: Path, model: str, source: Source) -> tuple[recipe.Stage, ...]:
     """Return the saved stages of a run folder.
 
-    Raises DataError if `run` is not a valid run folder, or has another model or manifest.
+    Raises DataError if `run` is not a valid run folder, or has another model or other
+    training data. Test data may change.
     """
     note = run / "run.json"
     file = run / "recipe.toml"
@@ -301,11 +314,23 @@ def read_saved_stages(run: Path, model: str, source: Source) -> tuple[recipe.Sta
         raise DataError(f"{run}: run.json or recipe.toml is corrupt. Start a new run.") from error
     if trained_model != model:
         raise DataError(f"{run} is a run of {trained_model}, not {model}. {_NEW_RUN_REMEDY}")
-    if digest != source.sha256():
-        raise DataError(
+    stages = tuple(recipe.stage_from_dict(s, models.load(model).Options) for s in chosen)
+    is_same = digest == source.sha256()
+    if not is_same and started.get("training_data_sha256") != _hash_training_data(source, stages):
+        raise OtherDataError(
             f"{source.file} is not the manifest that {run} was started with. {_NEW_RUN_REMEDY}"
         )
-    return tuple(recipe.stage_from_dict(s, models.load(model).Options) for s in chosen)
+    return stages
+
+
+def _hash_training_data(source: Source, stages: Sequence[recipe.Stage]) -> str:
+    """Return a hash of the datasets that `stages` may train or validate on; not of test data."""
+    named = {name for stage in stages for name in (*stage.data.datasets, stage.validate.split)}
+    digest = hashlib.sha256()
+    for split in source.manifest.datasets:
+        if split.split in ("train", "val", None) or split.dataset in named:
+            digest.update(split.model_dump_json(exclude={"root"}, exclude_none=True).encode())
+    return digest.hexdigest()
 
 
 @contextmanager

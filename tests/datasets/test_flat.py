@@ -11,7 +11,7 @@ from vsodpipe.datasets import catalogue, flow_hints
 from vsodpipe.errors import DataError
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows import shared_folder
-from vsodpipe.manifest.open import open_manifest
+from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter
 
 VIDEOS = ("bear", "bird_of_paradise")
@@ -43,7 +43,7 @@ def test_flow_is_written_where_the_loader_of_dpa_reads_it(root):
     nested = root / "nested_train" / "bear" / "FLOW" / "00001.jpg"
     assert (folder / "bear_00001.jpg").read_bytes() == nested.read_bytes()
     assert (root / "flat_train" / "FLOW_FLO" / "bear" / "bear_00001.flo").is_file()
-    flat, expected = (open_manifest(n, data=root).manifest.datasets[0] for n in ("flat", "nested"))
+    flat, expected = (open_source(n, data=root).manifest.datasets[0] for n in ("flat", "nested"))
     assert flat.flow == expected.flow
     assert tuple(video.name for video in flat.videos) == VIDEOS
     assert flow_hints.propose_options("flat_train", root) == ("--engine", "dis")
@@ -72,7 +72,7 @@ def test_a_run_that_is_interrupted_while_it_moves_images_continues(root, monkeyp
     with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
         patch.setattr(shared_folder.os, "replace", interrupt)
         compute_flow(root)
-    assert open_manifest("flat", data=root).manifest.datasets[0].flow is None
+    assert open_source("flat", data=root).manifest.datasets[0].flow is None
     compute_flow(root)
     assert len(os.listdir(root / "flat_train" / "FLOW")) == 6 + 2
 
@@ -83,7 +83,7 @@ def test_published_flow_is_used_and_not_overwritten(root):
         record.unlink()
     with pytest.raises(DataError, match="did not write"):
         compute_flow(root, force=True)
-    (split,) = open_manifest("flat", data=root).manifest.datasets
+    (split,) = open_source("flat", data=root).manifest.datasets
     assert split.flow["engine"] == {"engine": "unknown"}
     assert split.videos[0].frames[1].flow == "flat_train/FLOW/bear_00001.jpg"
 

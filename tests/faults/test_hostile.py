@@ -46,13 +46,13 @@ from vsodpipe.flows.formats import Entry
 from vsodpipe.io import archive as io_archive
 from vsodpipe.io import images
 from vsodpipe.io import video as video_files
-from vsodpipe.manifest.open import open_manifest
 from vsodpipe.manifest.schema import read_manifest
 from vsodpipe.models import checkpoint, identify, recipe
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.networks import _hub
 from vsodpipe.report import reproduce
 from vsodpipe.report import runs as report_runs
+from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import attributes as score_attributes
 from vsodpipe.store import hdf5_format, reader, shards
@@ -555,10 +555,10 @@ def test_masks_with_huge_region_numbers(tmp_path: Path) -> None:
 def test_rows_of_one_part(tmp_path: Path) -> None:
     (tmp_path / "x.jpg").write_bytes(images.encode_jpeg(np.zeros((4, 6, 3), np.uint8)))
     (tmp_path / "rows.txt").write_text("x.jpg -\n")
-    made = open_manifest(tmp_path / "rows.txt", start=tmp_path).manifest
+    made = open_source(tmp_path / "rows.txt", start=tmp_path).manifest
     assert made.datasets[0].videos[0].frames[0].img == "x.jpg"
     (tmp_path / "rows.txt").write_text("x.jpg -\n/ -\n")
-    refused(lambda: open_manifest(tmp_path / "rows.txt", start=tmp_path))
+    refused(lambda: open_source(tmp_path / "rows.txt", start=tmp_path))
 
 
 def test_a_recipe_that_asks_for_a_network_of_terabytes(

@@ -10,7 +10,7 @@ from vsodpipe.flows.files import write_flo
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.build import split_of
-from vsodpipe.manifest.open import open_manifest
+from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter
 
 COUNT = 5
@@ -86,5 +86,5 @@ def test_a_video_without_motion_follows_the_others(tmp_path, capsys):
 def test_flow_in_a_published_layout(tmp_path):
     folder = tmp_path / "repo/Mine"
     write_video(folder / "JPEGImages/a", folder / "JPEGFlows/a", "{:05d}.png", "forward", 1)
-    source = open_manifest(str(tmp_path / "repo"), Reporter(quiet=True))
+    source = open_source(str(tmp_path / "repo"), Reporter(quiet=True))
     assert find_squares(tmp_path / "repo", source.manifest.datasets[0].videos[0]) == [0, 1, 2, 3, 3]

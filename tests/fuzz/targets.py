@@ -40,7 +40,6 @@ from vsodpipe.io import images
 from vsodpipe.io import video as video_files
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.build import split_of
-from vsodpipe.manifest.open import open_manifest
 from vsodpipe.manifest.schema import read_manifest
 from vsodpipe.models import checkpoint, identify, recipe
 from vsodpipe.models.choose import choose_stages
@@ -49,6 +48,7 @@ from vsodpipe.pack import job as pack_job
 from vsodpipe.pack import settings as pack_settings
 from vsodpipe.report import reproduce
 from vsodpipe.report import runs as report_runs
+from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import attributes
 from vsodpipe.store import hdf5_format, reader, shards
@@ -124,7 +124,7 @@ def manifest_rows(folder: Path) -> Made:
     for name in ("a/RGB/0.jpg", "a/RGB/1.jpg", "a/FLOW/0.jpg"):
         write_bytes(folder / name, images.encode_jpeg(np.zeros((4, 6, 3), np.uint8)))
     rows = [b"a/RGB/0.jpg - a/FLOW/0.jpg\na/RGB/1.jpg - -\n", b"# x\na/RGB/0.jpg\ta/RGB/1.jpg\n"]
-    return rows, through(folder / "rows.txt", lambda file: open_manifest(file, start=folder))
+    return rows, through(folder / "rows.txt", lambda file: open_source(file, start=folder))
 
 
 @target(*TREE, b"[splits.x]", b"[[layouts]]", b"{frame}", b"\x1b", b"2020-13-45")

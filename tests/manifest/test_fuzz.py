@@ -18,8 +18,8 @@ from vsodpipe.io.files import read_bytes
 from vsodpipe.manifest import check as manifest_check
 from vsodpipe.manifest import schema as manifest_schema
 from vsodpipe.manifest.build import relative_root, write_manifest
-from vsodpipe.manifest.open import open_manifest
 from vsodpipe.manifest.schema import Frame, Manifest, Split, Video, read_manifest
+from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter, escape_unprintable
 
 GOOD: dict[str, Any] = {
@@ -119,7 +119,7 @@ def test_any_bytes_as_rows(tmp_path: Path, data: bytes) -> None:
     file = tmp_path / "rows.txt"
     file.write_bytes(data)
     with pytest.raises(VsodpipeError) as error:  # no such file exists
-        open_manifest(file)
+        open_source(file)
     words = str(error.value).replace(str(file), "")
     assert error.value.exit_code == 2 and "\n" not in words and words.isprintable()
 

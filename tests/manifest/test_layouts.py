@@ -10,6 +10,7 @@ import pytest
 from PIL import Image
 
 from helpers import DAVIS, number_of
+from vsodpipe.curate import export as layouts_export
 from vsodpipe.datasets import catalogue, masks
 from vsodpipe.datasets.masks import WHITE_ON_BLACK
 from vsodpipe.errors import DataError, UsageError
@@ -17,7 +18,6 @@ from vsodpipe.flows import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.build import split_of
-from vsodpipe.manifest.layouts import export as layouts_export
 from vsodpipe.manifest.layouts import read as layouts_read
 from vsodpipe.manifest.layouts.table import LAYOUTS
 from vsodpipe.manifest.schema import Manifest, read_manifest

@@ -21,7 +21,6 @@ from vsodpipe.flows import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.build import build_manifests, split_of, write_manifest
-from vsodpipe.manifest.open import open_manifest
 from vsodpipe.manifest.schema import Source, read_manifest, schema
 from vsodpipe.runtime.progress import Reporter
 
@@ -377,9 +376,3 @@ def test_raw_flow_is_flow_and_leads_to_a_store(
     command = shlex.split(err.split("Next: vsodpipe ")[1])
     assert command[-2:] == ["--data", str(data_root)]
     assert vsodpipe(*command)[0] == 0
-
-
-def test_a_store_is_not_a_manifest(tmp_path: Path) -> None:
-    (tmp_path / "TINY_train.zarr").mkdir()
-    with pytest.raises(UsageError, match=r"is a store, not a manifest.*--set data.source=store"):
-        open_manifest(tmp_path / "TINY_train.zarr")

@@ -98,25 +98,26 @@ def test_another_seed_gives_another_sample() -> None:
     assert min(often) >= 2 and max(often) <= 20, "expected about 10 of 40 samples per video"
 
 
+def join(parts: list[Source], name: str) -> tuple[Manifest, str]:
+    joined = manifest_subset.join_sources(parts, name)
+    return joined.manifest, joined.root
+
+
 @given(manifests("A"), manifests("B"), st.sampled_from(["/data", "/data/x", "/work/y z"]))
 def test_a_join_has_the_rows_of_both(one: Manifest, two: Manifest, root: str) -> None:
-    joined, base = manifest_subset.merge_manifests(
-        [Source(one, "a", "/data"), Source(two, "b", root)], "mix"
-    )
+    joined, base = join([Source(one, "a", "/data"), Source(two, "b", root)], "mix")
     assert files(joined, base) == files(one, "/data") + files(two, root)
     assert joined.name == "mix" and joined.root == base
     weights = [split.weight for split in (*one.datasets, *two.datasets)]
     assert [split.weight for split in joined.datasets] == weights
     with pytest.raises(UsageError, match="A0_train is in a and in c"):
-        manifest_subset.merge_manifests([Source(one, "a", "/data"), Source(one, "c", root)], "mix")
+        join([Source(one, "a", "/data"), Source(one, "c", root)], "mix")
 
 
 @given(manifests())
 def test_split_then_join_gives_the_whole(whole: Manifest) -> None:
     parts = [manifest_subset.select_split(whole, split.split or "") for split in whole.datasets]
-    joined, _ = manifest_subset.merge_manifests(
-        [Source(part, part.name, "/data") for part in parts], "m"
-    )
+    joined, _ = join([Source(part, part.name, "/data") for part in parts], "m")
     assert joined == whole
 
 
@@ -136,7 +137,7 @@ def test_the_root_is_the_common_parent(roots: tuple[str, str], common: str) -> N
         for d in ("A", "B")
     ]
     parts = [Source(m, m.name, root) for m, root in zip(made, roots, strict=True)]
-    joined, base = manifest_subset.merge_manifests(parts, "mix")
+    joined, base = join(parts, "mix")
     assert base == common
     for split, root in zip(joined.datasets, roots, strict=True):
         path = f"{base.rstrip('/')}/{split.videos[0].frames[0].img}"
@@ -150,13 +151,13 @@ def test_roots_without_a_common_parent(other: str) -> None:
         for d in ("A", "B")
     )
     with pytest.raises(UsageError, match="no common parent"):
-        manifest_subset.merge_manifests(
-            [Source(one, "a", "https://host/a"), Source(two, "b", other)], "mix"
-        )
+        join([Source(one, "a", "https://host/a"), Source(two, "b", other)], "mix")
 
 
 def test_videos_by_name_and_glob(source: Source) -> None:
     whole = source.manifest
+    with pytest.raises(UsageError, match="unknown video"):  # only a dataset begins like this
+        manifest_subset.select_videos(whole, ["T*"])
     assert names(manifest_subset.select_videos(whole, ["b*"])) == {"TINY_train": ["ball"]}
     assert names(manifest_subset.select_videos(whole, ["TINY_test/*", "cube"])) == {
         "TINY_train": ["cube"],

@@ -10,8 +10,8 @@ import pytest
 
 from vsodpipe.errors import DataError
 from vsodpipe.manifest import txt as manifest_txt
-from vsodpipe.manifest.open import open_manifest
 from vsodpipe.manifest.schema import Source, Split, read_manifest
+from vsodpipe.resolve.names import open_source
 
 
 def rows_of(source: Source, split: str) -> list[list[str]]:
@@ -33,7 +33,7 @@ def contents(source: Source, split: Split) -> list[tuple[str, str, list[str]]]:
 
 
 def test_our_own_rows_read_back(source: Source) -> None:
-    read = open_manifest(source.file.with_name("tiny_train.txt"))
+    read = open_source(source.file.with_name("tiny_train.txt"))
     (split,) = read.manifest.datasets
     written = source.split("TINY_train")
     assert contents(read, split) == contents(source, written)
@@ -46,7 +46,7 @@ def test_a_list_from_a_spreadsheet(source: Source, tmp_path: Path) -> None:
     (tmp_path / "TINY_test.csv").write_text(
         "\n".join(map(",".join, [["img", "gt", "flow"], *rows]))
     )
-    (split,) = open_manifest(tmp_path / "TINY_test.csv").manifest.datasets
+    (split,) = open_source(tmp_path / "TINY_test.csv").manifest.datasets
     assert split.dataset == "TINY_test" and split.frames == len(rows)
 
 
@@ -60,7 +60,7 @@ def test_separators_and_line_ends(
     text = "".join(mark.join(row[:columns]) + end for row in rows[::-1])
     file = tmp_path / "TINY_test.txt"
     file.write_bytes(f"\ufeff# img gt{end}{end}{text}{end}".encode())
-    read = open_manifest(str(file))
+    read = open_source(str(file))
     (split,) = read.manifest.datasets
     assert [(n, p) for _, n, p in contents(read, split)] == [
         (f"{number:05d}", row[:columns]) for number, row in enumerate(rows)
@@ -84,7 +84,7 @@ def test_relative_paths(
         monkeypatch.chdir(base)
     else:
         monkeypatch.chdir(tmp_path / "manifests")
-    read = open_manifest(file, start=base if where == "root" else None)
+    read = open_source(file, start=base if where == "root" else None)
     assert read.root == str(base / "TINY_test/dice")
     assert read.manifest.datasets[0].videos[0].frames[1].img == "RGB/00001.jpg"
     if where == "root":
@@ -92,7 +92,7 @@ def test_relative_paths(
             DataError,
             match="first frame .* not found .*vsodpipe manifest .*list.txt --root FOLDER",
         ):
-            open_manifest(file)
+            open_source(file)
 
 
 def test_data_beside_the_txt_are_preferred_to_the_working_folder(
@@ -106,7 +106,7 @@ def test_data_beside_the_txt_are_preferred_to_the_working_folder(
     rows = f"{row.format('RGB', 'jpg')} {row.format('GT', 'png')}"
     (tmp_path / "copy/lists/list.txt").write_text(rows)
     monkeypatch.chdir(tmp_path / "mine")
-    read = open_manifest(Path("../copy/lists/list.txt"))
+    read = open_source(Path("../copy/lists/list.txt"))
     assert read.root.startswith(str(tmp_path / "copy"))
 
 
@@ -125,7 +125,7 @@ def test_names_of_videos(source: Source, tmp_path: Path, place: str, video: str)
     (tmp_path / "x" / place).parent.mkdir(parents=True)
     (tmp_path / "x" / place).write_bytes(Path(rows_of(source, "TINY_test")[0][0]).read_bytes())
     (tmp_path / "x" / "own_test.txt").write_text(f"{place} -\n")
-    (split,) = open_manifest(tmp_path / "x" / "own_test.txt").manifest.datasets
+    (split,) = open_source(tmp_path / "x" / "own_test.txt").manifest.datasets
     assert [v.name for v in split.videos] == [video]
     assert split.split == "test" and split.videos[0].frames[0].gt is None
 
@@ -133,7 +133,7 @@ def test_names_of_videos(source: Source, tmp_path: Path, place: str, video: str)
 def test_still_images_of_a_card_are_videos_of_their_own(source: Source, tmp_path: Path) -> None:
     rows = rows_of(source, "TINY_test")
     (tmp_path / "duts_train.txt").write_text("".join(f"{r[0]} {r[1]}\n" for r in rows))
-    (split,) = open_manifest(tmp_path / "duts_train.txt").manifest.datasets
+    (split,) = open_source(tmp_path / "duts_train.txt").manifest.datasets
     assert (split.dataset, len(split.videos), split.frames) == ("DUTS_train", 5, 5)
 
 
@@ -142,7 +142,7 @@ def test_flow_of_unknown_origin(source: Source, tmp_path: Path) -> None:
     rows = rows_of(source, "TINY_test")
     rows[-1][2] = "-"
     (tmp_path / "a.txt").write_text("".join(" ".join(row) + "\n" for row in rows))
-    (split,) = open_manifest(tmp_path / "a.txt").manifest.datasets
+    (split,) = open_source(tmp_path / "a.txt").manifest.datasets
     assert split.flow == {**manifest_txt.UNKNOWN_METADATA, "tail": "repeat"}
     flows = [frame.flow for frame in split.videos[0].frames]
     assert len(set(flows)) == 4 and flows[-1] == flows[-2], (
@@ -168,7 +168,7 @@ def test_flow_of_unknown_origin(source: Source, tmp_path: Path) -> None:
 def test_invalid_rows(tmp_path: Path, text: bytes, words: str) -> None:
     (tmp_path / "x.txt").write_bytes(text)
     with pytest.raises(DataError, match=words) as error:
-        open_manifest(tmp_path / "x.txt")
+        open_source(tmp_path / "x.txt")
     assert "\n" not in str(error.value) and "\x1b" not in str(error.value)
     assert len(str(error.value)) < 1000
 
@@ -179,14 +179,14 @@ def test_joined_lists_of_two_datasets(source: Source, tmp_path: Path) -> None:
     more = [[path.replace(source.root, str(tmp_path / "other")) for path in row] for row in rows]
     (tmp_path / "all.txt").write_text("\n".join(map(" ".join, [*rows[:2], *more[2:]])))
     with pytest.raises(DataError, match="two videos are called dice: .* Use two lists"):
-        open_manifest(tmp_path / "all.txt")
+        open_source(tmp_path / "all.txt")
 
 
 def test_duplicate_rows(source: Source, tmp_path: Path) -> None:
     row = " ".join(rows_of(source, "TINY_test")[0])
     (tmp_path / "x.txt").write_text(f"{row}\n{row}\n")
     with pytest.raises(DataError, match="name '00000' appears 2 times"):
-        open_manifest(tmp_path / "x.txt")
+        open_source(tmp_path / "x.txt")
 
 
 def test_conversion(
@@ -200,8 +200,8 @@ def test_conversion(
     for name in ("train", "test"):
         made = contents(read, read.split(f"tiny_{name}"))
         assert made == contents(source, source.split(f"TINY_{name}"))
-    again = open_manifest(tmp_path / "new/tiny_test.txt").manifest.datasets[0]
-    assert again == open_manifest(tmp_path / files[1]).manifest.datasets[0]
+    again = open_source(tmp_path / "new/tiny_test.txt").manifest.datasets[0]
+    assert again == open_source(tmp_path / files[1]).manifest.datasets[0]
     assert "would be overwritten" in vsodpipe("manifest", files[0])[2]
     assert "txt files cannot be mixed" in vsodpipe("manifest", files[0], "tiny")[2]
     assert "--root is only for txt" in vsodpipe("manifest", "tiny", "--root", ".")[2]
@@ -213,17 +213,17 @@ def test_a_manifest_at_a_url(source: Source) -> None:
     for place in ("data/manifests", "bucket"):
         with fsspec.open(f"memory://{place}/tiny.json", "wb") as file:
             file.write(text)
-    read = open_manifest("memory://data/manifests/tiny.json")
+    read = open_source("memory://data/manifests/tiny.json")
     assert read.manifest == source.manifest and read.sha256() == source.sha256()
     assert read.root == "memory://data/datasets"
     # a root cannot lead above the host
-    assert open_manifest("memory://bucket/tiny.json").root == "memory://bucket/datasets"
+    assert open_source("memory://bucket/tiny.json").root == "memory://bucket/datasets"
     with fsspec.open("memory://bucket/bad.json", "wb") as file:
         file.write(text.replace(b'"../datasets"', b'"file:///etc"'))
     with pytest.raises(DataError, match="is a local path"):
-        open_manifest("memory://bucket/bad.json")
-    with pytest.raises(DataError, match="cannot be read"):
-        open_manifest("memory://bucket/none.json")
+        open_source("memory://bucket/bad.json")
+    with pytest.raises(DataError, match="no such file"):
+        open_source("memory://bucket/none.json")
 
 
 def test_a_folder_in_a_published_layout(source: Source, tmp_path: Path) -> None:
@@ -232,7 +232,7 @@ def test_a_folder_in_a_published_layout(source: Source, tmp_path: Path) -> None:
     Path(source.root, "TINY_test").rename(place)
     for old, new in (("RGB", "Imgs"), ("GT", "ground-truth")):
         (place / "dice" / old).rename(place / "dice" / new)
-    read = open_manifest(tmp_path / "up")
+    read = open_source(tmp_path / "up")
     assert read.root == str(tmp_path / "up")
     assert [v.name for v in read.manifest.datasets[0].videos] == ["dice"]
     assert len(read.sha256()) == 64

@@ -16,32 +16,13 @@ from pathlib import Path
 from vsodpipe.datasets import card, catalogue, file_tree, flat
 from vsodpipe.datasets.folders import list_images
 from vsodpipe.datasets.importing import locate
-from vsodpipe.errors import DataError, UsageError, shell
+from vsodpipe.errors import DataError, shell
 from vsodpipe.io import images
-from vsodpipe.manifest.build import DatasetFiles, entry, group_in, split_of, with_published_flow
+from vsodpipe.manifest.build import DatasetFiles, entry, split_of, with_published_flow
 from vsodpipe.manifest.layouts.match import Cards, LayoutReader, split_into_official
 from vsodpipe.manifest.layouts.table import ALIASES, LAYOUTS
 from vsodpipe.manifest.schema import KINDS, Manifest, valid
 from vsodpipe.runtime.progress import Reporter
-
-
-def find_layout_folder(names: Sequence[str], root: Path, layout: str | None) -> Path | None:
-    """Return the folder to read in a published layout; None if `names` are in the data root.
-
-    Raises UsageError if `layout` is given without exactly one folder.
-    """
-    if layout is not None:
-        if len(names) != 1:
-            raise UsageError(f"--layout {layout}: expected one folder, got {len(names)} names.")
-        return Path(names[0])
-    if len(names) != 1 or not names[0] or not Path(names[0]).is_dir():
-        return None
-    folder = Path(names[0])
-    present = catalogue.present(root)
-    cards = catalogue.load_cards(root)
-    names_in_root = {*present, *(group_in(cards, name)[0] for name in present)}
-    inside = root.resolve() in folder.resolve().parents
-    return None if inside or names[0].rstrip("/") in names_in_root else folder
 
 
 def read_layout(
@@ -63,7 +44,7 @@ def read_layout(
         raise DataError(f"{folder}: no such folder.")
     root = Path(os.path.abspath(folder))
     if layout is None and _is_single_dataset(root, data):
-        split = split_of(catalogue.find(str(root), root.parent), root.parent, reporter)
+        split = split_of(catalogue.find(str(root), root.parent), root.parent, reporter, masks_as)
         with valid(f"{folder}", "Rename the folder."):
             return Manifest(name=root.name, root=str(root.parent), datasets=(split,))
     cards = card.load_cards(data)

@@ -13,19 +13,20 @@ from functools import partial
 from pathlib import Path
 
 from vsodpipe import __version__
+from vsodpipe.datasets.catalogue import make_store_error
 from vsodpipe.errors import UsageError, shell
 from vsodpipe.io import derived
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import read_bytes, replace_atomically
 from vsodpipe.manifest import current
 from vsodpipe.manifest.build import write_files
-from vsodpipe.manifest.open import open_manifest
 from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video, read_manifest
 from vsodpipe.models import checkpoint
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.models.networks import _a2s_tasks as a2s_tasks
 from vsodpipe.predict import crf
 from vsodpipe.predict import job as predict_job
+from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 
@@ -63,9 +64,12 @@ def run(options: LabelOptions, reporter: Reporter) -> Outcome:
         raise UsageError("choose what to label with either --task or --dataset.")
     saved = checkpoint.read(options.checkpoint, "a2s")
     if not isinstance(source, Source):
-        source = open_manifest(source, reporter)
-    if "://" in source.root:
-        raise UsageError(f"{source.root}: pseudo labels need local data.")
+        source = open_source(source, reporter)
+    for part in map(source.of, source.manifest.datasets):
+        if part.store is not None:
+            raise make_store_error(part.location)
+        if "://" in part.root:
+            raise UsageError(f"{part.root}: pseudo labels need local data.")
     names = [source.split(name).dataset for name in options.dataset]
     if task is not None:
         usual = [name for part in a2s_tasks.parse_tasks(task) for name in part.train]

@@ -21,8 +21,8 @@ from vsodpipe.io import images
 from vsodpipe.io.files import link_or_copy, read_bytes, replace_atomically, write_bytes
 from vsodpipe.manifest import mask_reading
 from vsodpipe.manifest.layouts.table import LAYOUTS, FilePlaces, Layout
-from vsodpipe.manifest.open import open_manifest
 from vsodpipe.manifest.schema import Frame, Split, require_flow
+from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter
 
 
@@ -104,13 +104,16 @@ def _plan_export(names: Sequence[str], layout: str, root: Path, reporter: Report
     plan = ExportPlan()
     cards = catalogue.load_cards(root)
     for name in names:
-        source = open_manifest(name, reporter, data=root)
-        if "://" in source.root:
-            raise UsageError(
-                f"{name}: its files are at {source.root}; only local files can be linked. "
-                "Download them first."
-            )
+        source = open_source(name, reporter, data=root)
         for split in source.manifest.datasets:
+            source = source.of(split)
+            if source.store is not None:
+                raise catalogue.make_store_error(source.location)
+            if "://" in source.root:
+                raise UsageError(
+                    f"{name}: its files are at {source.root}; only local files can be linked. "
+                    "Download them first."
+                )
             if split.dataset not in plan.sets:
                 place = _choose_place(layout, split, cards)
                 folder = _name_folder(place, split.dataset, LAYOUTS[layout], cards)

@@ -1,0 +1,1 @@
+"""The commands that select, split, join and export datasets: `manifest` and `export`."""

@@ -1,0 +1,338 @@
+"""What `vsodpipe manifest` does: write, select and combine manifests, or check existing ones."""
+
+import os
+from collections import Counter
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from vsodpipe.curate import hold_out
+from vsodpipe.datasets import catalogue
+from vsodpipe.errors import DataError, UsageError, counted, shell
+from vsodpipe.flows import record as flow_record
+from vsodpipe.io.text import LIST_SUFFIXES
+from vsodpipe.manifest import build, current, mask_reading, progress, subset
+from vsodpipe.manifest import check as manifest_check
+from vsodpipe.manifest.layouts.read import read_layout
+from vsodpipe.manifest.schema import Source, Split, read_manifest
+from vsodpipe.resolve.names import (
+    abbreviate,
+    is_in_data_root,
+    list_datasets,
+    open_groups,
+    open_source,
+)
+from vsodpipe.runtime.outcome import Outcome
+from vsodpipe.runtime.progress import Reporter
+
+
+@dataclass(frozen=True)
+class ManifestOptions:
+    """What goes into manifests, and where they are written."""
+
+    names: Sequence[str] = ()
+    """Anything that `resolve.names.open_source` takes."""
+    name: str | None = None
+    """Write a single manifest with this name."""
+    split: str | None = None
+    """Select one split. Like all that selects or weights, it needs a `name`."""
+    video: Sequence[str] = ()
+    sample: int | None = None
+    hold_out: float | None = None
+    hold_out_of: str | None = None
+    """The one dataset to split; by default all training data."""
+    seed: int | None = None
+    weight: Sequence[str] = ()
+    start: Path | None = None
+    """Folder that the paths in txt files are relative to."""
+    layout: str | None = None
+    """The published layout of a folder; by default it is detected."""
+    masks_as: str | None = None
+    preview: int | None = None
+    """Frames per dataset on a contact sheet."""
+    out: Path = Path("manifests")
+    data: Path | None = None
+    check: bool = False
+    """Check the manifests `names` (default: all in `out`) instead of writing any."""
+    quick: bool = False
+    """Only read the headers of some images in a check."""
+
+    @property
+    def selects_subset(self) -> bool:
+        """Whether a subset of the data is selected, or datasets are weighted."""
+        return any((self.split, self.video, self.sample, self.weight, self.hold_out is not None))
+
+
+def run(options: ManifestOptions, reporter: Reporter) -> Outcome:
+    """Write manifests and return their files by name, or check manifests.
+
+    Raises UsageError for options that exclude each other, and DataError for files that do not fit.
+    """
+    root = catalogue.data_root(options.data)
+    if options.seed is not None and options.sample is None and options.hold_out is None:
+        raise UsageError("--seed needs --sample N or --hold-out FRACTION.")
+    if options.hold_out is not None:
+        hold_out.check_fraction(options.hold_out)
+    if options.hold_out is not None and options.name is None and len(options.names) == 1:
+        options = replace(options, name=f"{abbreviate(options.names[0])}-split")
+    if options.check:
+        return _run_check(options, root, reporter)
+    if options.quick:
+        raise UsageError("--quick needs --check.")
+    files: dict[str, list[str]] = {}
+    next_steps = []
+    for source in _collect_sources(options, root, reporter):
+        written = save_source(source, options.out, root, reporter)
+        if options.preview is not None:
+            from vsodpipe.manifest import preview
+
+            written.append(options.out / f"{source.manifest.name}.jpg")
+            preview.write_preview(written[-1], source, options.preview)
+        files[source.manifest.name] = [str(file) for file in written]
+        _report_manifest(source, files[source.manifest.name], root, reporter)
+        next_steps.append(progress.propose_after(replace(source, file=written[0], is_built=False)))
+    return Outcome(files, next=next(filter(None, next_steps), ""))
+
+
+def save_source(source: Source, out: Path, root: Path, reporter: Reporter) -> list[Path]:
+    """Write a manifest and its txt lists to the folder `out`; return the files, JSON first.
+
+    `root` is the data root, as the lists should spell it.
+    """
+    source = replace(source, manifest=current.add_fingerprints(source))
+    manifest = build.relocate(source, out)
+    if isinstance(source.file, Path) and source.file.is_dir():  # it does not move with the project
+        manifest = manifest.model_copy(update={"root": source.root})
+    build.warn_of_lost(manifest, out, reporter)
+    if manifest.made_by is not None:
+        subset.remove_stale_lists(manifest, out)
+    is_data_root = source.root == os.path.realpath(root)
+    return build.write_manifest(manifest, out, root if is_data_root else source.root)
+
+
+def _run_check(options: ManifestOptions, root: Path, reporter: Reporter) -> Outcome:
+    """Check the manifests that `options` name."""
+    if options.preview is not None:
+        raise UsageError("--check writes nothing. Remove --preview.")
+    if options.selects_subset or options.name or options.layout or options.masks_as:
+        raise UsageError("--check only works on whole manifests. Remove the other options.")
+    locations = [_locate_manifest(name, options.out) for name in options.names]
+    locations = locations or sorted(map(str, options.out.glob("*.json")))
+    if not locations:
+        raise UsageError(f"no manifest in {options.out}. Write one with vsodpipe manifest.")
+    sources = [
+        open_source(location, reporter, data=root, start=options.start) for location in locations
+    ]
+    verdict = manifest_check.check_manifests(sources, reporter, quick=options.quick, data=root)
+    if not verdict.ok:
+        fault = f"{', '.join(locations)}: {verdict.summarise()}."
+        return Outcome(verdict.as_dict(), tuple(verdict.format_faults()), fault=fault)
+    lines = [
+        *verdict.format_faults(),
+        *(f"warning: {n} {kind}" for kind, n in verdict.warnings.items()),
+    ]
+    return Outcome(verdict.as_dict(), (*lines, f"ok: {verdict.summarise()}"))
+
+
+def _locate_manifest(name: str, out: Path) -> str:
+    """Return the manifest `name` in `out`, or else `name` itself: a file, folder or URL."""
+    file = out / f"{name}.json"
+    in_out = "://" not in name and not Path(name).exists() and file.is_file()
+    return str(file) if in_out else name
+
+
+def _collect_sources(options: ManifestOptions, root: Path, reporter: Reporter) -> list[Source]:
+    """Return the manifests to write."""
+    names = [_shorten_name(name, root) for name in options.names]
+    lists = [Path(name) for name in names if name.lower().endswith(LIST_SUFFIXES)]
+    if options.start is not None and not lists:
+        raise UsageError("--root is only for txt files. Remove it.")
+    if options.name is not None:
+        if options.layout is not None:
+            raise UsageError("--layout does not go with --name. Write the folder's manifest first.")
+        subset.check_name(options.name)
+        return [_build_mixture(options, options.name, names, root, reporter)]
+    if options.selects_subset or any(name.endswith(".json") for name in names):
+        raise UsageError("a selection or mixture needs a new name. Add --name NAME.")
+    if lists:
+        source = _convert_lists(options, lists, root, reporter)
+        return [_keep_other_splits(source, options.out)]
+    if options.layout is not None:
+        if len(names) != 1:
+            raise UsageError(
+                f"--layout {options.layout}: expected one folder, got {len(names)} names."
+            )
+        folder = Path(options.names[0])
+        manifest = read_layout(folder, options.layout, reporter, root, options.masks_as)
+        return [Source(manifest, folder, manifest.root, is_built=True)]
+    sources = _open_names(options, names, root, reporter)
+    for name, count in Counter(source.manifest.name for source in sources).items():
+        if count > 1:
+            raise UsageError(f"{count} of these would be written to {name}.json. Add --name NAME.")
+    whole_groups = {source.manifest.name for source in sources if not names} | set(names)
+    return [
+        source
+        if source.manifest.name in whole_groups or isinstance(source.file, Path)
+        else _keep_other_splits(source, options.out)
+        for source in sources
+    ]
+
+
+def _shorten_name(name: str, root: Path) -> str:
+    """Return the name of a dataset of the data root that is given by its path; else `name`."""
+    if catalogue.is_bare(name) or os.path.realpath(Path(name).parent) != os.path.realpath(root):
+        return name
+    by_file = {path.name: dataset for dataset, path in list_datasets(root).items()}
+    return by_file.get(Path(name).name, name)
+
+
+def _open_names(
+    options: ManifestOptions, names: Sequence[str], root: Path, reporter: Reporter
+) -> list[Source]:
+    """Return a manifest for each group of the data root among `names`, and for each other name."""
+    in_root = [name for name in names if is_in_data_root(name, root)]
+    groups = open_groups(in_root, root, reporter, options.masks_as) if in_root or not names else {}
+    others = (
+        open_source(name, reporter, data=root, start=options.start, masks_as=options.masks_as)
+        for name in names
+        if name not in in_root
+    )
+    return [*groups.values(), *others]
+
+
+def _keep_other_splits(source: Source, out: Path) -> Source:
+    """Return `source` with the other datasets of the file that it replaces, if they still exist."""
+    try:
+        earlier = read_manifest(out / f"{source.manifest.name}.json")
+    except DataError:  # no readable manifest yet
+        return source
+    others = tuple(
+        split
+        for split in earlier.manifest.datasets
+        if split.dataset not in source.names() and _still_exists(earlier.of(split), split)
+    )
+    if not others or earlier.manifest.made_by is not None:
+        return source
+    earlier = replace(earlier, manifest=earlier.manifest.model_copy(update={"datasets": others}))
+    return _sort_splits(subset.join_sources([source, earlier], source.manifest.name))
+
+
+def _still_exists(source: Source, split: Split) -> bool:
+    is_remote = "://" in source.location
+    return is_remote or os.path.exists(source.location) and current.has_local_files(source, split)
+
+
+def _sort_splits(source: Source) -> Source:
+    """Return `source` with its datasets in the order of a complete manifest."""
+    splits = sorted(source.manifest.datasets, key=lambda s: (build.rank_split(s.split), s.dataset))
+    return replace(source, manifest=source.manifest.model_copy(update={"datasets": tuple(splits)}))
+
+
+def _convert_lists(
+    options: ManifestOptions, lists: Sequence[Path], root: Path, reporter: Reporter
+) -> Source:
+    """Return one manifest of the datasets in txt `lists`."""
+    if options.layout is not None:
+        raise UsageError("--layout is for folders, not for txt files. Remove it.")
+    if len(lists) < len(options.names):
+        raise UsageError(
+            f"{lists[0]}: txt files cannot be mixed with other names. Add --name NAME to mix them."
+        )
+    parts = _open_names(options, options.names, root, reporter)
+    source = subset.join_sources(parts, "_".join(sorted({p.manifest.name for p in parts})))
+    written = {file.resolve() for file in build.row_files(source.manifest, options.out).values()}
+    for file in lists:
+        if file.resolve() in written:
+            raise UsageError(f"{file} would be overwritten. Choose another folder with --out.")
+    return source
+
+
+def _build_mixture(
+    options: ManifestOptions, name: str, names: Sequence[str], root: Path, reporter: Reporter
+) -> Source:
+    """Return one manifest of the selected videos of all `names`."""
+    weights = subset.parse_weights(options.weight)
+    source = subset.join_sources(_open_names(options, names, root, reporter), name)
+    if not options.selects_subset and _is_whole_group(source, root):
+        return _sort_splits(source)
+    subset.check_name_is_free(name, options.out)
+    manifest = source.manifest
+    if options.split is not None:
+        manifest = subset.select_split(manifest, options.split)
+    if options.video:
+        manifest = subset.select_videos(manifest, options.video)
+    if options.sample is not None:
+        manifest = subset.sample_videos(manifest, options.sample, options.seed or 0)
+    manifest = subset.apply_weights(manifest, weights)
+    subset.check_name_is_not_reserved(manifest, root)
+    source = replace(
+        source, manifest=manifest.model_copy(update={"made_by": _format_command(options)})
+    )
+    if options.hold_out is None:
+        return source
+    settings = hold_out.HoldOut(options.hold_out, options.seed or 0, _read_earlier_sides(options))
+    return hold_out.split_source(source, settings, reporter, only=options.hold_out_of)
+
+
+def _is_whole_group(source: Source, root: Path) -> bool:
+    """Return whether `source` has what `vsodpipe manifest` writes under its name."""
+    cards = catalogue.load_cards(root)
+    groups = {name: catalogue.group_in(cards, name)[0] for name in list_datasets(root)}
+    if {name for name in groups if groups[name] == source.manifest.name} != set(source.names()):
+        return False
+    whole = open_groups([source.manifest.name], root, Reporter(quiet=True))[source.manifest.name]
+    return all(
+        source.of(split).root == whole.of(split).root
+        and split.frames == whole.split(split.dataset).frames
+        and split.weight is None
+        for split in source.manifest.datasets
+    )
+
+
+def _read_earlier_sides(options: ManifestOptions) -> dict[str, dict[str, bool]]:
+    """Return the sides of the videos in the file that is replaced, if it was split alike."""
+    with suppress(DataError):  # no readable manifest yet
+        earlier = read_manifest(options.out / f"{options.name}.json")
+        if f" {shell(*_list_split_options(options))} " in f"{earlier.manifest.made_by} ":
+            return hold_out.read_sides(earlier)
+    return {}
+
+
+def _list_split_options(options: ManifestOptions) -> list[object]:
+    words: list[object] = [] if options.hold_out is None else ["--hold-out", options.hold_out]
+    if options.sample is not None or options.hold_out is not None:
+        words += ["--seed", options.seed or 0]
+    return words
+
+
+def _format_command(options: ManifestOptions) -> str:
+    """Return the command that makes the manifest again."""
+    words: list[object] = ["vsodpipe", "manifest", *options.names, "--name", options.name]
+    words += [] if options.split is None else ["--split", options.split]
+    words += [word for video in options.video for word in ("--video", video)]
+    words += [] if options.sample is None else ["--sample", options.sample]
+    words += _list_split_options(options)
+    return shell(*words, *(word for weight in options.weight for word in ("--weight", weight)))
+
+
+def _report_manifest(source: Source, files: Sequence[str], root: Path, reporter: Reporter) -> None:
+    """Report what was written, and warn of missing flow."""
+    for split in source.manifest.datasets:
+        kind = "no flow" if split.flow is None else f"flow {split.flow['fingerprint']}"
+        weight = "" if split.weight is None else f", weight {split.weight:g}"
+        count = f"{counted(len(split.videos), 'video')}, {counted(split.frames, 'frame')}"
+        reporter.say(f"{split.dataset}: {count}, {kind}{weight}")
+        mask_reading.report_masks(split, source.of(split).root, reporter)
+    reporter.say(f"wrote {', '.join(files)}")
+    if problem := subset.describe_mixed_flow(source.manifest):
+        reporter.warn(problem)
+    if isinstance(source.file, Path) and source.file.is_dir():  # where no flow is written
+        return
+    for split in (split for split in source.manifest.datasets if split.flow is None):
+        dataset = progress.describe_dataset(source, split)
+        if dataset.has_videos and dataset.flow == "none":
+            base = source.of(split).root
+            place = root if base == os.path.realpath(root) else base
+            remedy = flow_record.format_remedy(split.original_name, place)
+            reporter.warn(f"{split.dataset} has no flow yet. {remedy}")

@@ -1,0 +1,135 @@
+"""Stores as datasets: those of the data root, their manifests, and the store of a manifest."""
+
+import hashlib
+import os
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from vsodpipe.datasets import card, catalogue, folders
+from vsodpipe.datasets.masks import WHITE_ON_BLACK
+from vsodpipe.errors import DataError
+from vsodpipe.io import images
+from vsodpipe.manifest import schema
+from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video
+from vsodpipe.store import filesystem, view
+from vsodpipe.store.reader import CACHE_BYTES, Store
+
+_STAGE_STORE = re.compile(r".+\.\d+x\d+")
+"""The name of a store that a training has packed for the size of its stage."""
+
+
+def open_stores(root: Path) -> dict[str, Store]:
+    """Return the stores that are datasets of the data root `root`, by the names of their files.
+
+    A store that was packed from a folder of the data root, or for a stage, is only a faster copy
+    of another dataset. It is left out, and so are files that do not open as a store.
+    """
+    stores: dict[str, Store] = {}
+    for name, path in _list_candidates(root):
+        if name not in stores and (store := _open_dataset(name, path)) is not None:
+            stores[name] = store
+    return {name: stores[name] for name in sorted(stores, key=images.natural_key)}
+
+
+def _list_candidates(root: Path) -> Iterator[tuple[str, Path]]:
+    entries = folders.list_entries(root)
+    for suffix in folders.STORE_SUFFIXES:
+        for path in entries:
+            if path.name.endswith(suffix) and path.name != suffix:
+                yield path.name.removesuffix(suffix), path
+
+
+def _open_dataset(name: str, path: Path) -> Store | None:
+    """Open a store of the data root under `name`; None if it is no dataset of its own."""
+    if _STAGE_STORE.fullmatch(name) or catalogue.is_dataset(path.with_name(name)):
+        return None
+    with suppress(DataError):  # commands that name its path report this
+        store = Store(str(path))
+        if not catalogue.is_dataset(path.with_name(store.dataset)):
+            store.dataset = name
+            return store
+    return None
+
+
+def open_named_store(url: str, root: Path) -> Store:
+    """Open the store at a path or URL. In the data root `root`, its file names the dataset."""
+    if "://" not in url:
+        for name, path in _list_candidates(root):
+            is_same = os.path.abspath(path) == os.path.abspath(url)
+            if is_same and (store := _open_dataset(name, path)) is not None:
+                return store
+    return Store(url)
+
+
+def find_split_name(store: Store, root: Path) -> str | None:
+    """Return the split of a store, such as train: by its name, else as it was packed."""
+    by_name = catalogue.group_in(card.load_cards(root), store.dataset)[1]
+    packed_as = store.attributes.get("split")
+    is_renamed = store.dataset != store.attributes["dataset"]
+    return by_name or (packed_as if isinstance(packed_as, str) and not is_renamed else None)
+
+
+def describe_store(store: Store, data: Path | None = None) -> Source:
+    """Return a manifest of all videos of `store`, with the provenance of its flow.
+
+    Its `root` is the store. `data` is the data root, whose cards name the splits.
+    """
+    location = store.url if "://" in store.url else os.path.realpath(store.url)
+    packed_as = store.attributes["dataset"]
+    with schema.valid(f"{store.url}: corrupt store", "Pack it again."):
+        split = Split(
+            dataset=store.dataset,
+            split=find_split_name(store, catalogue.data_root(data)),
+            origin=packed_as if packed_as != store.dataset else None,
+            flow=store.attributes["flow"] if store.holds("flow") else None,
+            masks=str(WHITE_ON_BLACK) if "gt" in store.arrays else None,
+            videos=tuple(_describe_videos(store)),
+        )
+        manifest = Manifest(
+            name=store.dataset, root=location, store=store.fingerprint, datasets=(split,)
+        )
+    root = schema.name_store_root(location, store.fingerprint)
+    return Source(manifest, store.url, root, is_built=True)
+
+
+def _describe_videos(store: Store) -> Iterator[Video]:
+    arrays = {kind: kind for kind in schema.KINDS if kind in store.arrays}
+    if "flow_picture" in store.arrays:
+        arrays["flow"] = "flow_picture"
+    checksums = {kind: store.checksums(array) for kind, array in arrays.items()}
+    for number, video in enumerate(store.videos):
+        rows = slice(int(store.offsets[number]), int(store.offsets[number + 1]))
+        has = {kind: store.has(array)[rows].tolist() for kind, array in arrays.items()}
+        frames = (
+            Frame(name=name, **{k: f"{video}/{k}/{name}.png" for k in has if has[k][position]})
+            for position, name in enumerate(store.frames(number))
+        )
+        yield Video(
+            name=video,
+            size=store.stored_size(rows.start),
+            contents={
+                kind: hashlib.sha256(checksums[kind][rows].tobytes()).hexdigest()[:16]
+                for kind in has
+                if any(has[kind])
+            },
+            cuts=tuple(store.cuts(number)) if store.attributes["has_cuts"] else None,
+            frames=tuple(frames),
+        )
+
+
+def open_store(
+    source: Source, split: Split, cache: Path | None = None, cache_bytes: int = CACHE_BYTES
+) -> Store | None:
+    """Return the videos of `split` in the store that holds them; None if they are files.
+
+    `cache` and `cache_bytes` are as in `Store`. Raises DataError if the store has changed since
+    the manifest was written.
+    """
+    if (place := source.of(split).store) is None:
+        return None
+    url, fingerprint = place
+    store = Store(url, cache, cache_bytes)
+    filesystem.check_fingerprint(store, fingerprint)
+    return view.select_frames(store, split)

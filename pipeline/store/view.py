@@ -1,0 +1,88 @@
+"""The part of a store that a manifest lists, read like a store of its own."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe.errors import DataError
+from vsodpipe.manifest.schema import Split
+from vsodpipe.store.reader import Indices, Store
+
+
+def select_frames(store: Store, split: Split) -> Store:
+    """Return `store` with the name, videos, frames and cuts of `split`; no pixel is copied.
+
+    Cached features have to be opened before. Raises DataError for a frame that is not in the store.
+    """
+    indices = locate_frames(store, split)
+    is_whole = np.array_equal(indices, np.arange(len(store)))
+    is_same = is_whole and store.dataset == split.dataset and split.weight is None
+    return store if is_same else StoreView(store, split, indices)
+
+
+def locate_frames(store: Store, split: Split) -> NDArray[np.int64]:
+    """Return the index in `store` of every frame of `split`. Raises DataError if one is missing."""
+    video_numbers = {name: number for number, name in enumerate(store.videos)}
+    indices = []
+    for video in split.videos:
+        try:
+            number = video_numbers[video.name]
+            start = int(store.offsets[number])
+            index_of = {name: index for index, name in enumerate(store.frames(number), start)}
+            indices += [index_of[frame.name] for frame in video.frames]
+        except KeyError as error:
+            raise DataError(
+                f"{store.url}: lacks frames of {split.dataset}/{video.name}. Write the manifest "
+                "again with vsodpipe manifest."
+            ) from error
+    return np.array(indices, np.int64)
+
+
+class StoreView(Store):
+    """Some frames of a store, numbered from 0. It has its own tables, and reads through `whole`.
+
+    Args:
+        whole: The open store.
+        split: The videos and frames of the view.
+        indices: Their indices in `whole`.
+    """
+
+    def __init__(self, whole: Store, split: Split, indices: NDArray[np.int64]) -> None:
+        vars(self).update(vars(whole))
+        self.whole = whole
+        self.split = split
+        self._indices = indices
+        self.dataset = split.dataset
+        self.videos = [video.name for video in split.videos]
+        self.offsets = np.cumsum([0, *(len(v.frames) for v in split.videos)], dtype=np.int64)
+        self.source_crc32c = whole.source_crc32c[indices]
+        self.features = whole.features and whole.features.select(indices)
+        first_frames = indices[self.offsets[:-1]]
+        self._sizes = whole._sizes[np.searchsorted(whole.offsets, first_frames, "right") - 1]
+        self._names = [whole._names[index] for index in indices.tolist()]
+        self._has = {key: has[indices] for key, has in whole._has.items()}
+        self._numbers = whole._numbers[indices]
+        self._group = whole._group[indices]
+        self._row = whole._row[indices]
+
+    def cuts(self, video: int) -> list[int]:
+        """Return the frames of a video that begin a new shot, as the manifest lists them."""
+        return list(self.split.videos[video].cuts or ())
+
+    def checksums(self, key: str) -> NDArray[np.uint32]:
+        """Return the CRC-32C of each stored frame of array `key`."""
+        return self.whole.checksums(key)[self._indices]
+
+    def read_arrays(self, indices: Indices, outs: Mapping[str, NDArray[Any]]) -> None:
+        """Read several arrays of the same frames; see `Store.read_arrays`."""
+        self.whole.read_arrays(self._indices[np.asarray(indices, np.int64)], outs)
+
+    def chunk(self, index: int, key: str) -> bytes | None:
+        """Return an encoded frame; see `Store.chunk`."""
+        return self.whole.chunk(int(self._indices[index]), key)
+
+    def prefetch(self, indices: Sequence[int], keys: Sequence[str]) -> None:
+        """Download the shards with these frames to the cache, if there is one."""
+        self.whole.prefetch(self._indices[list(indices)].tolist(), keys)
