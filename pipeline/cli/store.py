@@ -7,7 +7,7 @@ from typing import Annotated
 from typer import Argument, Option
 
 from vsodpipe.cli import app, choices, completion
-from vsodpipe.cli import predict as flow_cli
+from vsodpipe.cli.engine import ENGINE_SECTION, add_engine_flags
 from vsodpipe.errors import check_suffix, counted, shell
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
@@ -39,14 +39,17 @@ SizeOption = Annotated[
     str | None,
     Option(
         metavar="SIZE",
-        help="Stored size in pixels: N, HEIGHTxWIDTH, 480p or native (default: 384).",
+        help="Stored size in pixels: N, HEIGHTxWIDTH, 480p, native, or short:N for the "
+        "short side at the same aspect ratio (default: as in the store, else 384).",
         rich_help_panel=STORE_SECTION,
     ),
 ]
 CompressionOption = Annotated[
-    choices.Compression,
+    choices.Compression | None,
     Option(
-        help="raw loads fastest; small is jpeg at a lower quality.", rich_help_panel=STORE_SECTION
+        help="raw loads fastest; small is jpeg at a lower quality (default: as in the store, "
+        "else raw).",
+        rich_help_panel=STORE_SECTION,
     ),
 ]
 StoredFlowOption = Annotated[
@@ -81,13 +84,21 @@ OutOption = Annotated[
         rich_help_panel=STORE_SECTION,
     ),
 ]
+RemoveOption = Annotated[
+    list[str] | None,
+    Option(
+        metavar="VIDEO",
+        help="Remove a video from the store, which may be the SOURCE; repeatable, * is any text.",
+        rich_help_panel=STORE_SECTION,
+    ),
+]
 
 EngineOption = Annotated[
     str | None,
     Option(
         help="Compute flow while packing: raft_large, raft_small, dis, or your own FILE.py.",
         autocompletion=completion.suggest_engines,
-        rich_help_panel=flow_cli.ENGINE_SECTION,
+        rich_help_panel=ENGINE_SECTION,
     ),
 ]
 OcclusionOption = Annotated[
@@ -95,7 +106,7 @@ OcclusionOption = Annotated[
     Option(
         "--occlusion",
         help="Also store occlusion masks (forward-backward consistency).",
-        rich_help_panel=flow_cli.ENGINE_SECTION,
+        rich_help_panel=ENGINE_SECTION,
     ),
 ]
 
@@ -136,25 +147,19 @@ MAX_LISTED_FAULTS = 10
     job="pack.job:run",
     epilog="Example: vsodpipe pack 'clips/*.mp4' --engine dis --out clips.zarr",
 )
+@add_engine_flags()
 def pack(
     name: SourceArgument,
     more: MoreVideosArgument = None,
     container: ContainerOption = "zarr",
     size: SizeOption = None,
-    compression: CompressionOption = "raw",
+    compression: CompressionOption = None,
     flow: StoredFlowOption = None,
     network: ForNetworkOption = None,
     stage: ForStageOption = None,
     out: OutOption = None,
+    remove: RemoveOption = None,
     engine: EngineOption = None,
-    weights: flow_cli.WeightsOption = None,
-    updates: flow_cli.UpdatesOption = None,
-    preset: flow_cli.PresetOption = None,
-    precision: flow_cli.PrecisionOption = None,
-    batch: flow_cli.FlowBatchOption = None,
-    compile: flow_cli.CompileOption = False,
-    memory: flow_cli.MemoryOption = None,
-    max_side: flow_cli.MaxSideOption = None,
     occlusion: OcclusionOption = False,
     masks: MasksOption = None,
     masks_as: app.MasksAsOption = None,

@@ -1,119 +1,120 @@
-"""The place where a store is written: whether what is there can stay, and taking it over."""
+"""The place of a store: what is there, and the folder that a job writes to.
+
+An existing zarr store, and any store at a URL, is written in place. A new local store and an HDF5
+file are drafted beside their place, and appear with one rename.
+"""
 
 import json
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
-from functools import partial
+from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
-from vsodpipe.errors import DataError, UsageError, VsodpipeError
-from vsodpipe.io import derived
-from vsodpipe.io.derived import PLAN
+from vsodpipe.errors import DataError, UsageError, unwritable
+from vsodpipe.io.files import get_partial_path, is_leftover, lock_partial_folder, remove
 from vsodpipe.io.output import OutputFolder
-from vsodpipe.pack import shard
-from vsodpipe.pack.plan import PackPlan
-from vsodpipe.pack.settings import PackSettings
-from vsodpipe.store import hdf5_format, reader, schema, zarr_format
+from vsodpipe.pack.journal import is_journal_file
+from vsodpipe.pack.settings import Container
+from vsodpipe.runtime import locks
+from vsodpipe.store import hdf5_format, reader, schema
 from vsodpipe.store.zarr_format import ROOT
 
 
-def check_name(url: str, options: PackSettings) -> None:
-    """Raise UsageError if the suffix of `url` does not fit the container in `options`."""
+@dataclass(frozen=True)
+class Destination:
+    """A place that this job holds."""
+
+    name: str
+    """Its path or URL as the user wrote it."""
+    url: str
+    """Where workers find the store, until the job ends."""
+    output: OutputFolder
+    """Where shards and journal are written."""
+
+    def read_attributes(self, files: Collection[str]) -> dict[str, Any]:
+        """Return the attributes of the store, empty if it is new; `files` are those of `output`.
+
+        Raises DataError if something else is there.
+        """
+        if self.url != self.output.url:
+            is_new = not os.path.lexists(self.url)
+        else:
+            is_ours = any(map(is_journal_file, files)) or all(map(is_leftover, files))
+            is_new = ROOT not in files and (is_ours or is_leftover(Path(self.url).name))
+        attributes = {} if is_new else read_attributes(self.url)
+        if attributes is None:
+            raise _make_occupied_error(self.name)
+        return attributes
+
+
+def check_name(url: str, container: Container) -> None:
+    """Raise UsageError if the suffix of `url` does not fit the container."""
     is_hdf5 = url.endswith(hdf5_format.SUFFIXES)
-    if options.container == "hdf5" and (not is_hdf5 or "://" in url):
+    if container == "hdf5" and (not is_hdf5 or "://" in url):
         raise UsageError(f"{url}: HDF5 can only be written to a local file NAME.h5. Copy it later.")
-    if options.container == "zarr" and is_hdf5:
+    if container == "zarr" and is_hdf5:
         raise UsageError(f"{url}: HDF5 suffix. Add --format hdf5, or name it NAME.zarr.")
 
 
-def can_keep(url: str, plan: PackPlan, force: bool, say: Callable[[str], None]) -> bool:
-    """Return whether the existing store can stay. Raises DataError if it is something else."""
-    if "://" not in url:
-        if not os.path.lexists(url):
-            return False
-    else:
-        names = OutputFolder(url).list_files()
-        is_unfinished = ROOT not in names and PLAN in names
-        if not names or is_unfinished:
-            return False
-    attributes = _read_attributes(url)
-    if attributes is None:
-        raise DataError(f"{url}: already exists and is not a store. Use --out.")
-    if force:  # it may be damaged
-        return False
-    record = derived.parse_record(attributes.get("packed_from"), url, "Use --force to replace it.")
-    is_whole = partial(_has_all_shards, OutputFolder(url), attributes)
-    return derived.can_reuse_record(url, record, plan.record, is_whole=is_whole, say=say)
-
-
-@contextmanager
-def claim_url(
-    url: str,
-    plan: PackPlan,
-    fits: Callable[[Callable[[str], None]], bool],
-    say: Callable[[str], None],
-) -> Iterator[str | None]:
-    """Do what `derived.build_result_with` does at a URL, where nothing can be locked or renamed.
-
-    Yields `url`, or None if the store there `fits`. A file with the plan marks the folder as ours
-    until the store is complete.
-    """
-    output = OutputFolder(url)
-    content = plan.record.dump()
-    if fits(say):
-        names = output.list_files()  # a killed run may have left its plan or notes
-        output.remove([name for name in names if name.startswith(".")])
-        yield None
-        return
-    if ROOT in output.list_files() or output.read(PLAN) != content:
-        output.write(PLAN, b"outdated")
-        _delete_unfinished(output)
-        output.write(PLAN, content)
-    try:
-        yield url
-    except DataError:  # after other errors, the next run continues
-        with suppress(VsodpipeError):
-            _delete_unfinished(output)
-            output.remove([PLAN])
-        raise
-    output.remove([PLAN])
-
-
-def check_claim(url: str, plan: PackPlan) -> None:
-    """Raise VsodpipeError if another process has claimed `url` since `claim_url`."""
-    if OutputFolder(url).read(PLAN) != plan.record.dump():
-        raise VsodpipeError(f"{url}: another process is packing there. Stop one, run again.")
-
-
-def _delete_unfinished(output: OutputFolder) -> None:
-    """Delete all files except the plan. Notes go first, as they mark shards as finished."""
-    names = set(output.list_files()) - {PLAN}
-    notes = {name for name in names if name.startswith(f"{shard.NOTES_FOLDER}/")}
-    output.remove([*notes])
-    output.remove([*names - notes])
-
-
-def _has_all_shards(output: OutputFolder, attributes: dict[str, Any], _: derived.Record) -> bool:
-    """Return whether a zarr store has all its shards; HDF5 stores are a single file."""
-    if output.url.endswith(hdf5_format.SUFFIXES):
-        return True
-    files = {
-        zarr_format.name_shard_file(group.named(array), number)
-        for group in (schema.SizeGroup(**values) for values in attributes["groups"])
-        for array, sizes in group.bytes.items()
-        for number, size in enumerate(sizes)
-        if size
-    }
-    return files.issubset(output.list_files())
-
-
-def _read_attributes(url: str) -> dict[str, Any] | None:
+def read_attributes(url: str) -> dict[str, Any] | None:
     """Return the attributes of a store of any version, None if it is not a store."""
     try:
         if url.endswith(hdf5_format.SUFFIXES):
             return reader.Store(url).attributes
         attributes = json.loads(OutputFolder(url).read(ROOT) or b"")["attributes"]
-        return attributes if attributes["schema"]["name"] == schema.SCHEMA else None
-    except (DataError, ValueError, KeyError, TypeError):
+        return dict(attributes) if attributes["schema"]["name"] == schema.SCHEMA else None
+    except (DataError, ValueError, KeyError, TypeError, NotADirectoryError):
         return None
+
+
+@contextmanager
+def hold_destination(
+    name: str, container: Container, say: Callable[[str], None]
+) -> Iterator[Destination]:
+    """Lock the local store `name` during the block, and then put its finished draft in place."""
+    check_name(name, container)
+    if "://" in name:
+        yield Destination(name, name, OutputFolder(name))
+        return
+    path = Path(name) if Path(name).name else Path(os.path.abspath(name))
+    url = os.path.abspath(path)
+    try:
+        if container == "hdf5":
+            if path.is_file() and not os.access(path.parent, os.W_OK):  # it may be up to date
+                yield Destination(name, url, OutputFolder(str(get_partial_path(Path(url)))))
+                return
+            with _hold_draft(path, say) as draft:
+                yield Destination(name, url, OutputFolder(str(draft)))
+                remove(draft)
+            return
+        if not path.is_dir() or get_partial_path(path).exists():
+            with _hold_draft(path, say) as draft:
+                if not os.path.lexists(path):
+                    yield Destination(name, str(draft), OutputFolder(str(draft)))
+                    os.replace(draft, path)
+                    return
+                remove(draft)
+        if not path.is_dir():
+            raise _make_occupied_error(name)
+        with locks.hold_lock(path, say):
+            yield Destination(name, url, OutputFolder(url))
+    except OSError as error:
+        raise unwritable(name, error) from error
+
+
+@contextmanager
+def _hold_draft(path: Path, say: Callable[[str], None]) -> Iterator[Path]:
+    """Lock the folder beside `path` in which it is made. After an error, an empty one goes."""
+    with lock_partial_folder(path, say) as draft:
+        try:
+            yield Path(os.path.abspath(draft))
+        except BaseException:
+            with suppress(OSError):
+                draft.rmdir()
+            raise
+
+
+def _make_occupied_error(name: str) -> DataError:
+    return DataError(f"{name}: already exists and is not a store. Use --out.")

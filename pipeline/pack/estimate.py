@@ -2,13 +2,13 @@
 
 import math
 import time
+from collections import Counter
 from dataclasses import dataclass
+from typing import Any
 
-from vsodpipe.io.output import OutputFolder
-from vsodpipe.manifest.schema import Split
-from vsodpipe.pack import plan as pack_plan
-from vsodpipe.pack import shard
-from vsodpipe.pack.settings import PackSettings
+from vsodpipe.pack import encode, layout
+from vsodpipe.pack.settings import Size
+from vsodpipe.pack.source import PackSource
 from vsodpipe.store import schema, shards
 
 MEASURED_FRAMES = 4
@@ -17,8 +17,9 @@ MEASURED_FRAMES = 4
 
 @dataclass(frozen=True)
 class PackEstimate:
-    """What a pack would write."""
+    """What a pack would write into a new store."""
 
+    videos: int
     frames: int
     arrays: tuple[str, ...]
     bytes: int
@@ -29,24 +30,34 @@ class PackEstimate:
     """Number of frames that were measured."""
 
 
-def estimate_pack(split: Split, root: str, options: PackSettings) -> PackEstimate:
-    """Return what `pack` would write for the same arguments, measured on the first frames."""
-    plan = pack_plan.make_plan(split, root, options)
-    task = next(plan.tasks(OutputFolder("")))
-    entries = task.entries[:MEASURED_FRAMES]
+def estimate_pack(source: PackSource[Any]) -> PackEstimate:
+    """Return what packing all of `source` would write, measured on its first frames."""
+    settings = source.context.settings
+    sample = source.take_sample(MEASURED_FRAMES)
+    size = settings.choose_size(sample.size)
+    segment = encode.Segment(source.dataset, sample.readers)
     started = time.perf_counter()
-    chunks = [shard.encode(task, entry, array)[0] for entry in entries for array in plan.arrays]
-    seconds_per_frame = (time.perf_counter() - started) / len(entries)
-    bytes_per_frame = sum(len(chunk) for chunk in chunks if chunk) / len(entries)
-    pixels = sum(group.frames * math.prod(group.size) for group in plan.groups)
-    equivalent_frames = pixels / math.prod(task.group.size)  # of the size that was measured
-    index_bytes = sum(group.shards * shards.count_index_bytes(group.shard) for group in plan.groups)
-    zarr_files = plan.shards * len(plan.arrays) + 2 * len(schema.TABLES)
+    rows = encode.encode_segments([segment], source.context, size, lambda: None)
+    seconds_per_pixel = (time.perf_counter() - started) / len(rows) / math.prod(sample.size)
+    frame_bytes = sum(len(chunk) for row in rows for chunk, _ in row.values()) / len(rows)
+    groups: dict[Size, float] = Counter()
+    for native, frames in sample.frames.items():
+        groups[settings.choose_size(native)] += frames
+    total_bytes = 0.0
+    files = 2 * len(schema.TABLES)
+    for group_size, frames in groups.items():
+        capacity = layout.choose_capacity(settings, sample.arrays, group_size)
+        shard_files = math.ceil(frames / capacity) * len(sample.arrays)
+        total_bytes += frames * frame_bytes * math.prod(group_size) / math.prod(size)
+        total_bytes += shard_files * shards.count_index_bytes(capacity)
+        files += shard_files
+    native_pixels = sum(frames * math.prod(native) for native, frames in sample.frames.items())
     return PackEstimate(
-        frames=len(plan.entries),
-        arrays=plan.arrays,
-        bytes=round(bytes_per_frame * equivalent_frames) + index_bytes * len(plan.arrays),
-        files=1 if options.container == "hdf5" else zarr_files,
-        seconds=seconds_per_frame * equivalent_frames,
-        measured=len(entries),
+        videos=sample.videos,
+        frames=round(sum(groups.values())),
+        arrays=sample.arrays,
+        bytes=round(total_bytes),
+        files=1 if settings.container == "hdf5" else files,
+        seconds=seconds_per_pixel * native_pixels,
+        measured=len(rows),
     )

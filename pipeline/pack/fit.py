@@ -1,8 +1,7 @@
 """Choosing a store that matches the files of a dataset."""
 
-from dataclasses import fields, replace
+from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, few, shell
@@ -10,8 +9,8 @@ from vsodpipe.io import derived
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import KINDS, Source, Split
-from vsodpipe.pack import plan as pack_plan
-from vsodpipe.pack.settings import PackSettings
+from vsodpipe.pack.settings import PackSettings, format_size, parse_settings
+from vsodpipe.pack.sources.files import FileSource, list_inputs
 from vsodpipe.store.reader import CACHE_BYTES, Store
 
 
@@ -31,7 +30,7 @@ def choose_store(
     if not fitting:
         # a manifest may set how masks are read, which packing by name would detect anew
         name = str(source.file) if "reading of masks" in str(faults[0]) else split.dataset
-        command = _format_pack_command(_read_record(stores[0]), source.root, name)
+        command = _format_pack_command(stores[0], source.root, name)
         raise DataError(f"{stores[0].url}: {faults[0]}. Run: {command}")
     if len({replace(read_options(store), container="zarr") for store in fitting}) > 1:
         raise DataError(
@@ -58,16 +57,18 @@ def find_fault(store: Store, source: Source, split: Split) -> str | None:
     ):
         return None
     record = _read_record(store)
-    options = _parse_options(record)
+    options = read_options(store)
+    if options.source == "videos":
+        return f"was packed from decoded videos, not from the files of {source.file}"
     deleted: tuple[str, ...] = ()
     try:
-        plan = pack_plan.make_plan(split, source.root, options)
+        videos = FileSource(split, source.root, options).videos
     except DataError:  # raw flow is large, and often deleted after packing
         if options.flow == "picture":
             raise
-        plan = pack_plan.make_plan(split, source.root, replace(options, flow="picture"))
+        videos = FileSource(split, source.root, replace(options, flow="picture")).videos
         deleted = ("/flow", "/flow (u, v)")
-    changed = derived.list_changed_keys(record.inputs, plan.record.inputs)
+    changed = derived.list_changed_keys(record.inputs, list_inputs(videos))
     changed = [name for name in changed if not name.endswith(deleted)]
     return f"these files have changed since packing: {few(changed)}" if changed else None
 
@@ -99,7 +100,7 @@ def check_against_dataset(store: Store) -> None:
     packed_contents = {name: record.inputs[name] for name in packed}
     changed = derived.list_changed_keys(packed_contents, current_contents)
     if changed:
-        remedy = f"Run: {_format_pack_command(record, str(root), store.dataset)}"
+        remedy = f"Run: {_format_pack_command(store, str(root), store.dataset)}"
         if "engine" in record.settings:  # only the user knows all options of that command
             remedy = "Run the vsodpipe pack command that made it again."
         raise DataError(f"{store.url}: was packed before these changed: {few(changed)}. {remedy}")
@@ -107,7 +108,7 @@ def check_against_dataset(store: Store) -> None:
 
 def read_options(store: Store) -> PackSettings:
     """Return the options that a store was packed with."""
-    return _parse_options(_read_record(store))
+    return parse_settings(store.attributes, store.url)
 
 
 def _read_record(store: Store) -> derived.Record:
@@ -115,19 +116,13 @@ def _read_record(store: Store) -> derived.Record:
     return derived.parse_record(store.attributes.get("packed_from"), store.url, remedy)
 
 
-def _parse_options(record: derived.Record) -> PackSettings:
-    settings: dict[str, Any] = {f.name: record.settings.get(f.name) for f in fields(PackSettings)}
-    size = settings["size"]
-    return PackSettings(**{**settings, "size": tuple(size) if isinstance(size, list) else None})
-
-
-def _format_pack_command(record: derived.Record, root: str, name: str) -> str:
+def _format_pack_command(store: Store, root: str, name: str) -> str:
     """Return the command that packs a dataset or manifest again with the same options."""
-    options = _parse_options(record)
+    options = read_options(store)
     defaults = PackSettings()
     words = ["vsodpipe", "pack", name, "--force"]
     if options.size != defaults.size:
-        words += ["--size", "x".join(map(str, options.size)) if options.size else "native"]
+        words += ["--size", format_size(options.size)]
     for option, key in (("--compression", "compression"), ("--format", "container")):
         if getattr(options, key) != getattr(defaults, key):
             words += [option, getattr(options, key)]

@@ -48,6 +48,11 @@ def name_sized_store(source: Source, split: Split, data: Data) -> str:
     return f"{locate_stores(source)}/{split.dataset}.{data.size[0]}x{data.size[1]}.zarr"
 
 
+def name_decoded_store(usual: str, data: Data) -> str:
+    """Return the place of a stage's store of decoded videos if the `usual` one is taken."""
+    return f"{usual.removesuffix('.zarr')}.{data.size[0]}x{data.size[1]}.decoded.zarr"
+
+
 def choose_target(source: Source, split: Split, data: Data, options: PackSettings) -> str:
     """Return where to pack a dataset for a stage, without replacing a store for another purpose."""
     usual = f"{source.root}/{split.dataset}.zarr"

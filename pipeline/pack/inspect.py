@@ -14,10 +14,10 @@ from vsodpipe.io import images
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.manifest import preview as manifest_preview
 from vsodpipe.manifest.build import split_of
-from vsodpipe.pack import plan as pack_plan
-from vsodpipe.pack import settings as pack_settings
-from vsodpipe.pack import shard
 from vsodpipe.pack.features import feature_index
+from vsodpipe.pack.settings import parse_settings
+from vsodpipe.pack.sources import file_rows
+from vsodpipe.pack.sources.files import FileSource
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 
@@ -90,59 +90,63 @@ def format_description(description: dict[str, Any]) -> list[str]:
 
 def check(store: Store, root: Path, reporter: Reporter) -> CheckResult:
     """Verify the checksums of all frames, and those of the source files in data root `root`."""
-    plan = _plan_sources(store, root, reporter)
+    source = _find_source(store, root, reporter)
     packed_checksums = store.source_crc32c
     faults: list[str] = []
     chunks = sources = 0
     with reporter.task(f"check {store.url}", len(store), "frame") as counter:
-        for index in range(len(store)):
-            for column, key in enumerate(store.arrays):
-                try:
-                    chunks += store.chunk(index, key) is not None
-                except DataError as error:
-                    faults.append(str(error))
-                if plan is None:
-                    continue
-                entry = plan.entries[index]
-                try:
-                    crc = shard.compute_source_crc(entry, key)
-                except DataError as error:
-                    faults.append(str(error))
-                    continue
-                sources += crc != 0
-                if crc != packed_checksums[index, column]:
-                    faults.append(f"{entry.where}: {key} has changed since packing.")
-            counter.advance()
+        for number, video in enumerate(store.videos):
+            files = source.list_files(video) if source else {}
+            vectors = file_rows.VectorFiles(files.get("flow", ()))
+            for frame, name in enumerate(store.frames(number)):
+                index = int(store.offsets[number]) + frame
+                for column, key in enumerate(store.arrays):
+                    try:
+                        chunks += store.chunk(index, key) is not None
+                        if source is None:
+                            continue
+                        file = files[key][frame] if key in files else None
+                        crc = file_rows.compute_source_crc(key, file, name, vectors)
+                    except DataError as error:
+                        faults.append(str(error))
+                        continue
+                    sources += crc != 0
+                    if crc != packed_checksums[index, column]:
+                        place = f"{store.dataset}/{video}/{name}"
+                        faults.append(f"{place}: {key} has changed since packing.")
+                counter.advance()
     return CheckResult(chunks, sources, faults)
 
 
-def _plan_sources(store: Store, root: Path, reporter: Reporter) -> pack_plan.PackPlan | None:
+def _find_source(store: Store, root: Path, reporter: Reporter) -> FileSource | None:
     """Return the source files of the store, None if they are not in the data root."""
-    if "skipped" in store.attributes:  # packed from videos: `pack` compares these itself
+    settings = parse_settings(store.attributes, store.url)
+    if settings.source == "videos":  # `pack` compares these itself
         return None
-    flow: pack_settings.Flow = "picture"
-    if "flow" in store.arrays:
-        flow = "both" if "flow_picture" in store.arrays else "raw"
     try:
         dataset = catalogue.find(store.dataset, root)
     except (UsageError, DataError) as error:
         reporter.warn(f"checking only the store, without its source files: {error}")
         return None
     split = split_of(dataset, root, reporter)
+    source = FileSource(split, str(root.resolve()), settings)
     try:
-        plan = pack_plan.make_plan(
-            split, str(root.resolve()), pack_settings.PackSettings(None, flow=flow)
-        )
+        source.list_files(split.videos[0].name)
     except DataError as error:  # raw flow is often deleted after packing
         reporter.warn(f"checking only the store, without its source files: {error}")
         return None
-    named = [name for video in range(len(store.videos)) for name in store.frames(video)]
-    if [v.name for v in split.videos] != store.videos or [e.name for e in plan.entries] != named:
+    skipped = {bad["video"] for bad in store.attributes.get("skipped", ())}
+    listed = [
+        (video.name, [frame.name for frame in video.frames])
+        for video in split.videos
+        if video.name in store.videos or f"{store.dataset}/{video.name}" not in skipped
+    ]
+    if listed != [(name, store.frames(number)) for number, name in enumerate(store.videos)]:
         raise DataError(
             f"{store.url}: its frames differ from those in {root / store.dataset}. "
-            f"Run: {shell('vsodpipe', 'pack', store.dataset, '--force')}"
+            f"Run: {shell('vsodpipe', 'pack', store.dataset)}"
         )
-    return plan
+    return source
 
 
 def write_preview(file: Path, store: Store) -> int:

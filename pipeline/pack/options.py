@@ -5,36 +5,29 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from vsodpipe.datasets import catalogue
+from vsodpipe.flows import Engine, creation
 from vsodpipe.flows import job as flow_job
+from vsodpipe.flows.engine_options import EngineOptions
+from vsodpipe.flows.workers import EngineSpec
 from vsodpipe.pack.settings import Container, Flow
-
-ENGINE_OPTIONS = ("weights", "updates", "preset", "precision", "batch", "memory", "max_side")
-"""The options of `vsodpipe flow` that go to the engine, besides `compile`."""
+from vsodpipe.runtime.progress import Reporter
 
 
 @dataclass(frozen=True)
-class JobOptions:
-    """What to pack, how, and where."""
+class PackOptions(EngineOptions):
+    """What to pack, how, and where. Settings that are not given are those of the store."""
 
     name: str
     more: Sequence[str] = ()
     """Further videos, as a shell expands a glob."""
     container: Container = "zarr"
     size: str | None = None
-    compression: str = "raw"
+    compression: str | None = None
     flow: Flow | None = None
     network: str | None = None
     stage: str | None = None
     out: str | None = None
-    engine: str | None = None
-    weights: str | None = None
-    updates: int | None = None
-    preset: str | None = None
-    precision: str | None = None
-    batch: int | None = None
-    compile: bool = False
-    memory: float | None = None
-    max_side: int | None = None
+    remove: Sequence[str] = ()
     occlusion: bool = False
     masks: str | None = None
     masks_as: str | None = None
@@ -61,25 +54,32 @@ class JobOptions:
 
     @property
     def needs_engine(self) -> bool:
-        """Whether an option is given that requires `--engine`."""
-        has_setting = any(getattr(self, key) is not None for key in ENGINE_OPTIONS)
-        return has_setting or self.compile or self.occlusion
+        """Whether an option is given that requires an engine."""
+        return bool(self.engine_settings) or self.occlusion
 
     @property
     def needs_decoding(self) -> bool:
         """Whether an option is given that the files of a manifest cannot serve."""
         has_choice = any(value is not None for value in (self.masks, self.stride, self.fps))
-        return has_choice or self.occlusion or self.skip_bad or bool(self.more)
+        return has_choice or self.occlusion or bool(self.more)
+
+    def create_engine(self, reporter: Reporter) -> tuple[Engine, EngineSpec | None]:
+        """Return the engine of this process, and what workers create theirs from."""
+        return creation.create_engine(
+            self.engine,
+            self.engine_settings,
+            device=self.device,
+            cluster=self.cluster,
+            dry_run=self.dry_run,
+            say=reporter.say,
+        )
 
     def flow_options(self) -> flow_job.JobOptions:
         """Return the options of `vsodpipe flow` for the same engine."""
-        assert self.engine is not None
         return flow_job.JobOptions(
             names=self.names,
-            engine=self.engine,
-            compile=self.compile,
             dry_run=self.dry_run,
             cluster=self.cluster,
             device=self.device,
-            **{key: getattr(self, key) for key in ENGINE_OPTIONS},
+            **self.engine_arguments,
         )

@@ -1,133 +1,249 @@
-"""Writing the store of a dataset's files: one task per shard, and the metadata last.
+"""Packing a store from any source: hold its place, plan, write the missing shards, commit."""
 
-An interrupted pack continues with the shards that are missing.
-"""
-
-import json
 import os
-from collections.abc import Mapping
-from contextlib import AbstractContextManager
+import secrets
+from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
+from typing import Any, Generic
 
+from vsodpipe.errors import DataError, UsageError, VsodpipeError, counted, few
 from vsodpipe.io import derived
-from vsodpipe.io.files import remove
 from vsodpipe.io.output import OutputFolder
-from vsodpipe.manifest.schema import Split
-from vsodpipe.pack import destination, metadata, shard
-from vsodpipe.pack import plan as pack_plan
+from vsodpipe.pack import commit, destination, losses
+from vsodpipe.pack import journal as journal_files
+from vsodpipe.pack import stored as stored_state
+from vsodpipe.pack.destination import Destination
 from vsodpipe.pack.features import feature_index
-from vsodpipe.pack.plan import PackPlan
-from vsodpipe.pack.settings import PackSettings
-from vsodpipe.runtime import cluster
+from vsodpipe.pack.journal import PackJournal
+from vsodpipe.pack.layout import ShardLayout
+from vsodpipe.pack.settings import check_video_count
+from vsodpipe.pack.shard_writer import ShardWriter
+from vsodpipe.pack.source import ListContext, Listing, PackSource, V
+from vsodpipe.pack.stored import StoredState
+from vsodpipe.pack.tasks import TaskPlanner, split_tasks
+from vsodpipe.runtime.cluster import Cluster
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.store import hdf5_format, reader, schema, zarr_format
 
-HDF5_FILE = "store.h5"
-"""Name of an HDF5 store while it lies beside the shards that it is assembled from."""
+MAX_SHARDS_PER_TASK = 4
+"""Maximum shards that one task writes. A worker uploads one while it computes the next."""
+MAX_CLIENT_FRAMES = 2_500_000
+"""Frames up to which the client builds the tables of a store; for more, a worker does."""
+
+
+@dataclass(frozen=True)
+class PackRequest(Generic[V]):
+    """What to pack, and where."""
+
+    source: PackSource[V]
+    url: str
+    force: bool = False
+    remove: Sequence[str] = ()
+    """Names of videos to remove; see `losses.Removal`."""
+    root: Path | None = None
+    """The data root. A video that its dataset there still has is not lost when it is dropped."""
+    is_disposable: bool = False
+    """Whether the store only speeds up a training, so that it may lose what its source lacks."""
 
 
 @dataclass(frozen=True)
 class PackResult:
-    """Result of a pack."""
+    """The store after a job."""
 
     path: str
-    frames: int
-    shards: int
-    bytes: int
+    attributes: dict[str, Any]
+    layout: ShardLayout[Any]
+    listing: Listing[Any]
+    computed: int
+    """Videos that were not in the store before, or with other frames."""
+    removed: Sequence[str]
     kept: bool
-    """Whether an existing store from the same files was kept."""
+    """Whether the store was up to date."""
+
+    @property
+    def frames(self) -> int:
+        """Number of frames."""
+        return self.layout.offsets[-1]
+
+    @property
+    def shards(self) -> int:
+        """Number of shards per array."""
+        return len(self.layout.shards)
+
+    @property
+    def bytes(self) -> int:
+        """Size of all shards, or of the HDF5 file."""
+        if self.layout.settings.container == "hdf5":
+            return os.path.getsize(self.path)
+        groups = self.attributes["groups"]
+        return sum(sum(sizes) for group in groups for sizes in group["bytes"].values())
 
 
-def pack(
-    split: Split,
-    root: str,
-    target: str | Path,
-    options: PackSettings,
-    reporter: Reporter,
-    *,
-    where: str | None = None,
-    force: bool = False,
-) -> PackResult:
-    """Write the store of `split` (files relative to `root`) to `target`, a path or URL.
+def pack_store(request: PackRequest[V], cluster: Cluster, reporter: Reporter) -> PackResult:
+    """Give a store the videos of its source. Only what it lacks is read, and only once.
 
-    `where` is a cluster as in `cluster.map_unordered`. An existing store is kept if its source
-    files are unchanged, and packed again if not. A store with other options is only replaced with
-    `force`, anything else never. A damaged source file ends the pack, and nothing is left behind.
+    An interrupted job continues. Raises DataError for a bad video, for a store with other settings
+    unless `force`, for videos that would be lost, and for a place that holds something else.
     """
-    url = str(target).rstrip("/")
-    destination.check_name(url, options)
-    plan = pack_plan.make_plan(split, root, options)
-    is_remote = "://" in url
-    is_hdf5 = options.container == "hdf5"
+    container = request.source.context.settings.container
+    with destination.hold_destination(request.url.rstrip("/"), container, reporter.say) as place:
+        return _StoreUpdate(request, place, cluster, reporter).run()
 
-    def read_inputs() -> Mapping[str, str]:
-        return pack_plan.make_plan(split, root, options).record.inputs
 
-    feature_arrays = feature_index.list_arrays(OutputFolder(url))
-    can_keep = partial(destination.can_keep, url, plan, force)
-    claim: AbstractContextManager[Path | str | None]
-    if is_remote:
-        claim = destination.claim_url(url, plan, can_keep, reporter.say)
-    else:
-        part = HDF5_FILE if is_hdf5 else ""
-        claim = derived.build_result_with(
-            Path(url), plan.record, read_inputs, can_keep, resume=True, part=part, say=reporter.say
+class _StoreUpdate(Generic[V]):
+    """One job on a place that it holds. It first finishes an interrupted commit."""
+
+    def __init__(
+        self, request: PackRequest[V], place: Destination, cluster: Cluster, reporter: Reporter
+    ) -> None:
+        self._request = request
+        self._source = request.source
+        self._settings = request.source.context.settings
+        self._place = place
+        self._cluster = cluster
+        self._reporter = reporter
+        self._journal = PackJournal(place.output)
+        commit.finish_commit(self._journal)
+        self._files = set(place.output.list_files())
+        self._attributes = place.read_attributes(self._files)
+        self._removal = losses.Removal(request.remove)
+
+    def run(self) -> PackResult:
+        previous, stored = self._load_stored()
+        names = losses.list_stored_names(self._attributes)
+        removed = [name for name in names if self._removal.is_removed(name)]
+        listing = self._list_videos(previous, is_rebuilt=not stored.layout.videos)
+        self._removal.check_used(self._place.name, names)
+        layout = self._lay_out(listing, stored)
+        removed += self._check_losses(sorted(set(names) - set(removed)), previous, stored, layout)
+        attributes = self._attributes
+        if not listing.is_stored:
+            attributes = self._write_store(listing, layout, stored)
+        elif any(map(journal_files.is_journal_file, self._files)):  # of an interrupted job
+            commit.abandon_work(self._journal, attributes)
+        elif self._place.url == self._place.output.url:  # which may have left empty folders
+            with suppress(OSError):
+                self._journal.discard()
+        before = {(v.name, v.hash_arrays(self._settings)["img"]) for v in stored.layout.videos}
+        after = {(v.name, v.hash_arrays(self._settings)["img"]) for v in layout.videos}
+        computed = len(after - before)
+        path = self._place.name
+        return PackResult(path, attributes, layout, listing, computed, removed, listing.is_stored)
+
+    def _load_stored(self) -> tuple[list[V], StoredState[V]]:
+        """Return the videos of the store as far as they are known, and what can be kept of it."""
+        name = self._place.name
+        url = self._place.url
+        attributes = self._attributes
+        nothing: StoredState[V] = stored_state.describe_stored(url, attributes, [], self._settings)
+        if not attributes:
+            return [], nothing
+        if not self._request.force:
+            stored_state.check_settings(name, attributes, self._source)
+        videos: list[V] = []
+        try:
+            videos = self._source.load_stored(url)
+            if not self._request.force:
+                stored = stored_state.describe_stored(url, attributes, videos, self._settings)
+                stored_state.check_shards(name, stored, self._files)
+                return videos, stored
+        except DataError:
+            if not self._request.force:
+                if not self._source.is_cheap:
+                    raise
+                self._reporter.say(f"{name}: recreating it, because it is damaged.")
+        return videos, nothing
+
+    def _list_videos(self, previous: Sequence[V], is_rebuilt: bool) -> Listing[V]:
+        context = ListContext(
+            attributes=self._attributes,
+            stored=previous,
+            is_rebuilt=is_rebuilt,
+            is_removed=self._removal.is_removed,
+            journal=self._journal,
+            files=self._files,
+            cluster=self._cluster,
+            reporter=self._reporter,
         )
-    with claim as folder:
-        if folder is not None:
-            output = OutputFolder(str(folder))
-            notes = _write_shards(plan, output, reporter, where)
-            if is_remote:  # before its metadata completes the store
-                derived.check_unchanged(url, plan.record, read_inputs)
-                destination.check_claim(url, plan)
-            tables = _finish_store(plan, output, notes)
-            if not (is_remote or is_hdf5 or force):
-                checksums = tables["stored_crc32c"][:, plan.arrays.index("img")]
-                feature_index.carry_over_arrays(Path(url), Path(output.url), checksums)
-    feature_index.report_dropped_arrays(OutputFolder(url), feature_arrays, reporter)
-    store = reader.Store(url)
-    size = os.path.getsize(url) if is_hdf5 else store.nbytes
-    return PackResult(url, len(store), plan.shards, size, kept=folder is None)
+        return self._source.list_videos(context)
 
+    def _lay_out(self, listing: Listing[V], stored: StoredState[V]) -> ShardLayout[V]:
+        if not listing.videos:
+            name = self._place.name
+            if listing.skipped:
+                count = counted(len(listing.skipped), "video")
+                raise DataError(f"none of {count} can be packed: {listing.skipped[0].reason}")
+            raise UsageError(f"{name}: would have no videos left. Delete the store instead.")
+        check_video_count(len(listing.videos) if self._settings.source == "videos" else 0)
+        layout = ShardLayout(listing.videos, self._settings, stored.layout.capacities)
+        layout.check_size()
+        return layout
 
-def _write_shards(
-    plan: PackPlan, output: OutputFolder, reporter: Reporter, where: str | None
-) -> dict[str, shard.Note]:
-    """Write the shards that are not finished yet; return the notes of all shards by file name."""
-    tasks = list(plan.tasks(output))
-    present = set(output.list_files())
-    notes = {}
-    missing = []
-    for task in tasks:
-        data = output.read(task.note) if task.note in present else None
-        if data is None:
-            missing.append(task)
+    def _check_losses(
+        self, names: list[str], previous: list[V], stored: StoredState[V], layout: ShardLayout[V]
+    ) -> list[str]:
+        """Return those `names` of stored videos that `layout` drops, if that loses nothing."""
+        request = self._request
+        dropped = losses.find_dropped(names, previous, layout)
+        if not request.is_disposable:
+            dataset = str(self._attributes.get("dataset"))
+            if dropped:
+                root = request.root if request.force or dataset == self._source.dataset else None
+                losses.check_recoverable(self._place.name, dropped, dataset, root)
+            losses.check_arrays(self._place.name, stored.layout, layout)
+        return dropped
+
+    def _write_store(
+        self, listing: Listing[V], layout: ShardLayout[V], stored: StoredState[V]
+    ) -> dict[str, Any]:
+        """Write the missing shards and commit them; return the new attributes."""
+        output = self._place.output
+        provenance = self._source.describe(listing)
+        if stored.layout.videos:
+            inputs = self._attributes["packed_from"]["inputs"]
+            if changed := derived.list_changed_keys(inputs, provenance.record.inputs):
+                self._reporter.say(
+                    f"{self._place.name}: updating it, because the input has changed: "
+                    f"{few(changed)}."
+                )
+        feature_arrays = feature_index.list_arrays(output)
+        owner = secrets.token_bytes(16)
+        output.write(journal_files.OWNER, owner)
+        try:
+            self._write_shards(layout, stored)
+            self._source.check_unchanged(self._place.name)
+        except DataError:
+            if self._source.is_cheap:
+                with suppress(VsodpipeError, OSError):
+                    is_zarr = self._settings.container == "zarr"
+                    commit.abandon_work(self._journal, self._attributes if is_zarr else {})
+            raise
+        final = commit.Commit(self._journal, owner, layout, provenance, stored)
+        if layout.offsets[-1] > MAX_CLIENT_FRAMES:
+            list(self._cluster.map_unordered(commit.commit_store, [final]))
         else:
-            notes[task.note] = json.loads(data)
-    total = len(plan.entries)
-    finished = total - sum(len(task.entries) for task in missing)
-    with reporter.task(f"pack {plan.split.dataset}", total, "frame", finished) as counter:
-        results = cluster.map_unordered(shard.write_shard, missing, where, say=reporter.say)
-        for frames, name, note in results:
-            notes[name] = note
-            counter.advance(frames)
-    return {task.note: notes[task.note] for task in tasks}
+            commit.commit_store(final)
+        feature_index.register_kept_arrays(output, feature_arrays)
+        store = OutputFolder(self._place.name)
+        feature_index.report_dropped_arrays(store, feature_arrays, self._reporter)
+        return destination.read_attributes(self._place.url) or {}
 
-
-def _finish_store(
-    plan: PackPlan, output: OutputFolder, notes: Mapping[str, shard.Note]
-) -> schema.Tables:
-    """Write the zarr metadata, or assemble the HDF5 file; return the tables of the store."""
-    attributes, tables = metadata.describe(plan, notes)
-    if plan.options.container == "hdf5":
-        folder = Path(output.url)
-        hdf5_format.assemble(folder / HDF5_FILE, attributes, tables, folder)
-        return tables
-    for name, data in zarr_format.encode_metadata_files(attributes, tables):
-        output.write(name, data)
-    output.remove([*notes])
-    if "://" not in output.url:
-        remove(Path(output.url, shard.NOTES_FOLDER))
-    return tables
+    def _write_shards(self, layout: ShardLayout[V], stored: StoredState[V]) -> None:
+        """Write the shards that neither the store nor an interrupted job has."""
+        journal = self._journal
+        notes = {journal.name_note(s.key): s for s in layout.shards if s.key not in stored.shards}
+        finished = {file for file in self._files if file.startswith(journal_files.NOTES)}
+        # those of an earlier plan, whose shards are about to be overwritten
+        if outdated := sorted(finished - notes.keys()):
+            journal.output.remove(outdated)
+        planner = TaskPlanner(self._source, layout, stored)
+        missing = [shard for note, shard in notes.items() if note not in finished]
+        batches = split_tasks([planner.plan_task(shard) for shard in missing], MAX_SHARDS_PER_TASK)
+        writer = ShardWriter(journal, self._source.context, layout.arrays)
+        total = layout.offsets[-1]
+        finished_frames = total - sum(shard.frames for shard in missing)
+        title = f"pack {self._source.dataset}"
+        with self._reporter.task(title, total, "frame", finished_frames) as counter:
+            for _ in self._cluster.map_unordered(writer, batches, advance=counter.advance):
+                pass

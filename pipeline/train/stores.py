@@ -1,5 +1,6 @@
 """Where a stage reads its data: image files, a store that fits, or one that is packed for it."""
 
+from contextlib import suppress
 from pathlib import Path
 
 from torch import nn
@@ -105,7 +106,9 @@ def _open_with_features(
     takes_turns = "://" in for_stage.locate_stores(source)
     if takes_turns and not job.ranks.is_main:
         job.ranks.barrier()
-    store = _find_store(job, stage, source, split)
+    store = None
+    with suppress(DataError):  # packing repairs it, or waits for the process that updates it
+        store = _find_store(job, stage, source, split)
     store = store or _pack_store(job, stage, source, split, reporter)
     add_features(store, encoder, stage.data, job.compute, reporter)
     if takes_turns and job.ranks.is_main:

@@ -14,8 +14,9 @@ from vsodpipe import flows
 from vsodpipe.datasets import catalogue
 from vsodpipe.flows import job as flow_job
 from vsodpipe.manifest.schema import Source
+from vsodpipe.pack.job import pack
 from vsodpipe.pack.settings import PackSettings
-from vsodpipe.pack.write import PackResult, pack
+from vsodpipe.pack.write import PackResult
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import reader
 from vsodpipe.store import schema as store_schema

@@ -27,6 +27,7 @@ from vsodpipe.io import derived
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.build import split_of
+from vsodpipe.pack import commit
 from vsodpipe.pack import job as pack_job
 from vsodpipe.pack.settings import PackSettings
 from vsodpipe.runtime.progress import Counter, Reporter
@@ -277,7 +278,12 @@ def test_two_at_once_make_it_once(
         writes.append(path)
         return beside(path, *options)
 
+    def commit_counted(final: commit.Commit, commit_store: Any = commit.commit_store) -> None:
+        writes.append(tmp_path / "s.zarr")
+        commit_store(final)
+
     monkeypatch.setattr(derived, "_use_partial_path", counted)
+    monkeypatch.setattr(commit, "commit_store", commit_counted)
     second, running = Observer(), list[Future[object]]()
     with ThreadPoolExecutor(1) as pool:
 

@@ -22,8 +22,9 @@ from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.schema import Source
 from vsodpipe.pack import settings as pack_settings
-from vsodpipe.pack import shard as pack_shard
 from vsodpipe.pack.estimate import estimate_pack
+from vsodpipe.pack.shard_writer import ShardWriter
+from vsodpipe.pack.sources.files import FileSource
 from vsodpipe.store import reader, zarr_format
 from vsodpipe.stream.readers import FileReader
 
@@ -152,13 +153,13 @@ def test_a_killed_pack_continues(source: Source, tmp_path: Path, forks: Zygote) 
         "from pathlib import Path\n"
         "from helpers.stores import *\n"
         "from vsodpipe.manifest.schema import read_manifest\n"
-        "from vsodpipe.pack import shard\n"
+        "from vsodpipe.pack.shard_writer import ShardWriter\n"
         "store_schema.SHARD_BYTES = 4 * 3 * SIZE[0] * SIZE[1]\n"
-        "real = shard.encode\n"
-        "def slow(task, entry, array):\n"
-        "    if task.number == 2 and array == 'gt': os.kill(os.getpid(), signal.SIGKILL)\n"
-        "    return real(task, entry, array)\n"
-        "shard.encode = slow\n"
+        "real = ShardWriter.write_files\n"
+        "def slow(self, task, rows):\n"
+        "    if task.number == 2: os.kill(os.getpid(), signal.SIGKILL)\n"
+        "    return real(self, task, rows)\n"
+        "ShardWriter.write_files = slow\n"
         "pack_train(read_manifest(Path(sys.argv[1])), Path(sys.argv[2]))\n"
     )
     killed = forks.run(source.file, tmp_path / "t.zarr", code=code)
@@ -180,16 +181,16 @@ def test_a_remote_pack_is_committed_last_and_continues(
     source: Source, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     url = f"memory://test-{time.time_ns()}/t.zarr"
-    real = pack_shard.encode
+    real = ShardWriter.write_files
     calls = []
 
-    def stops(task: Any, *rest: Any) -> Any:
+    def stops(self: Any, task: Any, *rest: Any) -> Any:
         if task.number == 2 and not calls:
             calls.append(task)
             raise KeyboardInterrupt
-        return real(task, *rest)
+        return real(self, task, *rest)
 
-    monkeypatch.setattr(pack_shard, "encode", stops)
+    monkeypatch.setattr(ShardWriter, "write_files", stops)
     with pytest.raises(KeyboardInterrupt):
         pack_train(source, url)
     system = fsspec.filesystem("memory")
@@ -249,7 +250,9 @@ def test_sparse_masks_depth_and_thermal(source: Source, tmp_path: Path) -> None:
 
 
 def test_an_estimate_is_close(source: Source, tmp_path: Path) -> None:
-    found = estimate_pack(source.split("TINY_train"), source.root, pack_settings.PackSettings(SIZE))
+    found = estimate_pack(
+        FileSource(source.split("TINY_train"), source.root, pack_settings.PackSettings(SIZE))
+    )
     done = pack_train(source, tmp_path / "t.zarr")
     assert found.frames == done.frames
     assert abs(found.bytes - done.bytes) < 0.05 * done.bytes

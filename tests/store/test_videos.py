@@ -22,8 +22,9 @@ from vsodpipe.errors import DataError
 from vsodpipe.flows.files import STEPS
 from vsodpipe.io import video, video_index
 from vsodpipe.io.output import OutputFolder
+from vsodpipe.pack import commit, layout, settings
 from vsodpipe.pack.features import encoder_worker
-from vsodpipe.pack.videos import commit, encode, layout, scan, sources
+from vsodpipe.pack.sources import decode, scan
 from vsodpipe.store import features
 from vsodpipe.store.reader import Store
 
@@ -56,13 +57,13 @@ def pack(vsodpipe):
 def computed(monkeypatch):
     """The videos of all frames that are decoded for the store, in order."""
     names = []
-    encode_frame = encode.ShardWriter._encode_frame
+    make_row = decode.DecodedRows._make_row
 
-    def count(self, url, *rest):
-        names.append(Path(url).stem)
-        encode_frame(self, url, *rest)
+    def count(self, *rest):
+        names.append(Path(self.url).stem)
+        return make_row(self, *rest)
 
-    monkeypatch.setattr(encode.ShardWriter, "_encode_frame", count)
+    monkeypatch.setattr(decode.DecodedRows, "_make_row", count)
     return names
 
 
@@ -119,8 +120,8 @@ def test_frames_are_selected_before_the_flow(pack, words):
 
 
 def test_fps_follows_the_timestamps_and_repeats_nothing():
-    settings = scan.Settings(size=None, compression="raw", flow="both", engine=None, fps=2)
-    assert scan.select_frames([5, 5.1, 5.4999, 5.6, 8, 8.1, 8.5], settings, "") == [0, 2, 4, 6]
+    two = settings.PackSettings(source="videos", fps=2)
+    assert scan.select_frames([5, 5.1, 5.4999, 5.6, 8, 8.1, 8.5], two, "") == [0, 2, 4, 6]
 
 
 def test_only_new_videos_are_computed(pack, computed):
@@ -226,14 +227,14 @@ def test_masks_can_come_later_without_new_flow(pack, computed):
 def encoded(monkeypatch):
     """The frames whose features are written. Shards have 4 frames."""
     frames = []
-    write_shard = encoder_worker.ShardWriter.__call__
+    write_shard = encoder_worker.FeatureWriter.__call__
 
     def count(self, part, *rest):
         frames.extend(part)
         write_shard(self, part, *rest)
 
     monkeypatch.setattr(features, "MAX_SHARD_FRAMES", 4)
-    monkeypatch.setattr(encoder_worker.ShardWriter, "__call__", count)
+    monkeypatch.setattr(encoder_worker.FeatureWriter, "__call__", count)
     return frames
 
 
@@ -360,12 +361,13 @@ def test_skipped_videos_are_listed_with_their_reasons(pack, vsodpipe):
 
 
 def test_a_lost_connection_is_no_bad_video(pack, monkeypatch):
-    def fail(_):
+    def fail(*_, **__):
         raise ConnectionError("reset by peer")
 
-    monkeypatch.setattr(sources, "read_stamp", fail)
-    monkeypatch.setattr("vsodpipe.store.cache.FIRST_WAIT", 0)
-    assert "Check the connection" in pack("--skip-bad", names=["memory://nowhere/a.mp4"], code=1)
+    monkeypatch.setattr(type(fsspec.filesystem("memory")), "info", fail)
+    monkeypatch.setattr("vsodpipe.io.remote_retry.FIRST_WAIT", 0)
+    said = pack("--skip-bad", names=["memory://nowhere/a.mp4"], code=1)
+    assert "reset by peer" in said
 
 
 def test_all_ways_to_name_videos_give_the_same_store(pack, tmp_path):
@@ -424,6 +426,7 @@ def test_only_the_flow_that_a_dataset_lacks_is_computed(
 
     code, _, err = vsodpipe(*words, *ENGINE, "--dry-run")
     assert code == 0 and "lack 1 video" in err and not list(data_root.glob("*/cube/FLOW*"))
+    computed.clear()
     code, _, err = vsodpipe(*words, *ENGINE)
     assert code == 0 and "lack 1 video" in err and not computed
     assert err.count("flow TINY_train: 9/9 frames") == 1, "the engine runs once for all formats"
@@ -513,7 +516,7 @@ def test_wrong_usage_gets_one_line(vsodpipe, words, message):
 
 def test_limits_are_refused_before_any_work(pack, monkeypatch, computed):
     with monkeypatch.context() as patch:
-        patch.setattr(sources, "MAX_VIDEOS", 1)
+        patch.setattr(settings, "MAX_VIDEOS", 1)
         assert "a store holds 1 at most" in pack(code=2) and not Path("s.zarr").exists()
     with monkeypatch.context() as patch:
         patch.setattr(scan, "MAX_VIDEO_FRAMES", 11)

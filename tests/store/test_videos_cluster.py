@@ -8,7 +8,7 @@ import time
 import pytest
 
 from helpers.videos import read_store, render_shot, write_file, write_masks
-from vsodpipe.pack.videos import layout
+from vsodpipe.pack import layout
 
 s3fs = pytest.importorskip("s3fs", reason="s3fs is not installed (pip install s3fs)")
 
@@ -17,12 +17,12 @@ PACK += ("--engine", "dis", "--preset", "ultrafast", "--occlusion", "--json")
 WORKER = """
 import asyncio, os, pathlib, signal
 from distributed import Worker
-from vsodpipe.pack import shard
+from vsodpipe.pack.shard_writer import ShardWriter
 
-write_chunks = shard.write_chunks
+write_files = ShardWriter.write_files
 
 def write_or_die(*arguments):
-    note = write_chunks(*arguments)
+    note = write_files(*arguments)
     try:  # the first worker that has written a shard dies before it says so
         os.close(os.open({mark!r}, os.O_CREAT | os.O_EXCL))
     except FileExistsError:
@@ -34,7 +34,7 @@ async def work():
     async with Worker({address!r}, nthreads=1, **loopback) as worker:
         await worker.finished()
 
-shard.write_chunks = write_or_die
+ShardWriter.write_files = write_or_die
 asyncio.run(work())
 """
 

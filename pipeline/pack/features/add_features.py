@@ -64,7 +64,7 @@ def add_features(
         for frame in frames:
             by_shard.setdefault(frame // layout.shard_frames, []).append(frame)
         sizes = {number: _count_bytes(layout, len(part)) for number, part in by_shard.items()}
-        writer = encoder_worker.ShardWriter(store, layout, encoder, data, device)
+        writer = encoder_worker.FeatureWriter(store, layout, encoder, data, device)
         is_local = "://" not in store.url
         with locks.hold_lock(Path(store.url), reporter.say) if is_local else nullcontext():
             output = OutputFolder(store.url)
@@ -110,7 +110,7 @@ def _count_bytes(layout: features.FeatureLayout, frames: int) -> int:
 
 
 def _find_missing(
-    writer: encoder_worker.ShardWriter,
+    writer: encoder_worker.FeatureWriter,
     by_shard: dict[int, list[int]],
     sizes: dict[int, int],
     reporter: Reporter,
@@ -142,7 +142,7 @@ def _find_missing(
 
 
 def _write_shards(
-    writer: encoder_worker.ShardWriter,
+    writer: encoder_worker.FeatureWriter,
     missing: list[list[int]],
     total: int,
     compute: Compute,
@@ -159,7 +159,7 @@ def _write_shards(
     )
     task: Callable[..., None] = writer
     if compute.cluster is not None:
-        task = encoder_worker.RemoteShardWriter(
+        task = encoder_worker.RemoteFeatureWriter(
             url=store.url if "://" in store.url else os.path.abspath(store.url),
             layout=layout,
             encoder=encoder_worker.serialize_encoder(writer.encoder),

@@ -49,7 +49,7 @@ def encode_frames(
 
 
 @dataclass(frozen=True)
-class ShardWriter:
+class FeatureWriter:
     """Writes shards of one feature array."""
 
     store: Store
@@ -74,8 +74,8 @@ class ShardWriter:
 
 
 @dataclass(frozen=True)
-class RemoteShardWriter:
-    """A `ShardWriter` for the workers of a cluster, each of which builds its own, once."""
+class RemoteFeatureWriter:
+    """A `FeatureWriter` for the workers of a cluster, each of which builds its own, once."""
 
     url: str
     layout: features.FeatureLayout
@@ -107,7 +107,7 @@ def serialize_encoder(encoder: nn.Module) -> bytes:
 
 
 @lru_cache(maxsize=1)
-def _build_writer(spec: RemoteShardWriter) -> ShardWriter:
+def _build_writer(spec: RemoteFeatureWriter) -> FeatureWriter:
     device = choose_device(spec.device, spec.threads)
     encoder = pickle.loads(spec.encoder).to(device)  # from the client, like every task of dask
-    return ShardWriter(Store(spec.url), spec.layout, encoder, spec.data, device)
+    return FeatureWriter(Store(spec.url), spec.layout, encoder, spec.data, device)

@@ -1,16 +1,24 @@
 """Matching the listed videos to those in the store, and naming new ones."""
 
 import re
-from collections.abc import Collection, Sequence
+from collections import deque
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from pathlib import PurePosixPath
 
 from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest.schema import MAX_NAME
-from vsodpipe.pack.videos.scanned import ScannedVideo
+from vsodpipe.pack.sources.scanned import ScannedVideo
 
 _SUFFIX_CHARACTERS = 8
 """Characters left free in a name for the number that makes it unique."""
+_IDENTITIES: tuple[Callable[[ScannedVideo], object], ...] = (
+    lambda video: (video.frames.content, video.url),
+    lambda video: (video.frames.content, clean_name(video.name)),
+    lambda video: video.frames.content,
+    lambda video: video.url,
+)
+"""What makes a listed video a stored one, the most certain first."""
 
 
 def merge_videos(
@@ -18,25 +26,31 @@ def merge_videos(
 ) -> list[ScannedVideo]:
     """Return the videos of the new store: the `stored` ones in their order, then the new ones.
 
-    A listed video is a stored one if it has its URL, or its name and content: then it has moved.
+    A listed video is a stored one if it has its content, wherever it is now, or else its URL: then
+    it has changed. With `keep_unlisted` it keeps its name, and stored videos that are not listed
+    stay.
     """
-    by_url = {video.url: video for video in listed}
-    by_content = {(clean_name(video.name), video.frames.content): video for video in listed}
-    stored_urls = {video.url for video in stored}
+    pairs: dict[str, ScannedVideo] = {}
+    unmatched = {video.url: video for video in listed}
+    for identify in _IDENTITIES if stored else ():
+        candidates: dict[object, deque[ScannedVideo]] = {}
+        for video in unmatched.values():
+            candidates.setdefault(identify(video), deque()).append(video)
+        for old in stored:
+            if old.name not in pairs and (queue := candidates.get(identify(old))):
+                pairs[old.name] = unmatched.pop(queue.popleft().url)
     videos = []
     for old in stored:
-        new = by_url.pop(old.url, None)
-        moved = by_content.get((old.name, old.frames.content))
-        if new is None and moved is not None and moved.url not in stored_urls:
-            new = by_url.pop(moved.url, None)
-            if new is not None and not new.labels.arrays:
-                new = replace(new, labels=old.labels)
-        if new is not None:
-            videos.append(replace(new, name=old.name))
+        if (new := pairs.get(old.name)) is None:
+            videos += [old] if keep_unlisted else []
         elif keep_unlisted:
-            videos.append(old)
+            has_moved = new.url != old.url and new.frames.numbers == old.frames.numbers
+            labels = old.labels if has_moved and not new.labels.arrays else new.labels
+            videos.append(replace(new, name=old.name, labels=labels))
+        else:
+            videos.append(replace(new, name=clean_name(new.name)))
     used_names = {video.name for video in videos}
-    for video in by_url.values():
+    for video in unmatched.values():
         videos.append(replace(video, name=_choose_name(video, used_names)))
         used_names.add(videos[-1].name)
     return videos

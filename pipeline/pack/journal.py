@@ -10,15 +10,13 @@ commit.json      all files are staged; lists those to delete after moving them
 
 import hashlib
 import json
-from collections.abc import Iterable, Sequence
-from contextlib import suppress
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from vsodpipe.io.files import is_leftover, remove
 from vsodpipe.io.output import OutputFolder
-from vsodpipe.pack.shard import Note
-from vsodpipe.pack.videos.scanned import VIDEOS, ScannedVideo
 
 FOLDER = ".pack"
 OWNER = f"{FOLDER}/owner"
@@ -26,37 +24,35 @@ ORDER = f"{FOLDER}/order.json"
 NOTES = f"{FOLDER}/notes"
 STAGED = f"{FOLDER}/staged"
 COMMIT = f"{FOLDER}/commit.json"
+_EARLIER_JOURNAL = (".plan", ".done/")
+"""What earlier versions kept while they packed a dataset's files. That work is done again."""
+
+Note = dict[str, Any]
+"""The summary of a finished shard, from which the store's metadata is made. For each array, `bytes`
+is its size; `stored` and `source` list the CRC-32C of each frame and of its source file."""
 
 
 @dataclass(frozen=True)
-class Journal:
+class PackJournal:
     """The journal of the store in `output`."""
 
     output: OutputFolder
-    selection: str
-    """Names the settings that scans depend on."""
 
     @property
     def staging(self) -> OutputFolder:
         """Where files wait that replace those of the store."""
         return OutputFolder(f"{self.output.url}/{STAGED}")
 
-    def save_scans(self, videos: Sequence[ScannedVideo]) -> None:
-        """Keep scanned videos, so that they are not decoded again."""
-        if videos:
-            data = VIDEOS.dump_json(list(videos))
-            name = hashlib.sha256(data).hexdigest()[:16]
-            self.output.write(f"{FOLDER}/scans/{self.selection}/{name}.json", data)
+    def save_scans(self, selection: str, data: bytes) -> None:
+        """Keep scanned videos; `selection` names the settings that they depend on."""
+        name = hashlib.sha256(data).hexdigest()[:16]
+        self.output.write(f"{FOLDER}/scans/{selection}/{name}.json", data)
 
-    def load_scans(self, files: Iterable[str]) -> dict[str, list[ScannedVideo]]:
-        """Return URL -> its saved scans; `files` are all files of the store."""
-        scans: dict[str, list[ScannedVideo]] = {}
+    def load_scans(self, selection: str, files: Iterable[str]) -> Iterator[bytes]:
+        """Yield what `save_scans` has kept; `files` are all files of the store."""
         for file in files:
-            if file.startswith(f"{FOLDER}/scans/{self.selection}/") and _is_finished(file):
-                with suppress(ValueError):  # it is only a cache
-                    for video in VIDEOS.validate_json(self.output.read(file) or b""):
-                        scans.setdefault(video.url, []).append(video)
-        return scans
+            if file.startswith(f"{FOLDER}/scans/{selection}/") and _is_finished(file):
+                yield self.output.read(file) or b""
 
     def save_order(self, urls: Sequence[str]) -> None:
         """Keep the planned order of the videos."""
@@ -79,13 +75,24 @@ class Journal:
         data = self.output.read(self.name_note(key))
         return None if data is None else dict(json.loads(data))
 
-    def discard(self) -> None:
-        """Delete the journal. Notes go first, as they mark shards as finished."""
-        files = [file for file in self.output.list_files() if file.startswith(f"{FOLDER}/")]
+    def discard(self, shards: Sequence[str] = ()) -> None:
+        """Delete the journal, and the files of `shards` that will not be committed.
+
+        Notes go first, as they mark shards as finished. The rest goes last, as it marks the folder
+        as ours.
+        """
+        files = list(filter(is_journal_file, self.output.list_files()))
         self.output.remove([file for file in files if file.startswith(NOTES)])
-        self.output.remove(files)
+        self.output.remove(list(shards))
+        self.output.remove([file for file in files if not file.startswith(NOTES)])
         if "://" not in self.output.url:
             remove(Path(self.output.url, FOLDER))
+            self.output.remove_empty_folders()
+
+
+def is_journal_file(name: str) -> bool:
+    """Return whether a file of a store belongs to the journal of an unfinished job."""
+    return name.startswith((f"{FOLDER}/", *_EARLIER_JOURNAL))
 
 
 def _is_finished(file: str) -> bool:

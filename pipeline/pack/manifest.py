@@ -4,6 +4,7 @@ import hashlib
 import json
 from collections.abc import Iterator
 from contextlib import suppress
+from itertools import chain, count
 from pathlib import Path
 from typing import Any
 
@@ -11,8 +12,8 @@ from vsodpipe.datasets.masks import WHITE_ON_BLACK
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.io.files import replace_atomically
 from vsodpipe.manifest.build import relative_root
-from vsodpipe.pack.videos.layout import Layout
-from vsodpipe.pack.videos.scanned import ScannedVideo
+from vsodpipe.pack.layout import ShardLayout
+from vsodpipe.pack.sources.scanned import ScannedVideo
 
 FOLDER = Path("manifests")
 MAX_FRAMES = 2_000_000
@@ -21,16 +22,17 @@ _HEAD_BYTES = 8192
 """Enough of a manifest to hold its root."""
 
 
-def write_manifest(url: str, attributes: dict[str, Any], layout: Layout) -> Path:
+def write_manifest(url: str, attributes: dict[str, Any], layout: ShardLayout[ScannedVideo]) -> Path:
     """Write the manifest of the store at `url`, one video at a time; return its file.
 
-    That is `manifests/NAME.json`, or `NAME.zarr.json` if the first belongs to other data.
+    That is `manifests/NAME.json`, or `NAME.zarr.json` if the first belongs to other data, and
+    then `NAME.2.zarr.json` and so on.
     """
     name = attributes["dataset"]
     root = url if "://" in url else relative_root(Path(url), FOLDER)
-    file = FOLDER / f"{name}.json"
-    if file.exists() and not _has_root(file, root):
-        file = FOLDER / f"{name}.zarr.json"
+    stems = chain([name, f"{name}.zarr"], (f"{name}.{number}.zarr" for number in count(2)))
+    files = (FOLDER / f"{stem}.json" for stem in stems)
+    file = next(file for file in files if not file.exists() or _has_root(file, root))
     head = {"version": 1, "name": name, "root": root, "store": attributes["fingerprint"]}
     split = {
         "dataset": name,
@@ -61,7 +63,7 @@ def _dump_json(values: dict[str, Any]) -> str:
     return json.dumps({key: value for key, value in values.items() if value is not None})
 
 
-def _describe_video(video: ScannedVideo, layout: Layout) -> dict[str, Any]:
+def _describe_video(video: ScannedVideo, layout: ShardLayout[ScannedVideo]) -> dict[str, Any]:
     settings = layout.settings
     files = video.labels.list_files()
     always = ("img", "flow") if settings.engine is not None else ("img",)
@@ -78,7 +80,7 @@ def _describe_video(video: ScannedVideo, layout: Layout) -> dict[str, Any]:
 
     return {
         "name": video.name,
-        "size": settings.size or video.frames.size,
+        "size": settings.choose_size(video.size),
         "contents": contents,
         "cuts": video.frames.cuts,
         "frames": list(list_frames()),

@@ -6,16 +6,15 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import accumulate
-from typing import NamedTuple
+from typing import Generic, NamedTuple
 
 from vsodpipe.errors import UsageError
-from vsodpipe.pack.shard import Size
-from vsodpipe.pack.videos.scanned import ScannedVideo
-from vsodpipe.pack.videos.settings import MAX_STORE_FRAMES, Settings
-from vsodpipe.store import schema
+from vsodpipe.pack.settings import MAX_STORE_FRAMES, PackSettings, Size
+from vsodpipe.pack.source import V
+from vsodpipe.store import schema, zarr_format
 
 MAX_SHARD_FRAMES = 256
-"""Maximum frames per shard. Flow is computed at the native size, however small the stored one."""
+"""Maximum frames per shard of decoded videos, whose flow is computed at the native size."""
 
 
 class Span(NamedTuple):
@@ -41,39 +40,48 @@ class Shard:
         """Number of its frames."""
         return sum(span.stop - span.start for span in self.spans)
 
+    def name_files(self, arrays: Iterable[str]) -> list[str]:
+        """Return its file in each array."""
+        return [zarr_format.name_shard_file(self.group.named(a), self.number) for a in arrays]
+
 
 def read_capacities(groups: Iterable[schema.SizeGroup]) -> dict[Size, int]:
     """Return the `capacities` of a layout with these groups."""
     return {group.size: group.shard for group in groups}
 
 
+def choose_capacity(settings: PackSettings, arrays: tuple[str, ...], size: Size) -> int:
+    """Return the frames per shard of a new group of frames that are stored at `size`."""
+    frames = schema.shard_frames(arrays, size)
+    return min(MAX_SHARD_FRAMES, frames) if settings.source == "videos" else frames
+
+
 @dataclass(frozen=True)
-class Layout:
+class ShardLayout(Generic[V]):
     """The videos of a store in order, and where their frames lie."""
 
-    videos: Sequence[ScannedVideo]
-    settings: Settings
+    videos: Sequence[V]
+    settings: PackSettings
     capacities: Mapping[Size, int] = field(default_factory=dict)
     """Frames per shard by stored size, where that is decided already, as in an existing store."""
 
     @cached_property
     def arrays(self) -> tuple[str, ...]:
         """The pixel arrays, in the order of the schema."""
-        present = {array for video in self.videos for array in video.labels.arrays}
-        present.update(self.settings.computed_arrays)
+        present = {array for video in self.videos for array in video.hash_arrays(self.settings)}
         return tuple(array for array in schema.KINDS if array in present)
 
     @cached_property
     def offsets(self) -> list[int]:
         """Index of the first frame of each video, and the number of all frames."""
-        return [0, *accumulate(video.frames.count for video in self.videos)]
+        return [0, *accumulate(video.count for video in self.videos)]
 
     @cached_property
     def groups(self) -> list[tuple[schema.SizeGroup, list[int]]]:
         """Each group of frames of one size, with the numbers of its videos."""
         by_size: dict[Size, list[int]] = {}
         for number, video in enumerate(self.videos):
-            by_size.setdefault(self.settings.size or video.frames.size, []).append(number)
+            by_size.setdefault(self.settings.choose_size(video.size), []).append(number)
         return [
             (self._describe_group(size, numbers, is_alone=len(by_size) == 1), numbers)
             for size, numbers in by_size.items()
@@ -101,10 +109,8 @@ class Layout:
         return schema.SizeGroup(
             path="" if is_alone else f"size_{size[0]}x{size[1]}",
             size=size,
-            frames=sum(self.videos[number].frames.count for number in videos),
-            shard=self.capacities.get(
-                size, min(MAX_SHARD_FRAMES, schema.shard_frames(self.arrays, size))
-            ),
+            frames=sum(self.videos[number].count for number in videos),
+            shard=self.capacities.get(size) or choose_capacity(self.settings, self.arrays, size),
             bytes={},
         )
 
@@ -113,7 +119,7 @@ class Layout:
         free = capacity
         for number in videos:
             start = 0
-            count = self.videos[number].frames.count
+            count = self.videos[number].count
             while start < count:
                 stop = min(count, start + free)
                 spans.append(Span(number, start, stop))
@@ -130,6 +136,8 @@ class Layout:
         self, settings: str, group: schema.SizeGroup, number: int, spans: tuple[Span, ...]
     ) -> str:
         videos = [(self.videos[span.video], span) for span in spans]
-        rows = [(v.frames.content, v.labels.content, span.start, span.stop) for v, span in videos]
-        text = json.dumps([settings, group.path, group.size, group.shard, number, rows])
+        rows = [(v.hash_arrays(self.settings), v.size, span[1:]) for v, span in videos]
+        text = json.dumps(
+            [settings, group.path, group.size, group.shard, number, rows], sort_keys=True
+        )
         return hashlib.sha256(text.encode()).hexdigest()[:24]

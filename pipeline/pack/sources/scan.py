@@ -3,7 +3,8 @@
 import hashlib
 import math
 from bisect import bisect_left
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
@@ -16,24 +17,24 @@ from vsodpipe.io.files import make_read_error
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.io.remote_file import RemoteFile
 from vsodpipe.io.video import Location
-from vsodpipe.pack.videos import labels, sources
-from vsodpipe.pack.videos.journal import Journal
-from vsodpipe.pack.videos.network import retry_network
-from vsodpipe.pack.videos.scanned import (
-    BadVideo,
+from vsodpipe.pack.journal import PackJournal
+from vsodpipe.pack.settings import MAX_VIDEO_FRAMES, PackSettings
+from vsodpipe.pack.source import BadVideo
+from vsodpipe.pack.sources import labels, listing
+from vsodpipe.pack.sources.listing import ListedVideo
+from vsodpipe.pack.sources.scanned import (
+    VIDEOS,
     Frames,
     Labels,
     ScannedVideo,
     compress,
     compress_numbers,
 )
-from vsodpipe.pack.videos.settings import MAX_VIDEO_FRAMES, Settings
-from vsodpipe.pack.videos.sources import VideoSource
 
 TIMESTAMP_TOLERANCE = 1e-3
 """Seconds by which a frame may precede its tick: containers round timestamps to a millisecond."""
 
-Request = tuple[VideoSource, ScannedVideo | None]
+ScanRequest = tuple[ListedVideo, ScannedVideo | None]
 """A video, and what an earlier scan found."""
 
 
@@ -41,19 +42,19 @@ Request = tuple[VideoSource, ScannedVideo | None]
 class Scanner:
     """Scans batches of videos; the results are also kept in the journal."""
 
-    journal: Journal
-    settings: Settings
+    journal: PackJournal
+    settings: PackSettings
     masks: labels.MaskSource
     skip_bad: bool
 
     def __call__(
-        self, batch: Sequence[Request], advance: Callable[[], None]
+        self, batch: Sequence[ScanRequest], advance: Callable[[], None]
     ) -> list[ScannedVideo | BadVideo]:
         """Return a result for each video; without `skip_bad`, the first bad one is the last."""
         results: list[ScannedVideo | BadVideo] = []
         for source, known in batch:
             try:
-                results.append(retry_network(partial(self._scan_video, source, known), source.url))
+                results.append(self._scan_video(source, known))
             except DataError as error:
                 results.append(BadVideo(source.url, str(error)))
                 if not self.skip_bad:
@@ -61,28 +62,40 @@ class Scanner:
             advance()
         pairs = zip(results, batch, strict=False)
         fresh = [new for new, (_, old) in pairs if isinstance(new, ScannedVideo) and new != old]
-        self.journal.save_scans(fresh)
+        if fresh:
+            self.journal.save_scans(_name_selection(self.settings), VIDEOS.dump_json(fresh))
         return results
 
-    def _scan_video(self, source: VideoSource, known: ScannedVideo | None) -> ScannedVideo:
-        stamp = source.stamp or sources.read_stamp(source.url)
+    def _scan_video(self, source: ListedVideo, known: ScannedVideo | None) -> ScannedVideo:
+        stamp = source.stamp or listing.read_stamp(source.url)
         if known is not None and known.stamp == stamp and known.url == source.url:
             frames = known.frames
         elif source.frames:
             frames = _scan_folder(source, self.settings)
         else:
-            frames = _scan_file(locate_file(source.url, stamp), stamp, self.settings)
+            frames = _scan_file(listing.locate_file(source.url, stamp), self.settings)
         earlier = known.labels if known and known.frames.count == frames.count else Labels()
         scanned_labels = labels.scan_labels(source, frames, self.masks, earlier)
         return ScannedVideo(source.url, source.name, stamp, frames, scanned_labels)
 
 
-def locate_file(url: str, stamp: str) -> Location:
-    """Return a video file for the decoder; `stamp` begins with its size."""
-    return RemoteFile(url, int(stamp.split()[0])) if "://" in url else url
+def load_scans(
+    journal: PackJournal, settings: PackSettings, files: Iterable[str]
+) -> dict[str, list[ScannedVideo]]:
+    """Return URL -> its scans by an interrupted job; `files` are all files of the store."""
+    scans: dict[str, list[ScannedVideo]] = {}
+    for data in journal.load_scans(_name_selection(settings), files):
+        with suppress(ValueError):  # it is only a cache
+            for video in VIDEOS.validate_json(data):
+                scans.setdefault(video.url, []).append(video)
+    return scans
 
 
-def select_frames(times: Sequence[float], settings: Settings, url: str) -> list[int]:
+def _name_selection(settings: PackSettings) -> str:
+    return f"{settings.stride}-{settings.fps}"
+
+
+def select_frames(times: Sequence[float], settings: PackSettings, url: str) -> list[int]:
     """Return the numbers of the frames to store, given the time of each frame of a video.
 
     With `fps`, that is the first frame at or after each tick. No frame is repeated. Raises
@@ -97,13 +110,13 @@ def select_frames(times: Sequence[float], settings: Settings, url: str) -> list[
     return [0, *(np.flatnonzero(np.diff(ticks)) + 1).tolist()]
 
 
-def _scan_file(location: Location, stamp: str, settings: Settings) -> Frames:
+def _scan_file(location: Location, settings: PackSettings) -> Frames:
     index = video_index.index_video(location, shots.THUMBNAIL, MAX_VIDEO_FRAMES)
     numbers = select_frames(index.times, settings, str(location))
-    return _describe_frames(_hash_file(location, stamp), index, numbers)
+    return _describe_frames(_hash_file(location), index, numbers)
 
 
-def _scan_folder(source: VideoSource, settings: Settings) -> Frames:
+def _scan_folder(source: ListedVideo, settings: PackSettings) -> Frames:
     if settings.fps is not None:
         raise UsageError(
             f"--fps: {source.url} is a folder of frames, without a frame rate. Use --stride."
@@ -136,11 +149,10 @@ def _describe_frames(
     )
 
 
-def _hash_file(location: Location, stamp: str) -> str:
-    """Return a hash of a file's content; of a large remote one, of its size and version."""
+def _hash_file(location: Location) -> str:
+    """Return a hash of a file's content."""
     if isinstance(location, RemoteFile):
-        content = f"{location.url} {stamp}".encode() if location.content is None else None
-        return hashlib.sha256(content or location.content or b"").hexdigest()[:16]
+        return location.compute_sha256()[:16]
     try:
         with open(location, "rb") as file:
             return hashlib.file_digest(file, "sha256").hexdigest()[:16]

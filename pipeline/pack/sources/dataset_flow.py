@@ -1,6 +1,6 @@
 """`vsodpipe pack DATASET --engine E`: whether its flow files serve, and what they lack."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -10,9 +10,9 @@ from vsodpipe.errors import DataError
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.formats import FLOW_FORMATS
-from vsodpipe.pack.options import JobOptions
-from vsodpipe.pack.plan import VECTOR_FORMATS
+from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.settings import Flow
+from vsodpipe.pack.sources.files import VECTOR_FORMATS
 from vsodpipe.runtime.progress import Reporter
 
 IMAGE_FORMATS = tuple(name for name, form in FLOW_FORMATS.items() if form.is_flow_image)
@@ -43,7 +43,7 @@ class Completion:
     """Videos without flow."""
 
 
-def plan_completion(options: JobOptions, flow: Flow, reporter: Reporter) -> Completion | None:
+def plan_completion(options: PackOptions, flow: Flow, reporter: Reporter) -> Completion | None:
     """Return what the flow files of a dataset lack; None if the engine has to compute all flow.
 
     The files serve if they are of the engine of `options`, and hold what `flow` stores. Says why
@@ -61,7 +61,7 @@ def plan_completion(options: JobOptions, flow: Flow, reporter: Reporter) -> Comp
         lacking = "vectors" if flow != "picture" and found[-1] is None else "images of this engine"
         reason = f"have no {lacking}"
     else:
-        engine, _ = flow_job.create_engine(options.flow_options(), Reporter(quiet=True))
+        engine, _ = options.create_engine(Reporter(quiet=True))
         reason = next(filter(None, (_find_misfit(f, engine.fingerprint) for f in needed)), "")
     if reason:
         reporter.say(
@@ -75,11 +75,23 @@ def plan_completion(options: JobOptions, flow: Flow, reporter: Reporter) -> Comp
     )
 
 
+def has_other_flow(options: PackOptions, engine: Mapping[str, Any] | None) -> bool:
+    """Return whether a dataset has flow files of another `engine` than this fingerprint."""
+    try:
+        videos = catalogue.find(options.name, catalogue.data_root(options.data)).videos
+    except DataError:  # listing the videos reports it
+        return False
+    files = _find_files(videos, IMAGE_FORMATS)
+    if files is None:
+        return any(frame.flow for video in videos for frame in video.frames)
+    return any(record.get("engine") != engine for record in files.records)
+
+
 def _find_files(videos: Sequence[VideoFiles], forms: Sequence[str]) -> FlowFiles | None:
     """Return the flow in the first of `forms` that any video has."""
     for name in forms:
         form = FLOW_FORMATS[name]
-        found = (flow_record.read_metadata(video.flow_beside(form.folder)) for video in videos)
+        found = (flow_record.read_metadata(v.flow_beside(form.folder), v.name) for v in videos)
         records = [record for record in found if record is not None]
         if any(record.get("format") == form.words for record in records):
             return FlowFiles(name, records)
@@ -95,7 +107,9 @@ def _find_misfit(files: FlowFiles, engine: dict[str, object]) -> str:
     return ""
 
 
-def _plan_jobs(options: JobOptions, needed: Sequence[FlowFiles]) -> tuple[flow_job.JobOptions, ...]:
+def _plan_jobs(
+    options: PackOptions, needed: Sequence[FlowFiles]
+) -> tuple[flow_job.JobOptions, ...]:
     """Return the jobs of `vsodpipe flow` that give other videos the same kinds of files.
 
     Formats that hold the same flow share a job, so that the engine runs once.

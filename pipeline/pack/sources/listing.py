@@ -2,28 +2,28 @@
 
 import glob
 import os
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
-from typing import Any
 from urllib.parse import unquote, urlsplit
 
 from vsodpipe.datasets import catalogue, folders, select
 from vsodpipe.datasets.catalogue import FrameFiles, VideoFiles
-from vsodpipe.errors import DataError, UsageError
-from vsodpipe.io import archive, images, remote
+from vsodpipe.errors import DataError, MissingFileError, UsageError
+from vsodpipe.io import archive, images, remote, remote_listing
+from vsodpipe.io.files import make_read_error
 from vsodpipe.io.fingerprints import compute_fingerprints
+from vsodpipe.io.remote_file import RemoteFile
 from vsodpipe.io.text import read_text
-from vsodpipe.pack.videos.settings import MAX_VIDEOS
+from vsodpipe.io.video import Location
+from vsodpipe.pack.settings import check_video_count
+from vsodpipe.pack.sources.scanned import ScannedVideo
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.store.cache import retry
-
-_VERSION_KEYS = ("ETag", "etag", "generation", "LastModified", "last_modified", "mtime", "created")
-"""What file systems call the version of a file, the most telling first."""
 
 
 @dataclass(frozen=True, slots=True)
-class VideoSource:
+class ListedVideo:
     """A video file, or a folder of frames."""
 
     url: str
@@ -42,10 +42,10 @@ def is_video_argument(name: str) -> bool:
     if _is_video_list(name):
         return True
     if "://" in name:
-        return name.endswith("/") or _has_wildcards(name) or _is_video_file(name)
+        return name.endswith("/") or remote_listing.has_wildcards(name) or _is_video_file(name)
     path = Path(name)
     if path.is_dir():
-        is_dataset = catalogue.layout_of(path) is not None or bool(folders.list_images(path))
+        is_dataset = catalogue.has_videos(path) or bool(folders.list_images(path))
         return not is_dataset and any(
             _is_video_file(str(file)) for file in folders.list_entries(path)
         )
@@ -54,12 +54,12 @@ def is_video_argument(name: str) -> bool:
     return glob.has_magic(name) or _is_video_file(name)
 
 
-def find_sources(names: Sequence[str], root: Path, reporter: Reporter) -> list[VideoSource]:
+def find_sources(names: Sequence[str], root: Path, reporter: Reporter) -> list[ListedVideo]:
     """Return the videos that `names` stand for, each once; `root` is the data root.
 
     Raises UsageError for a name without videos, and for more than `MAX_VIDEOS`.
     """
-    sources: list[VideoSource] = []
+    sources: list[ListedVideo] = []
     local = []
     for name in names:
         if _is_video_list(name):
@@ -69,60 +69,50 @@ def find_sources(names: Sequence[str], root: Path, reporter: Reporter) -> list[V
         else:
             local.append(name)
     matches = sum(len(glob.glob(name, recursive=True)) for name in local if glob.has_magic(name))
-    check_count(len(sources) + matches)
+    check_video_count(len(sources) + matches)
     if local:
         sources += _describe_local(select.find_videos(local, root, reporter).videos)
-    check_count(len(sources))
+    check_video_count(len(sources))
     return list({source.url: source for source in sources}.values())
 
 
-def check_count(videos: int) -> None:
-    """Raise UsageError for more videos than a store may hold."""
-    if videos > MAX_VIDEOS:
-        raise UsageError(
-            f"{videos} videos: a store holds {MAX_VIDEOS} at most. Pack them into several stores; "
-            "VideoDataset takes a list."
-        )
+def locate_file(url: str, stamp: str) -> Location:
+    """Return a video file for the decoder; `stamp` is from `read_stamp`."""
+    return RemoteFile.locate(url, stamp) if "://" in url else url
+
+
+def find_again(video: ScannedVideo) -> ListedVideo | None:
+    """Return a stored video as if it were named again; None if its frames are gone."""
+    if not video.frames.files:
+        return ListedVideo(video.url, video.name)
+    with suppress(DataError, UsageError):
+        (listed,) = find_sources([video.url], Path(), Reporter(quiet=True))
+        return listed
+    return None
 
 
 def read_stamp(url: str) -> str:
     """Return size and version of a file. Raises DataError if there is none."""
     try:
-        if "://" not in url:
-            status = os.stat(url)
-            return f"{status.st_size} {status.st_mtime_ns}"
-        system, path = remote.open_filesystem(url)
-        system.invalidate_cache(path)
-        return make_stamp(system.info(path))
-    except FileNotFoundError as error:
+        if "://" in url:
+            return remote.read_status(url).stamp
+        status = os.stat(url)
+    except (FileNotFoundError, MissingFileError) as error:
         raise DataError(f"{url}: no such video file. Check the path or URL.") from error
+    except OSError as error:
+        raise make_read_error(url, error) from error
+    return f"{status.st_size} {status.st_mtime_ns}"
 
 
-def make_stamp(info: Mapping[str, Any]) -> str:
-    """Return `SIZE VERSION` from what fsspec knows about a file."""
-    return f"{info.get('size') or 0} {next((info[k] for k in _VERSION_KEYS if info.get(k)), '')}"
-
-
-def list_files(url: str, pattern: str = "") -> dict[str, str]:
-    """Return URL and stamp of the files in a folder, or of those that match a glob `pattern`."""
-    system, path = remote.open_filesystem(url)
-    system.invalidate_cache()
-    try:
-        if pattern:
-            infos = list(system.glob(path, detail=True).values())
-        else:
-            infos = system.ls(path, detail=True)
-    except (FileNotFoundError, NotADirectoryError):
-        return {}
-    finally:  # later reads must see the files as they are then
-        system.invalidate_cache()
-    files = sorted((i for i in infos if i["type"] != "directory"), key=_order_naturally)
-    name_url = system.unstrip_protocol if "://" in url else str
-    return {name_url(info["name"]): make_stamp(info) for info in files}
-
-
-def _order_naturally(info: Mapping[str, Any]) -> list[tuple[int, str]]:
-    return images.natural_key(info["name"])
+def list_files(folder: str) -> dict[str, str]:
+    """Return path or URL and stamp of the files in a folder; none if there is no such folder."""
+    if "://" not in folder:
+        paths = folders.list_entries(Path(folder))
+        stamps = {str(path): read_stamp(str(path)) for path in paths if path.is_file()}
+    else:
+        files = remote_listing.list_folder(folder).items()
+        stamps = {url: status.stamp if status else read_stamp(url) for url, status in files}
+    return {url: stamps[url] for url in sorted(stamps, key=images.natural_key)}
 
 
 def _to_path(name: str) -> PurePosixPath:
@@ -130,18 +120,13 @@ def _to_path(name: str) -> PurePosixPath:
     return PurePosixPath(unquote(urlsplit(name).path) if is_web else name)
 
 
-def _has_wildcards(url: str) -> bool:
-    is_web = url.startswith(("http://", "https://"))
-    return "*" in urlsplit(url).path if is_web else glob.has_magic(url)
-
-
 def _is_video_file(name: str) -> bool:
     path = _to_path(name)
     return path.suffix.lower() in images.VIDEO_SUFFIXES and not path.name.startswith(".")
 
 
-def _make_source(url: str, stamp: str | None = None) -> VideoSource:
-    return VideoSource(url, _to_path(url).stem, stamp)
+def _make_source(url: str, stamp: str | None = None) -> ListedVideo:
+    return ListedVideo(url, _to_path(url).stem, stamp)
 
 
 def _is_video_list(name: str) -> bool:
@@ -167,19 +152,29 @@ def _read_list(name: str) -> Iterator[str]:
             yield line if "://" in line else os.path.abspath(Path(name).parent / line)
 
 
-def _list_remote(url: str) -> list[VideoSource]:
-    if not _has_wildcards(url) and _is_video_file(url):
+def _list_remote(url: str) -> list[ListedVideo]:
+    if not remote_listing.has_wildcards(url) and _is_video_file(url):
         return [_make_source(url)]
-    if not _has_wildcards(url) and _to_path(url).suffix.lower() in (".zip", ".tar", ".gz", ".tgz"):
+    if not remote_listing.has_wildcards(url) and _to_path(url).suffix.lower() in (
+        ".zip",
+        ".tar",
+        ".gz",
+        ".tgz",
+    ):
         raise UsageError(f"{url}: archives are read from a disk only. Download it first.")
-    files = retry(lambda: list_files(url, url if _has_wildcards(url) else ""), url)
-    sources = [_make_source(file, stamp) for file, stamp in files.items() if _is_video_file(file)]
+    is_glob = remote_listing.has_wildcards(url)
+    files = (remote_listing.match_files if is_glob else remote_listing.list_folder)(url)
+    sources = [
+        _make_source(file, status.stamp if (status := files[file]) else None)
+        for file in sorted(files, key=images.natural_key)
+        if _is_video_file(file)
+    ]
     if not sources:
         raise UsageError(f"{url}: no video files there. Check the URL, and quote a glob.")
     return sources
 
 
-def _describe_local(videos: Sequence[VideoFiles]) -> Iterator[VideoSource]:
+def _describe_local(videos: Sequence[VideoFiles]) -> Iterator[ListedVideo]:
     folders_of_frames = [video for video in videos if video.file is None]
     stamps = iter(
         compute_fingerprints(
@@ -189,13 +184,13 @@ def _describe_local(videos: Sequence[VideoFiles]) -> Iterator[VideoSource]:
     for video in videos:
         if video.file is not None:
             url = os.path.abspath(video.file)
-            yield VideoSource(url, video.name, read_stamp(url))
+            yield ListedVideo(url, video.name, read_stamp(url))
             continue
         first = video.frames[0].img
         url = os.path.abspath(first.parent if len(video.frames) > 1 else first)
         frames = tuple(_make_absolute(frame) for frame in video.frames)
         masks = tuple(mask.absolute() for mask in video.masks)
-        yield VideoSource(url, video.name, next(stamps), frames, masks)
+        yield ListedVideo(url, video.name, next(stamps), frames, masks)
 
 
 def _make_absolute(frame: FrameFiles) -> FrameFiles:

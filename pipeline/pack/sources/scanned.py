@@ -3,7 +3,7 @@
 import base64
 import json
 import zlib
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from itertools import accumulate
 from typing import Any
@@ -11,7 +11,7 @@ from typing import Any
 from pydantic import TypeAdapter
 
 from vsodpipe.io.video_index import SeekPoint
-from vsodpipe.pack.shard import Size
+from vsodpipe.pack.settings import PackSettings, Size
 
 
 def compress(values: Any) -> str:
@@ -85,7 +85,7 @@ class Labels:
 
 @dataclass(frozen=True, slots=True)
 class ScannedVideo:
-    """A video that can be packed."""
+    """A video that can be packed; a `PackVideo`."""
 
     url: str
     name: str
@@ -93,13 +93,37 @@ class ScannedVideo:
     frames: Frames
     labels: Labels = Labels()
 
+    @property
+    def size(self) -> Size:
+        """The native size of its frames."""
+        return self.frames.size
 
-@dataclass(frozen=True, slots=True)
-class BadVideo:
-    """A video that cannot be packed, and why."""
+    @property
+    def count(self) -> int:
+        """Number of its stored frames."""
+        return self.frames.count
 
-    url: str
-    reason: str
+    @property
+    def cuts(self) -> tuple[int, ...]:
+        """The stored frames that begin a new shot."""
+        return self.frames.cuts
+
+    def hash_arrays(self, settings: PackSettings) -> Mapping[str, str]:
+        """Return for each of its arrays a hash of all that it depends on, besides `settings`."""
+        content = self.frames.content
+        shots = zlib.crc32(str(self.cuts).encode())
+        hashes = dict.fromkeys(settings.computed_arrays, f"{content} {shots}")
+        return hashes | {"img": content} | dict.fromkeys(self.labels.arrays, self.labels.content)
+
+    def list_names(self) -> list[str]:
+        """Return the name of each stored frame."""
+        return self.frames.list_names()
+
+    def list_present(self, array: str) -> list[bool]:
+        """Return whether each stored frame has `array`, which is one of the video's."""
+        if array not in self.labels.arrays:
+            return [True] * self.count
+        return [file is not None for file in self.labels.list_files()[array]]
 
 
 VIDEOS = TypeAdapter(list[ScannedVideo])

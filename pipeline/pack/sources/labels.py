@@ -13,11 +13,12 @@ from vsodpipe.errors import DataError
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.fingerprints import compute_fingerprints
-from vsodpipe.pack import shard
-from vsodpipe.pack.videos import sources
-from vsodpipe.pack.videos.scanned import Frames, Labels, compress
-from vsodpipe.pack.videos.settings import FILE_ARRAYS
-from vsodpipe.pack.videos.sources import VideoSource
+from vsodpipe.pack.sources import file_rows, listing
+from vsodpipe.pack.sources.listing import ListedVideo
+from vsodpipe.pack.sources.scanned import Frames, Labels, compress
+
+FILE_ARRAYS = ("gt", "depth", "thermal")
+"""Arrays that come from files beside the frames."""
 
 
 @dataclass(frozen=True)
@@ -34,7 +35,7 @@ class MaskSource:
     """Whether they belong to a published dataset, whose background is dark."""
 
 
-def scan_labels(source: VideoSource, frames: Frames, masks: MaskSource, known: Labels) -> Labels:
+def scan_labels(source: ListedVideo, frames: Frames, masks: MaskSource, known: Labels) -> Labels:
     """Return the labels of a video: `known`, if their files are unchanged or were not asked for.
 
     Raises DataError for masks that match no frame, have another size or cannot be decoded.
@@ -49,7 +50,7 @@ def scan_labels(source: VideoSource, frames: Frames, masks: MaskSource, known: L
     if listed:
         files["gt"] = {}
     stamps = {
-        url: sources.read_stamp(url) for by_name in files.values() for url in by_name.values()
+        url: listing.read_stamp(url) for by_name in files.values() for url in by_name.values()
     }
     stamp = _hash_json([stamps, listed, masks.choice, frames.numbers, frames.size])
     if not stamps and not listed:
@@ -90,14 +91,14 @@ def scan_labels(source: VideoSource, frames: Frames, masks: MaskSource, known: L
     )
 
 
-def _list_masks(source: VideoSource, masks: MaskSource) -> dict[str, str]:
+def _list_masks(source: ListedVideo, masks: MaskSource) -> dict[str, str]:
     """Return URL and stamp of each mask of a video that has yet to be matched to a frame."""
     if masks.folder is None:
-        return {str(mask): sources.read_stamp(str(mask)) for mask in source.masks}
+        return {str(mask): listing.read_stamp(str(mask)) for mask in source.masks}
     stem = PurePosixPath(source.url.partition("?")[0]).stem
     names = [source.name, *([] if source.frames else [stem]), *([""] if masks.is_single else [])]
     for name in dict.fromkeys(names):
-        files = sources.list_files(f"{masks.folder}/{name}".rstrip("/"))
+        files = listing.list_files(f"{masks.folder}/{name}".rstrip("/"))
         if mask_files := {url: stamp for url, stamp in files.items() if _is_image(url)}:
             return mask_files
     return {}
@@ -109,7 +110,7 @@ def _is_image(url: str) -> bool:
 
 
 def _match_masks(
-    source: VideoSource, total: int, urls: Sequence[str]
+    source: ListedVideo, total: int, urls: Sequence[str]
 ) -> tuple[dict[str, str], str]:
     """Return frame name -> mask, and what was assumed. `total` is the length of the video."""
     names = [frame.name for frame in source.frames] or [f"{n:05d}" for n in range(total)]
@@ -128,7 +129,7 @@ def _match_masks(
 def _check_file(url: str, array: str, frames: Frames, reading: MaskEncoding) -> int:
     """Return the checksum of a file. Raises DataError unless it decodes to the frames' size."""
     data = read_bytes(url)
-    size = shard.decode(array, data, url, reading).shape[:2]
+    size = file_rows.decode_file(array, data, url, reading).shape[:2]
     images.check_size(url, size, frames.size, "like its frame", "Export it at that size.")
     return zlib.crc32(data)
 

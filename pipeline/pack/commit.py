@@ -1,0 +1,170 @@
+"""Committing the new content of a store.
+
+Everything that replaces a file of the store is staged first. Once the journal says that all is
+staged, the files are moved into place, the root's metadata last. After an interruption, the next
+job finishes the moves.
+"""
+
+import json
+import os
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe.errors import VsodpipeError
+from vsodpipe.io.files import is_leftover
+from vsodpipe.io.output import OutputFolder
+from vsodpipe.pack import journal as journal_files
+from vsodpipe.pack import metadata
+from vsodpipe.pack.features import outgrown_features
+from vsodpipe.pack.journal import Note, PackJournal
+from vsodpipe.pack.layout import Shard, ShardLayout
+from vsodpipe.pack.source import Provenance
+from vsodpipe.pack.stored import SOURCES, StoredState
+from vsodpipe.store import features, hdf5_format, schema, zarr_format
+from vsodpipe.store.reader import Store
+from vsodpipe.store.zarr_format import ROOT
+
+HDF5_FILE = "store.h5"
+"""Name of an HDF5 store while it lies beside the shards that it is assembled from."""
+_OWN_FOLDERS = ("has_", "size_", features.PREFIX)
+"""Prefixes of the folders of a store that the schema does not list."""
+
+
+@dataclass(frozen=True)
+class Commit:
+    """The new content of a store, whose shards are all written."""
+
+    journal: PackJournal
+    owner: bytes
+    """The token that this job wrote to the journal."""
+    layout: ShardLayout[Any]
+    provenance: Provenance
+    stored: StoredState[Any]
+
+
+def commit_store(commit: Commit) -> None:
+    """Write the metadata, and move all staged files into place or assemble the HDF5 file.
+
+    Raises VsodpipeError if another job has taken over the store.
+    """
+    journal = commit.journal
+    output = journal.output
+    layout = commit.layout
+    stored = commit.stored
+    if output.read(journal_files.OWNER) != commit.owner:
+        raise VsodpipeError(f"{output.url}: another process is packing there. Stop one, run again.")
+    old = Store(stored.url) if stored.shards else None
+    notes = _collect_notes(journal, layout, stored, old)
+    attributes, tables = metadata.describe_store(layout, commit.provenance, notes)
+    if layout.settings.container == "hdf5":
+        folder = Path(output.url)
+        hdf5_format.assemble(folder / HDF5_FILE, attributes, tables, folder)
+        os.replace(folder / HDF5_FILE, stored.url)
+        journal.discard()
+        return
+    files = dict(zarr_format.encode_metadata_files(attributes, tables))
+    existing = output.list_files()
+    kept, markers = _keep_features(output, existing, old, tables["stored_crc32c"][:, 0])
+    files |= {**commit.provenance.files, **markers}
+    for name, data in files.items():
+        journal.staging.write(name, data)
+    staged = list(files)  # only these: an earlier plan may have staged other shards
+    kept.update(files)
+    for shard in layout.shards:
+        kept.update(shard.name_files(layout.arrays))
+        if shard.key not in stored.shards and stored.is_occupied(shard):
+            staged += shard.name_files(layout.arrays)
+    obsolete = [name for name in existing if name not in kept and _is_own_file(name)]
+    output.write(journal_files.COMMIT, json.dumps({"keep": staged, "delete": obsolete}).encode())
+    finish_commit(journal)
+
+
+def finish_commit(journal: PackJournal) -> None:
+    """Move the staged files into place and delete the journal, if it says that all are staged."""
+    output = journal.output
+    data = output.read(journal_files.COMMIT)
+    if data is None:
+        return
+    plan = json.loads(data)
+    staged = set(journal.staging.list_files()) & set(plan["keep"])
+    for name in sorted(staged, key=lambda name: name == ROOT):
+        output.move(f"{journal_files.STAGED}/{name}", name)
+    output.remove([name for name in plan["delete"] if _is_own_file(name)])
+    journal.discard()
+
+
+def abandon_work(journal: PackJournal, attributes: Mapping[str, Any]) -> None:
+    """Delete the journal, and the shards that the store with these `attributes` does not have."""
+    try:
+        shards = {
+            zarr_format.name_shard_file(group.named(array), number)
+            for group in (schema.SizeGroup(**values) for values in attributes.get("groups", ()))
+            for array in attributes["arrays"]
+            for number in range(group.shards)
+        }
+    except (ValueError, TypeError, KeyError):  # nothing tells which are the store's
+        journal.discard()
+        return
+    files = journal.output.list_files()
+    journal.discard([name for name in files if _is_shard_file(name) and name not in shards])
+
+
+def _keep_features(
+    output: OutputFolder, files: Sequence[str], old: Store | None, checksums: NDArray[np.uint32]
+) -> tuple[set[str], dict[str, bytes]]:
+    """Return the files of cached features that stay, and new files that mark arrays as outgrown.
+
+    `checksums` are those of the new images.
+    """
+    if old is None or not outgrown_features.is_prefix(old.checksums("img"), checksums):
+        return set(), {}
+    cached = [name for name in files if name.startswith(features.PREFIX)]
+    if len(checksums) == len(old):
+        return set(cached), {}
+    markers = outgrown_features.make_markers(output, cached)
+    folders = tuple(f"{name.partition('/')[0]}/c/" for name in markers)
+    return {name for name in cached if name.startswith(folders)}, markers
+
+
+def _is_own_file(name: str) -> bool:
+    """Return whether `pack` wrote a file in the store, other than its root and its journal."""
+    if name == SOURCES:
+        return True
+    folder, _, rest = name.partition("/")
+    is_array = folder in schema.KINDS or folder in schema.TABLES or folder.startswith(_OWN_FOLDERS)
+    return (is_array and bool(rest) and ".." not in rest.split("/")) or is_leftover(name)
+
+
+def _is_shard_file(name: str) -> bool:
+    array, has_chunks, _ = name.partition("/c/")
+    return bool(has_chunks) and _is_own_file(name) and array.rpartition("/")[2] in schema.KINDS
+
+
+def _collect_notes(
+    journal: PackJournal, layout: ShardLayout[Any], stored: StoredState[Any], old: Store | None
+) -> Iterator[Note]:
+    """Yield the note of each shard: from the store if the shard stays, else from the journal."""
+    for shard in layout.shards:
+        if old is not None and shard.key in stored.shards:
+            yield _restore_note(old, stored.layout, stored.shards[shard.key])
+        elif (note := journal.load_note(shard.key)) is not None:
+            yield note
+        else:
+            raise VsodpipeError(f"{journal.output.url}: a shard is missing. Run again.")
+
+
+def _restore_note(store: Store, layout: ShardLayout[Any], shard: Shard) -> Note:
+    starts = [(layout.offsets[span.video], span) for span in shard.spans]
+    rows = np.concatenate([np.arange(first + s.start, first + s.stop) for first, s in starts])
+    (group,) = (group for group in store.groups if group.path == shard.group.path)
+    note: dict[str, Any] = {"bytes": {}, "stored": {}, "source": {}}
+    for column, array in enumerate(store.arrays):
+        note["bytes"][array] = group.bytes[array][shard.number]
+        note["stored"][array] = store.checksums(array)[rows]
+        note["source"][array] = store.source_crc32c[rows, column]
+    return note

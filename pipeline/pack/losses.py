@@ -1,0 +1,86 @@
+"""Nothing that a store holds is lost without being asked for."""
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
+from fnmatch import fnmatchcase
+from pathlib import Path
+from typing import Any
+
+from vsodpipe.datasets import catalogue
+from vsodpipe.errors import DataError, UsageError, counted, few, shell, similar
+from vsodpipe.io.text import make_name_key
+from vsodpipe.pack.layout import ShardLayout
+from vsodpipe.pack.source import PackVideo
+
+MAX_NAMED_VIDEOS = 5
+"""Videos that a remedy names."""
+
+
+class Removal:
+    """The videos that `--remove` names; `*` stands for any text."""
+
+    def __init__(self, patterns: Iterable[str]) -> None:
+        self._patterns = {make_name_key(pattern) for pattern in patterns}
+        self._globs = {p: p.replace("[", "[[]") for p in self._patterns if "*" in p}
+        self._used: set[str] = set()
+
+    def is_removed(self, name: str) -> bool:
+        """Return whether a video is to be removed."""
+        matches = {pattern for pattern, glob in self._globs.items() if fnmatchcase(name, glob)}
+        matches |= self._patterns & {name}
+        self._used |= matches
+        return bool(matches)
+
+    def check_used(self, store: str, names: Sequence[str]) -> None:
+        """Raise UsageError for a pattern that has matched no video; the store has `names`."""
+        for pattern in sorted(self._patterns - self._used):
+            raise UsageError(
+                f"--remove {pattern}: {store} has no such video.{similar(pattern, names)} It has "
+                f"{few(names) or 'none'}."
+            )
+
+
+def list_stored_names(attributes: Mapping[str, Any]) -> list[str]:
+    """Return the names of the videos of a store, which may be corrupt."""
+    names = attributes.get("videos")
+    return list(map(str, names)) if isinstance(names, list) else []
+
+
+def find_dropped(
+    names: Iterable[str], stored: Sequence[PackVideo], layout: ShardLayout[Any]
+) -> list[str]:
+    """Return those `names` of stored videos that `layout` has under no name."""
+    settings = layout.settings
+    remaining = {video.name for video in layout.videos}
+    dropped = [name for name in names if name not in remaining]
+    if dropped:
+        contents = {video.hash_arrays(settings)["img"] for video in layout.videos}
+        remaining = {v.name for v in stored if v.hash_arrays(settings)["img"] in contents}
+    return [name for name in dropped if name not in remaining]
+
+
+def check_recoverable(store: str, dropped: Sequence[str], dataset: str, root: Path | None) -> None:
+    """Raise DataError unless `dataset` in the data root `root` still has the `dropped` videos."""
+    available: Collection[str] = ()
+    if root is not None and catalogue.is_bare(dataset) and (root / dataset).is_dir():
+        with suppress(DataError, UsageError):
+            available = {video.name for video in catalogue.find(dataset, root).videos}
+    if lost := [name for name in dropped if name not in available]:
+        options = shell(*(word for name in lost[:MAX_NAMED_VIDEOS] for word in ("--remove", name)))
+        more = " and so on (* stands for any text)" if len(lost) > MAX_NAMED_VIDEOS else ""
+        raise DataError(
+            f"{store}: would lose {counted(len(lost), 'video')} that cannot be rebuilt, as the "
+            f"files are gone or not named: {few(lost)}. Restore or name them, choose another store "
+            f"with --out, or add {options}{more}."
+        )
+
+
+def check_arrays(store: str, stored: ShardLayout[Any], layout: ShardLayout[Any]) -> None:
+    """Raise DataError if the videos that stay in a store would lose an array altogether."""
+    names = {video.name for video in layout.videos}
+    staying = ShardLayout([v for v in stored.videos if v.name in names], stored.settings)
+    if lost := [array for array in staying.arrays if array not in layout.arrays]:
+        raise DataError(
+            f"{store}: would lose all its {' and '.join(lost)}, whose files are gone. Restore "
+            "them, or use --force to pack it without."
+        )

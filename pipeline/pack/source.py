@@ -1,0 +1,155 @@
+"""What the writer asks of a source, and of its videos."""
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Generic, Protocol, TypeVar
+
+from vsodpipe.io.derived import Record
+from vsodpipe.pack.journal import PackJournal
+from vsodpipe.pack.rows import ReadContext, RowReader
+from vsodpipe.pack.settings import PackSettings, Size
+from vsodpipe.runtime.cluster import Cluster
+from vsodpipe.runtime.progress import Reporter
+
+
+class PackVideo(Protocol):
+    """A video of a store, as it is or as it will be."""
+
+    @property
+    def name(self) -> str:
+        """Its name in the store."""
+
+    @property
+    def size(self) -> Size:
+        """The native size of its frames."""
+
+    @property
+    def count(self) -> int:
+        """Number of its stored frames."""
+
+    @property
+    def cuts(self) -> Sequence[int] | None:
+        """The stored frames that begin a new shot; None if they were not searched for."""
+
+    def hash_arrays(self, settings: PackSettings) -> Mapping[str, str]:
+        """Return for each of its arrays a hash of all that it depends on, besides `settings`."""
+
+    def list_names(self) -> Sequence[str]:
+        """Return the name of each stored frame."""
+
+    def list_present(self, array: str) -> Sequence[bool]:
+        """Return whether each stored frame has `array`, which is one of the video's."""
+
+
+V = TypeVar("V", bound=PackVideo)
+
+
+@dataclass(frozen=True, slots=True)
+class BadVideo:
+    """A video that cannot be packed, and why."""
+
+    url: str
+    reason: str
+
+    def as_record(self) -> dict[str, str]:
+        """Return its entry in the attribute `skipped` of a store."""
+        return {"video": self.url, "reason": self.reason}
+
+
+@dataclass(frozen=True, kw_only=True)
+class ListContext(Generic[V]):
+    """The store for which a source lists its videos."""
+
+    attributes: Mapping[str, Any]
+    """Those of the store as it is; empty if it is new."""
+    stored: Sequence[V]
+    is_rebuilt: bool
+    """Whether nothing of the store is kept, so that the `stored` videos have to be read again."""
+    is_removed: Callable[[str], bool]
+    """Returns whether the video of this name is to be left out."""
+    journal: PackJournal
+    files: Collection[str]
+    """All files of the store and its journal."""
+    cluster: Cluster
+    reporter: Reporter
+
+
+@dataclass(frozen=True)
+class Listing(Generic[V]):
+    """The videos that a store is to have, in order."""
+
+    videos: Sequence[V]
+    skipped: Sequence[BadVideo]
+    is_stored: bool
+    """Whether the store has exactly this already."""
+    unlisted: int = 0
+    """Videos that the store keeps, although they were not named."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Provenance:
+    """What a store says about its source."""
+
+    dataset: str
+    split: str | None
+    flow: Mapping[str, Any] | None
+    """Metadata of the flow images, else of the vectors."""
+    vectors: Mapping[str, Any] | None
+    record: Record
+    skipped: Sequence[BadVideo] | None
+    """None if the store gets no such attribute."""
+    files: Mapping[str, bytes] = field(default_factory=dict)
+    """Further files of the store, for `PackSource.load_stored`."""
+
+
+@dataclass(frozen=True)
+class SourceSample:
+    """What an estimate needs to know about a source."""
+
+    videos: int
+    frames: Mapping[Size, float]
+    """Approximate number of frames by native size."""
+    arrays: tuple[str, ...]
+    size: Size
+    """Native size of the frames that `readers` read."""
+    readers: Sequence[RowReader]
+    """They read a few frames of one video."""
+
+
+class PackSource(Protocol[V]):
+    """Videos to pack, with the settings that they are read with."""
+
+    @property
+    def dataset(self) -> str:
+        """The name of their dataset."""
+
+    @property
+    def context(self) -> ReadContext:
+        """The settings, and the engine if there is one."""
+
+    @property
+    def is_cheap(self) -> bool:
+        """Whether reading everything again costs little, as no flow is computed.
+
+        Then a damaged store is rebuilt unasked, and a job with bad input leaves no work behind.
+        """
+
+    def load_stored(self, url: str) -> list[V]:
+        """Return the videos of a store of this kind of source. Raises DataError if damaged."""
+
+    def list_videos(self, context: ListContext[V]) -> Listing[V]:
+        """Return the videos that the store is to have. Raises DataError for a bad one."""
+
+    def plan_readers(
+        self, video: V, start: int, stop: int, arrays: Collection[str]
+    ) -> list[RowReader]:
+        """Return readers for some `arrays` of the stored frames `start` to `stop` - 1."""
+
+    def check_unchanged(self, url: str) -> None:
+        """Raise DataError if files have changed in a way that their readers do not notice."""
+
+    def describe(self, listing: Listing[V]) -> Provenance:
+        """Return what the store of `listing` says about its source."""
+
+    def take_sample(self, frames: int) -> SourceSample:
+        """Return the extent of the source, and readers for up to this many frames."""

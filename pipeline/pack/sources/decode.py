@@ -1,0 +1,124 @@
+"""Reading rows by decoding a video, and computing its flow shot by shot."""
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass
+from functools import lru_cache, partial
+from itertools import islice
+
+import numpy as np
+
+from vsodpipe.errors import DataError
+from vsodpipe.flows import Image
+from vsodpipe.flows.colour import flow_to_picture
+from vsodpipe.flows.occlusion import find_occlusion
+from vsodpipe.flows.pairs import FrameFlow, compute_shot_flows
+from vsodpipe.io import images, video_index
+from vsodpipe.io.video_index import SeekPoint
+from vsodpipe.pack.rows import Cell, LazyRow, ReadContext, Row, RowReader, resize_frame, scale_flow
+from vsodpipe.pack.settings import Size
+from vsodpipe.pack.sources import listing
+from vsodpipe.pack.sources.scanned import Frames, ScannedVideo, compress, decompress
+
+
+@dataclass(frozen=True, slots=True)
+class ShotPart:
+    """Consecutive frames of one shot. Flow may need one frame more on either side."""
+
+    count: int
+    has_previous: bool
+    """Whether the frame before them is decoded too: a lone last frame has its flow back to it."""
+    has_next: bool
+    """Whether the frame after them is decoded too; if not, the shot ends with them."""
+
+
+@dataclass(frozen=True, slots=True)
+class DecodedRows(RowReader):
+    """Decodes frames of a video file or a folder of frames, and computes their flow."""
+
+    url: str
+    stamp: str
+    arrays: tuple[str, ...]
+    parts: tuple[ShotPart, ...]
+    frames: str
+    """The numbers of the frames to decode, or the files of a folder of frames, compressed."""
+    seek_point: SeekPoint | None
+
+    def decode_frames(self) -> Iterator[Image]:
+        """See `RowReader`."""
+        numbers = decompress(self.frames)
+        if isinstance(numbers[0], str):
+            yield from map(images.read_image, numbers)
+            return
+        if "://" not in self.url and listing.read_stamp(self.url) != self.stamp:
+            raise DataError(f"{self.url}: has changed while it was packed. Run again.")
+        location = listing.locate_file(self.url, self.stamp)
+        yield from video_index.read_frames(location, numbers, self.seek_point)
+
+    def read_rows(
+        self, context: ReadContext, size: Size, decoded: Iterator[Image]
+    ) -> Iterator[LazyRow]:
+        """See `RowReader`."""
+        for part in self.parts:
+            frames = islice(decoded, part.has_previous + part.count + part.has_next)
+            if context.get_engine is None or self.arrays == ("img",):
+                yield from (partial(self._make_row, image, None, size) for image in frames)
+                continue
+            flows = compute_shot_flows(
+                context.get_engine(),
+                frames,
+                has_previous=part.has_previous,
+                has_next=part.has_next,
+                with_reverse="occlusion" in self.arrays,
+            )
+            yield from (partial(self._make_row, image, flow, size) for image, flow in flows)
+
+    def _make_row(self, image: Image, motion: FrameFlow | None, size: Size) -> Row:
+        row = {"img": Cell(resize_frame(image, size))} if "img" in self.arrays else {}
+        if motion is not None:
+            resized = resize_frame(motion.flow, size)
+            if "flow" in self.arrays:
+                row["flow"] = Cell(scale_flow(resized, image.shape[:2]))
+            if "flow_picture" in self.arrays:  # before scaling, which would change directions
+                row["flow_picture"] = Cell(flow_to_picture(resized))
+            if motion.reverse is not None:
+                occluded = find_occlusion(motion.flow, motion.reverse).view(np.uint8)
+                row["occlusion"] = Cell(resize_frame(occluded, size, is_mask=True))
+        return row
+
+
+def plan_decoding(
+    video: ScannedVideo, start: int, stop: int, arrays: Collection[str]
+) -> DecodedRows:
+    """Return the reader of computed `arrays` of the stored frames `start` to `stop` - 1."""
+    frames = video.frames
+    parts: tuple[ShotPart, ...] = (ShotPart(stop - start, False, False),)
+    if set(arrays) != {"img"}:
+        parts = _split_at_cuts(frames, start, stop)
+    to_decode = _list_frames(frames)[start - parts[0].has_previous : stop + parts[-1].has_next]
+    earlier_points = 0
+    if frames.seek_points:
+        earlier_points = bisect_right(
+            frames.seek_points, to_decode[0], key=lambda point: point.frame
+        )
+    seek_point = frames.seek_points[earlier_points - 1] if earlier_points else None
+    return DecodedRows(
+        video.url, video.stamp, tuple(arrays), parts, compress(to_decode), seek_point
+    )
+
+
+def _split_at_cuts(frames: Frames, start: int, stop: int) -> tuple[ShotPart, ...]:
+    """Return a part for each shot among these frames, so that no flow crosses a shot boundary."""
+    edges = (0, *frames.cuts, frames.count)
+    parts = []
+    for shot in range(bisect_right(edges, start) - 1, bisect_left(edges, stop)):
+        first = max(edges[shot], start)
+        end = min(edges[shot + 1], stop)
+        is_lone_last = edges[shot] < first == edges[shot + 1] - 1
+        parts.append(ShotPart(end - first, is_lone_last, has_next=end < edges[shot + 1]))
+    return tuple(parts)
+
+
+@lru_cache(maxsize=1)  # the tasks of a long video follow each other
+def _list_frames(frames: Frames) -> Sequence[int] | Sequence[str]:
+    return [file for _, file in decompress(frames.files)] if frames.files else frames.list_numbers()

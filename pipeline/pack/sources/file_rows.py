@@ -1,0 +1,135 @@
+"""Reading rows from files: frames, masks, flow images, vectors, depth and thermal images."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property, partial
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe.datasets import masks
+from vsodpipe.datasets.masks import MaskEncoding
+from vsodpipe.errors import DataError
+from vsodpipe.flows import Image
+from vsodpipe.flows import raw as flow_raw
+from vsodpipe.flows.files import STEPS, read_flo, read_kitti
+from vsodpipe.io import images
+from vsodpipe.io.files import read_bytes
+from vsodpipe.pack.rows import Cell, LazyRow, ReadContext, Row, RowReader, resize_frame, scale_flow
+from vsodpipe.pack.settings import Size
+from vsodpipe.pack.sources.scanned import compress, decompress
+from vsodpipe.store import shards
+
+FrameFile = str | Sequence[str] | None
+"""The path or URL of an array of a frame; several for the masks of its objects; None for none."""
+
+
+@dataclass(frozen=True, slots=True)
+class FileRows(RowReader):
+    """Reads arrays that have a file for each frame, or a folder of raw flow for the video."""
+
+    files: str
+    """The names of the frames, and array -> the `FrameFile` of each; compressed."""
+    native: Size
+    reading: MaskEncoding
+    """How masks are read."""
+
+    def read_rows(
+        self, context: ReadContext, size: Size, decoded: Iterator[Image]
+    ) -> Iterator[LazyRow]:
+        """See `RowReader`."""
+        names, files = decompress(self.files)
+        vectors = VectorFiles(files.get("flow", ()))
+        for number, name in enumerate(names):
+            own = {array: urls[number] for array, urls in files.items() if urls[number]}
+            yield partial(self._read_row, name, own, vectors, context, size)
+
+    def _read_row(
+        self,
+        name: str,
+        files: Mapping[str, Any],
+        vectors: "VectorFiles",
+        context: ReadContext,
+        size: Size,
+    ) -> Row:
+        row = {}
+        for array, file in files.items():
+            if array == "flow":
+                flow, crc = vectors.read_flow(file, name)
+                remedy = "Run vsodpipe flow with --force."
+                images.check_size(file, flow.shape[:2], self.native, "flow like its frame", remedy)
+                row[array] = Cell(scale_flow(resize_frame(flow, size), self.native), crc)
+            elif isinstance(file, str):
+                may_copy = context.settings.choose_codec(array) == "jpeg"
+                row[array] = self._read_image(file, array, size, may_copy)
+            else:
+                cells = [self._read_image(part, array, size, False) for part in file]
+                union = np.max([np.asarray(cell.value) for cell in cells], axis=0)
+                row[array] = Cell(
+                    union, shards.crc32c(np.array([c.source_crc for c in cells], "<u4"))
+                )
+        return row
+
+    def _read_image(self, file: str, array: str, size: Size, may_copy: bool) -> Cell:
+        data = read_bytes(file)
+        crc = shards.crc32c(data)
+        if may_copy and size == self.native == images.jpeg_size(data):
+            images.decode_image(file, data)  # raises DataError for a damaged file
+            return Cell(data, crc)
+        image = decode_file(array, data, file, self.reading)
+        remedy = "Update the manifest: vsodpipe manifest."
+        images.check_size(file, image.shape[:2], self.native, "as in the manifest", remedy)
+        return Cell(resize_frame(image, size, array == "gt"), crc)
+
+
+def plan_file_rows(
+    names: Sequence[str],
+    files: Mapping[str, Sequence[FrameFile]],
+    native: Size,
+    reading: MaskEncoding,
+) -> FileRows:
+    """Return the reader of the frames with these `names`; `files` has theirs by array."""
+    return FileRows(compress([names, files]), native, reading)
+
+
+class VectorFiles:
+    """Reads the flow vectors of one video from `files`: one for each frame, or all one folder."""
+
+    def __init__(self, files: Sequence[str | None]) -> None:
+        self._first = Path(next(filter(None, files), ""))
+
+    @cached_property
+    def _raw_flow(self) -> tuple[dict[str, int], Any]:
+        names, array = flow_raw.open_raw_flow(self._first)
+        return {name: number for number, name in enumerate(names)}, array
+
+    def read_flow(self, file: str, name: str) -> tuple[NDArray[np.float32], int]:
+        """Return the flow (H, W, 2) of the frame `name`, and the CRC-32C of its source."""
+        if not Path(file).is_dir():
+            crc = shards.crc32c(read_bytes(file))
+            return read_flo(file) if file.endswith(".flo") else read_kitti(file)[0], crc
+        numbers, array = self._raw_flow
+        if name not in numbers:
+            raise DataError(f"{file}: frame {name} has no flow. Run vsodpipe flow again.")
+        steps = np.ascontiguousarray(flow_raw.read_entry(Path(file), array, numbers[name]))
+        flow = np.stack([steps[0], steps[1]], axis=-1) / np.float32(STEPS)
+        return flow.astype(np.float32, copy=False), shards.crc32c(steps)
+
+
+def compute_source_crc(array: str, file: FrameFile, name: str, vectors: VectorFiles) -> int:
+    """Return the checksum that the store has of the source of frame `name`; 0 if it has none."""
+    if file is None:
+        return 0
+    if not isinstance(file, str):
+        crcs = [compute_source_crc(array, part, name, vectors) for part in file]
+        return shards.crc32c(np.array(crcs, "<u4"))
+    return vectors.read_flow(file, name)[1] if array == "flow" else shards.crc32c(read_bytes(file))
+
+
+def decode_file(array: str, data: bytes, file: str, reading: MaskEncoding) -> NDArray[np.uint8]:
+    """Decode a file of `array` at its original size, to the type in the schema."""
+    if array == "gt":
+        return masks.decode_mask(file, data, reading).view(np.uint8)
+    return (images.decode_depth if array == "depth" else images.decode_image)(file, data)

@@ -1,0 +1,369 @@
+"""The files that a manifest lists, as the source of a store.
+
+The store keeps no list of its sources: its tables and the fingerprints in its record describe them.
+"""
+
+import hashlib
+import json
+import os
+from collections import Counter
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+from pathlib import Path
+from typing import Any
+
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.masks import MaskEncoding
+from vsodpipe.errors import DataError
+from vsodpipe.flows import record as flow_record
+from vsodpipe.flows.formats import FLOW_FORMATS
+from vsodpipe.io import derived
+from vsodpipe.io.derived import Record
+from vsodpipe.io.fingerprints import compute_fingerprints
+from vsodpipe.manifest import current, mask_reading
+from vsodpipe.manifest.schema import KINDS, Manifest, Source, Split, Video
+from vsodpipe.pack.rows import ReadContext, RowReader
+from vsodpipe.pack.settings import PackSettings, Size
+from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
+from vsodpipe.pack.sources.file_rows import plan_file_rows
+from vsodpipe.pack.tasks import split_tasks
+from vsodpipe.store import schema
+from vsodpipe.store.reader import Store
+
+VECTOR_FORMATS = ("raw", "flo", "kitti")
+"""The file formats that the vectors of a store are read from, in order of preference."""
+INPUT_KEYS = {
+    "img": "img",
+    "gt": "gt",
+    "flow_picture": "flow",
+    "depth": "depth",
+    "thermal": "thermal",
+    "flow": "flow (u, v)",
+}
+"""Array -> what the record of a store calls its files, after the name of their video."""
+MASK_READING = "reading of masks"
+FLOW_KIND = "kind of flow"
+MAX_VIDEOS_PER_TASK = 64
+"""Maximum videos whose files one task checks."""
+
+
+@dataclass(frozen=True, slots=True)
+class FileVideo:
+    """A video of a manifest, or of a store that was packed from one; a `PackVideo`."""
+
+    name: str
+    size: Size
+    cuts: tuple[int, ...] | None
+    names: tuple[str, ...]
+    present: Mapping[str, Sequence[bool]]
+    """For each of its arrays, which frames have it."""
+    inputs: Mapping[str, str]
+    """Fingerprints of its files, by the values of INPUT_KEYS."""
+    shared: Mapping[str, str]
+    """The inputs of its dataset: MASK_READING and FLOW_KIND."""
+
+    @property
+    def count(self) -> int:
+        """Number of its frames."""
+        return len(self.names)
+
+    def hash_arrays(self, settings: PackSettings) -> Mapping[str, str]:
+        """Return for each of its arrays a hash of all that it depends on, besides `settings`."""
+        hashes = {a: self.inputs.get(INPUT_KEYS[a], f"? {self.name}") for a in self.present}
+        for array, key in (("gt", MASK_READING), ("flow_picture", FLOW_KIND)):
+            if array in hashes:
+                hashes[array] += f" {self.shared.get(key)}"
+        if "flow" in hashes:  # the fingerprint is that of a folder, in which frames are looked up
+            hashes["flow"] += _hash_json(self.names)
+        return hashes
+
+    def list_names(self) -> Sequence[str]:
+        """Return the name of each frame."""
+        return self.names
+
+    def list_present(self, array: str) -> Sequence[bool]:
+        """Return whether each frame has `array`, which is one of the video's."""
+        return self.present[array]
+
+
+@dataclass(frozen=True)
+class VectorFolders:
+    """Flow vectors beside the flow images: their format, their metadata, and a folder per video."""
+
+    form: str
+    record: dict[str, Any]
+    folders: Mapping[str, str]
+
+
+@dataclass(frozen=True)
+class FileSource:
+    """A dataset of a manifest, whose files are relative to `root`; a `PackSource`.
+
+    The store has its videos in the order of the manifest, and no others. Everything that looks at
+    the files raises DataError if vectors are asked for and missing.
+    """
+
+    split: Split
+    root: str
+    settings: PackSettings
+    skip_bad: bool = False
+    is_cheap: bool = field(default=True, init=False)
+
+    @property
+    def dataset(self) -> str:
+        """The name of the dataset."""
+        return self.split.dataset
+
+    @property
+    def context(self) -> ReadContext:
+        """The settings."""
+        return ReadContext(self.settings)
+
+    @cached_property
+    def videos(self) -> list[FileVideo]:
+        """The videos of the dataset, with the fingerprints of their files."""
+        shared = {
+            MASK_READING: str(self._mask_reading),
+            FLOW_KIND: str((self.split.flow or {}).get("fingerprint")),
+        }
+        inputs = self._fingerprint_files()
+        videos = []
+        for video in self.split.videos:
+            names = tuple(frame.name for frame in video.frames)
+            files = self.list_files(video.name)
+            present = {array: [url is not None for url in urls] for array, urls in files.items()}
+            videos.append(
+                FileVideo(
+                    video.name, video.size, video.cuts, names, present, inputs[video.name], shared
+                )
+            )
+        return videos
+
+    @cached_property
+    def _by_name(self) -> dict[str, Video]:
+        return {video.name: video for video in self.split.videos}
+
+    @cached_property
+    def _mask_reading(self) -> MaskEncoding:
+        return mask_reading.get_mask_reading(self.split, self.root)
+
+    @cached_property
+    def _vectors(self) -> VectorFolders | None:
+        return None if self.settings.flow == "picture" else find_vectors(self.split, self.root)
+
+    @property
+    def _kinds(self) -> list[str]:
+        """The kinds of the manifest's files that are stored."""
+        return [kind for kind in KINDS if kind != "flow" or self.settings.flow != "raw"]
+
+    def list_files(
+        self, name: str, start: int = 0, stop: int | None = None
+    ) -> dict[str, list[str | None]]:
+        """Return array -> the file of each frame of a video, for the arrays that these have."""
+        video = self._by_name[name]
+        frames = video.frames[start:stop]
+        files = {
+            "flow_picture" if kind == "flow" else kind: [
+                path and f"{self.root}/{path}" for path in (getattr(f, kind) for f in frames)
+            ]
+            for kind in self._kinds
+        }
+        if vectors := self._vectors:
+            suffix = FLOW_FORMATS[vectors.form].suffix
+            folder = vectors.folders[name]
+            files["flow"] = [f"{folder}/{f.name}{suffix}" if suffix else folder for f in frames]
+            if vectors.record.get("tail") == "none" and frames[-1] is video.frames[-1]:
+                files["flow"][-1] = None
+        return {array: urls for array, urls in files.items() if any(urls)}
+
+    def _fingerprint_files(self) -> dict[str, dict[str, str]]:
+        """Return video -> the fingerprints of its files as they are now."""
+        manifest = Manifest(name=self.dataset, root=self.root, datasets=(self.split,))
+        source = Source(manifest, self.root, self.root)
+        inputs = current.fingerprint_videos(source, self.split, self._kinds)
+        if self._vectors:
+            folders = self._vectors.folders
+            fingerprints = compute_fingerprints(map(list_folder_files, folders.values()))
+            for name, fingerprint in zip(folders, fingerprints, strict=True):
+                inputs[name][INPUT_KEYS["flow"]] = fingerprint
+        return inputs
+
+    def load_stored(self, url: str) -> list[FileVideo]:
+        """See `PackSource`."""
+        return load_file_videos(Store(url))
+
+    def list_videos(self, context: ListContext[FileVideo]) -> Listing[FileVideo]:
+        """See `PackSource`. A stored video whose files have gone bad stays as it is."""
+        videos = [video for video in self.videos if not context.is_removed(video.name)]
+        stored = {} if context.is_rebuilt else {video.name: video for video in context.stored}
+        skipped = self._find_bad_videos(videos, stored, context) if self.skip_bad else {}
+        videos = [
+            stored[video.name] if video.name in skipped else video
+            for video in videos
+            if video.name not in skipped or video.name in stored
+        ]
+        records = [bad.as_record() for bad in skipped.values()]
+        is_stored = (
+            not context.is_rebuilt
+            and self._summarize(videos) == self._summarize(context.stored)
+            and records == context.attributes.get("skipped", [])
+        )
+        return Listing(videos, list(skipped.values()), is_stored)
+
+    def _summarize(self, videos: Sequence[FileVideo]) -> list[object]:
+        return [list_inputs(videos), [video.cuts or () for video in videos]]
+
+    def _find_bad_videos(
+        self,
+        videos: Sequence[FileVideo],
+        stored: Mapping[str, FileVideo],
+        context: ListContext[FileVideo],
+    ) -> dict[str, BadVideo]:
+        """Read the files of all new and changed videos once; return those that fail, by name."""
+        requests = [
+            (video.name, video.size, self.plan_readers(video, 0, video.count, video.present))
+            for video in videos
+            if video.name not in stored or stored[video.name].inputs != video.inputs
+        ]
+        batches = split_tasks(requests, MAX_VIDEOS_PER_TASK)
+        reasons: dict[str, str] = {}
+        title = f"scan {self.dataset}"
+        with context.reporter.task(title, len(requests), "video") as counter:
+            check = _FileChecker(self.context)
+            for faults in context.cluster.map_unordered(check, batches, advance=counter.advance):
+                reasons |= faults
+        return {
+            video.name: BadVideo(f"{self.dataset}/{video.name}", reasons[video.name])
+            for video in videos
+            if video.name in reasons
+        }
+
+    def plan_readers(
+        self, video: FileVideo, start: int, stop: int, arrays: Collection[str]
+    ) -> list[RowReader]:
+        """See `PackSource`."""
+        files = self.list_files(video.name, start, stop)
+        wanted = {array: urls for array, urls in files.items() if array in arrays}
+        return [plan_file_rows(video.names[start:stop], wanted, video.size, self._mask_reading)]
+
+    def check_unchanged(self, url: str) -> None:
+        """See `PackSource`."""
+        before = _flatten({video.name: video.inputs for video in self.videos})
+        record = Record("vsodpipe pack", {}, before)
+        derived.check_unchanged(url, record, lambda: _flatten(self._fingerprint_files()))
+
+    def describe(self, listing: Listing[FileVideo]) -> Provenance:
+        """See `PackSource`."""
+        vectors = self._vectors.record if self._vectors else None
+        settings = {"dataset": self.dataset, **self.settings.as_record()}
+        return Provenance(
+            dataset=self.dataset,
+            split=self.split.split,
+            flow=self.split.flow or vectors,
+            vectors=vectors,
+            record=Record("vsodpipe pack", settings, list_inputs(listing.videos)),
+            skipped=listing.skipped or None,
+        )
+
+    def take_sample(self, frames: int) -> SourceSample:
+        """See `PackSource`."""
+        counts: Counter[Size] = Counter()
+        present: set[str] = set()
+        for video in self.split.videos:
+            counts[video.size] += len(video.frames)
+            present.update(self.list_files(video.name))
+        first = self.split.videos[0]
+        names = [frame.name for frame in first.frames[:frames]]
+        files = self.list_files(first.name, 0, frames)
+        reader = plan_file_rows(names, files, first.size, self._mask_reading)
+        arrays = tuple(array for array in schema.KINDS if array in present)
+        return SourceSample(len(self.split.videos), counts, arrays, first.size, [reader])
+
+
+@dataclass(frozen=True)
+class _FileChecker:
+    """Reads all files of videos on a worker, and returns the fault of each bad one by its name."""
+
+    context: ReadContext
+
+    def __call__(
+        self, batch: Sequence[tuple[str, Size, list[RowReader]]], advance: Callable[[], None]
+    ) -> dict[str, str]:
+        faults = {}
+        for name, size, readers in batch:
+            try:
+                for reader in readers:
+                    for read_row in reader.read_rows(self.context, size, iter(())):
+                        read_row()
+            except DataError as error:
+                faults[name] = str(error)
+            advance()
+        return faults
+
+
+def load_file_videos(store: Store) -> list[FileVideo]:
+    """Return the videos of a store that was packed from files. Raises DataError."""
+    record = derived.parse_record(store.attributes.get("packed_from"), store.url, schema.REPACK)
+    shared = {key: record.inputs.get(key, "") for key in (MASK_READING, FLOW_KIND)}
+    tables = {array: store.has(array) for array in store.arrays if array in INPUT_KEYS}
+    videos = []
+    for number, name in enumerate(store.videos):
+        rows = slice(store.offsets[number], store.offsets[number + 1])
+        present = {array: table[rows].tolist() for array, table in tables.items()}
+        keys = (key for key in INPUT_KEYS.values() if f"{name}/{key}" in record.inputs)
+        video = FileVideo(
+            name=name,
+            size=store.size(number),
+            cuts=tuple(store.cuts(number)) if store.attributes["has_cuts"] else None,
+            names=tuple(store.frames(number)),
+            present={array: flags for array, flags in present.items() if any(flags)},
+            inputs={key: record.inputs[f"{name}/{key}"] for key in keys},
+            shared=shared,
+        )
+        videos.append(video)
+    return videos
+
+
+def list_inputs(videos: Sequence[FileVideo]) -> dict[str, str]:
+    """Return the inputs in the record of a store of `videos`."""
+    names = [(video.name, video.size, video.names) for video in videos]
+    inputs = _flatten({video.name: video.inputs for video in videos})
+    vectors = [key for key in inputs if key.endswith(INPUT_KEYS["flow"])]
+    last = {key: inputs.pop(key) for key in vectors}
+    shared = videos[0].shared if videos else {}
+    return {"names of frames": _hash_json(names), **shared, **inputs, **last}
+
+
+def _flatten(inputs: Mapping[str, Mapping[str, str]]) -> dict[str, str]:
+    return {f"{name}/{key}": value for name, own in inputs.items() for key, value in own.items()}
+
+
+def _hash_json(values: object) -> str:
+    return hashlib.sha256(json.dumps(values).encode()).hexdigest()[:16]
+
+
+def list_folder_files(folder: str) -> dict[str, Path]:
+    """Return all files below `folder` by their relative paths."""
+    files = (path for path in Path(folder).rglob("*") if path.is_file())
+    return {path.relative_to(folder).as_posix(): path for path in files}
+
+
+def find_vectors(split: Split, root: str) -> VectorFolders:
+    """Find raw flow (u, v) written by `vsodpipe flow --format raw|flo|kitti`."""
+    remedy = flow_record.format_remedy(split.dataset, root, " --format raw")
+    if "://" in root:
+        raise DataError(f"{split.dataset}: raw flow needs a local data root. Copy the dataset.")
+    videos = {video.name: video for video in catalogue.find(split.original_name, Path(root)).videos}
+    names = [video.name for video in split.videos]
+    if missing := [name for name in names if name not in videos]:
+        raise DataError(f"{split.dataset}: {missing[0]} is not in {root}. Run vsodpipe manifest.")
+    for form in VECTOR_FORMATS:
+        folders = {name: videos[name].flow_beside(FLOW_FORMATS[form].folder) for name in names}
+        records = {name: flow_record.read_metadata(folder) for name, folder in folders.items()}
+        record = flow_record.get_common_metadata(split.dataset, records, root)
+        # a flow folder chosen by the user may hold any format, whatever its name
+        words = FLOW_FORMATS[form].words
+        if record is not None and record.get("format", words) == words:
+            return VectorFolders(form, record, {n: os.path.abspath(f) for n, f in folders.items()})
+    raise DataError(f"{split.dataset}: no raw flow (u, v) found. {remedy}")

@@ -1,0 +1,63 @@
+"""A store of a dataset's files as its own source, to remove videos without needing the files."""
+
+from collections.abc import Collection
+from dataclasses import dataclass, field, replace
+
+from vsodpipe.errors import UsageError
+from vsodpipe.io import derived
+from vsodpipe.pack.rows import ReadContext, RowReader
+from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
+from vsodpipe.pack.sources import files
+from vsodpipe.pack.sources.files import FileVideo
+from vsodpipe.store import schema
+from vsodpipe.store.reader import Store
+
+
+@dataclass(frozen=True)
+class RemainderSource:
+    """The videos of `store` that are not removed; a `PackSource` from which nothing is read."""
+
+    store: Store
+    context: ReadContext
+    is_cheap: bool = field(default=False, init=False)
+
+    @property
+    def dataset(self) -> str:
+        """The name of the store's dataset."""
+        return self.store.dataset
+
+    def load_stored(self, url: str) -> list[FileVideo]:
+        """See `PackSource`."""
+        return files.load_file_videos(Store(url))
+
+    def list_videos(self, context: ListContext[FileVideo]) -> Listing[FileVideo]:
+        """See `PackSource`."""
+        videos = [video for video in context.stored if not context.is_removed(video.name)]
+        skipped = [BadVideo(b["video"], b["reason"]) for b in context.attributes.get("skipped", ())]
+        return Listing(videos, skipped, is_stored=len(videos) == len(context.stored))
+
+    def plan_readers(
+        self, video: FileVideo, start: int, stop: int, arrays: Collection[str]
+    ) -> list[RowReader]:
+        """See `PackSource`. All arrays are copied from the store."""
+        raise AssertionError(f"{video.name} is in the store")
+
+    def check_unchanged(self, url: str) -> None:
+        """See `PackSource`. The readers compare the store's fingerprint."""
+
+    def describe(self, listing: Listing[FileVideo]) -> Provenance:
+        """See `PackSource`."""
+        attributes = self.store.attributes
+        record = derived.parse_record(attributes["packed_from"], self.store.url, schema.REPACK)
+        return Provenance(
+            dataset=self.dataset,
+            split=attributes.get("split"),
+            flow=attributes["flow"],
+            vectors=attributes["flow_vectors"]["record"],
+            record=replace(record, inputs=files.list_inputs(listing.videos)),
+            skipped=listing.skipped or None,
+        )
+
+    def take_sample(self, frames: int) -> SourceSample:
+        """See `PackSource`."""
+        raise UsageError("--dry-run estimates what is added. Leave it out to remove videos.")

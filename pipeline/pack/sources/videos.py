@@ -1,0 +1,246 @@
+"""Video files and folders of frames, which are decoded and get their flow on the way."""
+
+import json
+import math
+from collections import Counter
+from collections.abc import Collection, Sequence
+from contextlib import closing
+from dataclasses import dataclass, field, replace
+from functools import lru_cache
+
+from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
+from vsodpipe.errors import DataError, few
+from vsodpipe.io import images
+from vsodpipe.io import video as video_files
+from vsodpipe.io.derived import Record
+from vsodpipe.io.output import OutputFolder
+from vsodpipe.pack.rows import ReadContext, RowReader
+from vsodpipe.pack.settings import Size
+from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
+from vsodpipe.pack.sources import decode, listing, naming, scan
+from vsodpipe.pack.sources.file_rows import plan_file_rows
+from vsodpipe.pack.sources.labels import MaskSource
+from vsodpipe.pack.sources.listing import ListedVideo
+from vsodpipe.pack.sources.scanned import VIDEOS, Labels, ScannedVideo, compress
+from vsodpipe.pack.stored import SOURCES
+from vsodpipe.pack.tasks import split_tasks
+
+MAX_VIDEOS_PER_TASK = 64
+"""Maximum videos that one task scans."""
+MEASURED_VIDEOS = 16
+"""Videos whose headers an estimate reads."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class DecodedSource:
+    """Videos that are decoded for a store; a `PackSource`. New ones follow the stored ones."""
+
+    dataset: str
+    split: str | None
+    videos: Sequence[ListedVideo]
+    context: ReadContext
+    masks: MaskSource = MaskSource()
+    keep_unlisted: bool = True
+    """Whether to keep videos of the store that are not among the `videos`."""
+    skip_bad: bool = False
+    is_cheap: bool = field(default=False, init=False)
+
+    def load_stored(self, url: str) -> list[ScannedVideo]:
+        """See `PackSource`."""
+        return load_scanned_videos(url)
+
+    def list_videos(self, context: ListContext[ScannedVideo]) -> Listing[ScannedVideo]:
+        """See `PackSource`. A stored video whose file has gone bad stays as it is."""
+        removed = {video.url for video in context.stored if context.is_removed(video.name)}
+        listed = [video for video in self.videos if video.url not in removed]
+        good, skipped = self._scan_videos(listed, context, self.skip_bad)
+        self._check_masks(good)
+        videos = naming.merge_videos(context.stored, good, self.keep_unlisted)
+        unlisted = len(videos) - len(good)
+        if not self.keep_unlisted and not context.is_rebuilt:
+            bad_urls = {bad.url for bad in skipped}
+            videos += [video for video in context.stored if video.url in bad_urls]
+        videos = [video for video in videos if not context.is_removed(video.name)]
+        if context.is_rebuilt:
+            videos = self._rescan_unlisted(videos, context)
+        if not self.videos:
+            skipped = [BadVideo(b["video"], b["reason"]) for b in context.attributes["skipped"]]
+        is_stored = (
+            not context.is_rebuilt
+            and videos == context.stored
+            and [bad.as_record() for bad in skipped] == context.attributes.get("skipped")
+        )
+        if videos and not is_stored:
+            context.journal.save_order([video.url for video in videos])
+        return Listing(videos, skipped, is_stored, unlisted if self.videos and not removed else 0)
+
+    def _scan_videos(
+        self, listed: Sequence[ListedVideo], context: ListContext[ScannedVideo], skip_bad: bool
+    ) -> tuple[list[ScannedVideo], list[BadVideo]]:
+        """Return the videos that are good, in the order in which they came, and the bad ones."""
+        if not listed:
+            return [], []
+        journal = context.journal
+        scans = scan.load_scans(journal, self.context.settings, context.files)
+        for video in () if context.is_rebuilt else context.stored:
+            scans.setdefault(video.url, []).append(video)
+        results: dict[str, ScannedVideo | BadVideo] = {}
+        requests: list[scan.ScanRequest] = []
+        for source in listed:
+            earlier = scans.get(source.url, [])
+            known = next((old for old in reversed(earlier) if old.stamp == source.stamp), None)
+            if known is not None and self.masks.folder is None and not source.frames:
+                results[source.url] = replace(known, name=source.name)
+            else:
+                requests.append((source, known or (earlier[-1] if earlier else None)))
+        scanner = scan.Scanner(journal, self.context.settings, self.masks, skip_bad)
+        batches = split_tasks(requests, MAX_VIDEOS_PER_TASK)
+        title = f"scan {self.dataset}"
+        with (
+            context.reporter.task(title, len(listed), "video", len(results)) as counter,
+            closing(
+                context.cluster.map_unordered(scanner, batches, advance=counter.advance)
+            ) as scanned,
+        ):
+            for batch in scanned:
+                for result in batch:
+                    if isinstance(result, BadVideo) and not skip_bad:
+                        raise DataError(f"{result.reason} To go on without bad videos: --skip-bad.")
+                    results[result.url] = result
+        planned = {url: place for place, url in enumerate(journal.load_order())}
+        urls = sorted((video.url for video in listed), key=lambda u: planned.get(u, math.inf))
+        ordered = [results[url] for url in urls]
+        good = [result for result in ordered if isinstance(result, ScannedVideo)]
+        return good, [result for result in ordered if isinstance(result, BadVideo)]
+
+    def _rescan_unlisted(
+        self, videos: Sequence[ScannedVideo], context: ListContext[ScannedVideo]
+    ) -> list[ScannedVideo]:
+        """Return `videos` with new scans of those that only the store knows, if they are there."""
+        stored = {id(video) for video in context.stored}
+        unlisted = [video for video in videos if id(video) in stored]
+        listed = [found for video in unlisted if (found := listing.find_again(video))]
+        scans = {video.url: video for video in self._scan_videos(listed, context, True)[0]}
+        return [
+            replace(scans[video.url], name=video.name) if id(video) in stored else video
+            for video in videos
+            if id(video) not in stored or video.url in scans
+        ]
+
+    def _check_masks(self, videos: Sequence[ScannedVideo]) -> None:
+        """Raise DataError if `--masks` matches no video."""
+        if self.masks.folder and videos and not any("gt" in v.labels.arrays for v in videos):
+            names = few([video.name for video in videos])
+            raise DataError(
+                f"--masks {self.masks.folder}: has no folder of images named like a video "
+                f"({names}). For the exports of labelling tools, use vsodpipe import --own, then "
+                "pack its dataset."
+            )
+
+    def plan_readers(
+        self, video: ScannedVideo, start: int, stop: int, arrays: Collection[str]
+    ) -> list[RowReader]:
+        """See `PackSource`."""
+        readers: list[RowReader] = []
+        if computed := [array for array in arrays if array not in video.labels.arrays]:
+            readers.append(decode.plan_decoding(video, start, stop, computed))
+        if len(computed) < len(arrays):
+            labels = _list_labels(video.labels)
+            files = {array: urls[start:stop] for array, urls in labels.items() if array in arrays}
+            reading = video.labels.reading
+            encoding = MaskEncoding.parse(reading) if reading else WHITE_ON_BLACK
+            # only vectors are looked up by the name of their frame
+            readers.append(plan_file_rows([""] * (stop - start), files, video.size, encoding))
+        return readers
+
+    def check_unchanged(self, url: str) -> None:
+        """See `PackSource`. The readers compare each video file with its scan."""
+
+    def describe(self, listing: Listing[ScannedVideo]) -> Provenance:
+        """See `PackSource`."""
+        settings = self.context.settings
+        arrays = settings.computed_arrays
+        vectors = settings.describe_flow("raw") if "flow" in arrays else None
+        # what lies in a data root, so that readers notice when it changes
+        inputs = {
+            f"{video.name}/{array}": fingerprint
+            for video in listing.videos
+            if video.frames.files
+            for array, fingerprint in (("img", video.frames.content), *video.labels.fingerprints)
+        }
+        sources = {"videos": VIDEOS.dump_python(list(listing.videos), mode="json")}
+        group = {"zarr_format": 3, "node_type": "group", "attributes": sources}
+        return Provenance(
+            dataset=self.dataset,
+            split=self.split,
+            flow=settings.describe_flow("png") if "flow_picture" in arrays else vectors,
+            vectors=vectors,
+            record=Record(
+                "vsodpipe pack", {"dataset": self.dataset, **settings.as_record()}, inputs
+            ),
+            skipped=listing.skipped,
+            files={SOURCES: json.dumps(group).encode()},
+        )
+
+    def take_sample(self, frames: int) -> SourceSample:
+        """See `PackSource`. It reads the headers of a few videos, and leaves out masks."""
+        step = -(-len(self.videos) // MEASURED_VIDEOS)
+        sample = self.videos[::step]
+        counts: dict[Size, float] = Counter()
+        measured: list[tuple[Size, RowReader]] = []
+        faults = []
+        for video in sample:
+            try:
+                count, size, reader = self._measure_video(video, frames)
+            except DataError as error:
+                if not self.skip_bad:
+                    raise
+                faults.append(error)
+                continue
+            counts[size] += count * len(self.videos) / len(sample)
+            measured.append((size, reader))
+        if not measured:
+            raise faults[0]
+        videos = round(len(self.videos) * len(measured) / len(sample))
+        size, reader = measured[0]
+        return SourceSample(videos, counts, self.context.settings.computed_arrays, size, [reader])
+
+    def _measure_video(self, video: ListedVideo, frames: int) -> tuple[float, Size, RowReader]:
+        """Return about how many frames are stored, their native size, and a reader of the first."""
+        settings = self.context.settings
+        step: float = settings.stride or 1
+        stamp = video.stamp or listing.read_stamp(video.url)
+        if video.frames:
+            length = len(video.frames)
+            size = images.image_size(video.frames[0].img)
+        else:
+            location = listing.locate_file(video.url, stamp)
+            length = video_files.length(location)
+            size = video_files.size(location)
+            if settings.fps:
+                step = max(1, video_files.rate(location) / settings.fps)
+        # a header may promise more frames than there are
+        numbers = range(0, max(1, length // 2), round(step))[:frames]
+        first = [str(video.frames[n].img) for n in numbers] if video.frames else list(numbers)
+        part = decode.ShotPart(len(first), has_previous=False, has_next=False)
+        arrays = settings.computed_arrays
+        reader = decode.DecodedRows(video.url, stamp, arrays, (part,), compress(first), None)
+        return length / step, size, reader
+
+
+def load_scanned_videos(url: str) -> list[ScannedVideo]:
+    """Return the scanned videos of a finished store. Raises DataError if they are unreadable."""
+    try:
+        return VIDEOS.validate_python(
+            json.loads(OutputFolder(url).read(SOURCES) or b"")["attributes"]["videos"]
+        )
+    except (ValueError, KeyError, TypeError) as error:
+        raise DataError(
+            f"{url}/{SOURCES}: missing or corrupt, so no videos can be added. Use --force to pack "
+            "all of them again."
+        ) from error
+
+
+@lru_cache(maxsize=1)  # the tasks of a long video follow each other
+def _list_labels(labels: Labels) -> dict[str, list[str | None]]:
+    return labels.list_files()

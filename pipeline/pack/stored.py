@@ -1,0 +1,77 @@
+"""The store as it is before a job: what of it can stay, and what can be copied."""
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, replace
+from functools import cached_property
+from typing import Any, Generic
+
+from vsodpipe.errors import DataError
+from vsodpipe.io import derived
+from vsodpipe.pack.layout import Shard, ShardLayout, read_capacities
+from vsodpipe.pack.settings import PackSettings, parse_settings
+from vsodpipe.pack.source import PackSource, V
+from vsodpipe.store import schema
+
+SOURCES = "sources/zarr.json"
+"""In a store of decoded videos, a zarr group whose attributes list them. Only `pack` reads it."""
+_ORIGINS = {"files": "the files of a dataset", "videos": "videos that were decoded for it"}
+
+
+@dataclass(frozen=True)
+class StoredState(Generic[V]):
+    """What a job finds at its destination."""
+
+    url: str
+    fingerprint: str
+    layout: ShardLayout[V]
+    """Without videos if the store is new, or if nothing of it is kept."""
+    occupied: Mapping[str, int]
+    """Number of shards of each group by its path, which readers use until the commit."""
+
+    @cached_property
+    def shards(self) -> dict[str, Shard]:
+        """The shards that can stay, by their keys; none of an HDF5 file, which is written anew."""
+        is_zarr = self.layout.settings.container == "zarr"
+        return {shard.key: shard for shard in self.layout.shards if is_zarr}
+
+    def is_occupied(self, shard: Shard) -> bool:
+        """Return whether a new shard replaces one of the store, and so has to be staged."""
+        return shard.number < self.occupied.get(shard.group.path, 0)
+
+
+def describe_stored(
+    url: str, attributes: Mapping[str, Any], videos: list[V], settings: PackSettings
+) -> StoredState[V]:
+    """Return the state of the store with these `attributes`, of which `videos` are kept."""
+    try:
+        groups = [schema.SizeGroup(**values) for values in attributes.get("groups", ())]
+    except (ValueError, TypeError):  # a corrupt store can be replaced
+        groups = []
+    layout = ShardLayout(videos, settings, read_capacities(groups if videos else ()))
+    occupied = {group.path: group.shards for group in groups if settings.container == "zarr"}
+    return StoredState(url, str(attributes.get("fingerprint")), layout, occupied)
+
+
+def check_settings(name: str, attributes: Mapping[str, Any], source: PackSource[Any]) -> None:
+    """Raise DataError unless the store `name` was made as `source` would make it."""
+    settings = source.context.settings
+    origin = parse_settings(attributes, name).source
+    if origin != settings.source:
+        raise DataError(
+            f"{name}: was made with other settings: from {_ORIGINS[origin]}, not from "
+            f"{_ORIGINS[settings.source]}. Use --force to replace it, or choose another with --out."
+        )
+    record = derived.parse_record(attributes["packed_from"], name, "Use --force to replace it.")
+    # a store of videos is named after its folder, which may have been renamed
+    dataset = source.dataset if origin == "files" else record.settings.get("dataset")
+    record = replace(record, inputs={})
+    wanted = replace(record, settings={"dataset": dataset, **settings.as_record()})
+    derived.can_reuse_record(name, record, wanted)
+
+
+def check_shards(name: str, stored: StoredState[Any], files: Collection[str]) -> None:
+    """Raise DataError if a shard of the store `name` is not among its `files`."""
+    for shard in stored.shards.values():
+        for file in shard.name_files(stored.layout.arrays):
+            if file not in files:
+                raise DataError(f"{name}/{file}: missing. Restore it, or pack anew with --force.")

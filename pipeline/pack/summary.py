@@ -1,0 +1,115 @@
+"""What `vsodpipe pack` says about a store: its lines, warnings and JSON values."""
+
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import asdict
+from pathlib import Path
+from typing import Any
+
+from vsodpipe.datasets import mask_survey
+from vsodpipe.datasets.masks import MaskEncoding
+from vsodpipe.errors import counted, few, shell
+from vsodpipe.pack.estimate import PackEstimate
+from vsodpipe.pack.layout import ShardLayout
+from vsodpipe.pack.settings import format_size
+from vsodpipe.pack.sources.scanned import ScannedVideo
+from vsodpipe.pack.write import PackResult
+from vsodpipe.runtime.progress import Reporter, format_duration
+
+LISTED_FAULTS = 10
+"""Skipped videos that the summary names; the store has all."""
+MAX_STRETCH = 1.05
+"""Factor by which an aspect ratio may change before the summary mentions it."""
+
+Summary = tuple[dict[str, Any], list[str]]
+"""The values for --json, and the lines for people."""
+
+
+def summarize_estimate(url: str, estimate: PackEstimate) -> Summary:
+    """Return the summary of a dry run."""
+    line = (
+        f"{url}: {counted(estimate.frames, 'frame')} of {', '.join(estimate.arrays)}, about "
+        f"{estimate.bytes / 1e6:.0f} MB in {counted(estimate.files, 'file')}, "
+        f"{format_duration(estimate.seconds)} in one process "
+        f"(measured on {counted(estimate.measured, 'frame')})"
+    )
+    return asdict(estimate), [line]
+
+
+def summarize_result(result: PackResult, manifest: Path | None, reporter: Reporter) -> Summary:
+    """Return the summary of a finished pack, and warn of the videos that it skipped."""
+    layout = result.layout
+    skipped = result.listing.skipped
+    for bad in skipped[:LISTED_FAULTS]:
+        reporter.warn(f"skipped: {bad.reason}")
+    cuts = sum(len(video.cuts or ()) for video in layout.videos)
+    sizes = few([format_size(group.size) for group, _ in layout.groups], 3)
+    has_cuts = result.attributes.get("has_cuts")
+    lines = [
+        f"{result.path}: {counted(result.frames, 'frame')} at {sizes} of "
+        f"{counted(len(layout.videos), 'video')}"
+        + (" (already up to date); " if result.kept else f", {result.computed} of them new; ")
+        + (f"{counted(cuts, 'cut')}; " if has_cuts else "")
+        + f"{result.bytes / 1e6:.0f} MB of {', '.join(layout.arrays)}"
+    ]
+    lines += _describe_stretch(layout)
+    if result.listing.unlisted:
+        count = counted(result.listing.unlisted, "video")
+        lines.append(f"kept {count} of the store not named this time")
+    if result.removed:
+        lines.append(f"removed {counted(len(result.removed), 'video')}: {few(result.removed)}")
+    if skipped:
+        command = shell("vsodpipe", "store", result.path)
+        lines.append(f"skipped {counted(len(skipped), 'bad video')}; {command} lists all")
+    value = {
+        "path": result.path,
+        "manifest": manifest,
+        "videos": len(layout.videos),
+        "frames": result.frames,
+        "sizes": {format_size(group.size): group.frames for group, _ in layout.groups},
+        "shards": result.shards,
+        "bytes": result.bytes,
+        "cuts": cuts,
+        "computed": result.computed,
+        "removed": list(result.removed),
+        "kept": result.kept,
+        "skipped": [bad.as_record() for bad in skipped],
+    }
+    return value, lines
+
+
+def _describe_stretch(layout: ShardLayout[Any]) -> list[str]:
+    """Return a line if frames are stored with another aspect ratio."""
+    size = layout.settings.size
+    if not isinstance(size, tuple):
+        return []
+    stretched = Counter(
+        video.size
+        for video in layout.videos
+        if not 1 / MAX_STRETCH < size[0] * video.size[1] / (size[1] * video.size[0]) < MAX_STRETCH
+    )
+    if not stretched:
+        return []
+    natives = few([format_size(native) for native, _ in stretched.most_common()], 3)
+    return [
+        f"{counted(stretched.total(), 'video')} stretched from {natives} (height x width); "
+        f"--size short:{min(size)} keeps the aspect ratio"
+    ]
+
+
+def report_masks(dataset: str, videos: Sequence[ScannedVideo], reporter: Reporter) -> None:
+    """Say how the masks of decoded videos were read and matched, and which have none."""
+    labels = [video.labels for video in videos if "gt" in video.labels.arrays]
+    surveys = [
+        mask_survey.Survey(MaskEncoding.parse(x.reading), x.foreground, 1, False) for x in labels
+    ]
+    mask_survey.report_surveys(dataset, surveys, reporter)
+    names: dict[str, list[str]] = {}
+    for video in videos:
+        if video.labels.note:
+            names.setdefault(video.labels.note, []).append(video.name)
+    for note in list(names)[:LISTED_FAULTS]:
+        reporter.say(f"note: {few(names[note])}: {note}")
+    unlabelled = [video.name for video in videos if "gt" not in video.labels.arrays]
+    if labels and unlabelled:
+        reporter.warn(f"no masks for {counted(len(unlabelled), 'video')}: {few(unlabelled)}.")
