@@ -18,7 +18,7 @@ from typing import Any
 
 import numpy as np
 
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.io.files import summarise_error
 from vsodpipe.store import schema, shards
 from vsodpipe.store.fetch import Files
@@ -158,7 +158,7 @@ def _open_file(files: Files) -> Iterator[Any]:
     try:
         with files.open_stream() as raw, h5py.File(raw, "r") as file:
             yield file
-    except DataError:
+    except VsodpipeError:
         raise
     except Exception as error:  # damaged files raise anything in h5py
         raise DataError(
