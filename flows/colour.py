@@ -17,6 +17,9 @@ from numpy.typing import NDArray
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows import Flow, Image
 
+Component = NDArray[np.float32]
+"""u or v of flow, (H, W) in pixels."""
+
 _SEGMENTS = (
     (15, 1, True),  # red to yellow
     (6, 0, False),  # to green
@@ -62,11 +65,17 @@ def flow_to_picture(flow: Flow, radius: float | None = None, longest: float | No
         radius: Magnitude in pixels at which colours saturate; by default the largest of `flow`.
         longest: The result of `longest_motion`, if you already have it.
     """
+    return render_components(*_split_components(flow), radius, longest)
+
+
+def render_components(
+    u: Component, v: Component, radius: float | None = None, longest: float | None = None
+) -> Image:
+    """Return the flow image of `u` and `v`, which are overwritten; see `flow_to_picture`."""
     if radius is not None and not 0 < radius < np.inf:
         raise UsageError(f"flow colours: expected a radius above 0 px, got {radius}.")
     if longest is None:
-        longest = longest_motion(flow)
-    u, v = (np.asarray(x, np.float32) for x in cv2.split(np.asarray(flow, np.float32)))
+        longest = measure_longest(u, v)
     if radius is None:
         scale = np.float32(_TABLE_RADIUS / (longest + np.finfo(np.float32).eps))
         u *= scale
@@ -120,14 +129,24 @@ def _make_hue_table(mirrored: bool, angle: float) -> NDArray[np.float32]:
 
 def longest_motion(flow: Flow) -> float:
     """Return the largest motion of `flow`, (H, W, 2), in pixels. Raises DataError for NaN."""
+    return measure_longest(*_split_components(flow))
+
+
+def _split_components(flow: Flow) -> tuple[Component, Component]:
+    """Return copies of u and v. Raises DataError unless `flow` is (H, W, 2)."""
     if flow.ndim != 3 or flow.shape[2] != 2 or not flow.size:
         raise DataError(f"flow colours: expected flow (H, W, 2), got {flow.shape}.")
+    u, v = (np.asarray(axis, np.float32) for axis in cv2.split(np.asarray(flow, np.float32)))
+    return u, v
+
+
+def measure_longest(u: Component, v: Component) -> float:
+    """Return the largest motion of the components `u` and `v`. Raises DataError for NaN."""
     # not cv2.magnitude, whose last bit depends on where the array lies in memory
-    u, v = (np.asarray(axis) for axis in cv2.split(np.asarray(flow, np.float32)))
     with np.errstate(over="ignore", invalid="ignore"):
-        np.square(u, out=u)
-        u += np.square(v, out=v)
-        longest = float(np.sqrt(u.max()))
+        squares = np.square(u)
+        squares += np.square(v)
+        longest = float(np.sqrt(squares.max()))
     if not np.isfinite(longest):  # NaN and infinity propagate
         raise DataError(f"flow colours: expected finite numbers, got a motion of {longest} px.")
     return longest
