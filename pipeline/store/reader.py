@@ -3,20 +3,25 @@
     store = Store("datasets/DAVIS_train.zarr")    # or .h5, .zip, s3://bucket/DAVIS_train.zarr
     store.read_into([5, 17, 18], "img", batch)    # batch: uint8 (3, H, W, 3)
 
-The arrays are img, gt, flow (int16 u, v), flow_picture (RGB), occlusion, depth and thermal.
+The arrays are img, gt, flow (int16 u, v), flow_picture (RGB), occlusion, depth and thermal. A store
+that has only flow vectors renders flow_picture from them.
+
 Missing, truncated or changed data raises an error: the checksum of each frame is verified on first
 read, for a remote store on every read, and a store that was packed anew since it was opened is
 refused. Stores can be pickled, and used after a fork.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.errors import DataError, unknown
+from vsodpipe.errors import DataError, counted, unknown
+from vsodpipe.flows import colour
+from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.io.files import summarise_error
 from vsodpipe.manifest.schema import one_part, plain
 from vsodpipe.store import containers, schema, shards, zarr_format
@@ -36,6 +41,7 @@ class _Chunk(NamedTuple):
 
     key: str
     pixels: schema.Pixels
+    """The array that serves `key`."""
     slot: int
     """Position in the batch."""
     shard: int
@@ -43,28 +49,31 @@ class _Chunk(NamedTuple):
     """Position in the shard."""
 
 
-class _Run(NamedTuple):
-    """Adjacent frames of an array in a file, which are read at once."""
+@dataclass(slots=True)
+class _Run:
+    """Adjacent or overlapping frames of an array in a file, which are read at once."""
 
     key: str
     codec: shards.Codec
     file: str
     start: int
-    slots: list[int]
+    end: int
+    slots: list[int] = field(default_factory=list)
     """Positions of the frames in the batch."""
-    lengths: list[int]
-    """Their sizes in bytes."""
+    parts: list[slice] = field(default_factory=list)
+    """Their bytes within the run."""
 
-    @property
-    def end(self) -> int:
-        return self.start + sum(self.lengths)
+    def is_continued_by(self, key: str, file: str, start: int) -> bool:
+        """Return whether the chunk at byte `start` of `file` can be read with this run."""
+        first = self.start if self.codec == "h264" else self.end
+        return (key, file) == (self.key, self.file) and first <= start <= self.end
 
 
 class Store:
     """An open store. Frames are numbered over all videos, from 0.
 
     In the methods, `video` is an index into `videos`, `frame` counts within a video, `index` counts
-    over all videos, and `key` is one of `arrays`.
+    over all videos, and `key` is one of `arrays`, or `flow_picture` if they include `flow`.
 
     Args:
         url: The path or fsspec URL of a zarr folder, a zip of one, or an HDF5 file, under any name.
@@ -94,6 +103,8 @@ class Store:
         """Hash of the content."""
         self.arrays = about.arrays
         """Names of the pixel arrays."""
+        self.flow_error = about.flow_vectors.max_error
+        """With lossy flow: no vector is further from the computed one, in stored pixels."""
         self.groups = about.groups
         """Size, number of frames and shards of each group."""
         self.videos = list(about.videos)
@@ -118,6 +129,7 @@ class Store:
         self._has["img"] = np.ones(len(self._names), bool)
         self._group, self._row = self._locate_frames(tables)
         self._checked = {a: np.zeros(len(self._names), bool) for a in self.arrays}
+        self._longest_motions: dict[int, float] = {}
         self.features: FeatureArray | None = None
         """The cached features of a frozen encoder, after `open_features`."""
 
@@ -141,6 +153,11 @@ class Store:
             group[order] = number
             row[order] = np.arange(len(order))
         return group, row
+
+    def __repr__(self) -> str:
+        contents = f"{counted(len(self), 'frame')} from {counted(len(self.videos), 'video')}"
+        size = "x".join(map(str, self.stored)) if len(self.groups) == 1 else "several sizes"
+        return f"<Store {self.dataset}: {contents}, with {', '.join(self.arrays)} at {size}>"
 
     def __len__(self) -> int:
         return len(self._names)
@@ -182,12 +199,17 @@ class Store:
         return not has_motion and len(self) == len(self.videos)
 
     def holds(self, key: str) -> bool:
-        """Return whether the store has `key`; for `flow`, raw flow or flow images."""
-        return key in self.arrays or (key == "flow" and "flow_picture" in self.arrays)
+        """Return whether `key` can be read; for `flow`, as vectors or as flow images."""
+        return self.name_source("flow_picture" if key == "flow" else key) in self.arrays
+
+    def name_source(self, key: str) -> str:
+        """Return the array that serves `key`: itself, or `flow` if flow images are rendered."""
+        is_rendered = key == "flow_picture" and key not in self.arrays and "flow" in self.arrays
+        return "flow" if is_rendered else key
 
     def has(self, key: str) -> NDArray[np.bool_]:
         """Return whether each frame has `key`."""
-        return self._has.get(key, np.zeros(len(self), bool))
+        return self._has.get(self.name_source(key), np.zeros(len(self), bool))
 
     def annotated(self, video: int) -> list[bool]:
         """Return whether each frame of a video has ground truth."""
@@ -217,8 +239,9 @@ class Store:
 
     def frame_shape(self, key: str, index: int = 0) -> tuple[tuple[int, ...], str]:
         """Return the shape and dtype of array `key` for a frame."""
-        pixels = self._get_array(key, int(self._group[index]))
-        return pixels.shape, pixels.dtype
+        self._get_array(key, 0)
+        kind = schema.KINDS[key]
+        return kind.shape(self.stored_size(index)), kind.dtype
 
     def read(self, video: int, frame: int, key: str) -> NDArray[Any]:
         """Return one frame of a video, with the type and shape in the schema.
@@ -249,12 +272,15 @@ class Store:
     def require(self, indices: Indices, key: str) -> None:
         """Raise DataError if one of these frames has no `key`."""
         self._get_array(key, 0)
-        has = self._has[key][indices]
+        has = self._has[self.name_source(key)][indices]
         if not has.all():
             index = int(indices[int(np.argmin(has))])
-            video = self.videos[int(np.searchsorted(self.offsets, index, "right")) - 1]
+            video = self.videos[self._find_video(index)]
             name = f"{self.dataset}/{video}/{self._names[index]}"
             raise DataError(f"{self.url}: {name} has no {key}. Add it to the data and re-pack it.")
+
+    def _find_video(self, index: int) -> int:
+        return int(np.searchsorted(self.offsets, index, "right")) - 1
 
     def read_into(self, indices: Indices, key: str, out: NDArray[Any]) -> None:
         """Read frame `indices[i]` into the C-contiguous `out[i]`; frames without `key` are 0.
@@ -275,13 +301,12 @@ class Store:
             raise DataError(f"{self.url}: cannot read frames of {len(groups)} sizes as one batch.")
         group = groups.pop()
         for key, out in outs.items():
-            pixels = self._get_array(key, group)
-            if out.shape != (len(frames), *pixels.shape) or out.dtype != np.dtype(pixels.dtype):
+            shape, dtype = self.frame_shape(key, int(frames[0]))
+            if out.shape != (len(frames), *shape) or out.dtype != np.dtype(dtype):
                 raise ValueError(
-                    f"{key}: expected {pixels.dtype} {(len(frames), *pixels.shape)}, "
-                    f"got {out.dtype} {out.shape}"
+                    f"{key}: expected {dtype} {(len(frames), *shape)}, got {out.dtype} {out.shape}"
                 )
-            out[~self._has[key][frames]] = 0
+            out[~self._has[self.name_source(key)][frames]] = 0
         self._read_checked(lambda: self._read_frames(frames, group, outs))
 
     def _read_checked(self, read: Callable[[], T]) -> T:
@@ -325,7 +350,7 @@ class Store:
         """Read raw frames on a disk directly into `outs`; fetch all others at once and decode."""
         coded = []
         for run in self._plan_reads(outs, group, frames):
-            if run.codec != "raw" or not self._files.is_on_disk:
+            if run.codec != "raw" or run.key not in self.arrays or not self._files.is_on_disk:
                 coded.append(run)
                 continue
             slots = [outs[run.key][slot] for slot in run.slots]
@@ -334,17 +359,39 @@ class Store:
                 self._verify_checksum(run, frame, slot)
         parts = self._files.read_ranges([(run.file, run.start, run.end) for run in coded])
         for run, data in zip(coded, parts, strict=True):
-            start = 0
-            for slot, length in zip(run.slots, run.lengths, strict=True):
-                chunk = data[start : start + length]
-                start += length
-                self._verify_checksum(run, int(frames[slot]), chunk)
+            for slot, part in zip(run.slots, run.parts, strict=True):
+                index = int(frames[slot])
+                self._verify_checksum(run, index, data[part])
                 try:
-                    shards.decode_into(chunk, run.codec, outs[run.key][slot])
+                    if run.key in self.arrays:
+                        shards.decode_into(data[part], run.codec, outs[run.key][slot])
+                    else:
+                        outs[run.key][slot] = self._render_flow(data[part], run.codec, index)
                 except ValueError as error:
                     raise shards.corruption_error(
                         self._files.path(run.file), summarise_error(error)
                     ) from error
+
+    def _render_flow(self, chunk: shards.Data, codec: shards.Codec, index: int) -> NDArray[Any]:
+        """Return the flow image of frame `index`, by the colour rule of the store's flow."""
+        video = self._find_video(index)
+        u, v = shards.decode_motion(chunk, codec, self.stored_size(index), self.size(video))
+        rule = str((self.attributes.get("flow") or {}).get("colour", "frame"))
+        if rule == "video":  # without motion, any radius gives white
+            return colour.render_components(u, v, self._measure_motion(video) or 1.0)
+        return colour.render_components(u, v, FlowOptions(colour=rule).parse_radius())
+
+    def _measure_motion(self, video: int) -> float:
+        """Return the longest vector of a video in native pixels; reads its flow the first time."""
+        if video not in self._longest_motions:
+            indices = range(self.offsets[video], self.offsets[video + 1])
+            sizes = self.stored_size(indices[0]), self.size(video)
+            chunks = filter(None, (self._read_chunk(index, "flow") for index in indices))
+            self._longest_motions[video] = max(
+                colour.measure_longest(*shards.decode_motion(chunk, self.codec("flow"), *sizes))
+                for chunk in chunks
+            )
+        return self._longest_motions[video]
 
     def _plan_reads(self, keys: Iterable[str], group: int, frames: NDArray[np.int64]) -> list[_Run]:
         """Return the byte ranges to read for `frames` of one group; those without a key have none.
@@ -358,21 +405,23 @@ class Store:
             file = pixels.files[shard]
             start = pixels.index[shard].item(row, 0)
             length = pixels.index[shard].item(row, 1)
-            size = schema.KINDS[key].frame_bytes(self.groups[group].size)
-            # encoded frames may be larger than raw ones, within limits
-            fits = length == size if pixels.codec == "raw" else length <= 2 * size + 2**16
-            if start == shards.ABSENT or not fits:
+            size = schema.KINDS[self.name_source(key)].frame_bytes(self.groups[group].size)
+            if start == shards.ABSENT or not shards.is_plausible_length(length, pixels.codec, size):
                 raise shards.corruption_error(self._files.path(file), "a frame is missing")
-            if not runs or (runs[-1].key, runs[-1].file, runs[-1].end) != (key, file, start):
-                runs.append(_Run(key, pixels.codec, file, start, slots=[], lengths=[]))
-            runs[-1].slots.append(slot)
-            runs[-1].lengths.append(length)
+            if not runs or not runs[-1].is_continued_by(key, file, start):
+                runs.append(_Run(key, pixels.codec, file, start, end=start))
+            run = runs[-1]
+            run.end = max(run.end, start + length)
+            run.slots.append(slot)
+            run.parts.append(slice(start - run.start, start - run.start + length))
         return runs
 
     def _locate_chunks(self, key: str, group: int, frames: NDArray[np.int64]) -> list[_Chunk]:
         """Return the shard and row of each of `frames` that has array `key`."""
         pixels = self._get_array(key, group)
-        slots = np.flatnonzero(self._has[key][frames])
+        slots = np.flatnonzero(self._has[self.name_source(key)][frames])
+        if pixels.codec == "h264":  # in order, each group is read and decoded once
+            slots = slots[np.argsort(frames[slots], kind="stable")]
         rows = self._row[frames[slots]]
         return [
             _Chunk(key, pixels, slot, shard=row // pixels.shard, row=row % pixels.shard)
@@ -398,8 +447,8 @@ class Store:
             pixels.index[shard] = shards.parse_index(data, path, pixels.sizes[shard])
 
     def chunk(self, index: int, key: str) -> bytes | None:
-        """Return an encoded frame, None without `key`. Raises DataError if it was damaged."""
-        return self._read_checked(lambda: self._read_chunk(index, key))
+        """Return a frame encoded as `codec(key)`, None without `key`. Raises DataError."""
+        return self._read_checked(lambda: self._read_chunk(index, self.name_source(key)))
 
     def _read_chunk(self, index: int, key: str) -> bytes | None:
         for run in self._plan_reads([key], int(self._group[index]), np.array([index])):
@@ -421,13 +470,14 @@ class Store:
                 self._files.prefetch([files[shard if len(files) > 1 else 0]])
 
     def _get_array(self, key: str, group: int) -> schema.Pixels:
+        key = self.name_source(key)
         if key not in self.arrays:
             if key not in schema.KINDS:
                 raise unknown(f"array of {self.url}:", key, self.arrays)
-            raise DataError(
-                f"{self.url}: has no {key}, only {', '.join(self.arrays)}. "
-                f"Re-pack it{' with flow' if 'flow' in key else ''}."
-            )
+            remedy = "Re-pack it with flow." if "flow" in key else "Re-pack it."
+            if key == "flow" and "flow_picture" in self.arrays:
+                remedy = "Re-pack it with --flow both."
+            raise DataError(f"{self.url}: has no {key}, only {', '.join(self.arrays)}. {remedy}")
         return self._pixels[self.groups[group].path, key]
 
     def _verify_checksum(self, run: _Run, index: int, chunk: shards.Data | NDArray[Any]) -> None:
@@ -435,8 +485,9 @@ class Store:
 
         Remote frames are always verified: nothing else tells that their store was replaced.
         """
-        if not (self._files.is_local and self._checked[run.key][index]):
-            if shards.crc32c(chunk) != self._crc[index, self.arrays.index(run.key)]:
+        array = self.name_source(run.key)
+        if not (self._files.is_local and self._checked[array][index]):
+            if shards.crc32c(chunk) != self._crc[index, self.arrays.index(array)]:
                 reason = f"checksum mismatch in frame {self._names[index]}"
                 raise shards.corruption_error(self._files.path(run.file), reason)
-            self._checked[run.key][index] = True
+            self._checked[array][index] = True

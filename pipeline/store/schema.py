@@ -19,9 +19,11 @@ from vsodpipe.store.shards import Codec
 
 SCHEMA = "vsodpipe-store"
 VERSION = 1
+VIDEO_VERSION = 2
+"""The version of stores with the compression `video`, which readers of version 1 cannot decode."""
 SHARD_BYTES = 64 * 2**20
 """Target size of a shard of the largest array, before compression."""
-COMPRESSIONS = ("raw", "lossless", "jpeg", "small")
+COMPRESSIONS = ("raw", "lossless", "jpeg", "small", "video")
 """The values of `--compression`."""
 REPACK = "Re-pack it with vsodpipe pack --force."
 """The remedy in errors about a damaged store."""
@@ -60,6 +62,11 @@ def codec(array: str, compression: str, container: str) -> Codec:
     """Return the codec of `array`; compressed arrays in HDF5 always use zlib."""
     chosen = KINDS[array].codecs[compression]
     return "zlib" if container == "hdf5" and chosen != "raw" else chosen
+
+
+def choose_version(compression: str | None) -> int:
+    """Return the format version of a store with this compression."""
+    return VIDEO_VERSION if compression == "video" else VERSION
 
 
 def shard_frames(arrays: tuple[str, ...], size: tuple[int, int]) -> int:
@@ -102,6 +109,8 @@ class Vectors(_ExtensibleModel):
     """Metadata of the raw flow (u, v), if there is any."""
 
     record: dict[str, Any] | None
+    max_error: float | None = Field(default=None, gt=0)
+    """With the compression `video`: no vector is further from the computed one, in stored px."""
 
 
 class Attributes(_ExtensibleModel):
@@ -142,9 +151,10 @@ def check_attributes(values: Any, where: str) -> Attributes:
     schema = values.get("schema") if isinstance(values, dict) else None
     if not isinstance(schema, dict) or schema.get("name") != SCHEMA:
         raise DataError(f"{where}: not a store. Make one with vsodpipe pack.")
-    if schema.get("version") != VERSION:
+    version = choose_version(values.get("compression"))
+    if schema.get("version") != version:
         raise DataError(
-            f"{where}: store format version {schema.get('version')}, expected {VERSION}. {REPACK}"
+            f"{where}: store format version {schema.get('version')}, expected {version}. {REPACK}"
         )
     with valid(f"{where}: corrupt store", REPACK):
         about = Attributes.model_validate(values)

@@ -1,7 +1,7 @@
 """Shards in the zarr 3 format: encoded frames, followed by an index.
 
 The index holds the offset and length of each frame as little-endian uint64 (both 2^64-1 if the
-frame is absent), then the CRC-32C of these bytes.
+frame is absent), then the CRC-32C of these bytes. Frames that are encoded as video overlap.
 """
 
 import zlib
@@ -16,9 +16,19 @@ from numcodecs import Blosc, Zlib
 from numpy.typing import NDArray
 
 from vsodpipe.errors import DataError
+from vsodpipe.flows.files import STEPS
+from vsodpipe.store import bounded_flow, h264
 
-Codec = Literal["raw", "lz4hc", "lz4hc-shuffle", "jpeg", "jpeg-small", "zlib"]
+Codec = Literal[
+    "raw", "lz4hc", "lz4hc-shuffle", "zstd", "jpeg", "jpeg-small", "h264", "bounded-flow", "zlib"
+]
 """Encoding of a frame; only HDF5 stores use `zlib`."""
+BLOSC_SETTINGS: dict[Codec, tuple[str, int, bool]] = {
+    "lz4hc": ("lz4hc", 3, False),
+    "lz4hc-shuffle": ("lz4hc", 3, True),
+    "zstd": ("zstd", 5, False),
+}
+"""Compressor, level, and whether the two bytes of int16 are shuffled, of the blosc codecs."""
 JPEG_SETTINGS: dict[Codec, tuple[int, str]] = {"jpeg": (95, "444"), "jpeg-small": (90, "420")}
 """Quality and chroma subsampling of the JPEG codecs."""
 Data = bytes | memoryview
@@ -32,14 +42,13 @@ INDEX_ENTRY_BYTES = 16
 numcodecs.blosc.use_threads = False  # its threads do not survive a fork, and frames are small
 
 _COMPRESSORS: dict[str, Any] = {
-    "lz4hc": Blosc(cname="lz4hc", clevel=3, shuffle=Blosc.NOSHUFFLE),
-    "lz4hc-shuffle": Blosc(cname="lz4hc", clevel=3, shuffle=Blosc.SHUFFLE),
-    "zlib": Zlib(level=1),
-}
+    codec: Blosc(name, level, Blosc.SHUFFLE if shuffle else Blosc.NOSHUFFLE)
+    for codec, (name, level, shuffle) in BLOSC_SETTINGS.items()
+} | {"zlib": Zlib(level=1)}
 
 
 def encode(frame: NDArray[Any], codec: Codec) -> bytes:
-    """Encode one frame, uint8 or int16."""
+    """Encode one frame, uint8 or int16; `h264` and `bounded-flow` have their own encoders."""
     frame = np.ascontiguousarray(frame)
     if codec == "raw":
         return frame.tobytes()
@@ -62,11 +71,43 @@ def decode_into(chunk: Data, codec: Codec, out: NDArray[Any]) -> None:
         simplejpeg.decode_jpeg(chunk, buffer=out)
     elif codec == "zlib":
         _inflate_into(chunk, out)
+    elif codec == "h264":
+        h264.decode_image(bytes(chunk), out)
+    elif codec == "bounded-flow":
+        bounded_flow.decode_flow(bytes(chunk), out)
     else:
         try:
             numcodecs.blosc.decompress(chunk, out)
         except RuntimeError as error:
             raise ValueError(str(error)) from error
+
+
+def decode_motion(
+    chunk: Data, codec: Codec, size: tuple[int, int], native: tuple[int, int]
+) -> tuple[NDArray[np.float32], NDArray[np.float32]]:
+    """Return u and v of flow stored at `size`, in pixels of its video's `native` size.
+
+    Stretching a frame turns its vectors; these have their original directions, and all the
+    precision of the chunk. Raises ValueError if decoding fails.
+    """
+    units = np.empty((2, *size), np.int16)
+    units_per_pixel = STEPS
+    if codec == "bounded-flow":
+        units_per_pixel = bounded_flow.decode_units(bytes(chunk), units)
+    else:
+        decode_into(chunk, codec, units)
+    u = units[0] * np.float32(native[1] / size[1] / units_per_pixel)
+    v = units[1] * np.float32(native[0] / size[0] / units_per_pixel)
+    return u, v
+
+
+def is_plausible_length(length: int, codec: Codec, frame_bytes: int) -> bool:
+    """Return whether a chunk of `length` bytes can hold a frame that decodes to `frame_bytes`."""
+    if codec == "raw":
+        return length == frame_bytes
+    # encoding may enlarge a frame; video has a whole group in a chunk, or corrections of all flow
+    factor = h264.GROUP_FRAMES if codec in ("h264", "bounded-flow") else 1
+    return length <= factor * (2 * frame_bytes + 2**16)
 
 
 def _inflate_into(chunk: Data, out: NDArray[Any]) -> None:
@@ -82,20 +123,30 @@ def _inflate_into(chunk: Data, out: NDArray[Any]) -> None:
 
 def crc32c(data: Any) -> int:
     """Return the CRC-32C of bytes or a contiguous array."""
+    if isinstance(data, memoryview | bytearray):  # which google-crc32c up to 1.9.0 refuses
+        data = np.frombuffer(data, np.uint8)
     return int(google_crc32c.value(data))
 
 
 def build_shard(chunks: Sequence[bytes | None], capacity: int) -> bytes:
-    """Return a shard of up to `capacity` encoded frames, None for absent ones."""
+    """Return a shard of up to `capacity` encoded frames, None for absent ones.
+
+    A chunk that extends the one before it, as in a group of `h264`, shares its bytes.
+    """
     index = np.full((capacity, 2), ABSENT, "<u8")
+    parts: list[bytes] = []
     start = 0
     for row, chunk in zip(index, chunks, strict=False):
-        if chunk is not None:
-            row[:] = start, len(chunk)
-            start += len(chunk)
+        if chunk is None:
+            continue
+        if parts and len(chunk) > len(parts[-1]) and chunk.startswith(parts[-1]):
+            parts.pop()
+        elif parts:
+            start += len(parts[-1])
+        parts.append(chunk)
+        row[:] = start, len(chunk)
     table = index.tobytes()
-    present = [chunk for chunk in chunks if chunk is not None]
-    return b"".join([*present, table, crc32c(table).to_bytes(CRC_BYTES, "little")])
+    return b"".join([*parts, table, crc32c(table).to_bytes(CRC_BYTES, "little")])
 
 
 def count_index_bytes(capacity: int) -> int:

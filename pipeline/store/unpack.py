@@ -21,9 +21,10 @@ RECORD = ".store.json"
 def unpack(store: Store, out: Path, reporter: Reporter, *, force: bool = False) -> Path:
     """Write the files of `store` below `out`; return the folder of the dataset.
 
-    Images become PNG, or stay JPEG if stored so; raw flow becomes `.flo`. The folder appears
-    complete or not at all, and is kept if it came from the same store. Raises DataError if it holds
-    anything else, unless that came from another store and `force` is set.
+    Images become PNG, or stay JPEG if stored so; flow vectors become `.flo`, and flow images if the
+    store has none. The folder appears complete or not at all, and is kept if it came from the same
+    store. Raises DataError if it holds anything else, unless that came from another store and
+    `force` is set.
     """
     target = out / store.dataset
     record = derived.Record("vsodpipe unpack", {}, {"store": store.fingerprint})
@@ -42,7 +43,7 @@ def unpack(store: Store, out: Path, reporter: Reporter, *, force: bool = False) 
         stills = owner is not None and owner[0].kind == "image"
         with reporter.task(f"unpack {store.dataset}", len(store), "frame") as counter:
             for video, name in enumerate(store.videos):
-                for key in store.arrays:
+                for key in (key for key in KINDS if store.name_source(key) in store.arrays):
                     inner = KINDS[key].folder
                     place = folder / name / inner
                     if stills:  # all images in one folder, but a flow folder for each
@@ -86,6 +87,8 @@ def _write_flow_metadata(store: Store, key: str, folder: Path, is_jpeg: bool) ->
     if record is not None:
         form = "flo" if key == "flow" else "jpg" if is_jpeg else "png"
         settings = {k: v for k, v in record.items() if k != "fingerprint"}
+        if key not in store.arrays:
+            settings.setdefault("colour", "frame")
         settings |= {"format": FLOW_FORMATS[form].words, "store": store.fingerprint}
         note = flow_record.make_derived_record(flow_record.add_fingerprint(settings))
         (folder / folders.FLOW_RECORD).write_bytes(note.dump())

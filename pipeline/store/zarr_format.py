@@ -54,7 +54,7 @@ def encode_metadata_files(
                 chunks=(1, *shape),
                 shards=(group.shard, *shape),
                 dtype=kind.dtype,
-                **_choose_codecs(schema.codec(array, about.compression, "zarr")),
+                **_choose_codecs(schema.codec(array, about.compression, "zarr"), about),
                 dimension_names=("frame", *kind.dimensions),
                 attributes=schema.array_attributes(array, attributes["flow_vectors"]),
             )
@@ -76,21 +76,27 @@ def encode_metadata_files(
     return [(name, data.to_bytes()) for name, data in {**files, "zarr.json": last}.items()]
 
 
-def _choose_codecs(codec: shards.Codec) -> dict[str, Any]:
+def _choose_codecs(codec: shards.Codec, about: schema.Attributes) -> dict[str, Any]:
     """Return the arguments of zarr for an array with this encoding."""
-    from zarr.codecs import BloscCodec, BloscShuffle
+    from zarr.codecs import BloscCname, BloscCodec, BloscShuffle
 
     from vsodpipe.store.jpeg_codec import JpegCodec
+    from vsodpipe.store.video_codecs import BoundedFlowCodec, H264Codec
 
     if codec in shards.JPEG_SETTINGS:
         return {"serializer": JpegCodec(shards.JPEG_SETTINGS[codec][0]), "compressors": None}
     if codec == "raw":
         return {"compressors": None}
-    shuffle = BloscShuffle.noshuffle if codec == "lz4hc" else BloscShuffle.shuffle
-    item_bytes = 1 if codec == "lz4hc" else 2
-    return {
-        "compressors": BloscCodec(cname="lz4hc", clevel=3, shuffle=shuffle, typesize=item_bytes)
-    }
+    if codec == "h264":
+        return {"serializer": H264Codec(), "compressors": None}
+    if codec == "bounded-flow":
+        assert about.flow_vectors.max_error is not None
+        return {"serializer": BoundedFlowCodec(about.flow_vectors.max_error), "compressors": None}
+    name, level, is_shuffled = shards.BLOSC_SETTINGS[codec]
+    shuffle = BloscShuffle.shuffle if is_shuffled else BloscShuffle.noshuffle
+    item_bytes = 2 if is_shuffled else 1
+    blosc = BloscCodec(cname=BloscCname(name), clevel=level, shuffle=shuffle, typesize=item_bytes)
+    return {"compressors": blosc}
 
 
 def load(files: Files) -> schema.Parts:

@@ -9,8 +9,9 @@ from typing import TypeVar
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, RemoteError
 from vsodpipe.models.recipe import Data
+from vsodpipe.redaction import redact
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.order import REMOTE_WINDOW
 from vsodpipe.stream.readers import Reader, name_stored_array
@@ -65,8 +66,8 @@ class ShardWindow:
             limit = reader.cache_bytes / 2**30
             if limit < needed:
                 log.warning(
-                    f"{reader.url}: the cache of {limit:.1f} GB is smaller than two windows of "
-                    f"shards ({needed:.1f} GB), which will be downloaded several times. "
+                    f"{redact(reader.url)}: the cache of {limit:.1f} GB is smaller than two "
+                    f"windows of shards ({needed:.1f} GB), which will be downloaded several times. "
                     f"Use --cache-size {needed + 0.1:.1f} or more."
                 )
 
@@ -102,8 +103,8 @@ class ShardWindow:
         if isinstance(store, Store) and is_remote(store):
             inputs = ("img", *data.inputs, *data.aux_inputs, *(("gt",) if data.labels else ()))
             keys = {name_stored_array(key.removeprefix("ref_"), data.flow) for key in inputs}
-            keys &= set(store.arrays)
-            with suppress(DataError):
+            keys = set(map(store.name_source, keys)) & set(store.arrays)
+            with suppress(DataError, RemoteError):
                 store.prefetch([int(store.offsets[video]) + frame], sorted(keys))
 
 
