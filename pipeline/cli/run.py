@@ -43,7 +43,9 @@ def run(
     ] = False,
     stage: Annotated[
         list[str] | None,
-        Option(help="Stage of every network; repeatable (default: the paper's; on a CPU, cpu)."),
+        Option(
+            help="Stage of every network; repeatable (default: the full recipe; on a CPU, cpu)."
+        ),
     ] = None,
     assignments: Annotated[
         list[str] | None,

@@ -31,6 +31,7 @@ def choose_flow(options: RunOptions, splits: Splits, root: Path) -> FlowChoice:
     """Return the flow jobs for `splits` in the data root `root`.
 
     Without options of the engine, flow that is there stays, and the rest gets its settings.
+    An option that only RAFT has selects it, also on a CPU.
     """
     datasets = [dataset for dataset in splits.datasets if has_videos(dataset)]
     started = [dataset for dataset in datasets if _count_videos_with_flow(dataset)]
@@ -41,7 +42,7 @@ def choose_flow(options: RunOptions, splits: Splits, root: Path) -> FlowChoice:
     if options.engine is None and started:
         settings = _read_settings(started[0], root)
         reason = f"as the flow that {started[0].name} has"
-    elif options.engine is None and options.weights is None:
+    elif options.engine is None and set(options.engine_settings) <= set(flows.options(CPU_ENGINE)):
         if devices.resolve_device(options.device) == "cpu":
             settings = {"engine": CPU_ENGINE}
             reason = (
