@@ -10,12 +10,13 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.datasets import catalogue, flow_hints, frame_names, select
+from vsodpipe.datasets import catalogue, frame_names, next_step, select
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
-from vsodpipe.errors import counted, few, shell
-from vsodpipe.flows import Engine, creation, estimate
+from vsodpipe.errors import counted, few
+from vsodpipe.flows import Engine, estimate
 from vsodpipe.flows import video as flow_video
 from vsodpipe.flows.compute_video import WrittenFlow, compute_video_flow
+from vsodpipe.flows.creation import create_engine
 from vsodpipe.flows.engine_options import DEFAULT_ENGINE, EngineOptions
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.flows.formats import FLOW_FORMATS
@@ -87,7 +88,14 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
         dataset = flow_video.redirect_flow(dataset, out, has_several_outputs)
     if options.video:  # after --out, so that output paths do not depend on --video
         dataset = select.keep_videos(dataset, options.video)
-    engine, spec = create_engine(options, reporter)
+    engine, spec = create_engine(
+        options.engine,
+        options.engine_settings,
+        device=options.device,
+        cluster=options.cluster,
+        dry_run=options.dry_run,
+        say=reporter.say,
+    )
     if options.dry_run:
         plan = estimate.estimate_job(dataset, engine, options, force=options.force)
         return Outcome(
@@ -106,28 +114,12 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
 
 
 def _propose_next(options: JobOptions, root: Path) -> str:
-    """Return the command that follows: the flow of the other videos, or the manifest."""
-    names = [name for name in catalogue.present(root) if name in options.names]
+    """Return the command that follows, for datasets of the data root."""
+    splits = {name for word in options.names for name in catalogue.list_group(word, root)}
+    names = [name for name in catalogue.present(root) if name in options.names or name in splits]
     if options.out is not None or not names:
         return ""
-    data = catalogue.data_option(root)
-    for name in names if options.video else ():
-        videos = catalogue.find(name, root).videos
-        if len({any(frame.flow for frame in video.frames) for video in videos}) > 1:
-            return shell("vsodpipe", "flow", name, *flow_hints.propose_options(name, root), *data)
-    return shell("vsodpipe", "manifest", *data)
-
-
-def create_engine(options: JobOptions, reporter: Reporter) -> tuple[Engine, EngineSpec | None]:
-    """Return the engine of this process, and what the workers of a cluster create theirs from."""
-    return creation.create_engine(
-        options.engine,
-        options.engine_settings,
-        device=options.device,
-        cluster=options.cluster,
-        dry_run=options.dry_run,
-        say=reporter.say,
-    )
+    return next_step.propose_command([next_step.inspect_folder(name, root) for name in names])
 
 
 def compute_dataset_flow(

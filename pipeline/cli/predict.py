@@ -7,78 +7,11 @@ from typing import Annotated, Literal
 from typer import Argument, Option
 
 from vsodpipe.cli import app, choices, completion
-from vsodpipe.cli.engine import ENGINE_SECTION as ENGINE_SECTION
-from vsodpipe.cli.engine import add_engine_flags
+from vsodpipe.cli.engine import ENGINE_SECTION, add_engine_flags
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.runtime.tables import print_tables
 
-WeightsOption = Annotated[
-    str | None,
-    Option(
-        "--weights",
-        metavar="FILE|NAME",
-        help="RAFT weights: a file, which also selects its network, or a name such as C_T_V1.",
-        rich_help_panel=ENGINE_SECTION,
-        autocompletion=completion.suggest_raft_weights,
-    ),
-]
-UpdatesOption = Annotated[
-    int | None,
-    Option(
-        "--updates",
-        min=1,
-        help="RAFT iterations per frame pair (default: 20).",
-        rich_help_panel=ENGINE_SECTION,
-    ),
-]
-PresetOption = Annotated[
-    choices.Preset | None,
-    Option("--preset", help="DIS preset (default: medium).", rich_help_panel=ENGINE_SECTION),
-]
-PrecisionOption = Annotated[
-    choices.Precision | None,
-    Option(
-        "--precision",
-        help="Precision of the convolutions of RAFT (default: fp32).",
-        rich_help_panel=ENGINE_SECTION,
-    ),
-]
-MaxSideOption = Annotated[
-    int | None,
-    Option(
-        "--max-side",
-        min=1,
-        help="Compute flow on frames downscaled to this longest side, in pixels.",
-        rich_help_panel=ENGINE_SECTION,
-    ),
-]
-FlowBatchOption = Annotated[
-    int | None,
-    Option(
-        "--batch",
-        min=1,
-        help="RAFT batch size in frame pairs (default: by device).",
-        rich_help_panel=ENGINE_SECTION,
-    ),
-]
-CompileOption = Annotated[
-    bool,
-    Option(
-        "--compile",
-        help="Use torch.compile for RAFT: slow start, then faster.",
-        rich_help_panel=ENGINE_SECTION,
-    ),
-]
-MemoryOption = Annotated[
-    float | None,
-    Option(
-        "--memory",
-        metavar="GIB",
-        help="Limit of RAFT's peak memory, RAM or VRAM (default: what is free).",
-        rich_help_panel=ENGINE_SECTION,
-    ),
-]
 FlowNames = Annotated[
     list[str],
     Argument(

@@ -15,7 +15,7 @@ SCHEDULER = "tcp://127.0.0.1:1"
 """Creating an engine does not connect to it."""
 
 
-@pytest.mark.parametrize("command", ["flow", "predict", "run"])
+@pytest.mark.parametrize("command", ["flow", "pack", "predict", "run"])
 def test_every_command_has_every_option(command):
     parameters = {
         parameter.name: parameter for parameter in get_command(app).commands[command].params
