@@ -260,6 +260,13 @@ class VideoDataset(Dataset[dict[str, Any]]):
         samples = [self[index] for index in indices]
         return [Fields(sample) if type(sample) is dict else sample for sample in samples]
 
+    def describe_samples(self) -> tuple[Data, tuple[int, int] | None]:
+        """Return how its samples are taken, in the terms of a recipe, and their size, if set."""
+        data = self._stage.data
+        if step := self._table.frame_step:
+            data = replace(data, frame_steps={reader.dataset: (step,) for reader in self.readers})
+        return data, self._size
+
     def overrides(self, method: str) -> bool:
         """Return whether a subclass has its own version of `method`."""
         return getattr(type(self), method) is not getattr(VideoDataset, method)

@@ -1,9 +1,10 @@
 """Train your own network from Python, like `vsodpipe train my_network.py`."""
 
-import json
+import hashlib
 import math
 import os
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from numbers import Real
 from pathlib import Path
 from typing import Any
@@ -12,20 +13,32 @@ from torch import Tensor, nn
 
 from vsodpipe import models
 from vsodpipe.errors import Interrupted, UsageError, check_path, check_whole, names_of, shell
+from vsodpipe.io.files import write_bytes
+from vsodpipe.manifest import build, current, schema, subset
+from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models import contract, own_file, recipe
+from vsodpipe.resolve import names, stores
 from vsodpipe.runtime.progress import Reporter, is_main_process
 from vsodpipe.store.reader import Store
-from vsodpipe.stream.sources import is_store
+from vsodpipe.store.view import StoreView
+from vsodpipe.stream.dataset import VideoDataset
+from vsodpipe.stream.readers import Reader
 from vsodpipe.train import job
+
+DEFAULT_SIZE = (384, 384)
+"""Training size of frames, unless an argument or a VideoDataset has another."""
+
+DataArgument = str | os.PathLike[str] | Store | VideoDataset
 
 
 def fit(
     network: type[nn.Module] | str | os.PathLike[str],
-    source: str | os.PathLike[str],
+    source: DataArgument | Sequence[DataArgument],
     *,
+    validation: DataArgument | Sequence[DataArgument] | None = None,
     loss: Callable[[Any, Tensor], Tensor] | None = None,
     run: str | os.PathLike[str] | None = None,
-    size: tuple[int, int] = (384, 384),
+    size: tuple[int, int] | None = None,
     epochs: int = 10,
     batch_size: int = 8,
     lr: float = 1e-4,
@@ -34,22 +47,28 @@ def fit(
     settings: Sequence[str] = (),
     quiet: bool = False,
 ) -> Path:
-    """Train your own network on the train splits of a manifest; return the run folder.
+    """Train your own network on a manifest, store or VideoDataset; return the run folder.
 
         run = fit(TwoStream, "manifests/davis.json", epochs=20)
+        run = fit(TwoStream, "datasets/monday.zarr", validation="datasets/tuesday.zarr")
         maps = Predictor(run, network=TwoStream)("surf.mp4")
 
-    Call it again with the same `run` to continue an interrupted training.
+    Call it again with the same `run` to continue an interrupted training. Data that is more than
+    one name or path is listed in `manifests/fit-HASH.json`, for `test` and `report`.
 
     Args:
         network: The class (not an instance) or its file, `my_network.py`. The argument names of
             `forward` select the inputs: img, flow, depth, thermal.
-        source: A manifest (.json, .txt or a URL), a folder of data, the name of a dataset, or a
-            store next to its dataset, such as `datasets/DAVIS_train.zarr`.
+        source: A manifest (.json, .txt or a URL), whose train splits are used; a store, a folder of
+            data, the name of a dataset, or a VideoDataset; or a list of these. A VideoDataset gives
+            its videos, size, steps and form of flow. It cannot have a transform: use `settings`.
+        validation: Data in the same forms, which selects the best checkpoint (default: the val
+            splits of `source`).
         loss: A function loss(logits, gt) of two tensors (N, 1, H, W) that returns a scalar.
             Default: the function `loss` in the module of the network, else binary cross-entropy.
         run: Output folder (default: runs/NAME-TIME).
-        size: Training size of the frames, (height, width).
+        size: Training size of the frames, (height, width) (default: that of a VideoDataset, else
+            384x384).
         epochs: Number of epochs.
         batch_size: Frames or clips per step, over all ranks.
         lr: Initial learning rate of the cosine schedule.
@@ -60,21 +79,27 @@ def fit(
 
     Raises UsageError for an unsuitable network, and DataError for missing data.
     """
-    _check_arguments(source, loss, run, size, lr)
+    _check_arguments(loss, run, size, lr)
     check_whole("epochs", epochs, 1)
     check_whole("batch_size", batch_size, 1)
     check_whole("threads", threads, 0)
     settings = names_of("settings", settings, '["augment.flip=0.5"]')
     name = _register_network(network, loss)
+    stage = models.stages(name)["train"]
+    training_data = _list_data("source", source)
+    validation_data = [] if validation is None else _list_data("validation", validation)
+    manifest: str | Source
+    if isinstance(source, (str, os.PathLike)) and validation is None:
+        manifest = os.fspath(source)
+    else:
+        manifest, stage = _join_data(training_data, validation_data, stage)
+    size = size or _choose_size([*training_data, *validation_data])
     assignments = [f"data.size=[{size[0]}, {size[1]}]", f"optim.lr={float(lr)}"]
     assignments += [f"epochs={epochs}", f"batch={batch_size}"]
-    if is_store(source):
-        source, dataset = _locate_dataset(os.fspath(source))
-        assignments += [f"data.datasets={json.dumps([dataset])}", "data.source=store"]
-    stage = recipe.override(models.stages(name)["train"], [*assignments, *settings])
+    stage = recipe.override(stage, [*assignments, *settings])
     options = job.TrainOptions(
         model=name,
-        manifest=os.fspath(source),
+        manifest=manifest,
         recipe=(stage,),
         run=None if run is None else Path(run),
         from_python=True,
@@ -89,34 +114,120 @@ def fit(
         raise KeyboardInterrupt from error
 
 
-def _check_arguments(source: Any, loss: Any, run: Any, size: Any, lr: float) -> None:
+def _check_arguments(loss: Any, run: Any, size: Any, lr: float) -> None:
     """Raise UsageError for unsuitable arguments of `fit`."""
-    if isinstance(source, (list, tuple)):
-        raise UsageError(
-            "source: expected one manifest or data folder, got several. Join them first: "
-            "vsodpipe manifest A.json B.json --name both"
-        )
-    check_path("source", source, "a manifest or a data folder")
     if loss is not None and not callable(loss):
         raise UsageError(f"loss: expected a function loss(logits, gt), got {loss!r}.")
     if run is not None:
         check_path("run", run, "a folder")
-    if not recipe.is_size(size):
+    if size is not None and not recipe.is_size(size):
         raise UsageError(f"size: expected (height, width) in pixels, got {size!r}.")
     if not isinstance(lr, Real) or not 0 < lr < math.inf:
         raise UsageError(f"lr: expected a number above 0, got {lr!r}.")
 
 
-def _locate_dataset(store: str) -> tuple[str, str]:
-    """Return the folder and the name of the dataset beside a store, since training reads both."""
-    dataset = Store(store).dataset
-    folder = Path(os.path.abspath(store)).with_name(dataset)
-    if "://" in store or Path(store).stem != dataset or not folder.is_dir():
-        raise UsageError(
-            f"source: {store} is not in the same folder as its dataset {dataset}. Pass the "
-            'manifest of the dataset instead, and settings=["data.source=store"].'
+def _list_data(argument: str, value: Any) -> list[DataArgument]:
+    """Return the items of `source` or `validation`. Raises UsageError for unsuitable ones."""
+    items = list(value) if isinstance(value, (list, tuple)) and value else [value]
+    for item in items:
+        if not isinstance(item, (Store, VideoDataset)):
+            check_path(argument, item, "a manifest, a store, a folder or a VideoDataset")
+        elif isinstance(item, VideoDataset) and (item.transform or item.overrides("__getitem__")):
+            raise UsageError(
+                f"{argument}: fit cannot run the transform or __getitem__ of a VideoDataset. "
+                'Augment with settings=["augment.flip=0.5"], or write a loop with VideoLoader.'
+            )
+    return items
+
+
+def _choose_size(items: Sequence[DataArgument]) -> tuple[int, int]:
+    """Return the size of the VideoDatasets among `items`. Raises UsageError if they differ."""
+    datasets = [item for item in items if isinstance(item, VideoDataset)]
+    sizes = {size for dataset in datasets if (size := dataset.describe_samples()[1])}
+    if len(sizes) > 1:
+        raise UsageError(f"size: the datasets have the sizes {sorted(sizes)}. Pass one as size.")
+    return sizes.pop() if sizes else DEFAULT_SIZE
+
+
+def _join_data(
+    training: Sequence[DataArgument], validation: Sequence[DataArgument], stage: recipe.Stage
+) -> tuple[Source, recipe.Stage]:
+    """Write a manifest of all the data; return it, and `stage` with its sampling."""
+    parts: list[Source] = []
+    for role, items in (("train", training), ("val", validation)):
+        for item in items:
+            for source, split in _list_splits(item, role, with_val=not validation):
+                if any(split.dataset in part.names() for part in parts):
+                    name = f"{split.dataset}_{role}"
+                    split = split.model_copy(
+                        update={"dataset": name, "origin": split.original_name}
+                    )
+                manifest = source.manifest.model_copy(update={"datasets": (split,)})
+                parts.append(replace(source, manifest=manifest, roots={}))
+                if isinstance(item, VideoDataset) and role == "train":
+                    stage = _adopt_sampling(stage, item, split.dataset)
+    joined = subset.join_sources(parts, "fit")
+    joined = replace(joined, manifest=current.add_fingerprints(joined))
+    content = schema.dump(build.relocate(joined, names.MANIFESTS))
+    file = names.MANIFESTS / f"fit-{hashlib.sha256(content).hexdigest()[:8]}.json"
+    write_bytes(file, content)
+    return schema.read_manifest(file), stage
+
+
+def _list_splits(item: DataArgument, role: str, with_val: bool) -> list[tuple[Source, Split]]:
+    """Return the datasets of `item` that serve as train or val, its `role`, each with its root.
+
+    A manifest of several splits gives the one of that name, and `with_val` its val splits too.
+    """
+    if isinstance(item, VideoDataset):
+        pairs = []
+        chosen = set(item.videos)
+        for source, split in map(_describe_reader, item.readers):
+            videos = tuple(v for v in split.videos if f"{split.dataset}/{v.name}" in chosen)
+            pairs += [(source, split.model_copy(update={"videos": videos}))] if videos else []
+    elif isinstance(item, Store):
+        pairs = [_describe_reader(item)]
+    else:
+        opened = names.open_source(item)
+        pairs = [(opened.of(split), split) for split in opened.manifest.datasets]
+        if len({split.split for _, split in pairs}) > 1:
+            if not any(split.split == role for _, split in pairs):
+                raise UsageError(
+                    f"{item}: has no split {role}, only {', '.join(opened.names())}. Choose one: "
+                    f"VideoDataset({os.fspath(item)!r}, {opened.names()[-1]!r})"
+                )
+            return [pair for pair in pairs if pair[1].split in (role, "val" if with_val else role)]
+    if tests := [split.dataset for _, split in pairs if split.split == "test"]:
+        Reporter().warn(
+            f"{', '.join(tests)} is test data but serves as {role}: its scores will be biased."
         )
-    return str(folder), dataset
+    return [(source, split.model_copy(update={"split": role})) for source, split in pairs]
+
+
+def _describe_reader(reader: Reader) -> tuple[Source, Split]:
+    """Return the root and the manifest entry of what a reader reads."""
+    if isinstance(reader, StoreView):
+        return stores.describe_store(reader.whole), reader.split
+    if isinstance(reader, Store):
+        source = stores.describe_store(reader)
+        return source, source.manifest.datasets[0]
+    return reader.source.of(reader.split), reader.split
+
+
+def _adopt_sampling(stage: recipe.Stage, dataset: VideoDataset, name: str) -> recipe.Stage:
+    """Return `stage` with the steps and the form of flow of a `dataset`, for its part `name`."""
+    sampling = dataset.describe_samples()[0]
+    data = stage.data
+    if sampling.sample != "frame" and (data.sample == "frame" or data.clip != sampling.clip):
+        raise UsageError(
+            f"source: has clips of {sampling.clip} frames, unlike the network. Give its class the "
+            f"attribute frames_per_clip = {sampling.clip}, or remove frames_per_clip here."
+        )
+    if (steps := sampling.frame_steps.get(name, (1,))) != (1,):
+        data = replace(data, frame_steps={**data.frame_steps, name: steps})
+    if (stride := sampling.anchor_stride.get(name, 1)) != 1:
+        data = replace(data, anchor_stride={**data.anchor_stride, name: stride})
+    return replace(stage, data=replace(data, flow=sampling.flow))
 
 
 def _register_network(network: Any, loss: Callable[[Any, Tensor], Tensor] | None) -> str:

@@ -1,7 +1,6 @@
 """Your own network on the command line: train, resume, test, predict."""
 
 import json
-import shutil
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -178,7 +177,13 @@ def test_fit_refuses_what_it_cannot_train(source: Source) -> None:
     with pytest.raises(UsageError, match="dbsnet: has its own recipes. Run: vsodpipe train"):
         vp.fit("dbsnet", source.file)
     for words, wrong in {
-        "source: .*got several. Join them first": {"source": [source.file]},
+        "source: expected a manifest.*got \\[\\]": {"source": []},
+        "validation: expected a manifest": {"validation": 3},
+        "has no split val, only": {"validation": source.file},
+        "cannot run the transform": {
+            "source": vp.VideoDataset(source.file, "train", transform=dict)
+        },
+        "frames_per_clip = 2": {"source": vp.VideoDataset(source.file, "train", frames_per_clip=2)},
         "source: expected a manifest": {"source": None},
         "lr: expected a number above 0, got 'a'": {"lr": "a"},
         "size: expected": {"size": 32},
@@ -193,15 +198,23 @@ def test_fit_refuses_what_it_cannot_train(source: Source) -> None:
         vp.create_model(Plain)  # type: ignore[arg-type]
 
 
-def test_fit_reads_a_store_beside_its_dataset(source: Source, tmp_path: Path) -> None:
-    store = Path(source.root) / "TINY_train.zarr"
+def test_fit_takes_stores_and_datasets(source: Source, tmp_path: Path, monkeypatch, capsys) -> None:
+    monkeypatch.chdir(tmp_path)
+    store = tmp_path / "alone.zarr"
     pack_train(source, store)
-    small = {"size": (32, 32), "epochs": 1, "batch_size": 4, "quiet": True, "device": "cpu"}
-    saved = checkpoint.read(vp.fit(Plain, store, run=tmp_path / "run", **small), "Plain")
-    assert saved.stage.data.source == "store" and "TINY_train" in saved.provenance["stores"]
-    alone = shutil.move(store, tmp_path / "TINY_train.zarr")
-    with pytest.raises(UsageError, match="is not in the same folder as its dataset TINY_train"):
-        vp.fit(Plain, alone, **small)
+    small = {"epochs": 1, "batch_size": 2, "quiet": True, "device": "cpu"}
+    saved = checkpoint.read(vp.fit(Plain, store, run="store", size=(32, 32), **small), "Plain")
+    assert "TINY_train" in saved.provenance["stores"]
+
+    training = vp.VideoDataset(store, videos=["ball"], size=(16, 24), step_between_clips=2)
+    assert repr(training).startswith("<VideoDataset TINY_train: 3 frames from 1 video, with img")
+    validation = [vp.VideoDataset(store, videos=["cube"]), vp.VideoDataset(source.file, "test")]
+    saved = checkpoint.read(vp.fit(Plain, training, validation=validation, **small), "Plain")
+    assert "TINY_test is test data but serves as val" in capsys.readouterr().err
+    assert saved.stage.data.size == (16, 24) and saved.stage.data.anchor_stride == {"TINY_train": 2}
+    chosen_on = saved.provenance["best_chosen_on"]["train"]
+    assert chosen_on == {"TINY_train_val": ["cube"], "TINY_test": ["dice"]}
+    assert vp.VideoDataset(saved.provenance["manifest"], "train").videos == ["TINY_train/ball"]
 
 
 def test_two_processes_fit_as_one(source: Source, tmp_path: Path, forks: Zygote) -> None:
