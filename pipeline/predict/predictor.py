@@ -104,6 +104,11 @@ class Predictor(FramePredictor):
                 )
             _ = self.engine  # fail early for unknown names and options
 
+    def __repr__(self) -> str:
+        height, width = self.stage.data.size
+        inputs = ", ".join(self.stage.data.inputs)
+        return f"<Predictor {self.model}: takes {inputs} at {height}x{width}, on {self.device}>"
+
     @property
     def takes_flow(self) -> bool:
         """Whether the network uses flow."""

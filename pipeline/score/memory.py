@@ -7,7 +7,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.errors import DataError, few
+from vsodpipe.errors import DataError, counted, few
 from vsodpipe.io.images import check_size
 from vsodpipe.io.memory import quantise_maps, to_array
 from vsodpipe.score import protocols
@@ -35,6 +35,9 @@ class Scores:
         self.resize = resize
         self._rules = Rules.from_protocol(self.protocol)
         self.reset()
+
+    def __repr__(self) -> str:
+        return f"<Scores {self.protocol.name}: {counted(len(self._videos), 'video')}>"
 
     def reset(self) -> None:
         """Remove all frames."""

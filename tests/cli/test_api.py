@@ -72,6 +72,18 @@ class _Net(nn.Module):
         return self.head(img)
 
 
+def test_public_objects_say_what_they_hold(source: Source) -> None:
+    clips = vp.VideoDataset(source.file, "test", frames_per_clip=2, keys=["img"], size=(16, 24))
+    text = "<VideoDataset TINY_test: 5 clips of 2 frames from 1 video, with img at 16x24>"
+    assert repr(clips) == text
+    assert repr(vp.VideoLoader(clips, 2)) == f"<VideoLoader: batches of 2, in order, of {text}>"
+    predictor = vp.Predictor(_Net(), size=(16, 24))
+    assert repr(predictor) == "<Predictor _Net: takes img at 16x24, on cpu>"
+    scores = vp.Scores("pysod")
+    scores.update(MAPS, MAPS)
+    assert repr(scores) == "<Scores pysod: 1 video>"
+
+
 FRAMES = [np.zeros((16, 24, 3), np.uint8)] * 2
 MAPS = np.zeros((2, 16, 24), np.float32)
 NUMBERS = (None, "a", -1, 1.5, [2])
