@@ -7,6 +7,7 @@ import inspect
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cache
+from pathlib import Path
 from typing import Any, get_args, get_origin, get_type_hints
 
 import typer
@@ -41,6 +42,11 @@ class Parameter:
     def is_flag(self) -> bool:
         """Whether it takes no value on the command line."""
         return bool in help_page.walk_type(self.annotation)
+
+    @property
+    def is_text(self) -> bool:
+        """Whether it takes any text or path, rather than a number or one of some choices."""
+        return any(part is str or part is Path for part in help_page.walk_type(self.annotation))
 
 
 @cache

@@ -10,9 +10,10 @@ import typer
 from typer import Option
 
 from vsodpipe.cli.app import DataOption, app, print_json
+from vsodpipe.cli.parameters import get_json_name
 from vsodpipe.errors import UsageError, unknown
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.service.jobs.kinds import KINDS, get_json_name
+from vsodpipe.service.jobs.kinds import KINDS
 
 ServerOption = Annotated[
     str | None,

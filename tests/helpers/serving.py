@@ -111,7 +111,13 @@ def start(root: Path, *options: str, log: Path, **environment: str) -> Server:
 
     `root` is its data root, the parent of its home folder.
     """
-    words = ["serve", "--data", str(root), "--port", "0", *options]
+    words = [
+        "serve",
+        "--data",
+        str(root),
+        *(() if "--port" in options else ("--port", "0")),
+        *options,
+    ]
     unset = {"VSODPIPE_TOKEN", "VSODPIPE_SERVER", "VSODPIPE_DATA"}
     kept = {key: value for key, value in os.environ.items() if key not in unset}
     with open(log, "a") as file:

@@ -49,7 +49,8 @@ def test_commands_give_the_same_output_on_a_server(
     shutil.rmtree(home / "datasets/TINY_test/dice/FLOW")
     monkeypatch.chdir(home)
     monkeypatch.setenv("VSODPIPE_DATA", str(home / "datasets"))
-    assert last_lines(err) == last_lines(vsodpipe(*call)[2]), "other lines than locally"
+    local = vsodpipe(*call)[2].replace(f"{home}/", "")  # the server does not tell where it is
+    assert last_lines(err) == last_lines(local), "other lines than locally"
     monkeypatch.setenv("VSODPIPE_SERVER", server.url)
     code, out, err = vsodpipe("manifest", "TINY_test", "--json", "-q")
     assert code == 0 and "manifests/tiny.json" in out and err == ""

@@ -22,8 +22,8 @@ from vsodpipe import errors
 from vsodpipe.io import images, remote
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.build import relative_root
-from vsodpipe.manifest.open import open_manifest
 from vsodpipe.manifest.schema import Source, resolve_root
+from vsodpipe.resolve.names import open_source
 from vsodpipe.service.data import files as data_files
 from vsodpipe.service.server.settings import Settings
 from vsodpipe.stream import readers
@@ -178,7 +178,7 @@ def test_another_process_trains_on_the_same_samples(
 
 
 def test_frames_behind_the_url(source: Source, url: str, tmp_path: Path) -> None:
-    found = open_manifest(f"{url}/manifests/tiny.json")
+    found = open_source(f"{url}/manifests/tiny.json")
     assert found.root == f"{url}/datasets" and found.sha256() == source.sha256()
     one, other = (readers.open_reader(s, "TINY_test", "files") for s in (found, source))
     np.testing.assert_array_equal(one.read(0, 3, "flow"), other.read(0, 3, "flow"))
@@ -186,7 +186,7 @@ def test_frames_behind_the_url(source: Source, url: str, tmp_path: Path) -> None
     image = np.full((4, 4, 3), 9, np.uint8)
     write_bytes(tmp_path / "datasets" / name, images.encode_png(image))
     np.testing.assert_array_equal(images.read_image(found.path(name)), image)
-    with pytest.raises(errors.DataError, match=r"none.jpg: cannot be read"):
+    with pytest.raises(errors.DataError, match=r"none.jpg: no such file"):
         images.read_image(found.path("none.jpg"))
 
 

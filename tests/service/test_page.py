@@ -4,14 +4,16 @@ Needs Playwright's Python package and a Chromium of the system (`apt-get install
 """
 
 import json
+import os
 import re
 import shutil
+import subprocess
+import sys
 import zipfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-import cv2
 import numpy as np
 import pytest
 
@@ -19,13 +21,17 @@ pytest.importorskip("starlette", reason="the extra serve is not installed")
 
 from helpers.browser import chromium, expect
 from helpers.serving import Server, Stuck, serving
+from helpers.videos import write_file
 from vsodpipe import synthetic
 from vsodpipe.io.files import write_bytes
+from vsodpipe.io.images import encode_png
 
 pytestmark = pytest.mark.checkout
 
 HOSTILE = "<img src=x onerror=document.title=1>"
 TOKEN = "a-token-for-the-tests"
+JOB_MS = 600_000
+"""Timeout for a job, which may wait for cores."""
 
 
 @pytest.fixture(scope="module")
@@ -61,13 +67,13 @@ def context(browser: Any, server: Server) -> Iterator[Any]:
     made = browser.new_context(viewport={"width": 1280, "height": 800}, color_scheme="light")
     page = made.new_page()
     page.goto(server.url)
-    assert not page.locator("#inside").is_visible(), "data are shown without the token"
+    assert not page.locator("#steps").is_visible(), "data are shown without the token"
     page.get_by_label("Token").fill("wrong")
     page.get_by_role("button", name="Log in").click()
     page.get_by_text("wrong token").wait_for()
     page.get_by_label("Token").fill(TOKEN)
     page.get_by_role("button", name="Log in").click()
-    page.locator("#datasets table").wait_for()
+    page.locator("#steps li").first.wait_for()
     page.close()
     yield made
     made.close()
@@ -83,7 +89,7 @@ def page(context: Any, server: Server) -> Iterator[Any]:
     shown.on("pageerror", lambda error: faults.append(str(error)))
     shown.on("request", lambda request: requests.append(request.url))
     shown.goto(server.url)
-    shown.locator("#view img").first.wait_for()
+    shown.locator("#steps li").first.wait_for()
     yield shown
     # the browser reports every refused request
     assert [fault for fault in faults if not re.search("status of 40[04]", fault)] == []
@@ -100,43 +106,38 @@ def cells(page: Any, place: str, row: int) -> list[str]:
     return texts
 
 
-def test_data_sets_runs_and_jobs_are_listed(page: Any) -> None:
-    name, videos, frames, masks, flow, *_ = cells(page, "datasets", 1)
-    assert (name, videos, frames, masks) == ("TINY_train", "2", "9", "9")
-    assert flow.startswith("image ") and len(flow) == len("image ") + 6
-    run, model, stages, _, _, scores, report = cells(page, "trained", 0)
+def open_step(page: Any, name: str) -> None:
+    page.locator("#steps").get_by_role("link", name=re.compile(f"^{name}")).click()
+
+
+def test_datasets_and_runs_are_listed(page: Any) -> None:
+    page.get_by_label("Dataset", exact=True).first.select_option("TINY_train")
+    facts = page.locator(".facts dd")
+    expect(facts).to_have_text(["2 videos, 9 frames, 9 with a mask", "dis", "none", "none"])
+    open_step(page, "Prepare")
+    expect(page.get_by_label("Flow engine")).to_have_value("dis")
+    expect(page.get_by_label("Flow engine")).to_be_disabled()
+    open_step(page, "Train")
+    run, model, stages, _, scores, report = cells(page, "runs", 0)
     assert (run, model, stages, report) == ("mine", HOSTILE, "debug", "report.html")
     assert scores.split()[:3] == ["TINY_test", "J&F", "0.812"]
     assert "cannot be checked: maps or manifest are gone" in scores
-    page.get_by_role("button", name="next for TINY_train: manifest").click()
-    expect(page.get_by_label("command")).to_have_value("manifest")
-    expect(page.get_by_label("names")).to_have_value("TINY_train")
 
 
-def test_the_flow_button_fills_in_the_engine_of_the_data_root(page: Any) -> None:
-    listed = {"name": "TINY_test", "videos": 1, "frames": 5, "masks": 5, "bytes": 1}
-    without_flow = {**listed, "flow": [], "manifests": [], "stores": [], "problem": None}
-    page.route("**/api/data", lambda route: route.fulfill(json={"datasets": [without_flow]}))
-    page.reload()
-    page.get_by_role("button", name="next for TINY_test: flow").click()
-    expect(page.get_by_label("names")).to_have_value("TINY_test")
-    expect(page.get_by_label("engine")).to_have_value("dis")
-
-
-def test_viewer(page: Any) -> None:
-    page.get_by_role("combobox", name="Dataset").select_option("TINY_train")
+def test_viewer(page: Any, server: Server) -> None:
+    page.goto(f"{server.url}/#dataset/TINY_train")
     video = page.get_by_role("combobox", name="Video")
     expect(video).to_have_value(HOSTILE)
     video.select_option("ball")
-    images = page.locator("#view figure")
+    images = page.locator("#viewer figure")
     expect(images).to_have_count(4)
-    assert images.all_inner_texts() == ["frame", "mask", "flow", "map of mine"]
+    assert images.all_inner_texts() == ["frame", "flow", "mask", "saliency map of mine"]
     for image in images.locator("img").all():
         expect(image).not_to_have_js_property("naturalWidth", 0)
     page.get_by_role("region", name="viewer: arrow keys").focus()
     page.keyboard.press("ArrowRight")
     page.keyboard.press("ArrowRight")
-    expect(page.locator("#view output")).to_have_text("frame 00002, 3 of 5")
+    expect(page.locator("#viewer output")).to_have_text("frame 00002, 3 of 5")
     source = "/data/TINY_train/ball/RGB/00002.jpg"
     expect(images.locator("img").first).to_have_attribute("src", source)
     slider = page.get_by_role("slider", name="frame")
@@ -148,34 +149,82 @@ def test_viewer(page: Any) -> None:
     )
     page.keyboard.press("End")
     page.keyboard.press("ArrowRight")
-    expect(page.locator("#view output")).to_have_text("frame 00004, 5 of 5")
-    page.get_by_label("previous frame").click()
-    expect(page.locator("#view output")).to_have_text("frame 00003, 4 of 5")
+    expect(page.locator("#viewer output")).to_have_text("frame 00004, 5 of 5")
+    page.get_by_role("button", name="Play").click()
+    expect(page.locator("#viewer output")).not_to_have_text("frame 00004, 5 of 5")
 
 
-def write_film(file: Path) -> Path:
-    """Write a video of 8 small frames."""
-    clip = synthetic.make_clip(0, 8, size=(64, 96))
-    writer = cv2.VideoWriter(str(file), cv2.VideoWriter.fourcc(*"mp4v"), 10, (96, 64))
-    for frame in clip.img:
-        writer.write(frame[..., ::-1])
-    writer.release()
-    return file
+def test_from_videos_to_a_report_by_clicks(page: Any, server: Server, tmp_path: Path) -> None:
+    for seed, name in enumerate(("cat", "dög #2")):
+        write_clip(tmp_path / f"{name}.mp4", seed, masks=tmp_path / "masks" / name)
+    (tmp_path / "broken.mp4").write_bytes(b"no video")
+    drop_files(page, "#source-drop", sorted(tmp_path.glob("*.mp4")))
+    expect(page.locator("#source-faults")).to_contain_text("broken.mp4: not a known video")
+    page.get_by_label("Choose a folder of masks").set_input_files(tmp_path / "masks")
+    expect(page.locator("#sources td:nth-child(3)")).to_have_text(["8", "8"])
+
+    page.get_by_role("link", name="Next: prepare").click()
+    page.get_by_label("Frame size").select_option("native")
+    expect(page.locator("#estimate")).to_contain_text("16 frames")
+    page.get_by_role("button", name="Prepare").click()
+    page.get_by_role("link", name="Next: look").click(timeout=JOB_MS)
+    expect(page.locator("#viewer figure")).to_have_text(["frame", "flow", "mask"])
+    for image in page.locator("#viewer img").all():
+        expect(image).to_have_js_property("naturalWidth", 96)
+    expect(page.locator("#statistics table")).to_contain_text("dög #2", timeout=JOB_MS)
+
+    page.context.grant_permissions(["clipboard-read", "clipboard-write"])
+    page.get_by_role("button", name="Copy URL").click()
+    assert page.evaluate("navigator.clipboard.readText()") == f"{server.url}/data/clips.zarr"
+    program = page.locator("#store-code").inner_text() + "\nprint(*batch['flow'].shape)"
+    login = {"VSODPIPE_SERVER": server.url, "VSODPIPE_TOKEN": TOKEN}
+    streamed = subprocess.run(
+        [sys.executable, "-c", program], env=os.environ | login, capture_output=True, text=True
+    )
+    assert streamed.stdout == "2 4 3 64 96\n", streamed.stderr
+
+    page.get_by_role("link", name="Next: train").click()
+    expect(page.get_by_label("Manifest")).to_have_value("clips-split.json")
+    page.get_by_label("Recipe").select_option("debug")
+    page.get_by_role("button", name="Train").click()
+    expect(page.locator("#curves .latest")).to_have_count(2, timeout=JOB_MS)
+    page.get_by_role("button", name="Evaluate").click(timeout=JOB_MS)
+    with page.expect_popup(timeout=JOB_MS) as report:
+        page.get_by_role("link", name="Open the report").click(timeout=JOB_MS)
+    expect(report.value.locator("body")).to_contain_text("clips_val")
+    report.value.close()
+    expect(page.locator("#run .scores")).to_contain_text("J&F")
+    page.get_by_role("link", name="Jobs").click()
+    assert str(server.log.parent) not in page.locator("#past").inner_text()
+
+
+def write_clip(file: Path, seed: int = 0, masks: Path | None = None) -> Path:
+    """Write a video of 8 small frames, and its masks."""
+    clip = synthetic.make_clip(seed, 8, size=(64, 96))
+    for number, mask in enumerate(clip.gt if masks else ()):
+        write_bytes(masks / f"{number:05d}.png", encode_png((mask > 0) * np.uint8(255)))
+    return write_file(file, clip.img)
+
+
+def drop_files(page: Any, place: str, files: list[Path]) -> None:
+    dropped = page.evaluate_handle(
+        """(files) => {
+            const data = new DataTransfer();
+            for (const [bytes, name] of files)
+                data.items.add(new File([new Uint8Array(bytes)], name));
+            return data;
+        }""",
+        [[list(file.read_bytes()), file.name] for file in files],
+    )
+    page.dispatch_event(place, "drop", {"dataTransfer": dropped})
 
 
 def drop_video(page: Any, file: Path) -> Any:
-    """Drop a new video on the page; return its card once the result plays."""
-    dropped = page.evaluate_handle(
-        """([bytes, name]) => {
-            const data = new DataTransfer();
-            data.items.add(new File([new Uint8Array(bytes)], name));
-            return data;
-        }""",
-        [list(write_film(file).read_bytes()), file.name],
-    )
-    page.dispatch_event("#drop", "drop", {"dataTransfer": dropped})
+    """Drop a new video on the view Predict; return its card once the result plays."""
+    page.get_by_role("link", name="Predict").click()
+    drop_files(page, "#drop", [write_clip(file)])
     result = page.locator("#results article").filter(has_text=file.name)
-    expect(result.locator("video")).to_be_visible(timeout=600_000)  # the job may wait for cores
+    expect(result.locator("video")).to_be_visible(timeout=JOB_MS)
     return result
 
 
@@ -225,38 +274,33 @@ def test_drop_two_videos_and_open_the_first_link(page: Any, server: Server, tmp_
 
 def test_an_upload_becomes_a_data_set(page: Any, server: Server, tmp_path: Path) -> None:
     """Its import is a job with progress and a log, which can be started again."""
-    writer = cv2.VideoWriter(
-        str(tmp_path / "surf.mp4"), cv2.VideoWriter.fourcc(*"mp4v"), 10, (32, 24)
-    )
-    for t in range(4):
-        writer.write(np.full((24, 32, 3), 40 * t, np.uint8))
-    writer.release()
-    page.get_by_label("video file or archive").set_input_files(tmp_path / "surf.mp4")
-    expect(page.get_by_label("dataset").last).to_have_value("surf")
+    page.get_by_role("link", name="Jobs").click()
+    page.get_by_label("Archive or video file").set_input_files(write_clip(tmp_path / "surf.mp4"))
+    page.get_by_label("Card, such as davis").fill("surf")
     page.get_by_role("button", name="Upload").click()
     row = page.locator("#past tbody tr").filter(has_text="import --own surf")
     expect(row).to_contain_text("done")
-    made = page.locator("#datasets tbody tr").filter(has_text="surf").locator("th, td")
-    for place, text in enumerate(("surf", "1", "4", "0")):
-        expect(made.nth(place)).to_have_text(text)
+    expect(page.locator("#dataset")).to_contain_text("surf")
     row.get_by_role("button", name="Log").click()
-    expect(page.get_by_role("dialog")).to_contain_text("1 video, 4 frames")
+    expect(page.get_by_role("dialog")).to_contain_text("1 video, 8 frames")
     page.keyboard.press("Escape")
     expect(page.get_by_role("dialog")).not_to_be_visible()
     row.get_by_role("button", name="fill in").click()
-    expect(page.get_by_label("command")).to_have_value("import")
+    expect(page.get_by_role("dialog")).to_contain_text("vsodpipe import")
     assert page.get_by_role("checkbox", name="own").is_checked()
 
 
 def test_a_job_that_is_refused_and_one_that_is_cancelled(page: Any, server: Server) -> None:
-    page.get_by_label("command").select_option("flow")
+    page.get_by_label("Run a command").select_option("flow")
     page.get_by_label("names").fill("../outside")
     page.get_by_role("button", name="Start").click()
     expect(page.locator("#job .fault")).to_contain_text("inside")
     # otherwise the job might finish first
     held = Stuck(server.log.parent / "datasets/TINY_train/ball/RGB")
-    page.get_by_label("names").fill("TINY_train, TINY_test")
-    page.get_by_label("engine").fill("dis")
+    page.get_by_label("names").fill("TINY_train")
+    page.get_by_role("button", name="Add another").first.click()
+    page.get_by_label("further names").fill("TINY_test")
+    page.get_by_label("engine", exact=True).fill("dis")
     page.get_by_role("button", name="Start").click()
     card = page.locator("#open article")
     expect(card).to_contain_text("vsodpipe flow --engine=dis TINY_train TINY_test")
@@ -282,9 +326,19 @@ def test_theme(page: Any) -> None:
 
 
 @pytest.mark.parametrize("width", [390, 1280])
-def test_nothing_overflows_the_page(page: Any, width: int) -> None:
+def test_nothing_overflows_the_page(page: Any, server: Server, width: int) -> None:
     page.set_viewport_size({"width": width, "height": 844})
+    for view in ("videos", "prepare", "dataset", "train", "predict", "jobs"):
+        page.goto(f"{server.url}/#{view}/TINY_train")
+        expect(page.locator(f"#step-{view}, #view-{view}")).to_be_visible()
+        expect(page.locator("main section:visible")).to_have_count(1)
+        check_layout(page, width)
+    page.get_by_label("Run a command").select_option("pack")
     page.locator("#job summary").click()
+    check_layout(page, width)
+
+
+def check_layout(page: Any, width: int) -> None:
     assert page.evaluate("document.documentElement.scrollWidth") <= width
     small = page.locator("button:visible, select:visible").evaluate_all(
         "all => all.filter(e => e.getBoundingClientRect().height < 24).length"

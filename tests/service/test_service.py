@@ -18,9 +18,10 @@ from starlette.responses import Response
 
 from helpers import files_below
 from helpers.serving import Server, Stuck, quiet_port, serving, start, write_data
+from vsodpipe.errors import UsageError
 from vsodpipe.service.jobs import processes, requests
 from vsodpipe.service.jobs.hub import Hub
-from vsodpipe.service.jobs.kinds import KINDS
+from vsodpipe.service.jobs.kinds import KINDS, list_available_options
 from vsodpipe.service.jobs.queue import Queue
 from vsodpipe.service.jobs.runner import Runner
 from vsodpipe.service.server import guard, telemetry
@@ -219,7 +220,8 @@ def test_descriptions(server: Server) -> None:
         "type": "integer",
     }
     assert set(server.get("/api/kinds").json) == {
-        *("import", "flow", "manifest", "pack", "train", "test", "predict", "eval", "run")
+        *("import", "flow", "manifest", "pack", "train", "test", "predict", "eval", "run"),
+        *("report",),
     }
     page = server.get("/docs").body.decode()
     assert "POST /api/jobs" in page and "http" not in page.replace(server.url, "")
@@ -368,9 +370,32 @@ def test_order_of_jobs_on_the_same_data(tmp_path: Path) -> None:
     queue.close()
 
 
-def test_options_of_requests_are_those_of_the_commands() -> None:
-    for name, kind in KINDS.items():
-        assert kind.options.keys() <= requests.list_options(name).keys()
+def test_a_job_waits_for_the_one_that_it_follows_and_ends_with_it(tmp_path: Path) -> None:
+    home = Settings(tmp_path, tmp_path / "runs", tmp_path / "manifests")
+    runner = Runner(home, Hub())
+
+    def submit(name, after=None):
+        return runner.submit_or_reuse("manifest", {"names": [name]}, after)[0]["id"]
+
+    first = submit("a")
+    second = submit("b", first)
+    third = submit("c", second)
+    assert runner.queue.schedule_jobs(9)[0] == [first]
+    runner.queue.end(first, "done", 0)
+    assert runner.queue.schedule_jobs(9)[0] == [second]
+    runner.cancel(second)
+    late = submit("d", second)
+    assert [runner.get(job)["state"] for job in (third, late)] == ["cancelled"] * 2
+    with pytest.raises(UsageError, match="no such job"):
+        submit("e", 99)
+    runner.queue.close()
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_forms_offer_only_what_the_server_accepts(kind: str) -> None:
+    schema = json.dumps(requests.build_arguments_model(kind).model_json_schema())
+    assert not re.search(r"\.py|URL|\.txt", schema), "add a help text to kinds.toml"
+    assert KINDS[kind].help.keys() <= list_available_options(kind).keys()
 
 
 def test_too_much_at_once(tmp_path: Path) -> None:

@@ -20,6 +20,7 @@ from helpers.stores import pack_train, use_small_shards
 from vsodpipe.datasets import folders as dataset_folders
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.flows import record as flow_record
+from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.schema import Source
 from vsodpipe.service.data import inventory
@@ -69,7 +70,9 @@ def test_datasets(
     flow = source.split("TINY_train").flow
     assert flow is not None
     fingerprint = flow["fingerprint"]
-    assert one["flow"] == [{"form": "FLOW", "fingerprint": fingerprint, "videos": 2}]
+    assert one["flow"] == [
+        {"form": "FLOW", "fingerprint": fingerprint, "engine": "dis", "videos": 2}
+    ]
     assert one["manifests"] == ["/manifests/tiny.json"] == two["manifests"]
     (store,) = one["stores"]
     assert store["url"] == "/data/TINY_train.zarr" and store["frames"] == 9
@@ -83,6 +86,43 @@ def test_datasets(
     assert kinds == {(fingerprint, 1), (other["fingerprint"], 1)}
     write_bytes(settings.manifests / "b.json", b'{"datasets": [{"dataset": "a\\"\\u00e9"}]}')
     assert inventory.read_dataset_names(settings.manifests / "b.json") == ['a"\u00e9']
+
+
+def test_a_store_without_a_folder_is_counted_and_shown(client, settings, source) -> None:
+    pack_train(source, settings.data / "alone.zarr")
+    mask = images.read_map(settings.data / "TINY_train" / "cube" / "GT" / "00001.png")
+    shutil.rmtree(settings.data / "TINY_train")
+    row = rows(client)["alone"]
+    assert (row["form"], row["videos"], row["frames"], row["masks"]) == ("store", 2, 9, 9)
+    assert row["flow"][0]["engine"] == "dis" and row["stores"][0]["url"] == "/data/alone.zarr"
+    videos = client.get("/api/data/alone").json()["videos"]
+    assert videos[1] == {"name": "cube", "frames": 4, "masks": 4}
+    frame = client.get("/api/data/alone/frames?video=cube").json()["frames"][1]
+    shown = {k: images.decode_map(k, client.get(frame[k]).content) for k in ("img", "gt", "flow")}
+    assert {image.shape for image in shown.values()} == {tuple(row["stores"][0]["size"])}
+    assert (shown["gt"] == 255).mean() == pytest.approx((mask > 0).mean(), abs=0.03)
+    for query in ("video=cube&frame=4", "video=cube&frame=-1", "video=cube&frame=0&key=x", ""):
+        assert client.get(f"/api/data/alone/image?{query}").status_code == 404
+
+
+def test_a_flat_dataset_is_counted_and_shown(client, settings) -> None:
+    for file in (settings.data / "TINY_train").glob("*/[RG]*/*"):
+        name = f"{file.parts[-3]}_{file.name}"
+        write_bytes(settings.data / "FLAT_train" / file.parent.name / name, file.read_bytes())
+    row = rows(client)["FLAT_train"]
+    assert (row["videos"], row["frames"], row["masks"], row["problem"]) == (2, 9, 9, None)
+    frames = client.get("/api/data/FLAT_train/frames?video=cube").json()["frames"]
+    assert frames[3]["gt"] == "/data/FLAT_train/GT/cube_00003.png"
+
+
+def test_the_curves_of_a_run_grow(client, settings) -> None:
+    assert client.get("/api/curves/a").json() == {"stages": []}
+    step = json.dumps({"stage": "cpu", "loss": 0.5, "lr": 0.1}).encode() + b"\n"
+    for steps in (1, 2):
+        write_bytes(settings.runs / "a" / "events.jsonl", step * steps + step[:9])
+        assert client.get("/api/curves/a").json()["stages"][0]["loss"] == [0.5] * steps
+    write_bytes(settings.runs.parent / "events.jsonl", step)
+    assert client.get("/api/curves/%2E%2E").json() == {"stages": []}
 
 
 def test_unchanged_folders_are_not_read_again(

@@ -44,11 +44,13 @@ MEDIA_TYPES = {
 }
 """Types that a browser may show; other files are served as plain bytes."""
 _PAGE = Path(str(resources.files("vsodpipe.service.page")))
+_STATS = Path(str(resources.files("vsodpipe"))) / "stats"
 _ASSETS = {
     "report.css": Path(str(resources.files("vsodpipe.report"))) / "report.css",
+    **{f"stats_table.{suffix}": _STATS / f"stats_table.{suffix}" for suffix in ("css", "js")},
     **{file.name: file for suffix in ("css", "js") for file in _PAGE.glob(f"*.{suffix}")},
 }
-"""Scripts and styles by name; the page shares the style of reports."""
+"""Scripts and styles by name; the page shares style and statistics with reports."""
 _FILE_POLICY = "default-src 'none'; sandbox; frame-ancestors 'none'"
 _REPORT_POLICY = (
     "sandbox allow-scripts allow-popups; default-src 'none'; img-src data:; "

@@ -10,25 +10,28 @@ import mmap
 import re
 import threading
 import time
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypeVar
 from urllib.parse import quote
 
-from vsodpipe.datasets import catalogue, folders
+from vsodpipe.datasets import card, catalogue, flat, folders
 from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io import images
-from vsodpipe.io.files import read_json
+from vsodpipe.resolve import names
+from vsodpipe.service.data import stores as store_contents
 from vsodpipe.service.server.settings import Settings
 
 T = TypeVar("T")
 
 RESCAN_SECONDS = 2.0
 """Time for which an overview of the data root is reused."""
-_DATASET = re.compile(rb'(?<!\\)"dataset":\s*("(?:[^"\\]|\\.){1,255}")')
+FLAT_SECONDS = 10.0
+"""Time for which the counts of a flat dataset are reused, as it has no folder for each video."""
+_DATASET = re.compile(rb'(?<!\\)"(?:dataset|origin)":\s*("(?:[^"\\]|\\.){1,255}")')
 
 
 @dataclass(frozen=True)
@@ -82,6 +85,7 @@ class Inventory:
         self._lock = threading.Lock()
         self._scanned_at = -RESCAN_SECONDS
         self._last: list[dict[str, Any]] = []
+        self._paths: dict[str, Path] = {}
 
     def list_datasets(self) -> list[dict[str, Any]]:
         """Return all datasets as JSON values, possibly from a moment ago."""
@@ -94,6 +98,13 @@ class Inventory:
             finally:
                 self._lock.release()
         return self._last
+
+    def locate_dataset(self, name: str) -> Path | None:
+        """Return the folder or store of a dataset; cached, as the viewer asks for every image."""
+        path = self._paths.get(name)
+        if path is None or not path.exists():
+            self._paths = names.list_datasets(self._settings.data)
+        return self._paths.get(name)
 
     def read_cached(
         self, path: Path, make: Callable[[Path], T], seconds: float = math.inf
@@ -126,34 +137,59 @@ class Inventory:
         root = self._settings.data
         stores = defaultdict[str, list[Any]](list)
         manifests = defaultdict[str, list[str]](list)
-        for path in folders.list_entries(root):
-            if path.suffix in (".zarr", ".h5"):
-                # the file of attributes is written last
-                file = path if path.suffix == ".h5" else path / "zarr.json"
-                if about := self.read_cached(file, _describe_store):
-                    stores[about["dataset"]].append({**about, "url": build_url("data", path.name)})
+        for path in sorted(folders.list_entries(root), key=lambda path: len(path.name)):
+            if path.suffix in (".zarr", ".h5") and (store := self._describe_store(path)):
+                stores[store["dataset"]].append(store)
         for path in sorted(folders.list_entries(self._settings.manifests)):
             if path.suffix == ".json":
-                for name in self.read_cached(path, read_dataset_names) or ():
+                for name in dict.fromkeys(self.read_cached(path, read_dataset_names) or ()):
                     manifests[name].append(build_url("manifests", path.name))
-        names = catalogue.present(root)
-        rows = [self._describe_dataset(root / name) for name in names]
-        # datasets of which only a store exists
-        rows += [_create_empty_row(name) for name in stores if name not in names]
-        for row in rows:
-            row["stores"] = stores[row["name"]]
-            row["manifests"] = manifests[row["name"]]
+        rows = []
+        paths = self._paths = names.list_datasets(root)
+        for name, path in paths.items():
+            row = _create_empty_row(name)
+            try:
+                row["is_official"] = card.find_card(name, root) is not None
+                is_store = names.is_store(path)
+                row |= self._count_store(path) if is_store else self._count_folder(path)
+            except VsodpipeError as error:
+                row["problem"] = self._settings.hide_paths(str(error))
+            if row["form"] == "folder":
+                row["stores"] = stores[name]
+            row["manifests"] = manifests[name]
             row["bytes"] += sum(store["bytes"] for store in row["stores"])
+            rows.append(row)
         return sorted(rows, key=lambda row: images.natural_key(row["name"]))
 
-    def _describe_dataset(self, folder: Path) -> dict[str, Any]:
-        row = _create_empty_row(folder.name)
-        try:
-            videos = list_video_folders(folder)
-        except VsodpipeError as error:
-            return {**row, "problem": str(error)}
+    def _describe_store(self, path: Path) -> dict[str, Any] | None:
+        about = self.read_cached(
+            store_contents.locate_metadata(path), store_contents.describe_store
+        )
+        return about and {**about, "url": build_url("data", path.name)}
+
+    def _count_store(self, path: Path) -> dict[str, Any]:
+        """Return the row of a dataset that is only a store. Raises DataError if it is damaged."""
+        store = self._describe_store(path)
+        if store is None:
+            store_contents.open_store(path)  # says what is wrong
+            raise DataError(f"{path}: is being written.")
+        flow = {key: store[key] for key in ("fingerprint", "engine", "videos")}
+        return {
+            **{key: store[key] for key in ("videos", "frames", "masks")},
+            "form": "store",
+            "flow": [{"form": "store", **flow}] if store["fingerprint"] else [],
+            "stores": [store],
+        }
+
+    def _count_folder(self, folder: Path) -> dict[str, Any]:
+        """Return the counts of a dataset of image files. Raises DataError if it is invalid."""
+        if frame_folder := self.read_cached(folder, flat.find_frame_folder, FLAT_SECONDS):
+            counts = self.read_cached(frame_folder, _count_flat_dataset, FLAT_SECONDS)
+            return counts or _count_flat_dataset(frame_folder)  # which says what is wrong
+        videos = list_video_folders(folder)
+        row = dict.fromkeys(("frames", "masks", "bytes"), 0)
         row["videos"] = sum(bool(place.name) for place in videos)
-        flows: dict[tuple[str, str], int] = {}
+        flows = Counter[tuple[str, ...]]()
         for place in videos:
             for key, where in (("frames", place.img), ("masks", place.gt)):
                 count, size = self.count_images(where)
@@ -162,19 +198,40 @@ class Inventory:
             for form in self.read_cached(place.flow.parent, _list_subfolders) or ():
                 if f"{form}_".startswith(f"{place.flow.name}_"):
                     where = place.flow.with_name(form) / place.inner
-                    if record := self.read_cached(where, _read_flow_fingerprint):
-                        flows[form, record] = flows.get((form, record), 0) + 1
+                    if identity := self.read_cached(where, _identify_flow):
+                        flows[form, *identity] += 1
                         row["bytes"] += self.read_cached(where, _sum_file_sizes) or 0
-        row["flow"] = [
-            {"form": form, "fingerprint": record, "videos": count}
-            for (form, record), count in sorted(flows.items())
-        ]
-        return row
+        return {**row, "flow": _list_flows(flows)}
+
+
+def _count_flat_dataset(frame_folder: Path) -> dict[str, Any]:
+    """Return the counts of a dataset whose videos share `frame_folder`. Raises DataError."""
+    folder = frame_folder.parent
+    videos = catalogue.find(folder.name, folder.parent).videos
+    frames = [frame for video in videos for frame in video.frames]
+    identities = ((v.flow_base.name, _identify_flow(v.flow_folder, v.name)) for v in videos)
+    return {
+        "videos": len(videos),
+        "frames": len(frames),
+        "masks": sum(frame.gt is not None for frame in frames),
+        "bytes": _sum_file_sizes(folder),
+        "flow": _list_flows(
+            Counter((form, *identity) for form, identity in identities if identity)
+        ),
+    }
+
+
+def _list_flows(flows: Counter[tuple[str, ...]]) -> list[dict[str, Any]]:
+    """Return a row for each kind of flow, from the videos by (form, fingerprint, engine)."""
+    return [
+        {"form": form, "fingerprint": fingerprint, "engine": engine, "videos": count}
+        for (form, fingerprint, engine), count in sorted(flows.items())
+    ]
 
 
 def _create_empty_row(name: str) -> dict[str, Any]:
     empty: dict[str, Any] = {"videos": 0, "frames": 0, "masks": 0, "flow": [], "bytes": 0}
-    return {"name": name, **empty, "problem": None}
+    return {"name": name, "form": "folder", **empty, "stores": [], "problem": None}
 
 
 def _measure_images(folder: Path) -> tuple[int, int]:
@@ -192,27 +249,22 @@ def _list_subfolders(folder: Path) -> list[str]:
     return sorted(path.name for path in folders.list_entries(folder) if path.is_dir())
 
 
-def _read_flow_fingerprint(folder: Path) -> str | None:
-    """Return the fingerprint of a flow folder; for still images, that of the first one."""
-    record = flow_record.read_metadata(folder)
-    if record is None and (first := next(filter(Path.is_dir, folder.iterdir()), None)):
+def _identify_flow(folder: Path, video: str = "") -> tuple[str, str] | None:
+    """Return fingerprint and engine of a flow folder; for still images, those of the first one."""
+    record = flow_record.read_metadata(folder, video)
+    if (
+        record is None
+        and not video
+        and (first := next(filter(Path.is_dir, folder.iterdir()), None))
+    ):
         record = flow_record.read_metadata(first)
-    return str(record["fingerprint"]) if record else None
-
-
-def _describe_store(file: Path) -> dict[str, Any]:
-    if file.suffix == ".h5":  # reading its attributes would need h5py
-        return {"dataset": file.stem, "bytes": file.stat().st_size}
-    about = read_json(file)["attributes"]
-    groups = about["groups"]
-    flow = about.get("flow") or {}
-    size = sum(sum(sizes) for group in groups for sizes in group["bytes"].values())
-    frames = sum(group["frames"] for group in groups)
-    words = {"compression": about["compression"], "fingerprint": flow.get("fingerprint")}
-    return {"dataset": about["dataset"], "bytes": size, "frames": frames, **words}
+    return (str(record["fingerprint"]), store_contents.name_engine(record)) if record else None
 
 
 def read_dataset_names(file: Path) -> list[str]:
-    """Return the datasets in a manifest, found by regex, as parsing a large one takes seconds."""
+    """Return the datasets in a manifest and those that they were cut from.
+
+    They are found by regex, as parsing a large manifest takes seconds.
+    """
     with open(file, "rb") as opened, mmap.mmap(opened.fileno(), 0, prot=mmap.PROT_READ) as data:
         return [str(json.loads(match)) for match in _DATASET.findall(data)]

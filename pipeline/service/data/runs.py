@@ -27,9 +27,11 @@ def find_maps(
 ) -> list[dict[str, Any]]:
     """Return the URLs of a video's saliency maps, by frame, for each run or prediction."""
     rows = []
-    for run in _list_result_folders(settings.runs):
-        maps = run / "maps" / dataset
-        for folder in (maps / video, *sorted(maps.glob(f"{glob.escape(video)}_maps*"))):
+    for run in list_result_folders(settings.runs):
+        # also the parts into which --hold-out splits it
+        places = [run / "maps" / f"{dataset}{part}" for part in ("", "_train", "_val")]
+        predictions = sorted(places[0].glob(f"{glob.escape(video)}_maps*"))
+        for folder in (*(maps / video for maps in places), *predictions):
             files_by_name = {path.stem: path.name for path in folders.list_images(folder)}
             if files_by_name:
                 start = folder.relative_to(settings.runs).as_posix()
@@ -44,7 +46,7 @@ def find_maps(
 def describe_runs(inventory: Inventory, root: Path) -> list[dict[str, Any]]:
     """Return all runs, newest first."""
     rows = []
-    for folder in _list_result_folders(root):
+    for folder in list_result_folders(root):
         records = (inventory.read_cached(folder / name, _read_run_record) for name in RUN_RECORDS)
         if record := next(filter(None, records), None):
             reports = sorted(folder.glob("[!.]*.html"))
@@ -66,7 +68,7 @@ def describe_runs(inventory: Inventory, root: Path) -> list[dict[str, Any]]:
     return sorted(rows, key=lambda row: -row["started"])
 
 
-def _list_result_folders(root: Path) -> list[Path]:
+def list_result_folders(root: Path) -> list[Path]:
     """Return the folders that may be runs or hold saliency maps: NAME and NAME/NETWORK.
 
     `vsodpipe run` writes the nested ones. Folders inside a run, such as the steps of a chain, are
@@ -85,7 +87,12 @@ def _read_run_record(file: Path) -> dict[str, Any]:
     note = read_json(file)
     stages = [str(stage) for stage in note.get("stages") or []]
     model = note.get("model") or note.get("name") or file.stem
-    return {"model": str(model), "stages": stages, "started": file.stat().st_mtime}
+    return {
+        "model": str(model),
+        "stages": stages,
+        "manifest": Path(str(note["manifest"])).name if note.get("manifest") else None,
+        "started": file.stat().st_mtime,
+    }
 
 
 def _check_scores(inventory: Inventory, file: Path) -> list[dict[str, Any]]:

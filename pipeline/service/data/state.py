@@ -1,19 +1,29 @@
-"""HTTP routes that list datasets, videos, frames and runs."""
+"""HTTP routes that list datasets, videos, frames, runs, and what this machine can train."""
 
 from collections.abc import Sequence
-from contextlib import suppress
+from importlib import resources
 from pathlib import Path
+from typing import Any
+from urllib.parse import urlencode
 
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
-from starlette.responses import JSONResponse
+from starlette.responses import JSONResponse, Response
 from starlette.routing import BaseRoute, Route
 
-from vsodpipe.datasets import catalogue, flow_hints, folders
-from vsodpipe.errors import DataError
+from vsodpipe import models
+from vsodpipe.datasets import catalogue, flat, flow_hints
+from vsodpipe.io.text import read_toml
+from vsodpipe.report.runs import read_curves
+from vsodpipe.resolve import names
+from vsodpipe.runtime.hints import has_gpu
+from vsodpipe.service.data import stores
 from vsodpipe.service.data.inventory import Inventory, build_url, list_video_folders
-from vsodpipe.service.data.runs import describe_runs, find_maps
+from vsodpipe.service.data.runs import describe_runs, find_maps, list_result_folders
 from vsodpipe.service.server.settings import Settings
+from vsodpipe.store.reader import Store
+
+_KEYS = ("img", "gt", "flow")
 
 
 def create_routes(settings: Settings) -> list[BaseRoute]:
@@ -26,61 +36,142 @@ def create_routes(settings: Settings) -> list[BaseRoute]:
 
     def list_videos(request: Request) -> JSONResponse:
         """List the videos of a dataset, and the arguments of a `flow` job that fit the others."""
-        folder = _get_dataset_folder(settings, request)
-        videos = [
-            {
-                "name": v.name,
-                "frames": inventory.count_images(v.img)[0],
-                "masks": inventory.count_images(v.gt)[0],
-            }
-            for v in list_video_folders(folder)
-        ]
-        arguments = flow_hints.propose_arguments(folder.name, settings.data)
-        return JSONResponse({"name": folder.name, "videos": videos, "flow_arguments": arguments})
+        name, dataset = _open_dataset(inventory, request)
+        if isinstance(dataset, Store):
+            videos = stores.list_videos(dataset)
+        else:
+            videos = _list_folder_videos(dataset, inventory)
+        arguments = flow_hints.propose_arguments(name, settings.data)
+        return JSONResponse({"name": name, "videos": videos, "flow_arguments": arguments})
 
     def list_frames(request: Request) -> JSONResponse:
         """List the frames of a video: URLs of img, gt, flow, and of the maps from runs."""
-        folder = _get_dataset_folder(settings, request)
-        chosen = request.query_params.get("video", "")
-        if chosen not in {place.name for place in list_video_folders(folder)}:
-            raise HTTPException(404, f"{folder.name}: no video {chosen}.")
-        frames = _read_frames(folder, chosen)
-        rows = [_describe_frame(frame, settings.data) for frame in frames]
-        maps = find_maps(settings, folder.name, chosen, [frame.name for frame in frames])
-        return JSONResponse({"name": chosen, "frames": rows, "maps": maps})
+        name, dataset = _open_dataset(inventory, request)
+        video = request.query_params.get("video", "")
+        size = None
+        if isinstance(dataset, Store):
+            number = _find_video(dataset, video)
+            rows = _describe_stored_frames(dataset, name, number)
+            size = dataset.size(number)
+        else:
+            rows = [_describe_frame(frame, settings.data) for frame in _read_frames(dataset, video)]
+        maps = find_maps(settings, name, video, [str(row["name"]) for row in rows])
+        return JSONResponse({"name": video, "size": size, "frames": rows, "maps": maps})
+
+    def get_image(request: Request) -> Response:
+        """Return img, gt or flow of a frame in a store, as an image file."""
+        name, store = _open_dataset(inventory, request)
+        if not isinstance(store, Store):
+            raise HTTPException(404, f"{name}: is not a store; its images are below /data.")
+        video = _find_video(store, request.query_params.get("video", ""))
+        frame = request.query_params.get("frame", "")
+        key = request.query_params.get("key", "img")
+        is_frame = frame.isdecimal() and len(frame) < 10 and int(frame) < len(store.frames(video))
+        if not is_frame or key not in stores.list_keys(store, video, int(frame)):
+            raise HTTPException(404, f"{name}: no such image.")
+        content, media_type = stores.render_frame(store, video, int(frame), key)
+        # the URLs of `list_frames` change with the store
+        headers = {"cache-control": "private, max-age=3600"} if "v" in request.query_params else {}
+        return Response(content, headers=headers, media_type=media_type)
 
     def list_runs(request: Request) -> JSONResponse:
         """List runs: model, stages, checkpoints, scores and URLs of reports."""
         return JSONResponse({"runs": describe_runs(inventory, settings.runs)})
 
+    def get_curves(request: Request) -> JSONResponse:
+        """Return the loss and the validation metrics of each stage of a run, so far."""
+        run = settings.runs / request.path_params["run"]
+        if run not in list_result_folders(settings.runs):
+            return JSONResponse({"stages": []})  # its job may not have started yet
+        stages = inventory.read_cached(run / "events.jsonl", read_curves)
+        return JSONResponse({"stages": stages or []})
+
+    def describe_machine(request: Request) -> JSONResponse:
+        """List the networks with their stages, and the flow engine that suits this machine."""
+        engine = "raft_large" if has_gpu() or settings.cluster else "dis"
+        networks = {name: _list_stages(name) for name in models.names()}
+        return JSONResponse({"has_gpu": has_gpu(), "engine": engine, "networks": networks})
+
     return [
         Route("/api/data", list_datasets, methods=["GET"]),
         Route("/api/data/{dataset}", list_videos, methods=["GET"]),
         Route("/api/data/{dataset}/frames", list_frames, methods=["GET"]),
+        Route("/api/data/{dataset}/image", get_image, methods=["GET"]),
         Route("/api/runs", list_runs, methods=["GET"]),
+        Route("/api/curves/{run:path}", get_curves, methods=["GET"]),
+        Route("/api/machine", describe_machine, methods=["GET"]),
     ]
 
 
-def _get_dataset_folder(settings: Settings, request: Request) -> Path:
+def _list_stages(network: str) -> list[str]:
+    """Return the stages in a network's recipe file; none for a plug-in, which needs torch."""
+    file = Path(str(resources.files("vsodpipe.models") / "networks" / f"{network}.toml"))
+    return list(read_toml(file)) if file.is_file() else []
+
+
+def _open_dataset(inventory: Inventory, request: Request) -> tuple[str, Store | Path]:
+    """Return the name of the requested dataset, and its store or folder."""
     name = request.path_params["dataset"]
-    with suppress(DataError):
-        is_plain = name and not name.startswith(".") and "/" not in name and "\0" not in name
-        if is_plain and folders.is_folder(settings.data / name):
-            return settings.data / name
-    raise HTTPException(404, f"{name}: no such dataset.")
+    path = inventory.locate_dataset(name)
+    if path is None:
+        raise HTTPException(404, f"{name}: no such dataset.")
+    return name, stores.open_store(path) if names.is_store(path) else path
 
 
-def _read_frames(folder: Path, video: str) -> Sequence[catalogue.FrameFiles]:
-    if not video:  # all still images
-        return [still.frames[0] for still in catalogue.pictures_of(folder)]
-    layout = catalogue.layout_of(folder)
-    assert layout is not None  # it has a video
-    return catalogue.read_video(folder, layout, video).frames
+def _find_video(store: Store, video: str) -> int:
+    if video not in store.videos:
+        raise HTTPException(404, f"{store.dataset}: no video {video}.")
+    return store.videos.index(video)
+
+
+def _describe_stored_frames(store: Store, dataset: str, video: int) -> list[dict[str, str | None]]:
+    """Return the name of each frame of a video, and the URLs of `get_image`."""
+    url = build_url("api/data", dataset, "image")
+    rows = []
+    for frame, name in enumerate(store.frames(video)):
+        query = urlencode(
+            {"video": store.videos[video], "frame": frame, "v": store.fingerprint[:16]}
+        )
+        keys = stores.list_keys(store, video, frame)
+        urls = {key: f"{url}?{query}&key={key}" if key in keys else None for key in _KEYS}
+        rows.append({"name": name, **urls})
+    return rows
+
+
+def _list_folder_videos(folder: Path, inventory: Inventory) -> list[dict[str, Any]]:
+    """Return the name of each video, and its numbers of frames and masks."""
+    if flat.find_frame_folder(folder):
+        counts = [
+            (video.name, len(video.frames), sum(frame.gt is not None for frame in video.frames))
+            for video in catalogue.find(folder.name, folder.parent).videos
+        ]
+    else:
+        counts = [
+            (video.name, inventory.count_images(video.img)[0], inventory.count_images(video.gt)[0])
+            for video in list_video_folders(folder)
+        ]
+    return [{"name": name, "frames": frames, "masks": masks} for name, frames, masks in counts]
+
+
+def _read_frames(folder: Path, name: str) -> Sequence[catalogue.FrameFiles]:
+    """Return the frames of the video `name`; all still images count as one video without a name."""
+    if catalogue.is_of_pictures(folder, folder.name):
+        if not name:
+            return [still.frames[0] for still in catalogue.pictures_of(folder)]
+    elif layout := catalogue.layout_of(folder):
+        if name in catalogue.video_names(folder, layout):
+            return catalogue.read_video(folder, layout, name).frames
+    else:
+        for video in catalogue.find(folder.name, folder.parent).videos:
+            if video.name == name:
+                return video.frames
+    raise HTTPException(404, f"{folder.name}: no video {name}.")
 
 
 def _describe_frame(frame: catalogue.FrameFiles, root: Path) -> dict[str, str | None]:
     """Return the name of a frame, and the URLs of its image, ground truth and flow."""
     row: dict[str, str | None] = {"name": frame.name}
-    for key, file in (("img", frame.img), ("gt", frame.gt), ("flow", frame.flow)):
+    for key in _KEYS:
+        file = getattr(frame, key)
         row[key] = build_url("data", file.relative_to(root).as_posix()) if file else None
     return row

@@ -1,4 +1,4 @@
-"""Uploads: resumable, checked, then imported or predicted by a job.
+"""Uploads: resumable, checked, then imported or predicted by a job, or kept to be packed.
 
     POST  /api/uploads      {"name": "surf.mp4", "bytes": 81234, "dataset": "holiday"} -> id, offset
     PATCH /api/uploads/ID   Upload-Offset: 0, and the following bytes; repeat until complete
@@ -34,6 +34,7 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.io.files import read_json, remove, write_bytes
 from vsodpipe.runtime.progress import escape_unprintable
+from vsodpipe.service.data import sources as source_files
 from vsodpipe.service.jobs import processes, requests
 from vsodpipe.service.server.settings import Settings
 
@@ -51,19 +52,19 @@ RECORD = "upload.json"
 PART = "part"
 """File with the bytes of an unfinished upload."""
 
-_NAME = r"^[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}$"
-
 
 class UploadRequest(BaseModel):
-    """A planned upload: a video file or an archive, for a dataset or a prediction."""
+    """A planned upload: a video file or an archive, for a dataset, a prediction or a store."""
 
     model_config = ConfigDict(extra="forbid", strict=True)
     name: str = Field(max_length=200)
     bytes: int = Field(gt=0)
-    dataset: Annotated[str, Field(pattern=_NAME)] | None = None
+    dataset: Annotated[str, Field(pattern=source_files.NAME)] | None = None
     """A new name, or one of your own datasets; for an official archive, its card: davis."""
     predict: dict[str, Any] | None = None
     """Instead of an import: the arguments of a prediction without `names`, {} for the defaults."""
+    sources: Annotated[str, Field(pattern=source_files.NAME)] | None = None
+    """Instead of an import: keep its videos and masks under this name, for `pack`; no job."""
     crc32c: Annotated[str, Field(pattern="^[0-9a-f]{8}$")] | None = None
     """Checksum of the whole file, in hexadecimal."""
 
@@ -208,6 +209,15 @@ class Uploads:
         except DataError:
             await run_in_threadpool(remove, folder)
             raise
+        if about.get("sources") is not None:
+            state = self._read_state(upload_id)
+            try:
+                await run_in_threadpool(
+                    source_files.add_file, whole, self._settings.sources / about["sources"]
+                )
+            finally:
+                await run_in_threadpool(remove, folder)
+            return state
         if about.get("predict") is not None:
             kind = "predict"
             arguments = {**about["predict"], "names": [str(whole)]}
@@ -247,8 +257,10 @@ def _check_name(about: UploadRequest, settings: Settings) -> None:
         raise UsageError(f"{name[:80]!r}: expected a file name without a path.")
     if not _is_video(name) and not name.lower().endswith(ARCHIVE_SUFFIXES):
         raise UsageError(f"{name}: expected a video file, or an archive (zip, tar).")
-    if (about.dataset is None) == (about.predict is None):
-        raise UsageError("expected either dataset, for an import, or predict.")
+    if [about.dataset, about.predict, about.sources].count(None) != 2:
+        raise UsageError("expected either dataset, for an import, or predict, or sources.")
+    if about.sources is not None:
+        source_files.check_name(about.sources, settings)
     if about.predict is not None:  # before the file is sent
         requests.validate_request("predict", {**about.predict, "names": ["clip"]}, settings)
     if about.dataset in card.load_cards(settings.data) and _is_video(name):

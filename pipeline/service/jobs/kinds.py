@@ -4,13 +4,16 @@ Options have the names of the command line (`max-side` is `max_side` in JSON). A
 values of each option, and files to the folders that the server allows.
 """
 
+import glob
 import os
 import re
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from enum import Enum
 from pathlib import Path
 from typing import Any
 
+from vsodpipe.cli.parameters import Parameter, list_parameters
 from vsodpipe.errors import UsageError
 from vsodpipe.io.text import LIST_SUFFIXES, read_toml
 from vsodpipe.service.server.settings import Settings
@@ -21,6 +24,8 @@ class Rule(Enum):
 
     FREE = "any value, as it is not a file"
     DATA = "a dataset, a path or glob inside the data root, or a manifest"
+    VIDEOS = "a dataset, a manifest, or videos inside the data root; not a list of them"
+    STORE = "the name of a store in the data root, such as clips.zarr"
     SOURCE = "a path inside the data root or the watched folder"
     MANIFEST = "a manifest, such as manifests/davis.json"
     RUN = "a path inside the folder of runs"
@@ -36,33 +41,43 @@ class Rule(Enum):
 class Kind:
     """A command that can run as a job."""
 
-    options: dict[str, Rule]
-    """The options available over HTTP; others refer to local files or are set by the server."""
-    writes: str | None = None
-    """The option with the datasets that it writes to; no other job may use them meanwhile."""
-    reads: str | None = None
-    """The option with its manifest; it waits for jobs that write to the datasets in it."""
+    rules: Mapping[str, Rule]
+    """What the options that take text accept; the others refer to local files."""
+    refused: Sequence[str] = ()
+    """Options that are not available although they take no text."""
+    help: Mapping[str, str] = field(default_factory=dict)
+    """Descriptions of the options that accept less here than on the command line."""
+    writes: Sequence[str] = ()
+    """The options with the datasets that it writes to; no other job may use them meanwhile."""
+    reads: Sequence[str] = ()
+    """The options with the datasets that it reads; it waits for jobs that write to them."""
     prints: bool = False
     """Whether it prints readable results without --json; other commands always run with --json."""
-
-
-def get_json_name(parameter: Any) -> str:
-    """Return the JSON name of a command's parameter: max_side for --max-side."""
-    longs = [word for word in parameter.opts if word.startswith("--")]
-    return str(longs[0][2:].replace("-", "_") if longs else parameter.name)
 
 
 def _read_kinds() -> dict[str, Kind]:
     """Return the commands in kinds.toml."""
     kinds = {}
     for name, table in read_toml(Path(__file__).with_suffix(".toml")).items():
-        options = {option: rule for rule in Rule for option in table.pop(rule.name.lower(), ())}
-        kinds[name] = Kind(options, **table)
+        rules = {option: rule for rule in Rule for option in table.pop(rule.name.lower(), ())}
+        kinds[name] = Kind(rules, **table)
     return kinds
 
 
 KINDS = _read_kinds()
 """All commands that can run as jobs."""
+
+
+def list_available_options(kind: str) -> dict[str, Parameter]:
+    """Return the parameters of a command that a job may set, by their JSON names."""
+    about = KINDS[kind]
+    refused = {*about.refused, "quiet", *(() if about.prints else ("json",))}
+    return {
+        name: parameter
+        for name, parameter in list_parameters(kind).items()
+        if name in about.rules or not (parameter.is_text or name in refused)
+    }
+
 
 _LABEL = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]*=")
 _PATTERNS = {
@@ -70,6 +85,7 @@ _PATTERNS = {
     Rule.KNOWN: r"[A-Za-z0-9_:-]{1,128}",
     Rule.KEYS: r"[A-Za-z0-9_.-]{1,128}=[^/\\~]*",
     Rule.MANIFEST: r".*\.json",
+    Rule.STORE: r"([^/]+/)?[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}\.(zarr|h5|hdf5)",
 }
 
 
@@ -88,11 +104,22 @@ def confine_value(text: Any, rule: Rule, settings: Settings) -> Any:
     if rule in _PATTERNS and not re.fullmatch(_PATTERNS[rule], text):
         raise UsageError(f"{text}: expected {rule.value}.")
     match rule:
+        case Rule.DATA | Rule.VIDEOS if Path(text).suffix.lower() in LIST_SUFFIXES:
+            raise UsageError(f"{text}: a list could name any file. Expected {rule.value}.")
+        case Rule.VIDEOS if _names_files(text, settings.data):
+            return _resolve_inside(text, settings, [settings.data])
+        case Rule.VIDEOS:
+            return confine_value(text, Rule.DATA, settings)
+        case Rule.STORE:
+            store = _resolve_inside(text, settings, [settings.data])
+            if Path(store).parent != settings.data:
+                raise UsageError(f"{text}: expected {rule.value}.")
+            return store
         case Rule.DATA if text.endswith(".json"):
             return _resolve_inside(text, settings, [settings.manifests])
         case Rule.DATA if "/" in text:
             return _resolve_inside(text, settings, [settings.data])
-        case Rule.DATA if text.startswith((".", "-", "~")) or text.endswith(LIST_SUFFIXES):
+        case Rule.DATA if text.startswith((".", "-", "~")):
             raise UsageError(f"{text}: expected the name of a dataset.")
         case Rule.SOURCE:
             watched = [settings.watch] if settings.watch else []
@@ -113,6 +140,17 @@ def confine_value(text: Any, rule: Rule, settings: Settings) -> Any:
             return _resolve_inside(text, settings, [settings.runs, settings.data])
         case _:
             return text
+
+
+def _names_files(text: str, data: Path) -> bool:
+    """Return whether `text` is a glob, a file, or a folder of videos, and so not a dataset."""
+    from vsodpipe.io.images import VIDEO_SUFFIXES  # too slow for --help
+
+    if text.endswith(".json") or "/" in text or text.startswith("."):
+        return False
+    if os.path.isdir(data / text):
+        return any(file.suffix.lower() in VIDEO_SUFFIXES for file in (data / text).iterdir())
+    return glob.has_magic(text) or os.path.isfile(data / text)
 
 
 def _resolve_inside(text: str, settings: Settings, roots: list[Path]) -> str:
@@ -138,7 +176,8 @@ def _resolve_inside(text: str, settings: Settings, roots: list[Path]) -> str:
             if not Path(os.path.realpath(path)).is_relative_to(os.path.realpath(root)):
                 break
         is_hidden = any(part.startswith(".") for part in path.relative_to(root).parts)
-        if is_hidden and not path.is_relative_to(settings.state / "uploads"):
+        uploads = (settings.state / "uploads", settings.sources)
+        if is_hidden and not any(map(path.is_relative_to, uploads)):
             break
         return str(path)
     raise UsageError(f"{text}: is not inside {_describe_roots(roots)}.")

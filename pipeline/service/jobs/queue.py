@@ -1,7 +1,7 @@
 """The job queue in an SQLite file, which survives crashes.
 
-A job is queued, waiting (for another job on the same dataset or device), running, done, failed or
-cancelled. Identical requests share one job until it has ended.
+A job is queued, waiting (for the job that it follows, or one on the same dataset or device),
+running, done, failed or cancelled. Identical requests share one job until it has ended.
 """
 
 import json
@@ -61,16 +61,28 @@ class Queue:
         """Return the job for a request, and whether it is new; open jobs are reused."""
         arguments = json.dumps(request.arguments)
         locks = json.dumps(request.locks)
-        new = self._db.execute(
-            "INSERT INTO jobs (kind, arguments, command, locks, digest, state, created) "
-            "VALUES (?, ?, ?, ?, ?, 'queued', ?) ON CONFLICT DO NOTHING",
-            (request.kind, arguments, request.command, locks, request.digest, time.time()),
-        ).rowcount
-        (job,) = self._db.execute(
-            "SELECT id FROM jobs WHERE digest = ? AND state IN ('queued', 'waiting', 'running')",
-            (request.digest,),
-        ).fetchone()
+        with self._db:
+            self._db.execute("BEGIN IMMEDIATE")
+            new = self._db.execute(
+                "INSERT INTO jobs (kind, arguments, command, locks, digest, state, created) "
+                "VALUES (?, ?, ?, ?, ?, 'queued', ?) ON CONFLICT DO NOTHING",
+                (request.kind, arguments, request.command, locks, request.digest, time.time()),
+            ).rowcount
+            (job,) = self._db.execute(
+                f"SELECT id FROM jobs WHERE digest = ? AND state IN {OPEN}", (request.digest,)
+            ).fetchone()
+            if new and request.after is not None:
+                self._db.execute("INSERT INTO followers VALUES (?, ?)", (job, request.after))
         return self.get(job), bool(new)
+
+    def list_followers(self, job: int) -> list[int]:
+        """Return the open jobs that were submitted to run after `job`."""
+        rows = self._db.execute(
+            "SELECT id FROM followers JOIN jobs ON id = job "
+            f"WHERE predecessor = ? AND state IN {OPEN}",
+            (job,),
+        )
+        return [row["id"] for row in rows]
 
     def get(self, job: int) -> dict[str, Any]:
         """Return a job. Raises KeyError."""
@@ -96,27 +108,29 @@ class Queue:
     def schedule_jobs(self, free: int) -> tuple[list[int], list[int]]:
         """Return the jobs to start now, at most `free`, and those that have newly begun to wait.
 
-        Jobs wait for earlier open jobs on the same dataset or device.
+        Jobs wait for the job that they follow, and for earlier ones on the same dataset or device.
         """
         busy: set[tuple[str, bool]] = set()
+        earlier: set[int] = set()
         start: list[int] = []
         changed: list[int] = []
         with self._db:  # commits, or rolls back after an error
             self._db.execute("BEGIN IMMEDIATE")
             rows = self._db.execute(
-                "SELECT id, locks, state FROM jobs WHERE state IN ('queued', 'waiting', 'running') "
-                "ORDER BY state != 'running', id"
+                "SELECT id, locks, state, predecessor FROM jobs LEFT JOIN followers ON job = id "
+                f"WHERE state IN {OPEN} ORDER BY state != 'running', id"
             )
             for row in rows:
                 locks = json.loads(row["locks"])
                 if row["state"] != "running":
                     if len(start) >= free:
                         break
-                    if not _has_conflict(locks, busy):
+                    if row["predecessor"] not in earlier and not _has_conflict(locks, busy):
                         start.append(row["id"])
                     elif row["state"] == "queued":
                         changed.append(row["id"])
                 busy.update(locks.items())
+                earlier.add(row["id"])
             self._db.executemany(
                 "UPDATE jobs SET state = 'waiting' WHERE id = ?", [(job,) for job in changed]
             )

@@ -19,3 +19,8 @@ CREATE TABLE IF NOT EXISTS jobs (
 CREATE INDEX IF NOT EXISTS by_state ON jobs (state, id);
 CREATE UNIQUE INDEX IF NOT EXISTS one_open ON jobs (digest)
     WHERE state IN ('queued', 'waiting', 'running');
+CREATE TABLE IF NOT EXISTS followers (
+    job INTEGER PRIMARY KEY,
+    predecessor INTEGER NOT NULL
+);
+CREATE INDEX IF NOT EXISTS by_predecessor ON followers (predecessor);

@@ -3,7 +3,6 @@
 A request is translated to a command line, so jobs run the same commands as users.
 """
 
-import inspect
 import json
 import re
 import time
@@ -14,32 +13,25 @@ from functools import cache, reduce
 from operator import or_
 from pathlib import Path
 from types import UnionType
-from typing import Any, Literal, TypeVar, get_args, get_origin, get_type_hints
+from typing import Any, Literal, TypeVar, get_args, get_origin
 
-import typer
 from pydantic import BaseModel, ConfigDict, Field, ValidationError, create_model
 
-from vsodpipe.cli.app import app
+from vsodpipe import flows, models
+from vsodpipe.cli.choices import hide_old_words
+from vsodpipe.cli.help_page import list_choices
+from vsodpipe.cli.parameters import REQUIRED, Parameter, format_command_line, list_parameters
 from vsodpipe.errors import UsageError, shell, unknown
 from vsodpipe.service.data.inventory import read_dataset_names
 from vsodpipe.service.data.runs import RUN_RECORDS
-from vsodpipe.service.jobs.kinds import KINDS, confine_value, get_json_name
-from vsodpipe.service.server.settings import Settings
+from vsodpipe.service.jobs.kinds import KINDS, Rule, confine_value, list_available_options
+from vsodpipe.service.server.settings import SOURCES, Settings
 
 Model = TypeVar("Model", bound=BaseModel)
 _NEW_RUN_OPTIONS = ("stage", "set", "backbone_weights", "init", "strict_data", "task", "run")
 """Options for starting a training that do not apply when resuming it."""
 _MAX_VALUES = 1000
 """Maximum number of values per option."""
-
-
-@dataclass(frozen=True)
-class Option:
-    """A parameter of a command: Python name, flag (None for an argument) and pydantic field."""
-
-    name: str
-    flag: str | None
-    field: tuple[Any, Any]
 
 
 @dataclass(frozen=True)
@@ -54,11 +46,14 @@ class Request:
     """The command as a user would type it."""
     locks: dict[str, bool]
     """The datasets and devices it uses -> whether exclusively."""
+    after: int | None = None
+    """The job that has to succeed first."""
 
     @property
     def digest(self) -> str:
         """Equal for requests of the same work."""
-        return json.dumps([self.kind, self.arguments], sort_keys=True)
+        order = [] if self.after is None else [self.after]
+        return json.dumps([self.kind, self.arguments, *order], sort_keys=True)
 
 
 def validate_request(kind: str, arguments: dict[str, Any], settings: Settings) -> Request:
@@ -69,11 +64,15 @@ def validate_request(kind: str, arguments: dict[str, Any], settings: Settings) -
     """
     if kind not in KINDS:
         raise unknown("kind of job", kind, KINDS)
-    rules = KINDS[kind].options
-    for name in arguments.keys() - rules.keys():
-        if name in list_options(kind):
-            raise UsageError(f"{kind}: {_format_flag(name)} is not available over HTTP.")
-        raise unknown(f"argument of {kind}", name, rules)
+    rules = KINDS[kind].rules
+    available = list_available_options(kind)
+    for name in arguments.keys() - available.keys():
+        if name in list_parameters(kind):
+            flag = list_parameters(kind)[name].flag
+            raise UsageError(f"{kind}: {flag} is not available over HTTP.")
+        raise unknown(f"argument of {kind}", name, available)
+    if isinstance(arguments.get("manifest"), str) and available["manifest"].is_list:
+        arguments = {**arguments, "manifest": [arguments["manifest"]]}
     try:
         checked = build_arguments_model(kind).model_validate(arguments)
     except ValidationError as error:
@@ -82,14 +81,10 @@ def validate_request(kind: str, arguments: dict[str, Any], settings: Settings) -
     allowed = {}
     for name, value in requested.items():
         try:
-            allowed[name] = confine_value(value, rules[name], settings)
+            allowed[name] = confine_value(value, rules.get(name, Rule.FREE), settings)
         except UsageError as error:
             raise UsageError(f"{kind}: {name}: {error}") from None
-    uploads = settings.state / "uploads"  # whose files are shown without this folder
-    words = [
-        Path(w).name if Path(w).is_relative_to(uploads) else w
-        for w in _format_arguments(kind, requested)
-    ]
+    words = map(settings.hide_paths, format_command_line(kind, requested))
     return Request(
         kind,
         requested,
@@ -113,39 +108,25 @@ def parse_body(shape: type[Model], body: bytes) -> Model:
         raise UsageError(describe_validation_error(error)) from None
 
 
-def _format_flag(name: str) -> str:
-    return f"--{name.replace('_', '-')}"
-
-
-@cache
-def list_options(kind: str) -> dict[str, Option]:
-    """Return all parameters of a command by their JSON name."""
-    command = _load_commands()[kind]
-    function = inspect.unwrap(command.callback)
-    hints = get_type_hints(function, include_extras=True)
-    signature = inspect.signature(function).parameters
-    options_by_name = {}
-    for parameter in command.params:
-        if parameter.name not in signature:  # --help, --server
-            continue
-        base, info = get_args(hints[parameter.name])
-        json_key = get_json_name(parameter)
-        flag = _format_flag(json_key) if parameter.param_type_name == "option" else None
-        default = signature[parameter.name].default
-        limits = {"alias": json_key, "ge": info.min, "le": info.max, "description": info.help}
-        if any(get_origin(part) is list for part in (base, *get_args(base))):
-            limits |= {"max_length": _MAX_VALUES, "min_length": 1}
-        known_limits = {key: value for key, value in limits.items() if value is not None}
-        field = Field(... if default is inspect.Parameter.empty else default, **known_limits)
-        options_by_name[json_key] = Option(parameter.name, flag, (_to_json_type(base), field))
-    return options_by_name
-
-
-@cache
-def _load_commands() -> dict[str, Any]:
-    group = typer.main.get_command(app)
-    commands: dict[str, Any] = group.commands  # type: ignore[attr-defined]
-    return commands
+def _build_field(kind: str, name: str, parameter: Parameter) -> tuple[Any, Any]:
+    """Return the type and the pydantic field of a parameter; `examples` are for forms to offer."""
+    about = KINDS[kind]
+    examples = hide_old_words(list_choices(parameter.annotation))
+    if about.rules.get(name) is Rule.KNOWN:
+        examples = list(flows.names() if name == "engine" else models.names())
+    settings = {
+        "alias": name,
+        "ge": parameter.minimum,
+        "le": parameter.maximum,
+        "description": about.help.get(name, parameter.help),
+        "examples": examples or None,
+    }
+    if parameter.is_list:
+        settings |= {"max_length": _MAX_VALUES, "min_length": 1}
+    default = ... if parameter.default is REQUIRED else parameter.default
+    settings = {key: value for key, value in settings.items() if value is not None}
+    field = Field(str(default) if isinstance(default, Path) else default, **settings)  # type: ignore[call-overload]
+    return _to_json_type(parameter.annotation), field
 
 
 def _to_json_type(base: Any) -> Any:
@@ -164,9 +145,10 @@ def _to_json_type(base: Any) -> Any:
 @cache
 def build_arguments_model(kind: str) -> type[BaseModel]:
     """Return the pydantic model for the arguments of `kind`."""
-    allowed = KINDS[kind].options
-    parameters = list_options(kind).items()
-    fields: dict[str, Any] = {option.name: option.field for n, option in parameters if n in allowed}
+    fields: dict[str, Any] = {
+        parameter.name: _build_field(kind, name, parameter)
+        for name, parameter in list_available_options(kind).items()
+    }
     config = ConfigDict(extra="forbid", strict=True)
     arguments: type[BaseModel] = create_model(
         f"{kind.capitalize()}Arguments", __config__=config, **fields
@@ -182,9 +164,9 @@ def build_command_line(job: dict[str, Any], settings: Settings) -> list[str]:
     kind = job["kind"]
     names = job["arguments"].get("names")
     values = validate_request(kind, job["arguments"], settings).values
-    if settings.cluster is not None and "cluster" in list_options(kind):
+    if settings.cluster is not None and "cluster" in list_parameters(kind):
         values["cluster"] = settings.cluster
-    if "json" in list_options(kind) and not KINDS[kind].prints:
+    if "json" in list_parameters(kind) and not KINDS[kind].prints:
         values["json"] = True
     if kind == "manifest":
         values["out"] = settings.manifests
@@ -196,6 +178,11 @@ def build_command_line(job: dict[str, Any], settings: Settings) -> list[str]:
         if len(names) == 1 and names[0][0] != "/" and (settings.data / names[0]).is_dir():
             folder = folder / "maps" / Path(names[0]).parts[0]  # where the viewer looks
         values["out"] = folder
+    if kind == "report" and "out" not in values:
+        run = Path(values["places"][0])
+        is_one_run = len(values["places"]) == 1 and run.is_relative_to(settings.runs)
+        is_one_run = is_one_run and any((run / record).is_file() for record in RUN_RECORDS)
+        values["out"] = (run if is_one_run else folder) / "report.html"
     if kind == "train" and "resume" not in values:
         run = Path(values.get("run", folder))
         if any((run / record).is_file() for record in RUN_RECORDS):
@@ -204,7 +191,7 @@ def build_command_line(job: dict[str, Any], settings: Settings) -> list[str]:
             }
         else:
             values["run"] = run
-    return _format_arguments(kind, values)
+    return format_command_line(kind, values)
 
 
 def get_default_folder(job: dict[str, Any], settings: Settings) -> Path:
@@ -213,41 +200,25 @@ def get_default_folder(job: dict[str, Any], settings: Settings) -> Path:
     return settings.runs / f"{job['arguments'].get('model', job['kind'])}-{when}-{job['id']}"
 
 
-def _format_arguments(kind: str, values: dict[str, Any]) -> list[str]:
-    """Return the command line: `--name=value`, and arguments after `--`."""
-    flags = [kind]
-    rest = []
-    for name, option in list_options(kind).items():
-        value = values.get(name)
-        many = value if isinstance(value, list) else [value]
-        if value is None or value is False:
-            continue
-        if option.flag is None:
-            rest += [str(item) for item in many]
-        elif value is True:
-            flags.append(option.flag)
-        else:
-            flags += [f"{option.flag}={item}" for item in many]
-    return [*flags, "--", *rest]
-
-
 def _list_locks(kind: str, values: dict[str, Any], data: Path) -> dict[str, bool]:
     """Return the datasets (grouped as in manifests) and devices that the job uses."""
+    about = KINDS[kind]
+    if kind == "pack" and values.get("dry_run"):  # an estimate need not wait for a training
+        return {}
     locks: dict[str, bool] = {}
-    for option, is_exclusive in ((KINDS[kind].writes, True), (KINDS[kind].reads, False)):
-        if option is None:
-            continue
-        named = values.get(option) or ([] if kind == "run" else ["*"])
-        for name in [named] if isinstance(named, str) else named:
-            # `run` computes flow and packs stores for the datasets that it reads, too
-            locks |= dict.fromkeys(_find_dataset_groups(name, data), is_exclusive or kind == "run")
+    for options, is_exclusive in ((about.writes, True), (about.reads, False)):
+        named = [values[option] for option in options if option in values]
+        names = [name for value in named for name in ([value] if isinstance(value, str) else value)]
+        for name in names or (["*"] if options else []):
+            locks |= dict.fromkeys(_find_dataset_groups(name, data), is_exclusive)
     if kind == "manifest" and "name" in values:
         locks[_get_dataset_group(values["name"])] = True
-    # DIS runs on the CPU
-    if "device" in list_options(kind) and (kind != "flow" or values.get("engine") != "dis"):
+    uses_engine_only = kind in ("flow", "pack") and "for" not in values
+    is_dis = uses_engine_only and values.get("engine") == "dis"  # which needs no device to itself
+    if "device" in list_parameters(kind) and not is_dis:
         aliases = {"auto": "cuda:0" if Path("/dev/nvidia0").exists() else "cpu", "cuda": "cuda:0"}
-        names = map(str.strip, values.get("device", "auto").split(","))
-        locks |= {f"device {aliases.get(name, name)}": True for name in names}
+        devices = map(str.strip, values.get("device", "auto").split(","))
+        locks |= {f"device {aliases.get(name, name)}": True for name in devices}
     return locks
 
 
@@ -260,11 +231,12 @@ def _find_dataset_groups(name: str, data: Path) -> set[str]:
                 for dataset in (Path(name).stem, *read_dataset_names(Path(name)))
             }
         return {_get_dataset_group(Path(name).stem)}
-    inside = Path(name).relative_to(data).parts[:1] if name.startswith("/") else (name,)
+    parts = Path(name).relative_to(data).parts if name.startswith("/") else (name,)
+    inside = parts[1:2] if parts[:1] == (SOURCES,) else parts[:1]
     # the data root itself has no parts
     return {"*"} if set("*?[") & set("".join(inside) or "*") else {_get_dataset_group(inside[0])}
 
 
 def _get_dataset_group(dataset: str) -> str:
-    """Return the group of a dataset: davis for DAVIS_train."""
-    return re.sub("_(train|val|test)$", "", dataset).lower()
+    """Return the group of a dataset: davis for DAVIS_train and DAVIS_train.zarr."""
+    return re.sub(r"(_train|_val|_test)?(\.zarr|\.h5|\.hdf5)?$", "", dataset).lower()

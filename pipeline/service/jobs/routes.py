@@ -33,6 +33,8 @@ class Submission(BaseModel):
     model_config = ConfigDict(extra="forbid", strict=True)
     kind: str
     arguments: dict[str, Any] = Field(default_factory=dict)
+    after: int | None = Field(None, gt=0, le=2**53)
+    """The job that has to be done first; if that fails, this one is cancelled."""
 
 
 class Login(BaseModel):
@@ -95,7 +97,7 @@ def _parse_query_integer(request: Request, name: str, most: int, default: int | 
 async def submit_job(request: Request) -> Response:
     """Submit a job (201); a request that equals an open job returns that job (200)."""
     asked = requests.parse_body(Submission, await request.body())
-    job, new = _get_runner(request).submit_or_reuse(asked.kind, asked.arguments)
+    job, new = _get_runner(request).submit_or_reuse(asked.kind, asked.arguments, asked.after)
     return JSONResponse(job, 201 if new else 200)
 
 

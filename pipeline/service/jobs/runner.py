@@ -6,6 +6,7 @@ import logging
 import sqlite3
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -57,13 +58,33 @@ class Runner:
         """Return the job for a request, possibly an existing one. Raises UsageError."""
         return self.submit_or_reuse(kind, arguments)[0]
 
-    def submit_or_reuse(self, kind: str, arguments: dict[str, Any]) -> tuple[dict[str, Any], bool]:
-        """Return the job for a request, and whether it is new."""
-        job, new = self.queue.submit(requests.validate_request(kind, arguments, self.settings))
+    def submit_or_reuse(
+        self, kind: str, arguments: dict[str, Any], after: int | None = None
+    ) -> tuple[dict[str, Any], bool]:
+        """Return the job for a request, and whether it is new.
+
+        It starts when the job `after` is done, and is cancelled if that fails.
+        """
+        request = requests.validate_request(kind, arguments, self.settings)
+        try:
+            predecessor = None if after is None else self.queue.get(after)
+        except KeyError:
+            raise UsageError(f"after: no such job: {after}.") from None
+        job, new = self.queue.submit(replace(request, after=after))
         if new:
             self._report_state(job["id"], "queued", kind=kind)
             self._due.set()
-        return self.attach_progress(job), new
+        if predecessor is not None:
+            self._cancel_followers(predecessor["id"], predecessor["state"])
+        return self.get(job["id"]), new
+
+    def _cancel_followers(self, job: int, state: str) -> None:
+        """Cancel the jobs that follow `job` if its `state` is an end without success."""
+        if state in ("failed", "cancelled"):
+            for follower in self.queue.list_followers(job):
+                self._end_job(
+                    follower, "cancelled", 130, f"not started, as job {job} did not finish"
+                )
 
     def attach_progress(self, job: dict[str, Any]) -> dict[str, Any]:
         """Return a job with its latest progress."""
@@ -178,7 +199,7 @@ class Runner:
                 last_line = line
             code = await process.wait()
         except (VsodpipeError, OSError) as error:
-            last_line = str(error)
+            last_line = self.settings.hide_paths(str(error))
         except Exception as error:
             LOG.exception("job", extra={"job": job})
             last_line = f"{type(error).__name__}: {error}"
@@ -205,6 +226,7 @@ class Runner:
                     self._update_progress(job, line)
                     continue
                 text = line.decode(errors="replace").rstrip().rpartition("\r")[2]
+                text = self.settings.hide_paths(text)
                 if text:
                     if not text.startswith("Next: "):
                         yield text
@@ -254,6 +276,7 @@ class Runner:
         ]:
             del self.finished[old]
         self._report_state(job, state, code=code)
+        self._cancel_followers(job, state)
         self._due.set()
 
     def _report_state(self, job: int, state: str, **facts: Any) -> None:

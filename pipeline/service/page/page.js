@@ -1,59 +1,91 @@
 // The web page of the service. It only loads data from its own origin and inserts it as text.
-import { ask, at } from "./page_dom.js";
-import { refresh } from "./page_data.js";
-import { startForms } from "./page_forms.js";
-import { added, startJobs } from "./page_jobs.js";
-import { removePrediction, showPrediction, startPredictions } from "./page_predict.js";
+import { startCommandForm } from "./command_form.js";
+import { ask, at, attempt } from "./dom.js";
+import { drawJobs, startJobs } from "./jobs.js";
+import { drawPipeline, startPipeline } from "./pipeline.js";
+import { predictVideos, startPredictions } from "./predict.js";
+import { complain, followJobs, isOpen, listJobs, loadJobs, on, readAddress, refresh, state } from "./state.js";
+import { addSources } from "./step_videos.js";
+import { readDroppedFiles } from "./upload.js";
 
 const THEMES = ["system", "light", "dark"];
-const button = at("theme");
-const setTheme = (theme) => {
-  if (theme === "system") delete document.documentElement.dataset.theme;
-  else document.documentElement.dataset.theme = theme;
-  button.textContent = `Theme: ${theme}`;
-  button.dataset.now = theme;
-};
-const storedTheme = () => {
-  const stored = localStorage.getItem("vsodpipe-theme");
-  setTheme(THEMES.includes(stored) ? stored : "system");
-};
-storedTheme();
-addEventListener("storage", storedTheme); // changed on another page
-button.hidden = false;
-button.addEventListener("click", () => {
-  setTheme(THEMES[(THEMES.indexOf(button.dataset.now) + 1) % THEMES.length]);
-  localStorage.setItem("vsodpipe-theme", button.dataset.now);
-});
+const VIEWS = ["pipeline", "predict", "result", "jobs"];
 
-const enter = async (event) => {
-  event.preventDefault();
-  const fault = at("login").querySelector(".fault");
-  fault.textContent = "";
-  try {
-    await ask("/login", { method: "POST", json: { token: at("token").value } });
-    at("token").value = "";
-    await start();
-  } catch (problem) {
-    fault.textContent = problem.message;
+const startTheme = () => {
+  const button = at("theme");
+  const readTheme = () => THEMES.find((theme) => theme === localStorage.getItem("vsodpipe-theme")) ?? "system";
+  const applyTheme = () => {
+    document.documentElement.dataset.theme = readTheme();
+    button.textContent = `Theme: ${readTheme()}`;
+  };
+  button.addEventListener("click", () => {
+    localStorage.setItem("vsodpipe-theme", THEMES[(THEMES.indexOf(readTheme()) + 1) % THEMES.length]);
+    applyTheme();
+  });
+  addEventListener("storage", applyTheme); // changed on another page
+  applyTheme();
+  button.hidden = false;
+};
+
+// Show the one view that the address asks for.
+const drawPage = () => {
+  const address = readAddress();
+  for (const view of VIEWS) at(`view-${view}`).hidden = view !== address.view;
+  for (const link of at("views").querySelectorAll("[data-view]")) {
+    const isCurrent = link.dataset.view === address.view;
+    link.ariaCurrent = isCurrent ? "page" : null;
+    if (isCurrent && address.view === "pipeline") link.hash = location.hash || "#pipeline"; // the way back
   }
+  const open = listJobs().filter(isOpen).length;
+  Object.assign(at("open-count"), { hidden: !open, textContent: open });
+  if (address.view === "pipeline") drawPipeline(address);
+  if (address.view === "jobs") drawJobs();
+};
+
+// Files may be dropped anywhere: one that misses the field would otherwise replace the page.
+const acceptDrops = () => {
+  const highlight = (isOver) => (event) => {
+    event.preventDefault();
+    document.body.classList.toggle("dragging", isOver);
+  };
+  for (const kind of ["dragenter", "dragover"]) addEventListener(kind, highlight(true));
+  addEventListener("dragleave", highlight(false));
+  addEventListener("drop", async (event) => {
+    highlight(false)(event);
+    const files = await readDroppedFiles(event.dataTransfer);
+    if (!files.length) return;
+    if (["predict", "result"].includes(readAddress().view)) predictVideos(files.map(({ file }) => file));
+    else addSources(files);
+  });
 };
 
 const start = async () => {
-  const { ok } = await ask("/api/me");
+  const { ok, token } = await ask("/api/me");
   at("login").hidden = ok;
   if (!ok) return at("token").focus();
-  startPredictions(added); // also shows the page, or the one result of a link
-  await startForms(added);
-  await Promise.all([startJobs(() => later(), showPrediction, removePrediction), refresh()]);
+  [state.kinds, state.machine] = await Promise.all([ask("/api/kinds"), ask("/api/machine")]);
+  state.machine.token = token;
+  startCommandForm();
+  startJobs();
+  startPipeline();
+  startPredictions();
+  await Promise.all([loadJobs(), refresh()]);
+  on("change", drawPage);
+  addEventListener("hashchange", drawPage);
+  at("views").hidden = false;
+  drawPage();
+  acceptDrops();
+  followJobs();
 };
 
-// Many jobs may end at once, so wait a little and refresh only once.
-let due = 0;
-const later = () => {
-  clearTimeout(due);
-  due = setTimeout(() => refresh().catch(complain), 2100);
-};
-const complain = (fault) => (at("state").textContent = fault.message);
-
-at("login").addEventListener("submit", enter);
+at("skip").addEventListener("click", () => at("main").focus());
+at("login").addEventListener("submit", (event) => {
+  event.preventDefault();
+  attempt(at("login").querySelector(".fault"), async () => {
+    await ask("/login", { method: "POST", json: { token: at("token").value } });
+    at("token").value = "";
+    await start();
+  });
+});
+startTheme();
 start().catch(complain);

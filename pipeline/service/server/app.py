@@ -13,7 +13,7 @@ from starlette.responses import HTMLResponse, JSONResponse, PlainTextResponse, R
 from starlette.routing import BaseRoute, Route
 
 from vsodpipe.errors import VsodpipeError
-from vsodpipe.service.data import files, state, upload
+from vsodpipe.service.data import files, sources, state, upload
 from vsodpipe.service.data.watch import watch_folder
 from vsodpipe.service.jobs import routes as jobs_routes
 from vsodpipe.service.jobs.hub import Hub
@@ -60,6 +60,7 @@ def create_app(settings: Settings, hub: Hub) -> guard.Guard:
         Route("/openapi.json", get_openapi),
         Route("/docs", get_docs),
         *state.create_routes(settings),
+        *sources.create_routes(settings),
         *upload.create_routes(settings),
         *files.create_routes(settings),  # last, as it matches all remaining paths
     ]
@@ -109,7 +110,9 @@ async def _handle_error(request: Request, error: Exception) -> Response:
             response.headers.update(error.headers or {})
             return response
         case VsodpipeError():
-            return guard.build_error_response(400, str(error))
+            return guard.build_error_response(
+                400, request.app.state.settings.hide_paths(str(error))
+            )
         case ClientDisconnect():
             return guard.build_error_response(
                 400, "the client disconnected."

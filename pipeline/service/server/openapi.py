@@ -18,6 +18,8 @@ from vsodpipe.service.jobs.routes import JobView
 _REF = "#/components/schemas/{model}"
 _QUERIES = {
     "/api/jobs": {"state": "string", "limit": "integer", "before": "integer"},
+    "/api/data/{dataset}/frames": {"video": "string"},
+    "/api/data/{dataset}/image": {"video": "string", "frame": "integer", "key": "string"},
     "/api/events": {"job": "integer"},
 }
 """Query parameters of GET requests."""
@@ -42,6 +44,7 @@ def describe_api(routes: Sequence[BaseRoute], token: bool) -> dict[str, Any]:
             ref_template=_REF
         )
         submission = {"kind": {"const": kind}, "arguments": _build_ref(_get_schema_name(kind))}
+        submission["after"] = {"type": "integer"}
         schemas[f"{_get_schema_name(kind)}Job"] = _build_object_schema(submission, ["kind"])
     document: dict[str, Any] = {
         "openapi": "3.1.0",

@@ -1,10 +1,13 @@
 """Settings of the server. All paths are absolute."""
 
+import re
 from dataclasses import dataclass
 from pathlib import Path
 
 STATE = ".service"
 """Hidden folder in the data root for the queue, logs and uploads."""
+SOURCES = ".sources"
+"""Hidden folder in the data root for the videos and masks that were uploaded to be packed."""
 
 
 @dataclass(frozen=True)
@@ -38,3 +41,20 @@ class Settings:
     def state(self) -> Path:
         """Folder for the queue, logs and unfinished uploads."""
         return self.data / STATE
+
+    @property
+    def sources(self) -> Path:
+        """Folder with the uploaded videos and masks of each dataset."""
+        return self.data / SOURCES
+
+    def hide_paths(self, text: str) -> str:
+        """Return a message with the server's paths as requests name them, such as `runs/a`."""
+        text = re.sub(re.escape(f"{self.state}/uploads/") + "[0-9a-f]{32}/", "", text)
+        folders = [self.data, self.runs, self.manifests, *([self.watch] if self.watch else [])]
+        names = {
+            str(form): folder.name for folder in folders for form in (folder, folder.resolve())
+        }
+        names.setdefault(str(Path.home()), "~")  # where weights are cached
+        names.pop("/", None)
+        paths = "|".join(map(re.escape, sorted(names, key=len, reverse=True)))
+        return re.sub(rf"(?<![\w./-])(?:{paths})(?![\w-]|\.\w)", lambda path: names[path[0]], text)

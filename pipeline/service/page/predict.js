@@ -1,8 +1,9 @@
 // Drop a video, watch its job, play the result, share its link, download or delete it.
 // The address #job-N shows the result of that job and nothing else.
-import { ask, at, bytes, h } from "./page_dom.js";
-import { send } from "./page_forms.js";
-import { status } from "./page_jobs.js";
+import { ask, at, attempt, createCopyButton, h } from "./dom.js";
+import { describeProgress } from "./jobs.js";
+import { noteJob, on, readAddress } from "./state.js";
+import { sendFile } from "./upload.js";
 
 const MOST = 6; // latest results on the page
 const WRITE = "overlay,tint,cutout,webm";
@@ -11,9 +12,8 @@ const PLAYED = { tint: "Tinted", webm: "Cut-out", overlay: "Side by side", matte
 const DOWNLOADS = ["tint", "webm", "prores", "overlay", "matte", "maps", "cutout", "boxes"];
 const cards = new Map(); // number of a job -> its card in the list
 let linkedCard = null; // the card of the job in the address, with its number as `id`
-let added = () => {};
 
-const linkedId = () => location.hash.match(/^#job-(.*)$/)?.[1];
+const linkedId = () => readAddress().job;
 const titleOf = (job) => job.arguments.names.map((name) => name.split(/[/\\]/).pop()).join(", ");
 
 const createCard = (title) => {
@@ -29,31 +29,15 @@ const createCard = (title) => {
   return { ...parts, whole, state: null };
 };
 
-const createShareButton = (job) => {
-  const address = `${location.origin}/#job-${job.id}`;
-  const button = h("button", { type: "button" }, "Copy link");
-  button.addEventListener("click", async () => {
-    try {
-      await navigator.clipboard.writeText(address);
-      button.textContent = "Copied";
-    } catch {
-      const field = h("input", { type: "text", readonly: true, value: address, "aria-label": "link to this result" });
-      button.replaceWith(field);
-      field.select();
-    }
-  });
-  return button;
-};
+const createShareButton = (job) => createCopyButton("Copy link", `${location.origin}/#job-${job.id}`);
 
 const createDeleteButton = (job, card) => {
   const onclick = async () => {
     if (!confirm(`Delete the result of ${titleOf(job)} for everyone? Its link will stop working.`)) return;
-    try {
+    await attempt(card.fault, async () => {
       await ask(`/api/jobs/${job.id}`, { method: "DELETE" });
       removePrediction(job.id);
-    } catch (fault) {
-      card.fault.textContent = fault.message;
-    }
+    });
   };
   return h("button", { type: "button", onclick }, "Delete");
 };
@@ -100,7 +84,7 @@ const updateCard = (job, card) => {
   card.bar.hidden = !isOpen;
   if (job.progress?.total) [card.bar.max, card.bar.value] = [job.progress.total, job.progress.done];
   else card.bar.removeAttribute("value");
-  if (isOpen) card.words.textContent = status(job);
+  if (isOpen) card.words.textContent = describeProgress(job);
   if (job.state === card.state) return;
   card.state = job.state;
   if (!isOpen) card.words.textContent = job.state === "cancelled" ? "Cancelled." : "";
@@ -110,7 +94,7 @@ const updateCard = (job, card) => {
 };
 
 // Show a prediction, or its progress.
-export const showPrediction = (job) => {
+const showPrediction = (job) => {
   if (job.kind !== "predict") return;
   if (linkedCard?.id === job.id) updateCard(job, linkedCard);
   if (!cards.has(job.id)) {
@@ -123,7 +107,7 @@ export const showPrediction = (job) => {
   }
   const card = cards.get(job.id);
   if (!card.job?.ended) card.job = job;
-  if (linkedId() === undefined) updateCard(card.job, card); // else the list is hidden, and loads nothing
+  if (readAddress().view === "predict") updateCard(card.job, card); // else the list is hidden, and loads nothing
 };
 
 const removeCard = (id) => {
@@ -136,7 +120,7 @@ const showNotice = (title, text) => {
   at("shared").replaceChildren(h("div", { class: "card", role: "alert" }, h("h2", {}, title), h("p", { class: "soft" }, text)));
 };
 
-export const removePrediction = (id) => {
+const removePrediction = (id) => {
   removeCard(id);
   if (linkedCard?.id === id) showNotice("This result was deleted", "Its files are no longer on the server.");
 };
@@ -144,15 +128,11 @@ export const removePrediction = (id) => {
 const predict = async (file) => {
   const card = createCard(file.name);
   at("results").prepend(card.whole);
-  const show = ({ offset, bytes: total }) => {
-    [card.bar.max, card.bar.value] = [total, offset];
-    card.words.textContent = `sending: ${offset ? bytes(offset) : "0 B"} of ${bytes(total)}`;
-  };
   try {
-    const id = await send(file, { predict: { write: WRITE } }, show);
+    const id = await sendFile(file, { predict: { write: WRITE } }, card.bar, card.words);
     removeCard(id); // if its first event was faster
     cards.set(id, card);
-    added(await ask(`/api/jobs/${id}`));
+    noteJob(await ask(`/api/jobs/${id}`));
   } catch (fault) {
     card.bar.hidden = true;
     card.words.textContent = "";
@@ -161,7 +141,7 @@ const predict = async (file) => {
 };
 
 // One after another, so that the first result is there early.
-const predictAll = async (files) => {
+export const predictVideos = async (files) => {
   if (files.length && linkedId() !== undefined) location.hash = "#predict";
   for (const file of files) await predict(file);
 };
@@ -178,45 +158,27 @@ const showLinked = async (id) => {
   updateCard(latest?.ended ? latest : job, linkedCard);
 };
 
-// Show what the address asks for: one result, or the whole page.
-const route = () => {
-  const id = linkedId();
-  const wasLinked = !at("linked").hidden;
+// Only the players of the current view exist, so that hidden ones load nothing.
+const followAddress = () => {
+  const { view, job: id } = readAddress();
   linkedCard = null;
   at("shared").replaceChildren();
-  at("linked").hidden = id === undefined;
-  at("inside").hidden = at("contents").hidden = id !== undefined;
-  if (id === undefined) {
-    for (const card of cards.values()) if (card.job) updateCard(card.job, card);
-    if (wasLinked) at(location.hash.slice(1))?.scrollIntoView();
-    return;
-  }
   for (const card of cards.values()) {
     card.videos.replaceChildren();
     card.state = null;
+    if (view === "predict" && card.job) updateCard(card.job, card);
   }
-  scrollTo(0, 0);
-  showLinked(id);
+  if (view === "result") showLinked(id);
 };
 
-export const startPredictions = (whenAdded) => {
-  added = whenAdded;
-  const drop = at("drop");
-  const over = (isOver) => (event) => {
-    event.preventDefault();
-    drop.classList.toggle("over", isOver);
-  };
-  // anywhere on the page: a video that misses the field would otherwise replace the page
-  for (const kind of ["dragenter", "dragover"]) addEventListener(kind, over(true));
-  addEventListener("dragleave", over(false));
-  addEventListener("drop", (event) => {
-    over(false)(event);
-    predictAll([...event.dataTransfer.files]);
-  });
-  at("videos").addEventListener("change", (event) => {
-    predictAll([...event.target.files]);
+export const startPredictions = () => {
+  on("job", showPrediction);
+  on("progress", showPrediction);
+  on("deleted", removePrediction);
+  at("predict-files").addEventListener("change", (event) => {
+    predictVideos([...event.target.files]);
     event.target.value = "";
   });
-  addEventListener("hashchange", route);
-  route();
+  addEventListener("hashchange", followAddress);
+  followAddress();
 };

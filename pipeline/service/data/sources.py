@@ -1,0 +1,133 @@
+"""Uploaded videos and masks, kept as they are until `pack` makes a store of them.
+
+    DATA/.sources/clips/videos/cat.mp4
+    DATA/.sources/clips/masks/cat/00000.png
+
+The folder is hidden, so it is neither served nor taken for a dataset.
+"""
+
+import filecmp
+import os
+import re
+from collections.abc import Container, Sequence
+from pathlib import Path
+from typing import Any
+
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+from starlette.responses import JSONResponse, Response
+from starlette.routing import BaseRoute, Route
+
+from vsodpipe.datasets import card, folders
+from vsodpipe.errors import DataError, UsageError
+from vsodpipe.io import archive, images
+from vsodpipe.io.files import remove
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.service.server.settings import SOURCES, Settings
+
+NAME = r"^[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}$"
+"""The name of a dataset."""
+VIDEOS = "videos"
+MASKS = "masks"
+
+
+def create_routes(settings: Settings) -> list[BaseRoute]:
+    """Return the routes. Starlette runs these functions in threads, as they read the disk."""
+
+    def list_sources(request: Request) -> Response:
+        """List the uploaded videos and masks of each dataset, and how `pack` names them."""
+        datasets = map(_describe_sources, sorted(folders.list_entries(settings.sources)))
+        return JSONResponse({"sources": list(datasets)})
+
+    def delete_source(request: Request) -> Response:
+        """Delete an uploaded video, or a folder of masks; a store keeps what it has packed."""
+        dataset = request.path_params["dataset"]
+        kind = request.path_params["kind"]
+        is_known = re.fullmatch(NAME, dataset) and kind in (VIDEOS, MASKS)
+        entries = folders.list_entries(settings.sources / dataset / kind) if is_known else []
+        entry = next((path for path in entries if path.name == request.path_params["name"]), None)
+        if entry is None:
+            raise HTTPException(404, "no such upload.")
+        remove(entry)
+        if not _list_files(settings.sources / dataset):
+            remove(settings.sources / dataset)
+        return Response(status_code=204)
+
+    return [
+        Route("/api/sources", list_sources, methods=["GET"]),
+        Route("/api/sources/{dataset}/{kind}/{name}", delete_source, methods=["DELETE"]),
+    ]
+
+
+def check_name(dataset: str, settings: Settings) -> None:
+    """Raise UsageError if the store of uploads would be confused with another dataset."""
+    is_official = dataset.lower() in card.load_cards(settings.data)
+    if is_official or card.find_card(dataset, settings.data) or (settings.data / dataset).exists():
+        raise UsageError(f"{dataset}: is the name of another dataset. Choose a new name.")
+
+
+def add_file(file: Path, folder: Path) -> None:
+    """Move an uploaded video into a dataset's `folder`, or the videos and masks of an archive.
+
+    A mask replaces an earlier one. Raises DataError, before anything is moved, for an archive
+    without either, and for another video under a name that is taken.
+    """
+    videos = [file]
+    masks = []
+    if file.suffix.lower() not in images.VIDEO_SUFFIXES:
+        unpacked = file.with_name("unpacked")
+        archive.extract_archive(file, unpacked, Reporter(quiet=True))
+        files = _list_files(unpacked)
+        videos = [path for path in files if path.suffix.lower() in images.VIDEO_SUFFIXES]
+        masks = [path for path in files if path.suffix.lower() in images.IMAGE_SUFFIXES]
+        if not videos and not masks:
+            raise DataError(f"{file.name}: has neither videos nor masks.")
+    by_stem = {path.stem: path for path in folders.list_entries(folder / VIDEOS)}
+    for video in videos:
+        if not filecmp.cmp(by_stem.setdefault(video.stem, video), video, shallow=False):
+            raise DataError(
+                f"{video.name}: {folder.name} has another video of this name. Rename one of them, "
+                "or remove the other."
+            )
+    targets = {video: folder / VIDEOS / by_stem[video.stem].name for video in videos}
+    if masks:
+        outer = _find_outer_folder(masks, unpacked, by_stem)
+        targets |= {mask: folder / MASKS / mask.relative_to(outer) for mask in masks}
+    for source, target in targets.items():
+        target.parent.mkdir(parents=True, exist_ok=True)
+        os.replace(source, target)
+
+
+def _find_outer_folder(masks: Sequence[Path], root: Path, video_names: Container[str]) -> Path:
+    """Return the folder below `root` that has a folder of `masks` for each video."""
+    common = Path(os.path.commonpath([mask.parent for mask in masks]))
+    for folder in (common, *common.parents):
+        if folder == root:
+            break
+        if folder.name in video_names:
+            return folder.parent
+    is_one_video = common != root and any(mask.parent == common for mask in masks)
+    return common.parent if is_one_video else common
+
+
+def _list_files(folder: Path) -> list[Path]:
+    """Return the files below `folder` that are not hidden."""
+    entries = folders.list_entries(folder)
+    return [file for path in entries for file in (_list_files(path) if path.is_dir() else [path])]
+
+
+def _describe_sources(folder: Path) -> dict[str, Any]:
+    """Return the videos of a dataset, its masks by folder, and the arguments of `pack`."""
+    videos = sorted(folders.list_entries(folder / VIDEOS), key=lambda v: images.natural_key(v.name))
+    masks = {
+        path.name: len(_list_files(path)) if path.is_dir() else 1
+        for path in sorted(folders.list_entries(folder / MASKS))
+    }
+    place = f"{SOURCES}/{folder.name}"
+    arguments = {"name": f"{place}/{VIDEOS}", "out": f"{folder.name}.zarr"}
+    return {
+        "name": folder.name,
+        "videos": [{"name": v.name, "stem": v.stem, "bytes": v.stat().st_size} for v in videos],
+        "masks": masks,
+        "pack_arguments": arguments | ({"masks": f"{place}/{MASKS}"} if masks else {}),
+    }

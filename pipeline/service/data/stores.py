@@ -1,0 +1,82 @@
+"""The videos and frames of stores, for listings and the viewer."""
+
+from collections.abc import Mapping
+from functools import lru_cache
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from vsodpipe.flows.colour import flow_to_picture
+from vsodpipe.flows.files import STEPS
+from vsodpipe.io import images
+from vsodpipe.store.reader import Store
+
+JPEG_QUALITY = 88
+"""Quality of the images in the viewer."""
+OPEN_STORES = 8
+"""Number of stores that stay open for the viewer."""
+
+
+def locate_metadata(store: Path) -> Path:
+    """Return the file of a store that changes last when it is packed."""
+    return store / "zarr.json" if store.is_dir() else store
+
+
+def open_store(path: Path) -> Store:
+    """Return the store at `path` as it is now. Raises DataError and OSError."""
+    status = locate_metadata(path).stat()
+    return _open_version(path, status.st_ino, status.st_mtime_ns)
+
+
+@lru_cache(OPEN_STORES)
+def _open_version(path: Path, _inode: int, _mtime_ns: int) -> Store:
+    return Store(str(path))
+
+
+def describe_store(metadata: Path) -> dict[str, Any]:
+    """Return the counts and settings of the store with this file of `locate_metadata`."""
+    store = Store(str(metadata.parent if metadata.name == "zarr.json" else metadata))
+    flow = store.attributes["flow"] or store.attributes["flow_vectors"]["record"] or {}
+    return {
+        "dataset": store.dataset,
+        "bytes": store.nbytes,
+        "videos": len(store.videos),
+        "frames": len(store),
+        "masks": int(store.has("gt").sum()),
+        "size": store.stored if len(store.groups) == 1 else None,
+        "compression": store.attributes["compression"],
+        "fingerprint": flow.get("fingerprint"),
+        "engine": name_engine(flow) if flow else None,
+    }
+
+
+def name_engine(record: Mapping[str, Any]) -> str:
+    """Return the name of the engine in the metadata of flow."""
+    return str(record.get("engine", {}).get("engine", "unknown"))
+
+
+def list_videos(store: Store) -> list[dict[str, Any]]:
+    """Return the name of each video, and its numbers of frames and masks."""
+    return [
+        {"name": name, "frames": len(store.frames(video)), "masks": sum(store.annotated(video))}
+        for video, name in enumerate(store.videos)
+    ]
+
+
+def list_keys(store: Store, video: int, frame: int) -> list[str]:
+    """Return which of img, gt and flow a frame has."""
+    index = store.offsets[video] + frame
+    arrays = {"img": ("img",), "gt": ("gt",), "flow": ("flow", "flow_picture")}
+    return [key for key, names in arrays.items() if any(store.has(name)[index] for name in names)]
+
+
+def render_frame(store: Store, video: int, frame: int, key: str) -> tuple[bytes, str]:
+    """Return img, gt or flow of a frame as an image file, and its media type."""
+    if key == "gt":
+        return images.encode_png(store.read(video, frame, "gt") * np.uint8(255)), "image/png"
+    if key == "flow" and "flow_picture" not in store.arrays:
+        image = flow_to_picture(store.read(video, frame, "flow").astype(np.float32) / STEPS)
+    else:
+        image = store.read(video, frame, "img" if key == "img" else "flow_picture")
+    return images.encode_jpeg(image, JPEG_QUALITY), "image/jpeg"

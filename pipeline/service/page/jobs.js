@@ -1,0 +1,114 @@
+// Jobs: their cards with progress and errors, the view of all jobs, logs, and the import of an archive.
+import { openCommandForm } from "./command_form.js";
+import { ask, at, attempt, count, createButton, createFault, duration, h, redraw, table, when } from "./dom.js";
+import { OPEN, cancelJob, complain, isOpen, listJobs, loadJobs, noteJob, on, state } from "./state.js";
+import { sendFile } from "./upload.js";
+
+const MAX_CARDS = 8; // further open jobs are folded away
+const MAX_LOG_LINES = 5000;
+let isUnfolded = false;
+
+const createBadge = (job) => h("span", { class: `tag ${job.state}` }, job.state);
+const createCommand = (job) => h("code", { class: "command" }, job.command.split(" ").map((word, i) => [i > 0 && " ", h("span", {}, word)]));
+const createLogButton = (job) => createButton("Log", `log-${job.id}`, () => showLog(job), { "aria-label": `log of job ${job.id}` });
+
+export const describeProgress = (job) => {
+  const now = job.progress;
+  if (job.state === "queued") return "waiting for its turn";
+  if (job.state === "waiting") return "waiting for an earlier job";
+  if (!now) return job.message ?? "starting";
+  const rate = now.rate > 0 ? (now.rate >= 1 ? `${now.rate.toFixed(1)} ${now.unit}/s` : `${(1 / now.rate).toFixed(1)} s/${now.unit}`) : "";
+  const left = now.eta != null && now.done < now.total ? `${duration(now.eta)} left` : "";
+  return [`${now.label}: ${count(now.done)} of ${count(now.total)} ${now.unit}s`, rate, left, now.note].filter(Boolean).join(", ");
+};
+
+// A job with its command, and its progress or last words. `title` says what it is for.
+export const createJobCard = (job, title = null) => {
+  const now = job.progress;
+  const onCancel = () => cancelJob(job).catch(complain);
+  const command = createCommand(job);
+  return h("article", { class: "card job", "data-job": job.id },
+    h("div", { class: "line" },
+      h("span", { class: "what" }, title ? h("b", {}, title) : command, createBadge(job)),
+      h("span", { class: "buttons" }, createLogButton(job),
+        isOpen(job) && createButton("Cancel", `cancel-${job.id}`, onCancel, { "aria-label": `cancel job ${job.id}` }))),
+    title && command,
+    // a bar without a value is animated: the job runs but has not reported progress yet
+    job.state === "running" && h("progress", { max: now?.total || 1, value: now?.total ? now.done : null, "aria-label": `progress of job ${job.id}` }),
+    job.state === "failed" ? createFault(job.message) : h("p", { class: "note status" }, isOpen(job) ? describeProgress(job) : job.message));
+};
+
+// Only update the cards of the job that moved, to keep a page with many jobs fast.
+const showProgress = (job) => {
+  if (job.state !== "running") return;
+  for (const card of document.querySelectorAll(`[data-job="${job.id}"]:has(progress)`)) {
+    card.querySelector(".status").textContent = describeProgress(job);
+    if (job.progress?.total) Object.assign(card.querySelector("progress"), { max: job.progress.total, value: job.progress.done });
+  }
+};
+
+export const drawJobs = () => {
+  const jobs = listJobs();
+  const cards = jobs.filter(isOpen).sort((a, b) => OPEN.indexOf(b.state) - OPEN.indexOf(a.state)).map((job) => createJobCard(job));
+  const folded = cards.splice(MAX_CARDS);
+  redraw(at("open"), ...cards, !cards.length && h("p", { class: "soft" }, "No open jobs."),
+    folded.length && h("details", { open: isUnfolded, ontoggle: (event) => (isUnfolded = event.target.open) },
+      h("summary", {}, `${folded.length} more open jobs`), folded));
+  const columns = [
+    ["command", createCommand],
+    ["state", createBadge],
+    ["ended", (job) => when(job.ended)],
+    ["took", (job) => (job.started ? duration(job.ended - job.started) : "-")],
+    ["message", (job) => h("span", { class: job.state === "failed" ? "words fault" : "words" }, job.message ?? "-")],
+    ["", (job) => [createLogButton(job),
+      createButton("Again", `again-${job.id}`, () => openCommandForm(job.kind, job.arguments), { "aria-label": `fill in the form like job ${job.id}` })]],
+  ];
+  const ended = jobs.filter((job) => !isOpen(job));
+  redraw(at("past"), ended.length && table("Ended jobs", columns, ended),
+    state.olderJobs && h("div", { class: "tools" }, createButton("Older jobs", "older", () => loadJobs(state.olderJobs).catch(complain))));
+};
+
+const showLog = (job) => {
+  const text = at("log-text");
+  const lines = [];
+  let frame = 0;
+  const paint = () => {
+    frame = 0;
+    const isAtEnd = text.scrollTop + text.clientHeight >= text.scrollHeight - 20;
+    text.textContent = lines.join("\n") || "No output yet.";
+    if (isAtEnd) text.scrollTop = text.scrollHeight;
+  };
+  const source = new EventSource(`/api/events?job=${job.id}`);
+  source.addEventListener("line", (event) => {
+    lines.push(JSON.parse(event.data).text);
+    if (lines.length > MAX_LOG_LINES) lines.shift();
+    frame ||= requestAnimationFrame(paint);
+  });
+  source.addEventListener("job", (event) => {
+    if (!isOpen(JSON.parse(event.data))) source.close(); // or the browser would reconnect forever
+    paint();
+  });
+  text.textContent = "";
+  at("log-title").textContent = job.command;
+  at("log").addEventListener("close", () => source.close(), { once: true });
+  at("log").showModal();
+};
+
+const importArchive = async (event) => {
+  event.preventDefault();
+  const form = at("import");
+  const bar = form.querySelector("progress");
+  const button = form.querySelector("button");
+  [button.disabled, bar.parentNode.hidden] = [true, false];
+  await attempt(form.querySelector(".fault"), async () => {
+    const id = await sendFile(at("import-file").files[0], { dataset: at("import-name").value }, bar, bar.nextSibling);
+    noteJob(await ask(`/api/jobs/${id}`));
+    form.reset();
+  });
+  [button.disabled, bar.parentNode.hidden] = [false, true];
+};
+
+export const startJobs = () => {
+  on("progress", showProgress);
+  at("import").addEventListener("submit", importArchive);
+};

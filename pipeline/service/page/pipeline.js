@@ -1,0 +1,50 @@
+// The main view: one dataset on its way from videos to a report, one step at a time.
+import { at, counted, h, redraw, setChoices } from "./dom.js";
+import { STEPS, findProject, isOpen, linkStep, state } from "./state.js";
+import { drawDataset } from "./step_dataset.js";
+import { drawPrepare, findPreparation, startPrepare } from "./step_prepare.js";
+import { drawTrain, listOwnRuns, startTrain } from "./step_train.js";
+import { drawVideos, startVideos } from "./step_videos.js";
+
+const TITLES = { videos: "Videos", prepare: "Prepare", dataset: "Dataset", train: "Train" };
+const DRAW = { videos: drawVideos, prepare: drawPrepare, dataset: drawDataset, train: drawTrain };
+
+// For each step: whether it is done, and what it has made or is for.
+const summariseSteps = (project) => {
+  const { dataset, sources } = project;
+  const videos = sources?.videos.length ?? dataset?.videos ?? 0;
+  const isPreparing = findPreparation(project).some(isOpen);
+  const isPrepared = dataset?.stores.length > 0 && dataset.manifests.length > 0 && !isPreparing;
+  const runs = listOwnRuns(project);
+  const engine = dataset?.flow[0]?.engine;
+  return {
+    videos: videos || dataset ? [true, videos ? counted(videos, "video") : "still images"] : [false, "drop videos and masks"],
+    prepare: [isPrepared, isPrepared ? `${engine ? `${engine} flow` : "no flow"}, store` : isPreparing ? "in progress" : "flow, store and split"],
+    dataset: [isPrepared, dataset?.frames ? counted(dataset.frames, "frame") : "look at it, stream it"],
+    train: [runs.some((run) => run.reports.length), runs.length ? counted(runs.length, "run") : "train, evaluate, report"],
+  };
+};
+
+export const drawPipeline = ({ step, name }) => {
+  const project = findProject(name);
+  const names = new Set([...state.datasets, ...state.sources].map((each) => each.name).concat(name || []));
+  setChoices(at("dataset"), [["", "New dataset"], ...[...names].map((each) => [each, each])], name);
+  const summaries = summariseSteps(project);
+  redraw(at("steps"), ...STEPS.map((each, i) => {
+    const [isDone, summary] = summaries[each];
+    return h("li", {}, h("a", { href: linkStep(each, name), class: isDone && "done", "aria-current": each === step && "step", "data-key": each },
+      h("span", { class: "number", "aria-hidden": "true" }, isDone && each !== step ? "✓" : i + 1),
+      h("b", {}, TITLES[each]), h("span", { class: "note" }, summary)));
+  }));
+  for (const each of STEPS) at(`step-${each}`).hidden = each !== step;
+  DRAW[step](project);
+};
+
+export const startPipeline = () => {
+  at("dataset").addEventListener("change", ({ target }) => {
+    location.hash = linkStep(findProject(target.value).dataset ? "dataset" : "videos", target.value);
+  });
+  startVideos();
+  startPrepare();
+  startTrain();
+};

@@ -1,0 +1,127 @@
+// What the page knows of the server and of the address. Views draw from it whenever it changes.
+import { ask, at } from "./dom.js";
+
+export const OPEN = ["queued", "waiting", "running"];
+export const STEPS = ["videos", "prepare", "dataset", "train"];
+const RESCAN_MS = 2100; // the server reuses its list of datasets for two seconds
+
+export const state = {
+  jobs: new Map(),
+  olderJobs: null, // where the next page of jobs starts
+  datasets: [],
+  sources: [], // uploaded videos and masks, by dataset
+  runs: [],
+  kinds: {}, // the JSON Schema of each command
+  machine: {}, // its networks, and whether it has a GPU
+};
+
+// "change": draw again; "job" and "progress": of the job in `detail`; "deleted": its number.
+const bus = new EventTarget();
+export const on = (kind, listener) => bus.addEventListener(kind, (event) => listener(event.detail));
+export const emit = (kind, detail) => bus.dispatchEvent(new CustomEvent(kind, { detail }));
+export const complain = (fault) => (at("state").textContent = fault.message);
+export const isOpen = (job) => OPEN.includes(job.state);
+
+// ---- the address: #STEP/DATASET, #predict, #jobs, or #job-N for the result of one prediction ----
+
+export const readAddress = () => {
+  const [first, dataset = ""] = location.hash.slice(1).split("/");
+  if (first.startsWith("job-")) return { view: "result", job: first.slice(4) };
+  if (first === "predict" || first === "jobs") return { view: first };
+  let name = dataset;
+  try {
+    name = decodeURIComponent(dataset);
+  } catch { /* a cut link; no dataset has this name */ }
+  return { view: "pipeline", step: STEPS.includes(first) ? first : "videos", name };
+};
+export const linkStep = (step, name) => `#${step}${name ? `/${encodeURIComponent(name)}` : ""}`;
+
+// All that is known of a dataset; `dataset` and `sources` are undefined while there are none.
+export const findProject = (name) => ({
+  name,
+  dataset: state.datasets.find((dataset) => dataset.name === name),
+  sources: state.sources.find((sources) => sources.name === name),
+});
+
+// ---- data ----
+
+let latestRefresh = 0;
+export const refresh = async () => {
+  const request = ++latestRefresh;
+  const answers = await Promise.all(["data", "sources", "runs"].map((path) => ask(`/api/${path}`)));
+  if (request !== latestRefresh) return;
+  Object.assign(state, ...answers);
+  emit("change");
+};
+
+// Many jobs may end at once, so wait a little and refresh only once.
+let refreshTimer = 0;
+const refreshSoon = () => {
+  clearTimeout(refreshTimer);
+  refreshTimer = setTimeout(() => refresh().catch(complain), RESCAN_MS);
+};
+
+// ---- jobs ----
+
+export const listJobs = () => [...state.jobs.values()].sort((a, b) => b.id - a.id);
+
+export const noteJob = (job) => {
+  const before = state.jobs.get(job.id);
+  if (before && !isOpen(before) && isOpen(job)) return; // a slow answer, which an event has overtaken
+  const latest = { ...job, progress: job.progress ?? before?.progress };
+  state.jobs.set(job.id, latest);
+  emit("job", latest);
+  if (before?.state === job.state) return emit("progress", latest);
+  if (!isOpen(job) && !job.arguments.dry_run) refreshSoon();
+  emit("change");
+};
+
+// Submit jobs, [kind, arguments] each, that run one after the other, also when the page is closed.
+export const submitJobs = async (...requests) => {
+  let job;
+  for (const [kind, values] of requests) {
+    job = await ask("/api/jobs", { method: "POST", json: { kind, arguments: values, after: job?.id } });
+    if (!state.jobs.has(job.id)) noteJob(job);
+  }
+  return job;
+};
+
+export const cancelJob = (job) => ask(`/api/jobs/${job.id}/cancel`, { method: "POST" });
+
+export const loadJobs = async (before = null) => {
+  const page = await ask(`/api/jobs?limit=100${before ? `&before=${before}` : ""}`);
+  state.olderJobs = page.next;
+  for (const job of page.jobs.reverse()) {
+    const known = state.jobs.get(job.id);
+    if (known) noteJob(job);
+    else state.jobs.set(job.id, job);
+    if (!known) emit("job", job);
+  }
+  emit("change");
+};
+
+export const followJobs = () => {
+  const source = new EventSource("/api/events");
+  const listen = (kind, listener) => source.addEventListener(kind, (event) => listener(JSON.parse(event.data)));
+  const catchUp = () => {
+    at("state").textContent = "";
+    loadJobs().catch(complain);
+  };
+  source.onopen = catchUp;
+  source.onerror = () => {
+    complain(new Error("connection lost, reconnecting"));
+    if (source.readyState === EventSource.CLOSED) setTimeout(followJobs, 3000); // else the browser does it
+  };
+  listen("reload", catchUp);
+  listen("job", noteJob);
+  listen("progress", (progress) => {
+    const job = state.jobs.get(progress.job);
+    if (job) emit("progress", Object.assign(job, { progress }));
+  });
+  listen("deleted", ({ id }) => {
+    state.jobs.delete(id);
+    emit("deleted", id);
+    emit("change");
+    refreshSoon();
+  });
+};

@@ -1,0 +1,123 @@
+// Step 2: compute the flow, pack a store and split it, with one button.
+import { ask, at, attempt, bytes, counted, duration, h, redraw, setChoices } from "./dom.js";
+import { createJobCard } from "./jobs.js";
+import { cancelJob, emit, findProject, isOpen, linkStep, listJobs, readAddress, state, submitJobs } from "./state.js";
+
+const ENGINES = { dis: "DIS: fast on a CPU", raft_small: "RAFT-small", raft_large: "RAFT-large: for a GPU" };
+const COMPRESSIONS = { raw: "None: loads fastest", lossless: "Lossless", jpeg: "JPEG", small: "JPEG, smaller", video: "Video: smallest" };
+const TITLES = { flow: "Compute the flow", pack: "Pack the store", manifest: "Write the manifest", stats: "Measure the videos" };
+const SPLIT = /_(train|val|test)$/;
+const ESTIMATE_DELAY_MS = 300;
+
+const estimates = new Map(); // request -> the number of its job, or why it was refused
+let estimateTimer = 0;
+let isFirstDraw = true;
+
+// What the dataset already has is kept, so it cannot be chosen.
+const listFixedFields = ({ name, dataset, sources }) => {
+  const hasStore = dataset?.stores.length > 0;
+  const videos = Math.max(sources?.videos.length ?? 0, dataset?.videos ?? 0);
+  return { engine: hasStore || dataset?.flow.length > 0, size: hasStore, compression: hasStore, "hold-out": videos < 2 || SPLIT.test(name) };
+};
+
+// The arguments of `pack`; null for a store without new videos.
+const buildPackArguments = ({ name, dataset, sources }) => {
+  const choices = dataset?.stores.length ? {} : { size: at("size").value, compression: at("compression").value };
+  if (sources?.videos.length) return { ...sources.pack_arguments, ...choices, ...(dataset ? {} : { engine: at("engine").value }) };
+  return dataset && dataset.form !== "store" ? { name, ...choices } : null;
+};
+
+const planJobs = async (project) => {
+  const { name, dataset } = project;
+  const jobs = [];
+  if (dataset && dataset.form !== "store") {
+    // new flow gets the settings of the flow that the data root already has
+    const proposal = (await ask(`/api/data/${encodeURIComponent(name)}`)).flow_arguments;
+    const isProposed = dataset.flow.length || (proposal.engine ?? "raft_large") === at("engine").value;
+    jobs.push(["flow", isProposed ? proposal : { names: [name], engine: at("engine").value }]);
+  }
+  const pack = buildPackArguments(project);
+  if (pack) jobs.push(["pack", pack]);
+  const holdOut = !at("hold-out").disabled && Number(at("hold-out").value);
+  return [...jobs, ["manifest", { names: [name], ...(holdOut ? { hold_out: holdOut } : {}) }], ["stats", { names: [name] }]];
+};
+
+// The jobs of the dataset's latest preparation, in their order.
+export const findPreparation = ({ name }) => {
+  const isOwn = ({ kind, arguments: values }) =>
+    kind in TITLES && !values.dry_run && (values.out === `${name}.zarr` || [values.name, ...(values.names ?? [])].includes(name));
+  const order = Object.keys(TITLES);
+  const jobs = [];
+  for (const job of name ? listJobs().filter(isOwn) : []) {
+    if (jobs.length && order.indexOf(job.kind) >= order.indexOf(jobs[0].kind)) break;
+    jobs.unshift(job);
+  }
+  return jobs;
+};
+
+const requestEstimate = async (key, values) => {
+  estimates.set(key, null);
+  for (const [other, id] of estimates) {
+    const job = state.jobs.get(id);
+    if (!job || !isOpen(job)) continue;
+    estimates.delete(other); // nobody waits for it any longer
+    cancelJob(job).catch(() => {}); // it may have ended meanwhile
+  }
+  estimates.set(key, await submitJobs(["pack", { ...values, dry_run: true }]).then((job) => job.id, (fault) => fault));
+  emit("change");
+};
+
+// Return the estimate for the current choices, and ask for it if it is new.
+const describeEstimate = (project) => {
+  const values = buildPackArguments(project);
+  clearTimeout(estimateTimer);
+  if (!values) return [project.dataset ? "The store is complete. Only its manifest is written." : "There are no videos yet."];
+  if (project.dataset?.stores.length) return ["Only new videos and masks are added to the store."];
+  const key = JSON.stringify([values, project.sources]);
+  if (!estimates.has(key)) estimateTimer = setTimeout(() => requestEstimate(key, values), ESTIMATE_DELAY_MS);
+  const answer = estimates.get(key);
+  const job = state.jobs.get(answer);
+  if (answer instanceof Error || job?.state === "failed") return [h("span", { class: "fault" }, (job ?? answer).message)];
+  if (job?.state !== "done") return [job?.state === "cancelled" ? "No estimate." : "Estimating…"];
+  const { frames, bytes: size, seconds } = job.summary;
+  return ["Estimate: ", h("b", {}, counted(frames, "frame")), ", a store of ", h("b", {}, bytes(size)),
+    ...(seconds >= 1 ? [", in ", h("b", {}, duration(seconds))] : []), "."];
+};
+
+// Show the settings that a dataset has, in the fields that they fix.
+const showSettings = ({ dataset }) => {
+  const [store] = dataset?.stores ?? [];
+  const label = (names, words) => names.map((each) => [each, words[each] ?? each]);
+  const { engine, compression } = state.kinds.pack.properties;
+  const existing = dataset?.flow[0]?.engine ?? (store && "none");
+  setChoices(at("engine"), label(existing ? [existing] : engine.examples, ENGINES), isFirstDraw || at("engine").disabled ? state.machine.engine : undefined);
+  setChoices(at("compression"), label(compression.examples, COMPRESSIONS), store?.compression);
+  at("size").querySelector("[data-stored]")?.remove();
+  if (store) at("size").append(h("option", { selected: true, "data-stored": true }, store.size ? `${store.size[1]} × ${store.size[0]}` : "Several sizes"));
+};
+
+export const drawPrepare = (project) => {
+  showSettings(project);
+  isFirstDraw = false;
+  for (const [id, isFixed] of Object.entries(listFixedFields(project))) at(id).disabled = isFixed;
+  const jobs = findPreparation(project);
+  const isRunning = jobs.some(isOpen);
+  at("prepare").querySelector("button").disabled = isRunning || !(project.sources?.videos.length || project.dataset);
+  if (!isRunning) redraw(at("estimate"), ...describeEstimate(project));
+  const isDone = jobs.length > 0 && jobs.every((job) => job.state === "done" || job.kind === "stats");
+  redraw(at("preparation"), ...jobs.map((job) => createJobCard(job, TITLES[job.kind])),
+    isDone && h("a", { class: "button main", href: linkStep("dataset", project.name), "data-key": "next" }, "Next: look at the dataset"),
+    !jobs.length && h("dl", { class: "explanation" },
+      h("dt", {}, "Flow"), h("dd", {}, "The motion of every pixel from each frame to the next. Shot boundaries are detected on the way."),
+      h("dt", {}, "Store"), h("dd", {}, "Frames, flow and masks as one sharded zarr store, which streams over HTTP."),
+      h("dt", {}, "Split"), h("dd", {}, "A manifest that holds out whole videos for validation. No pixel is copied.")));
+};
+
+export const startPrepare = () => {
+  const form = at("prepare");
+  form.addEventListener("change", () => emit("change"));
+  form.addEventListener("submit", (event) => {
+    event.preventDefault();
+    attempt(form.querySelector(".fault[role=alert]"), async () => submitJobs(...await planJobs(findProject(readAddress().name))));
+  });
+};
