@@ -89,6 +89,19 @@ def warn_of_full_recipe(option: str, model: str, command: str, reporter: Reporte
     )
 
 
+def fit_debug_stage(model: str, stage: Stage, datasets: Container[str]) -> Stage:
+    """Return `stage`; but the quick check `debug` takes any training data if it has to.
+
+    That is the case if none of those that its built-in recipe names is among `datasets`.
+    """
+    built_in = models.stages(model).get("debug")
+    if stage.name != "debug" or built_in is None or stage.data.datasets != built_in.data.datasets:
+        return stage
+    if any(name in datasets for name in stage.data.datasets):
+        return stage
+    return replace(stage, data=replace(stage.data, datasets=()))
+
+
 def name_variant(stage: str) -> str | None:
     """Return `cpu` for a stage for a CPU, whose network is not that of the full recipe."""
     return "cpu" if stage.partition("_")[0] == "cpu" else None

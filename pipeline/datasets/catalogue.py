@@ -228,9 +228,10 @@ def find(name: str, root: Path, *, matched: bool = True) -> Dataset:
         # keep the suffix, as clip.avi, clip.mp4 and a folder `clip` may be side by side
         flow = path.with_name(f"{path.name}_FLOW")
         return Dataset(path.stem, path.parent, (VideoFiles(path.stem, flow, file=path),))
-    for suffix in folders.STORE_SUFFIXES if is_bare(name) else ():
+    for suffix in ("", *folders.STORE_SUFFIXES) if is_bare(name) else ():
         check_is_files(root / f"{path.name}{suffix}")
-    raise make_not_found_error(name, root, present(root))
+    stores = (path.name for path in list_entries(root) if folders.is_store(path))
+    raise make_not_found_error(name, root, [*present(root), *sorted(stores)])
 
 
 def check_is_files(path: Path) -> None:

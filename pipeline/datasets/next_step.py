@@ -117,7 +117,7 @@ def _propose_flow(datasets: Sequence[DatasetProgress]) -> str:
         return _propose_viewing(first)
     data = _list_data_option(first)
     if first.flow == "vectors":
-        return shell("vsodpipe", "pack", first.name, "--flow", "raw", *data)
+        return shell("vsodpipe", "pack", first.name, "--flow", "vectors", *data)
     options = flow_hints.propose_options(first.name, first.root)
     names = [
         dataset.name

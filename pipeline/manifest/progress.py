@@ -33,7 +33,7 @@ def describe_dataset(source: Source, split: Split) -> DatasetProgress:
     )
     # lists and published layouts have no `files`
     if split.files is not None and Path(source.root, split.original_name).is_dir():
-        progress = replace(progress, root=Path(source.root))
+        progress = replace(progress, root=shorten_path(Path(source.root)))
         if progress.split != "train" or split.flow is None:  # commands need the folder's name
             progress = replace(progress, name=split.original_name)
     if split.flow is not None:

@@ -57,7 +57,7 @@ def choose_target(source: Source, split: Split, data: Data, options: PackSetting
     """Return where to pack a dataset for a stage, without replacing a store for another purpose."""
     usual = f"{source.root}/{split.dataset}.zarr"
     sized = name_sized_store(source, split, data)
-    if "://" in usual:
+    if "://" in usual or split.origin is not None:  # the usual name would look like a dataset
         return sized
     if not Path(usual).exists():
         return sized if Path(sized).exists() else usual
@@ -109,7 +109,8 @@ def _has_inputs(store: Store, split: Split, data: Data) -> bool:
     if any(group.size != data.size for group in store.groups):
         return False
     needs_flow = split.flow is not None and (data.takes_flow or "flow" in data.aux_inputs)
-    return not needs_flow or ("flow" if data.flow == "vectors" else "flow_picture") in store.arrays
+    array = store.name_source("flow" if data.flow == "vectors" else "flow_picture")
+    return not needs_flow or array in store.arrays
 
 
 def is_storable(data: Data) -> bool:

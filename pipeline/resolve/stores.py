@@ -16,7 +16,7 @@ from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video
 from vsodpipe.store import filesystem, view
 from vsodpipe.store.reader import CACHE_BYTES, Store
 
-_STAGE_STORE = re.compile(r".+\.\d+x\d+")
+_STAGE_STORE = re.compile(r".+\.\d+x\d+(\.decoded)?")
 """The name of a store that a training has packed for the size of its stage."""
 
 
@@ -85,7 +85,7 @@ def describe_store(store: Store, data: Path | None = None) -> Source:
             origin=packed_as if packed_as != store.dataset else None,
             flow=store.attributes["flow"] if store.holds("flow") else None,
             masks=str(WHITE_ON_BLACK) if "gt" in store.arrays else None,
-            videos=tuple(_describe_videos(store)),
+            videos=tuple(describe_videos(store)),
         )
         manifest = Manifest(
             name=store.dataset, root=location, store=store.fingerprint, datasets=(split,)
@@ -94,7 +94,8 @@ def describe_store(store: Store, data: Path | None = None) -> Source:
     return Source(manifest, store.url, root, is_built=True)
 
 
-def _describe_videos(store: Store) -> Iterator[Video]:
+def describe_videos(store: Store) -> Iterator[Video]:
+    """Yield the videos of a store as its manifest lists them, with fingerprints of their pixels."""
     arrays = {kind: kind for kind in schema.KINDS if kind in store.arrays}
     if "flow_picture" in store.arrays:
         arrays["flow"] = "flow_picture"

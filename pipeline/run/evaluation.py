@@ -71,6 +71,7 @@ def _load_scores(file: Path, folder: Folder, reporter: Reporter) -> dict[str, An
     with suppress(DataError, KeyError, TypeError, ValueError, AttributeError):  # missing or corrupt
         (method,) = read_json(file)["methods"].values()
         candidate = method["datasets"][folder.split.dataset]
-        if candidate["protocol"] == protocol and candidate["record"] == saved.build_record(folder):
+        record = saved.build_record(folder)  # without inputs, a change would not show
+        if candidate["protocol"] == protocol and candidate["record"] == record and record["inputs"]:
             scores = candidate
     return scores and {**scores, "notes": saved.collect_notes(folder, reporter)}

@@ -33,7 +33,7 @@ def choose_flow(options: RunOptions, splits: Splits, root: Path) -> FlowChoice:
     Without options of the engine, flow that is there stays, and the rest gets its settings.
     An option that only RAFT has selects it, also on a CPU.
     """
-    datasets = [dataset for dataset in splits.datasets if has_videos(dataset)]
+    datasets = [dataset for dataset in splits.folders if has_videos(dataset)]
     started = [dataset for dataset in datasets if _count_videos_with_flow(dataset)]
     settings: dict[str, Any] = {}
     reason = ""

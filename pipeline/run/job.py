@@ -11,7 +11,7 @@ this job has no state of its own.
 """
 
 from collections.abc import Sequence
-from dataclasses import asdict, replace
+from dataclasses import asdict
 from pathlib import Path
 
 from vsodpipe.datasets.importing import job as import_job
@@ -20,16 +20,15 @@ from vsodpipe.flows import job as flow_job
 from vsodpipe.io.files import remove, write_bytes
 from vsodpipe.manifest.schema import Source
 from vsodpipe.report import job as report_job
-from vsodpipe.resolve.names import abbreviate
 from vsodpipe.run import baselines, inference, manifests, papers, plan, table, training
 from vsodpipe.run.datasets import Splits, find_splits
 from vsodpipe.run.evaluation import Evaluation, evaluate_maps
 from vsodpipe.run.failures import describe_failure
+from vsodpipe.run.flow import choose_flow
 from vsodpipe.run.options import Network, RunOptions
 from vsodpipe.runtime import cluster, devices
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.train.continuing import RUNS
 
 
 def run(options: RunOptions, reporter: Reporter) -> Outcome:
@@ -38,7 +37,6 @@ def run(options: RunOptions, reporter: Reporter) -> Outcome:
     A network that fails is listed under `failed`, and makes a fault of the outcome. Raises the
     errors of `plan.make_plan` and of the steps that all networks share.
     """
-    options = replace(options, out=options.out or RUNS / abbreviate(options.name))
     cluster.check_cluster(options.cluster)
     devices.resolve_device(options.device)
     is_archive = options.source is not None and Path(options.source).is_file()
@@ -53,9 +51,7 @@ def run(options: RunOptions, reporter: Reporter) -> Outcome:
 
     if not is_archive:
         _import_download(options, reporter)
-    for job in plan.choose_flow_jobs(
-        options, find_splits(options, options.root), options.root
-    ).jobs:
+    for job in choose_flow(options, find_splits(options, options.root), options.root).jobs:
         flow_job.run(job, reporter)
     splits = find_splits(options, options.root)  # now with their flow
     networks = training.choose_networks(options, splits)

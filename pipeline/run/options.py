@@ -7,6 +7,7 @@ from pathlib import Path
 from vsodpipe.datasets import catalogue
 from vsodpipe.flows.engine_options import EngineOptions
 from vsodpipe.models.recipe import Stage
+from vsodpipe.resolve.names import abbreviate
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -36,7 +37,7 @@ class RunOptions(EngineOptions):
     """Which networks to compare on which data."""
 
     name: str
-    """A card, such as davis, or the common name of your own splits: cars for cars_train."""
+    """A card such as davis, the common name of your splits, a dataset, a store or a manifest."""
     source: str | None = None
     """The download to import."""
     extra: Sequence[str] = ()
@@ -67,4 +68,4 @@ class RunOptions(EngineOptions):
     @property
     def folder(self) -> Path:
         """The folder of all runs, maps and results."""
-        return self.out or Path("runs", self.name.lower())
+        return self.out or Path("runs", abbreviate(self.name))

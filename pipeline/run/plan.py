@@ -20,7 +20,7 @@ from vsodpipe.manifest.build import group_in
 from vsodpipe.manifest.schema import Source, read_manifest
 from vsodpipe.run import baselines, evaluation, inference, manifests, training, trial
 from vsodpipe.run.datasets import Splits, find_splits, has_videos
-from vsodpipe.run.flow import FlowChoice, choose_flow
+from vsodpipe.run.flow import choose_flow
 from vsodpipe.run.options import Network, RunOptions
 from vsodpipe.runtime.progress import Reporter, format_duration
 
@@ -136,13 +136,8 @@ def _plan_after_import(
     return [*steps, Step("report", "to do", str(options.folder / "report.html"))]
 
 
-def choose_flow_jobs(options: RunOptions, splits: Splits, root: Path) -> FlowChoice:
-    """Return the flow to compute: that of whole folders, since stores come with theirs."""
-    return choose_flow(options, replace(splits, own=splits.folders, extra=()), root)
-
-
 def _plan_flow(options: RunOptions, splits: Splits, root: Path) -> Iterator[Step]:
-    choice = choose_flow_jobs(options, splits, root)
+    choice = choose_flow(options, splits, root)
     jobs = {job.names[0]: job for job in choice.jobs}
     reason = choice.reason
     for dataset in filter(has_videos, (member.dataset for member in splits.members)):

@@ -69,6 +69,8 @@ def _choose_network(word: str, options: RunOptions, splits: Splits) -> Network:
     run = options.folder / name
     names = options.stage or _choose_stage_names(name, run, options)
     stages = choose.choose_stages(name, names, options.assignments, options.backbone_weights)
+    datasets = [dataset.name for dataset in splits.datasets]
+    stages = tuple(choose.fit_debug_stage(name, stage, datasets) for stage in stages)
     return Network(name=name, model=word, run=run, maps=run / "maps", stages=stages)
 
 
@@ -159,12 +161,15 @@ def check_run(network: Network, source: Source) -> None:
     if read_origin(network) is None:
         return
     run = list_runs(network)[0]
-    model = own_file.register_network(network.model) if network.stages else "a2s"
+    if not network.stages:  # a2s-v2 keeps its own scores, and so needs the same test data
+        if read_metadata(run).get("manifest_sha256") != source.sha256():
+            raise explain_other_data(network)
+        return
     try:
-        stages = run_folder.read_saved_stages(run, model, source)
+        stages = run_folder.read_saved_stages(run, own_file.register_network(network.model), source)
     except run_folder.OtherDataError:
         raise explain_other_data(network) from None
-    if network.stages and (difference := continuing.compare_recipes(stages, network.stages)):
+    if difference := continuing.compare_recipes(stages, network.stages):
         raise _explain_misfit(network, f"has other settings ({difference})")
 
 

@@ -18,6 +18,7 @@ from vsodpipe.io import derived, fingerprints
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import read_json, write_bytes
 from vsodpipe.manifest import current
+from vsodpipe.resolve import stores
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter, escape_unprintable
 from vsodpipe.score import match_maps, tables
@@ -110,7 +111,7 @@ def resolve_path(name: str, file: Path) -> Path:
 def build_record(folder: Folder) -> dict[str, Any]:
     """Return the provenance of the metrics of `folder`, as JSON values.
 
-    Masks at a URL are not read, so these metrics are always computed again.
+    Mask files at a URL are not read, so these metrics are always computed again.
     """
     masks = {
         f"{video.name}/{frame.name}": folder.source.path(frame.gt)
@@ -119,8 +120,11 @@ def build_record(folder: Folder) -> dict[str, Any]:
         if frame.gt is not None
     }
     inputs: dict[str, str] = {}
-    if "://" not in folder.source.root:
-        maps = {"/".join(title): file for title, file in folder.matched.files.items()}
+    maps = {"/".join(title): file for title, file in folder.matched.files.items()}
+    if folder.source.store is not None:  # whose fingerprint covers its masks
+        (maps_digest,) = fingerprints.compute_fingerprints([maps])
+        inputs = {"maps": maps_digest, "masks": folder.source.store[1]}
+    elif "://" not in folder.source.root:
         groups = [maps, {name: Path(file) for name, file in masks.items()}]
         inputs = dict(
             zip(("maps", "masks"), fingerprints.compute_fingerprints(groups), strict=True)
@@ -205,6 +209,7 @@ def collect_notes(folder: Folder, reporter: Reporter) -> list[str]:
         reporter.warn(
             f"{folder.path}: the checkpoint was chosen on {count}: scores are optimistic."
         )
+    remarks += _describe_resizing(folder)
     flow = (folder.split.flow or {}).get("fingerprint")
     if flow and any(entry.made.get("flow", flow) != flow for entry in by_video.values()):
         remarks.append("made with other flow")
@@ -216,6 +221,15 @@ def collect_notes(folder: Folder, reporter: Reporter) -> list[str]:
             "Run vsodpipe test again for maps of the new weights."
         )
     return list(dict.fromkeys(remarks))
+
+
+def _describe_resizing(folder: Folder) -> list[str]:
+    """Return a remark if the masks come from a store that has resized them."""
+    store = stores.open_store(folder.source, folder.split)
+    if store is None:
+        return []
+    sizes = {v.size for n, v in enumerate(folder.split.videos) if v.size != store.size(n)}
+    return [f"at the store's {width}x{height} px" for height, width in sorted(sizes)]
 
 
 def _find_newer_weights(folder: Folder, by_video: Mapping[str, Record]) -> Path | None:

@@ -17,8 +17,6 @@ from fsspec import AbstractFileSystem
 from numpy.typing import NDArray
 
 from vsodpipe.errors import DataError
-from vsodpipe.flows.colour import flow_to_picture
-from vsodpipe.flows.files import STEPS
 from vsodpipe.io.remote import STORE_SCHEME
 from vsodpipe.store.reader import Store
 
@@ -85,11 +83,4 @@ def _read_frame(path: str) -> NDArray[np.uint8]:
         raise FileNotFoundError(path) from error
     if kind == "gt":
         return np.asarray(store.read(video, frame, kind) * np.uint8(255))
-    if kind != "flow":
-        return store.read(video, frame, kind)
-    if "flow_picture" in store.arrays:
-        return store.read(video, frame, "flow_picture")
-    # directions as in the video, whose aspect ratio the store may have changed
-    stored = store.read(video, frame, "flow")
-    scale = np.divide(store.size(video), stored.shape[1:])[::-1] / STEPS
-    return flow_to_picture((np.moveaxis(stored, 0, -1) * scale).astype(np.float32))
+    return store.read(video, frame, "flow_picture" if kind == "flow" else kind)

@@ -160,7 +160,7 @@ def load_clip(
         return to_tensors(out)
     if flow == "vectors" and "flow" in keys and isinstance(reader, FileReader):
         raise DataError(
-            f"{reader.dataset}: flow vectors need a store. Make one with vsodpipe pack --flow raw."
+            f"{reader.dataset}: flow vectors need a store. Make one: vsodpipe pack --flow vectors"
         )
     annotated = reader.annotated(video)
     arrays: dict[str, NDArray[Any]] = {}

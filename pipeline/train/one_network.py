@@ -82,6 +82,10 @@ def _prepare_job(
         stages = options.recipe or choose.choose_stages(
             name, names, options.assignments, options.backbone_weights, options.file
         )
+        if device == "cpu" and not saved:
+            _warn_of_full_recipe(options, name, reporter)
+        if not options.strict_data:
+            stages = tuple(choose.fit_debug_stage(name, s, source.names()) for s in stages)
     job = Job(
         name,
         source,
@@ -123,16 +127,16 @@ def _check_same_command(options: TrainOptions, job: Job, saved: Sequence[Stage])
 def _choose_stage_names(
     options: TrainOptions, model: str, device: str, reporter: Reporter, saved: Sequence[Stage] = ()
 ) -> Sequence[str]:
-    """Return the stages to run, and say so if a CPU has changed the choice, or should have.
+    """Return the stages to run, and say so if a CPU has changed the choice.
 
     A run with `saved` stages keeps its choice, also on another device.
     """
     on_cpu = choose.name_cpu_stages(model)
-    if options.stage or options.file or options.recipe or not on_cpu:
+    if options.names_stages or not on_cpu:
         return options.stage
-    option = options.recipe_option
+    is_changed = bool(options.recipe_option)
     begun = [stage.name for stage in saved]
-    names = choose.choose_stage_names(model, device, is_changed=bool(option), begun=begun)
+    names = choose.choose_stage_names(model, device, is_changed=is_changed, begun=begun)
     if device == "cpu" and names == on_cpu:
         full = options.format_command(
             "train", options.model, *_list_flags(models.load(model).CHAIN)
@@ -141,10 +145,16 @@ def _choose_stage_names(
             f"No GPU in use, so {model} trains its stage {', '.join(names)}. The full recipe takes "
             f"weeks on a CPU: {full}"
         )
-    elif device == "cpu" and option and not saved:
-        words = ("train", options.model, *_list_flags(on_cpu), *options.list_changes())
-        choose.warn_of_full_recipe(option, model, options.format_command(*words), reporter)
     return names
+
+
+def _warn_of_full_recipe(options: TrainOptions, model: str, reporter: Reporter) -> None:
+    """Warn if an option has selected the full recipe for a new run on a CPU."""
+    on_cpu = choose.name_cpu_stages(model)
+    if on_cpu and options.recipe_option and not options.names_stages:
+        words = ("train", options.model, *_list_flags(on_cpu), *options.list_changes())
+        command = options.format_command(*words)
+        choose.warn_of_full_recipe(options.recipe_option, model, command, reporter)
 
 
 def _list_flags(stages: Sequence[str]) -> list[str]:

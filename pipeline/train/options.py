@@ -43,10 +43,9 @@ class TrainOptions:
     """Where stores are packed and features computed; see `runtime.cluster`."""
 
     @property
-    def changes_recipe(self) -> bool:
-        """Whether an option says which stages to run, or how."""
-        choice = (self.stage, self.file, self.assignments, self.backbone_weights, self.init)
-        return any((*choice, self.recipe))
+    def names_stages(self) -> bool:
+        """Whether an option says which stages to run."""
+        return any((self.stage, self.file, self.recipe))
 
     @property
     def recipe_option(self) -> str:

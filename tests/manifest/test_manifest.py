@@ -370,9 +370,9 @@ def test_raw_flow_is_flow_and_leads_to_a_store(
     assert vsodpipe("flow", "TINY_train", "--engine", "dis", "--format", "raw")[0] == 0
     err = vsodpipe("manifest", "TINY_train")[2]
     assert "no flow yet" not in err
-    assert err.endswith("Next: vsodpipe pack TINY_train --flow raw\n")
+    assert err.endswith("Next: vsodpipe pack TINY_train --flow vectors\n")
     monkeypatch.setenv("VSODPIPE_DATA", "elsewhere")
     err = vsodpipe("manifest", "TINY_train", "--data", data_root)[2]
     command = shlex.split(err.split("Next: vsodpipe ")[1])
-    assert command[-2:] == ["--data", str(data_root)]
+    assert command[-2:] == ["--data", "datasets"]
     assert vsodpipe(*command)[0] == 0

@@ -83,13 +83,13 @@ def test_the_three_commands_survive_a_kill_and_lead_to_the_report(forks, data_ro
     [
         ({}, "cpu", ("cpu",)),
         ({"run": Path("mine")}, "cpu", ("cpu",)),
-        ({}, "cuda", ()),
+        ({}, "cuda", ("pretrain", "finetune")),
         ({"stage": ["cpu"]}, "cuda", ["cpu"]),
         ({"stage": ["finetune"]}, "cpu", ["finetune"]),
         ({"file": Path("mine.toml")}, "cpu", ()),
-        ({"assignments": ["batch=2"]}, "cpu", ()),
-        ({"init": [Path("runs/a")]}, "cpu", ()),
-        ({"backbone_weights": "none"}, "cpu", ()),
+        ({"assignments": ["batch=2"]}, "cpu", ("pretrain", "finetune")),
+        ({"init": [Path("runs/a")]}, "cpu", ("pretrain", "finetune")),
+        ({"backbone_weights": "none"}, "cpu", ("pretrain", "finetune")),
     ],
 )
 def test_only_the_plain_command_on_a_cpu_leaves_the_recipe(options, device, expected, quiet):

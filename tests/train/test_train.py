@@ -313,7 +313,9 @@ def test_resume_refuses_another_manifest_or_model(source: Source, tmp_path: Path
     train_loop.train(job(source, run), Reporter(quiet=True))
     with pytest.raises(DataError, match="is a run of plainnet, not other"):
         run_folder.read_saved_stages(run, "other", source)
-    source.file.write_text(source.file.read_text() + "\n")
+    source.file.write_text(source.file.read_text().replace('"name": "dice"', '"name": "die"'))
+    assert run_folder.read_saved_stages(run, NETWORK, read_manifest(source.file))  # test data
+    source.file.write_text(source.file.read_text().replace('"name": "ball"', '"name": "orb"'))
     with pytest.raises(DataError, match="is not the manifest"):
         run_folder.read_saved_stages(run, NETWORK, read_manifest(source.file))
     with pytest.raises(DataError, match="not a run folder"):

@@ -21,15 +21,20 @@ from vsodpipe import models
 from vsodpipe.errors import DataError, Interrupted, UsageError, VsodpipeError, shell
 from vsodpipe.io import derived
 from vsodpipe.io.files import read_bytes, read_json, remove, write_bytes
-from vsodpipe.manifest.open import open_manifest
 from vsodpipe.manifest.schema import Source, Split, Video, read_manifest, require_flow
 from vsodpipe.models import checkpoint, recipe
 from vsodpipe.models.checkpoint import Checkpoint
-from vsodpipe.models.choose import check_losses, choose_stages
+from vsodpipe.models.choose import (
+    check_losses,
+    choose_stages,
+    takes_cpu_stages,
+    warn_of_full_recipe,
+)
 from vsodpipe.models.networks import _a2s_tasks as a2s_tasks
 from vsodpipe.pack import job as pack_job
 from vsodpipe.pack.settings import PackSettings
 from vsodpipe.predict import job as predict_job
+from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
@@ -100,8 +105,8 @@ def run(options: TrainOptions, reporter: Reporter) -> Outcome:
     device = devices.resolve_device(options.device)
     source = options.manifest
     if isinstance(source, str):
-        source = open_manifest(source, reporter)
-    if not (options.resume or options.changes_recipe):
+        source = open_source(source, reporter)
+    if not (options.resume or options.names_stages):
         settings = _choose_default_stage(options, settings, folder, device, reporter)
     chain = Chain(settings, source, folder, device, options.workers, tuple(options.log))
     if not (options.resume or options.run) and (interrupted := _find_interrupted(chain)):
@@ -138,19 +143,20 @@ def _choose_default_stage(
     options: TrainOptions, settings: ChainOptions, run: Path, device: str, reporter: Reporter
 ) -> ChainOptions:
     """Return `settings` with `CPU_STAGE` on a CPU. A started run keeps its choice on any device."""
-    if (run / RECORD).is_file():
-        is_cpu_run = read_options(run).stage == CPU_STAGE
-        return replace(settings, stage=CPU_STAGE) if is_cpu_run else settings
-    if device != "cpu":
-        return settings
-    command = options.format_command(
-        "train", NAME, "--task", settings.task, "--backbone-weights", MOCO
-    )
-    reporter.say(
-        f"No GPU in use, so {NAME} trains its stage {CPU_STAGE}, behind a frozen DINOv2. The "
-        f"paper's recipe is meant for a GPU: {command}"
-    )
-    return replace(settings, stage=CPU_STAGE)
+    option = options.recipe_option
+    began_with = read_options(run).stage == CPU_STAGE if (run / RECORD).is_file() else None
+    is_small = takes_cpu_stages(device, is_changed=bool(option), began_with=began_with)
+    words = ("train", NAME, "--task", settings.task)
+    if began_with is None and is_small:
+        command = options.format_command(*words, "--backbone-weights", MOCO)
+        reporter.say(
+            f"No GPU in use, so {NAME} trains its stage {CPU_STAGE}, behind a frozen DINOv2. The "
+            f"full recipe is meant for a GPU: {command}"
+        )
+    elif began_with is None and device == "cpu":
+        command = options.format_command(*words, "--stage", CPU_STAGE, *options.list_changes())
+        warn_of_full_recipe(option, NAME, command, reporter)
+    return replace(settings, stage=CPU_STAGE) if is_small else settings
 
 
 def read_options(run: Path) -> ChainOptions:
@@ -289,7 +295,7 @@ def _check_second_input(chain: Chain, letter: str) -> None:
     names = (*_list_training_sets(chain.options, letter), *task.test)
     for split in (source.split(name) for name in names if name in source.names()):
         if task.second == "flow":
-            require_flow(split, source.root)
+            require_flow(split, source.of(split).root)
         frames = ((video.name, frame) for video in split.videos for frame in video.frames)
         if lacking := next((f"{v}/{f.name}" for v, f in frames if not getattr(f, task.second)), ""):
             raise DataError(
