@@ -47,16 +47,26 @@ SizeOption = Annotated[
 CompressionOption = Annotated[
     choices.Compression | None,
     Option(
-        help="raw loads fastest; small is jpeg at a lower quality (default: as in the store, "
-        "else raw).",
+        help="raw loads fastest; small is jpeg at a lower quality; video is the smallest, with "
+        "H.264 frames and lossy flow vectors (default: as in the store, else raw).",
         rich_help_panel=STORE_SECTION,
     ),
 ]
 StoredFlowOption = Annotated[
     choices.StoredFlow | None,
     Option(
-        help="Store flow images (picture), vectors (raw) or both (default: both if the flow is "
-        "computed here, else flow images).",
+        help="Flow to store; missing images are rendered from the vectors on reading (default: "
+        "both if it is computed here, else images; with --compression video, vectors if any).",
+        autocompletion=completion.suggest_values("images", "vectors", "both"),
+        rich_help_panel=STORE_SECTION,
+    ),
+]
+FlowErrorOption = Annotated[
+    float | None,
+    Option(
+        metavar="PX",
+        help="With --compression video: largest error of a flow vector, in pixels of the stored "
+        "size (default: as in the store, else 0.25).",
         rich_help_panel=STORE_SECTION,
     ),
 ]
@@ -155,6 +165,7 @@ def pack(
     size: SizeOption = None,
     compression: CompressionOption = None,
     flow: StoredFlowOption = None,
+    flow_error: FlowErrorOption = None,
     network: ForNetworkOption = None,
     stage: ForStageOption = None,
     out: OutOption = None,

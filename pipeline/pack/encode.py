@@ -1,16 +1,23 @@
 """From the readers of a shard to its encoded frames. Threads decode ahead, and encode behind."""
 
-from collections.abc import Callable, Generator, Iterable, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
+from itertools import groupby
+from operator import attrgetter, call
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
 
 from vsodpipe.flows import Image
 from vsodpipe.flows.files import to_steps
-from vsodpipe.pack.rows import LazyRow, ReadContext, RowReader
+from vsodpipe.pack.rows import LazyRow, ReadContext, Row, RowReader
 from vsodpipe.pack.settings import PackSettings, Size
-from vsodpipe.runtime.background import read_ahead, run_behind
-from vsodpipe.store import shards
+from vsodpipe.runtime.background import map_ahead, read_ahead, run_behind
+from vsodpipe.store import bounded_flow, h264, shards
 
 DECODED_AHEAD = 8
 """Maximum decoded frames that wait for the engine."""
@@ -18,6 +25,8 @@ ENCODER_THREADS = 2
 """Threads that read files, resize and encode."""
 WAITING_FRAMES = 8
 """Maximum frames that wait for these threads."""
+WAITING_GROUPS = 2
+"""Maximum groups of frames that wait to be encoded as video."""
 
 EncodedRow = dict[str, tuple[bytes, int]]
 """For each array that a frame has, its chunk and the CRC-32C of its source file."""
@@ -32,22 +41,40 @@ class Segment:
     """Each array is read by one of them."""
 
 
+@dataclass(frozen=True, slots=True)
+class _Frame:
+    """A frame on its way into a shard."""
+
+    group: tuple[int, int]
+    """The numbers of its segment, and of its group of frames there."""
+    encoded: EncodedRow = field(default_factory=dict)
+    waiting: Row = field(default_factory=dict)
+    """The images that are encoded as video, together with the others of the group."""
+
+
 def encode_segments(
     segments: Sequence[Segment], context: ReadContext, size: Size, advance: Callable[[], None]
 ) -> list[EncodedRow]:
     """Return the frames of `segments`, encoded at `size`; `advance` is called for each."""
+    if context.settings.compression == "video":
+        h264.check_encoder(size)
     rows: list[EncodedRow] = []
     with (
         closing(_decode_frames(segments)) as frames,
         read_ahead(frames, DECODED_AHEAD) as decoded,
-        run_behind(ENCODER_THREADS, WAITING_FRAMES) as submit,
+        ThreadPoolExecutor(ENCODER_THREADS) as pool,
+        run_behind(ENCODER_THREADS, WAITING_GROUPS) as submit,
     ):
-        for segment in segments:
-            columns = [reader.read_rows(context, size, decoded) for reader in segment.readers]
-            for parts in zip(*columns, strict=True):
-                rows.append({})
-                submit(partial(_encode_row, parts, context.settings, segment.video, rows[-1]))
-                advance()
+        tasks = _plan_frames(segments, context, size, decoded)
+        with closing(map_ahead(call, tasks, pool, WAITING_FRAMES)) as finished:
+            for _, members in groupby(finished, attrgetter("group")):
+                group = []
+                for frame in members:
+                    group.append(frame)
+                    rows.append(frame.encoded)
+                    advance()
+                if any(frame.waiting for frame in group):
+                    submit(partial(_encode_group, group))
     return rows
 
 
@@ -57,12 +84,45 @@ def _decode_frames(segments: Iterable[Segment]) -> Generator[Image, None, None]:
             yield from reader.decode_frames()
 
 
-def _encode_row(
-    parts: Iterable[LazyRow], settings: PackSettings, video: str, encoded: EncodedRow
-) -> None:
+def _plan_frames(
+    segments: Iterable[Segment], context: ReadContext, size: Size, decoded: Iterator[Image]
+) -> Iterator[Callable[[], _Frame]]:
+    """Yield for each frame the function that reads and encodes it."""
+    for number, segment in enumerate(segments):
+        columns = [reader.read_rows(context, size, decoded) for reader in segment.readers]
+        for position, parts in enumerate(zip(*columns, strict=True)):
+            frame = _Frame((number, position // h264.GROUP_FRAMES))
+            yield partial(_encode_frame, parts, context.settings, segment.video, frame)
+
+
+def _encode_frame(
+    parts: Iterable[LazyRow], settings: PackSettings, video: str, frame: _Frame
+) -> _Frame:
     for read_part in parts:
-        for array, (value, source_crc) in read_part().items():
-            if not isinstance(value, bytes):
-                pixels = to_steps(value, video).transpose(2, 0, 1) if array == "flow" else value
-                value = shards.encode(pixels, settings.choose_codec(array))
-            encoded[array] = value, source_crc
+        for array, cell in read_part().items():
+            if isinstance(cell.value, bytes):
+                frame.encoded[array] = cell.value, cell.source_crc
+            elif settings.choose_codec(array) == "h264":
+                frame.waiting[array] = cell
+            else:
+                chunk = _encode_pixels(cell.value, array, settings, video)
+                frame.encoded[array] = chunk, cell.source_crc
+    return frame
+
+
+def _encode_pixels(pixels: NDArray[Any], array: str, settings: PackSettings, video: str) -> bytes:
+    if array != "flow":
+        return shards.encode(pixels, settings.choose_codec(array))
+    steps = to_steps(pixels, video)  # also refuses motion that no store can hold
+    if settings.flow_error is None:
+        return shards.encode(steps.transpose(2, 0, 1), settings.choose_codec(array))
+    return bounded_flow.encode_flow(pixels.transpose(2, 0, 1), settings.flow_error)
+
+
+def _encode_group(group: Sequence[_Frame]) -> None:
+    """Encode the waiting images of consecutive frames as video."""
+    for array in {array for frame in group for array in frame.waiting}:
+        frames = [frame for frame in group if array in frame.waiting]
+        chunks = h264.encode_group([np.asarray(frame.waiting[array].value) for frame in frames])
+        for frame, chunk in zip(frames, chunks, strict=True):
+            frame.encoded[array] = chunk, frame.waiting[array].source_crc

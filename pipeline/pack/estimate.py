@@ -9,10 +9,10 @@ from typing import Any
 from vsodpipe.pack import encode, layout
 from vsodpipe.pack.settings import Size
 from vsodpipe.pack.source import PackSource
-from vsodpipe.store import schema, shards
+from vsodpipe.store import h264, schema, shards
 
 MEASURED_FRAMES = 4
-"""Frames that are encoded to measure size and time."""
+"""Frames that are encoded to measure size and time; of the compression `video`, a whole group."""
 
 
 @dataclass(frozen=True)
@@ -33,13 +33,15 @@ class PackEstimate:
 def estimate_pack(source: PackSource[Any]) -> PackEstimate:
     """Return what packing all of `source` would write, measured on its first frames."""
     settings = source.context.settings
-    sample = source.take_sample(MEASURED_FRAMES)
+    is_grouped = settings.compression == "video"
+    sample = source.take_sample(h264.GROUP_FRAMES if is_grouped else MEASURED_FRAMES)
     size = settings.choose_size(sample.size)
     segment = encode.Segment(source.dataset, sample.readers)
     started = time.perf_counter()
     rows = encode.encode_segments([segment], source.context, size, lambda: None)
     seconds_per_pixel = (time.perf_counter() - started) / len(rows) / math.prod(sample.size)
-    frame_bytes = sum(len(chunk) for row in rows for chunk, _ in row.values()) / len(rows)
+    columns = ([row[array][0] for row in rows if array in row] for array in sample.arrays)
+    frame_bytes = sum(map(_count_shard_bytes, columns)) / len(rows)
     groups: dict[Size, float] = Counter()
     for native, frames in sample.frames.items():
         groups[settings.choose_size(native)] += frames
@@ -61,3 +63,8 @@ def estimate_pack(source: PackSource[Any]) -> PackEstimate:
         seconds=seconds_per_pixel * native_pixels,
         measured=len(rows),
     )
+
+
+def _count_shard_bytes(chunks: list[bytes]) -> int:
+    """Return what `chunks` take in a shard, where they may overlap."""
+    return len(shards.build_shard(chunks, len(chunks))) - shards.count_index_bytes(len(chunks))

@@ -9,8 +9,9 @@ from vsodpipe.io import derived
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import KINDS, Source, Split
-from vsodpipe.pack.settings import PackSettings, format_size, parse_settings
+from vsodpipe.pack.settings import FLOW_WORDS, PackSettings, format_size, parse_settings
 from vsodpipe.pack.sources.files import FileSource, list_inputs
+from vsodpipe.store import bounded_flow
 from vsodpipe.store.reader import CACHE_BYTES, Store
 
 
@@ -126,6 +127,8 @@ def _format_pack_command(store: Store, root: str, name: str) -> str:
     for option, key in (("--compression", "compression"), ("--format", "container")):
         if getattr(options, key) != getattr(defaults, key):
             words += [option, getattr(options, key)]
-    if options.flow != defaults.flow:
-        words += ["--flow", options.flow]
+    if options.flow != defaults.flow or options.compression == "video":
+        words += ["--flow", FLOW_WORDS[options.flow]]
+    if options.has_vectors and options.flow_error not in (None, bounded_flow.DEFAULT_ERROR):
+        words += ["--flow-error", str(options.flow_error)]
     return shell(*words, *catalogue.data_option(root))

@@ -9,7 +9,7 @@ from vsodpipe.flows import Engine, creation
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows.engine_options import EngineOptions
 from vsodpipe.flows.workers import EngineSpec
-from vsodpipe.pack.settings import Container, Flow
+from vsodpipe.pack.settings import FLOW_WORDS, Container, Flow
 from vsodpipe.runtime.progress import Reporter
 
 
@@ -23,7 +23,9 @@ class PackOptions(EngineOptions):
     container: Container = "zarr"
     size: str | None = None
     compression: str | None = None
-    flow: Flow | None = None
+    flow: str | None = None
+    """A key or a value of FLOW_WORDS."""
+    flow_error: float | None = None
     network: str | None = None
     stage: str | None = None
     out: str | None = None
@@ -44,6 +46,11 @@ class PackOptions(EngineOptions):
     def names(self) -> tuple[str, ...]:
         """All datasets, files, folders, globs and URLs that were named."""
         return self.name, *self.more
+
+    @property
+    def stored_flow(self) -> Flow | None:
+        """`flow` as the settings of a store have it."""
+        return next((flow for flow, word in FLOW_WORDS.items() if self.flow in (flow, word)), None)
 
     @property
     def is_dataset(self) -> bool:

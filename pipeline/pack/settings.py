@@ -1,5 +1,6 @@
 """What decides the content of a store besides its sources, and the limits of a job."""
 
+import math
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -10,12 +11,15 @@ from pydantic import TypeAdapter, ValidationError
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.formats import FLOW_FORMATS
-from vsodpipe.store import schema, shards
+from vsodpipe.store import bounded_flow, schema, shards
 
 Size = tuple[int, int]
 """(height, width) in pixels."""
 Container = Literal["zarr", "hdf5"]
 Flow = Literal["picture", "raw", "both"]
+"""Which flow a store has, as its metadata says it: flow images, vectors, or both."""
+FLOW_WORDS: dict[Flow, str] = {"picture": "images", "raw": "vectors", "both": "both"}
+"""What `--flow` calls them."""
 
 SIZE_480P = (480, 854)
 MAX_VIDEOS = 200_000
@@ -37,14 +41,23 @@ class PackSettings:
     container: Container = "zarr"
     flow: Flow = "picture"
     source: Literal["files", "videos"] = "files"
-    """Whether the files of a manifest are packed, or videos decoded. The rest is for videos."""
+    """Whether the files of a manifest are packed, or videos decoded, as the next four say."""
     engine: Mapping[str, Any] | None = None
     """Fingerprint of the flow engine; None for a store without flow."""
     occlusion: bool = False
     stride: int | None = None
     fps: float | None = None
+    flow_error: float | None = None
+    """Bound of the error of vectors in stored pixels; None unless the compression is `video`."""
 
     def __post_init__(self) -> None:
+        bound = bounded_flow.DEFAULT_ERROR if self.flow_error is None else self.flow_error
+        if not bounded_flow.MIN_ERROR <= bound < math.inf:
+            raise UsageError(
+                f"--flow-error {bound}: expected {bounded_flow.MIN_ERROR} px or more. For vectors "
+                "in exact steps of 1/64 px, use --compression small."
+            )
+        object.__setattr__(self, "flow_error", bound if self.compression == "video" else None)
         if self.container == "hdf5" and self.compression not in ("raw", "lossless"):
             raise UsageError(
                 f"--compression {self.compression}: not available in HDF5. Use --format zarr."
@@ -58,6 +71,11 @@ class PackSettings:
         vectors = ("flow",) if self.flow != "picture" else ()
         images = ("flow_picture",) if self.flow != "raw" else ()
         return ("img", *vectors, *images, *(("occlusion",) if self.occlusion else ()))
+
+    @property
+    def has_vectors(self) -> bool:
+        """Whether the store gets flow vectors."""
+        return self.flow != "picture" and (self.source == "files" or self.engine is not None)
 
     def choose_size(self, native: Size) -> Size:
         """Return the size at which frames of the size `native` are stored."""
@@ -75,7 +93,10 @@ class PackSettings:
         keys: tuple[str, ...] = ("size", "compression", "container", "flow")
         if self.source == "videos":
             keys = ("container", *keys, "engine", "occlusion", "stride", "fps")
-        return {"version": schema.VERSION, **{key: getattr(self, key) for key in keys}}
+        if self.flow_error is not None:
+            keys = (*keys, "flow_error")
+        version = schema.choose_version(self.compression)
+        return {"version": version, **{key: getattr(self, key) for key in keys}}
 
     def describe_flow(self, form: str) -> dict[str, Any] | None:
         """Return the metadata that `vsodpipe flow --format FORM` gives the engine's flow."""

@@ -20,6 +20,8 @@ LISTED_FAULTS = 10
 """Skipped videos that the summary names; the store has all."""
 MAX_STRETCH = 1.05
 """Factor by which an aspect ratio may change before the summary mentions it."""
+LARGE_STORE_BYTES = 10**9
+"""From this size on, the summary of an uncompressed store names the compression `video`."""
 
 Summary = tuple[dict[str, Any], list[str]]
 """The values for --json, and the lines for people."""
@@ -53,6 +55,8 @@ def summarize_result(result: PackResult, manifest: Path | None, reporter: Report
         + f"{result.bytes / 1e6:.0f} MB of {', '.join(layout.arrays)}"
     ]
     lines += _describe_stretch(layout)
+    if layout.settings.compression == "raw" and result.bytes >= LARGE_STORE_BYTES:
+        lines.append("--compression video makes a lossy zarr store of about a thirtieth the size")
     if result.listing.unlisted:
         count = counted(result.listing.unlisted, "video")
         lines.append(f"kept {count} of the store not named this time")

@@ -39,8 +39,13 @@ _PACKET_START = re.compile(b"\0\0\0\1[^\x68]")
 """A long start code begins a frame, except that of the picture parameter set (0x68)."""
 
 
-def check_encoder() -> None:
-    """Raise UsageError if PyAV cannot encode H.264."""
+def check_encoder(size: tuple[int, int]) -> None:
+    """Raise UsageError if PyAV cannot encode frames and flow of `size`, (height, width)."""
+    if max(size) > MAX_SIDE:
+        raise UsageError(
+            f"--compression video: expected sides of at most {MAX_SIDE} px, got "
+            f"{size[0]}x{size[1]}. Choose a smaller --size, or --compression small."
+        )
     if _ENCODER not in av.codecs_available:
         raise UsageError(
             "--compression video: this build of PyAV has no x264. Install the one from PyPI "
@@ -142,13 +147,10 @@ def decode_last_frame(stream: bytes, size: tuple[int, int], depth: int) -> av.Vi
     return frame
 
 
-def encode_images(images: Sequence[NDArray[np.uint8]]) -> list[bytes]:
-    """Return the chunks of consecutive RGB frames (H, W, 3); the first one begins a group."""
-    chunks: list[bytes] = []
-    for start in range(0, len(images), GROUP_FRAMES):
-        frames = [_convert_to_yuv(image) for image in images[start : start + GROUP_FRAMES]]
-        chunks += accumulate(encode_packets(frames, {"crf": str(RATE_FACTOR)}))
-    return chunks
+def encode_group(images: Sequence[NDArray[np.uint8]]) -> list[bytes]:
+    """Return the chunks of up to GROUP_FRAMES consecutive RGB frames, (H, W, 3)."""
+    frames = [_convert_to_yuv(image) for image in images]
+    return list(accumulate(encode_packets(frames, {"crf": str(RATE_FACTOR)})))
 
 
 def decode_image(chunk: bytes, out: NDArray[Any]) -> None:

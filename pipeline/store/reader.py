@@ -103,6 +103,7 @@ class Store:
         """Hash of the content."""
         self.arrays = about.arrays
         """Names of the pixel arrays."""
+        self._renders_flow = about.renders_flow_images
         self.flow_error = about.flow_vectors.max_error
         """With lossy flow: no vector is further from the computed one, in stored pixels."""
         self.groups = about.groups
@@ -200,12 +201,12 @@ class Store:
 
     def holds(self, key: str) -> bool:
         """Return whether `key` can be read; for `flow`, as vectors or as flow images."""
-        return self.name_source("flow_picture" if key == "flow" else key) in self.arrays
+        has_flow_images = key == "flow" and "flow_picture" in self.arrays
+        return has_flow_images or self.name_source(key) in self.arrays
 
     def name_source(self, key: str) -> str:
         """Return the array that serves `key`: itself, or `flow` if flow images are rendered."""
-        is_rendered = key == "flow_picture" and key not in self.arrays and "flow" in self.arrays
-        return "flow" if is_rendered else key
+        return "flow" if key == "flow_picture" and self._renders_flow else key
 
     def has(self, key: str) -> NDArray[np.bool_]:
         """Return whether each frame has `key`."""
@@ -477,6 +478,11 @@ class Store:
             remedy = "Re-pack it with flow." if "flow" in key else "Re-pack it."
             if key == "flow" and "flow_picture" in self.arrays:
                 remedy = "Re-pack it with --flow both."
+            elif key == "flow_picture" and "flow" in self.arrays:
+                remedy = (
+                    "Its vectors are of another engine or gap than the flow images of its dataset, "
+                    "so they cannot stand in for them. Re-pack it with --flow both."
+                )
             raise DataError(f"{self.url}: has no {key}, only {', '.join(self.arrays)}. {remedy}")
         return self._pixels[self.groups[group].path, key]
 

@@ -1,7 +1,7 @@
 """The schema of a store; `arrays.toml` lists its arrays."""
 
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, Any
@@ -69,6 +69,13 @@ def choose_version(compression: str | None) -> int:
     return VIDEO_VERSION if compression == "video" else VERSION
 
 
+def is_same_flow(images: Mapping[str, Any] | None, vectors: Mapping[str, Any] | None) -> bool:
+    """Return whether flow images show these vectors, as far as the metadata of both tell."""
+    if images is None or vectors is None:
+        return True
+    return all(images.get(key) == vectors.get(key) for key in ("engine", "direction", "gap"))
+
+
 def shard_frames(arrays: tuple[str, ...], size: tuple[int, int]) -> int:
     """Return the frames per shard: the power of two nearest to 64 MB of the largest array."""
     largest = max(KINDS[array].frame_bytes(size) for array in arrays)
@@ -131,6 +138,15 @@ class Attributes(_ExtensibleModel):
     def frames(self) -> int:
         """Number of frames of all videos."""
         return sum(group.frames for group in self.groups)
+
+    @property
+    def renders_flow_images(self) -> bool:
+        """Whether flow images come from the vectors: there are no others, and it is the same flow.
+
+        A dataset may have images of one engine, which `flow` describes, and vectors of another.
+        """
+        has_only_vectors = "flow" in self.arrays and "flow_picture" not in self.arrays
+        return has_only_vectors and is_same_flow(self.flow, self.flow_vectors.record)
 
     def table(self, name: str, values: NDArray[Any]) -> NDArray[Any]:
         """Return the `values` of a table in its shape. Raises ValueError if they do not fit."""

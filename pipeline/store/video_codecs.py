@@ -43,7 +43,7 @@ class H264Codec(ArrayBytesCodec):
         return spec.prototype.nd_buffer.from_numpy_array(out)
 
     async def _encode_single(self, chunk: NDBuffer, spec: ArraySpec) -> Buffer:
-        (data,) = h264.encode_images(list(chunk.as_numpy_array()))
+        (data,) = h264.encode_group(list(chunk.as_numpy_array()))
         return spec.prototype.buffer.from_bytes(data)
 
 

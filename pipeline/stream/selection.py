@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from vsodpipe.errors import DataError, UsageError, few, names_of, shell, unknown
 from vsodpipe.manifest.schema import require_flow
 from vsodpipe.store.reader import Store
-from vsodpipe.stream.readers import FileReader, Reader
+from vsodpipe.stream.readers import FileReader, Reader, name_stored_array
 
 KEYS = ("img", "flow", "gt", "occlusion", "depth", "thermal")
 """The keys of a sample that are read from the data."""
@@ -49,7 +49,11 @@ def _check_flow(reader: Reader, flow: str) -> None:
         require_flow(reader.split, reader.source.root)
         forms = {"picture"}
     elif isinstance(reader, Store):
-        forms = set(FLOW_FORMS) if "flow" in reader.arrays else {"picture"}
+        forms = {
+            form
+            for form in FLOW_FORMS
+            if reader.name_source(name_stored_array("flow", form)) in reader.arrays
+        }
     else:
         return
     if flow not in forms:

@@ -28,6 +28,10 @@ def make_flow(longest, size=(48, 64)):
     return flow * np.float32(longest / np.hypot(*flow).max())
 
 
+def encode_clip(clip):
+    return [chunk for group in (clip[:8], clip[8:]) if group for chunk in h264.encode_group(group)]
+
+
 def decode_image(chunk, size=(48, 64)):
     out = np.empty((*size, 3), np.uint8)
     shards.decode_into(chunk, "h264", out)
@@ -43,13 +47,13 @@ def measure_errors(flow, bound):
 @pytest.mark.parametrize("size", [(48, 64), (47, 61), (1, 1)])
 def test_frames_keep_their_size_and_colours(size):
     clip = make_clip(10, size)
-    decoded = np.stack([decode_image(chunk, size) for chunk in h264.encode_images(clip)])
+    decoded = np.stack([decode_image(chunk, size) for chunk in encode_clip(clip)])
     assert cv2.PSNR(decoded, np.stack(clip)) > 35
     assert size == (1, 1) or abs(decoded.mean() - np.mean(clip)) < 0.4
 
 
 def test_a_frame_does_not_depend_on_what_was_decoded_before():
-    chunks = h264.encode_images(make_clip(11))
+    chunks = encode_clip(make_clip(11))
     expected = [decode_image(chunk) for chunk in chunks]
     order = np.random.default_rng(0).integers(0, len(chunks), 120)
     with ThreadPoolExecutor(3) as pool:
@@ -59,7 +63,7 @@ def test_a_frame_does_not_depend_on_what_was_decoded_before():
 
 
 def test_a_shard_holds_each_group_once_even_if_it_begins_inside_one():
-    chunks = h264.encode_images(make_clip(11))
+    chunks = encode_clip(make_clip(11))
     assert b"x264" not in chunks[0]
     data = shards.build_shard([*chunks[3:9], None, *chunks[9:]], 9)
     index_bytes = shards.count_index_bytes(9)
@@ -102,10 +106,10 @@ def test_flow_that_int16_cannot_hold_is_refused(value):
 
 
 def test_a_wrong_chunk_is_an_error_and_the_next_one_decodes():
-    image = h264.encode_images(make_clip(2))[1]
+    image = encode_clip(make_clip(2))[1]
     expected = decode_image(image)
     flow = bounded_flow.encode_flow(make_flow(30), 0.25)
-    other_size = h264.encode_images(make_clip(1, (32, 32)))[0]
+    other_size = encode_clip(make_clip(1, (32, 32)))[0]
     for chunk in (b"", b"no video", image[:40], other_size, flow):
         with pytest.raises(ValueError):
             decode_image(chunk)
