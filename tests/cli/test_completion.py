@@ -55,7 +55,7 @@ def test_choices_equal_those_in_the_code() -> None:
         (choices.Precision, tuple(raft_engine.PRECISIONS)),
         (choices.Container, get_args(pack_settings.Container)),
         (choices.Compression, store_schema.COMPRESSIONS),
-        (choices.StoredFlow, get_args(pack_settings.Flow)),
+        (choices.StoredFlow, (*pack_settings.FLOW_WORDS.values(), "picture", "raw")),
         (choices.Layout, layouts_table.LAYOUTS),
         (choices.Crf, crf.PARAMETERS),
         (choices.MasksAs, mask_survey.CHOICES),
