@@ -57,12 +57,14 @@ def _list_attributes(
     tables: schema.Tables,
 ) -> dict[str, Any]:
     vectors = provenance.vectors
+    compression = layout.settings.compression
+    flow_error = layout.settings.flow_error if "flow" in layout.arrays else None
     is_colored_first = layout.settings.source == "files"
     attributes: dict[str, Any] = {
-        "schema": {"name": schema.SCHEMA, "version": schema.VERSION},
+        "schema": {"name": schema.SCHEMA, "version": schema.choose_version(compression)},
         "dataset": provenance.dataset,
         "split": provenance.split,
-        "compression": layout.settings.compression,
+        "compression": compression,
         "arrays": list(layout.arrays),
         "color": "RGB",
         "resize": {
@@ -79,6 +81,7 @@ def _list_attributes(
             "record": vectors,
             "direction": f"t -> t+{(vectors or {}).get('gap', 1)}",
             "last_frame": (vectors or {}).get("tail", "missing"),
+            **({} if flow_error is None else {"max_error": flow_error}),
         },
         **({"has_cuts": True} if "cut" in tables else {}),
         "packed_from": asdict(provenance.record),
