@@ -3,7 +3,7 @@
 import glob
 import itertools
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -229,13 +229,31 @@ def _find_in_folder(folder: Path, name: str, reporter: Reporter) -> list[Dataset
         subfolders = [path for path in inside if folders.is_folder(path)]
         if len(subfolders) == 1:  # as in most archives
             return _find_in_folder(subfolders[0], subfolders[0].name, reporter)
+        if classes := [path for path in subfolders if has_video_files(path)]:  # as in Kinetics
+            _report_ignored(folder, inside, classes, reporter)
+            return [each for path in classes for each in _find_in_folder(path, path.name, reporter)]
         raise DataError(
             f"{folder}: no videos found. Expected frames, video files, or folders of frames."
             f"{folders.suggest_conversion(folder)}"
         )
+    _report_ignored(folder, inside, chosen, reporter)
+    return datasets
+
+
+def _report_ignored(
+    folder: Path, inside: Sequence[Path], chosen: Collection[Path], reporter: Reporter
+) -> None:
     if ignored := [path.name for path in inside if path not in chosen]:
         reporter.say(f"note: {folder}: left out: {few(ignored)}. Name them to use them, too.")
-    return datasets
+
+
+def has_video_files(folder: Path, depth: int = 1) -> bool:
+    """Return whether `folder` has video files, within `depth` levels; masks and results aside."""
+    paths = folders.list_entries(folder)
+    suffixes = images.VIDEO_SUFFIXES
+    if any(path.suffix.lower() in suffixes and not _is_sidecar(path) for path in paths):
+        return True
+    return depth > 1 and any(has_video_files(p, depth - 1) for p in paths if not _is_sidecar(p))
 
 
 def _is_sidecar(path: Path) -> bool:
