@@ -80,7 +80,7 @@ class StoredRows(RowReader):
 @lru_cache(maxsize=1)
 def _open_store(url: str, fingerprint: str) -> Store:
     """Open a store. Raises DataError if it has another fingerprint."""
-    store = Store(url)
+    store = Store(url, allow_damage=True)  # a repair copies what is intact
     if store.fingerprint != fingerprint:
         raise DataError(f"{url}: another process has packed it meanwhile. Run again.")
     return store

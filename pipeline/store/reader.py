@@ -80,11 +80,19 @@ class Store:
         cache: A folder that keeps the shards of a remote store, which are then downloaded whole on
             first use. Without it, frames are read with parallel range requests.
         cache_bytes: The size limit of `cache`.
+        allow_damage: Whether a local zarr store opens although shards are missing or cut off.
 
     Raises DataError if `url` is not a store, or is damaged or incomplete.
     """
 
-    def __init__(self, url: str, cache: Path | None = None, cache_bytes: int = CACHE_BYTES) -> None:
+    def __init__(
+        self,
+        url: str,
+        cache: Path | None = None,
+        cache_bytes: int = CACHE_BYTES,
+        *,
+        allow_damage: bool = False,
+    ) -> None:
         self.url = url.rstrip("/")
         self.container = containers.detect_container(self.url) or "zarr"
         """zarr, zip or hdf5."""
@@ -92,6 +100,8 @@ class Store:
         # before the metadata is read, so that a pack in between is noticed
         self._identity = Files(self.url, None, 0).read_identity(self._root)
         self._files, parts = containers.open_container(self.url, self.container, cache, cache_bytes)
+        if self.container != "hdf5" and not allow_damage:
+            zarr_format.check_shard_sizes(self._files, parts)
         about = parts.about
         tables = parts.tables
         self.attributes = about.model_dump(mode="json")

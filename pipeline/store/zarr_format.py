@@ -119,24 +119,27 @@ def load(files: Files) -> schema.Parts:
     attributes = root.get("attributes") if isinstance(root, dict) else None
     about = schema.check_attributes(attributes, files.url)
     pixels = {
-        (group.path, array): _index_pixels(array, about, group, files)
+        (group.path, array): _index_pixels(array, about, group)
         for group in about.groups
         for array in about.arrays
     }
     return schema.Parts(about, _read_tables(files, about), pixels)
 
 
-def _index_pixels(
-    array: str, about: schema.Attributes, group: schema.SizeGroup, files: Files
-) -> schema.Pixels:
-    """Return the shards of a pixel array. Raises DataError if a local one has the wrong size."""
+def check_shard_sizes(files: Files, parts: schema.Parts) -> None:
+    """Raise DataError if a shard of a local store is missing or has the wrong size."""
+    for pixels in parts.pixels.values() if files.is_local else ():
+        for name, size in zip(pixels.files, pixels.sizes, strict=True):
+            if (actual := files.size(name)) != size:
+                reason = "missing" if actual is None else f"expected {size} bytes, got {actual}"
+                raise shards.corruption_error(files.path(name), reason)
+
+
+def _index_pixels(array: str, about: schema.Attributes, group: schema.SizeGroup) -> schema.Pixels:
+    """Return the shards of a pixel array."""
     kind = schema.KINDS[array]
     sizes = group.bytes[array]
     names = [name_shard_file(group.named(array), number) for number in range(group.shards)]
-    for name, size in zip(names, sizes, strict=True):
-        if files.is_local and (actual := files.size(name)) != size:
-            reason = "missing" if actual is None else f"expected {size} bytes, got {actual}"
-            raise shards.corruption_error(files.path(name), reason)
     codec = schema.codec(array, about.compression, "zarr")
     return schema.Pixels(codec, kind.dtype, kind.shape(group.size), group.shard, names, sizes, {})
 
