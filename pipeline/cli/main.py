@@ -8,7 +8,7 @@ from typing import Any, NoReturn
 
 import typer
 
-from vsodpipe.cli import data, download, predict, run, score, store, train  # noqa: F401  (register commands)
+from vsodpipe.cli import data, download, predict, run, score, stats, store, train  # noqa: F401  (register commands)
 from vsodpipe.cli.app import app
 from vsodpipe.errors import VsodpipeError, unwritable
 from vsodpipe.runtime import allocator, own_code

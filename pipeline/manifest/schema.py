@@ -182,6 +182,16 @@ class Video(_StrictModel):
         return self
 
 
+class Selection(_StrictModel):
+    """An expression of `--where` that has selected the frames of a dataset."""
+
+    where: Text
+    thresholds: dict[Text, Annotated[float, Field(allow_inf_nan=False)]] = {}
+    """The values that its quantiles had, such as `p10 of motion`."""
+    of_frames: Annotated[int, Field(gt=0)]
+    """Number of frames that it has selected from."""
+
+
 class Split(_StrictModel):
     """One dataset of the manifest, such as DAVIS_train, with the metadata of its flow."""
 
@@ -200,6 +210,8 @@ class Split(_StrictModel):
     """Fingerprint of the names of all frames and masks."""
     weight: Annotated[float, Field(gt=0, allow_inf_nan=False)] | None = None
     """Sampling weight: average number of times a sample is used per epoch (default: 1)."""
+    selections: tuple[Selection, ...] | None = None
+    """The filters that its frames have passed, in order; absent if there were none."""
     videos: Annotated[tuple[Video, ...], FailFast(), Field(min_length=1), _require_unique("name")]
 
     @model_validator(mode="after")

@@ -1,0 +1,1 @@
+"""Statistics of datasets: a table with a row for each frame, duplicates, and selections from it."""

@@ -1,0 +1,131 @@
+"""Showing a table of frames: in the terminal, as CSV, and as a contact sheet."""
+
+import math
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import groupby
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+from rich.markup import escape
+from rich.table import Table
+
+from vsodpipe.io import contact_sheet
+from vsodpipe.io.files import replace_atomically
+from vsodpipe.io.text import escape_csv
+from vsodpipe.manifest import preview
+from vsodpipe.runtime.progress import escape_unprintable
+from vsodpipe.runtime.tables import make_table
+from vsodpipe.stats.columns import COLUMNS, FLAGS, MEASURES, TEXTS
+from vsodpipe.stats.measure import resize_array
+from vsodpipe.stats.table import FrameTable
+
+MAX_LISTED_FINDINGS = 25
+"""Findings of one kind that the terminal shows."""
+PREVIEW_HEIGHT = 160
+"""Height of a frame on the contact sheet, in pixels."""
+_HEADINGS = {
+    "motion": ("motion", 2),
+    "camera_motion": ("camera", 2),
+    "object_motion": ("object", 2),
+    "warp_error": ("warp\nerror", 1),
+    "brightness": ("bright\nness", 0),
+    "sharpness": ("sharp\nness", 0),
+    "mask_area": ("mask\narea", 3),
+    "mask_jump": ("mask\njump", 2),
+}
+"""The heading of each measure in the terminal, and its decimal places."""
+
+Summary = Mapping[str, Any]
+
+
+def tabulate_videos(videos: Sequence[Summary]) -> Iterator[Table]:
+    """Yield a table for each dataset, without the measures that none of its videos has."""
+    by_dataset: dict[str, list[Summary]] = {}
+    for video in videos:
+        by_dataset.setdefault(video["dataset"], []).append(video)
+    for dataset, rows in by_dataset.items():
+        names = [name for name in MEASURES if any(row[name] is not None for row in rows)]
+        headings = ["frames", *(_HEADINGS[name][0] for name in names)]
+        table = make_table(f"{dataset}: the medians of each video", ["video"], headings)
+        for row in rows:
+            numbers = (_format_value(name, row[name]) for name in names)
+            table.add_row(_escape_name(row["video"]), str(row["frames"]), *numbers)
+        yield table
+
+
+def tabulate_frames(frames: Sequence[Summary], column: str) -> Table:
+    """Return a table of the first frames by `column`."""
+    table = make_table(f"The first frames by {column}", ["dataset", "video", "frame"], [column])
+    for row in frames:
+        names = (_escape_name(row[key]) for key in ("dataset", "video", "frame"))
+        table.add_row(*names, _format_value(column, row[column]))
+    return table
+
+
+def format_findings(findings: Sequence[Summary], *, with_dataset: bool) -> Iterator[str]:
+    """Yield the findings as lines of text, under a title for each kind."""
+    if not findings:
+        yield "Nothing deserves a look: no copies, still videos, cuts, bad frames or jumping masks."
+    for title, group in groupby(findings, lambda finding: finding["title"]):
+        members = list(group)
+        yield f"{title}:"
+        for finding in members[:MAX_LISTED_FINDINGS]:
+            dataset = f"{finding['dataset']}/" if with_dataset else ""
+            yield f"  {dataset}{finding['video']}: {finding['text']}"
+        if len(members) > MAX_LISTED_FINDINGS:
+            yield f"  and {len(members) - MAX_LISTED_FINDINGS} more, which --json lists"
+
+
+def write_csv(file: Path, table: FrameTable) -> None:
+    """Write all rows. Names are quoted, flags are 0 or 1, and what is undefined is empty."""
+
+    def format_column(name: str) -> Iterator[str]:
+        if name in TEXTS:
+            texts = (escape_csv(text).replace('"', '""') for text in table.list_texts(name))
+            return (f'"{text}"' if text else "" for text in texts)
+        if name in FLAGS:
+            return (str(int(flag)) for flag in table.columns[name])
+        return ("" if math.isnan(value) else f"{value:.5g}" for value in table.columns[name])
+
+    with replace_atomically(file) as partial, open(partial, "w", encoding="utf-8") as opened:
+        opened.write(",".join(COLUMNS) + "\n")
+        for cells in zip(*map(format_column, COLUMNS), strict=True):
+            opened.write(",".join(cells) + "\n")
+
+
+def write_preview(file: Path, table: FrameTable, notes: Sequence[tuple[int, str]]) -> None:
+    """Write a contact sheet of rows, each with a note, between their neighbours in time."""
+    rows = []
+    for row, note in notes:
+        video, frame = table.locate_row(row)
+        names = table.name_row(row)
+        label = [contact_sheet.shortened(name, preview.MAX_LABEL_LENGTH) for name in names.values()]
+        cells = [_draw_frame(table, video, frame + offset) for offset in (-1, 0, 1)]
+        rows.append(("\n".join([*label, note]), cells))
+    titles = ["frame before", "frame", "next frame"]
+    columns = [i for i in range(3) if any(cells[i] is not None for _, cells in rows)]
+    rows = [(label, [cells[i] for i in columns]) for label, cells in rows]
+    contact_sheet.contact_sheet(rows, [titles[i] for i in columns], file, height=PREVIEW_HEIGHT)
+
+
+def _draw_frame(table: FrameTable, number: int, frame: int) -> contact_sheet.Cell:
+    """Return a frame with its mask, in the aspect ratio of its video; None outside the video."""
+    reader, video = table.videos[number]
+    if not 0 <= frame < len(video.frames):
+        return None
+    height = 2 * PREVIEW_HEIGHT
+    size = (height, int(np.clip(height * video.size[1] / video.size[0], 1, 4 * height)))
+    image = resize_array(reader.read_image(video, frame), size)
+    mask = reader.read_mask(video, frame)
+    if mask is None:
+        return image
+    return preview.overlay_mask(image, resize_array(mask.view(np.uint8), size) > 0)
+
+
+def _format_value(name: str, value: float | None) -> str:
+    return "" if value is None else f"{value:.{_HEADINGS[name][1]}f}"
+
+
+def _escape_name(name: str) -> str:
+    return escape(escape_unprintable(name))

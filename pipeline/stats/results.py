@@ -1,0 +1,168 @@
+"""The measures of videos, computed once and kept.
+
+Each video has two files in `vsodpipe/stats` of the user's cache folder: its thumbnails, and its
+measures. A file is named by a hash of its provenance, which it also holds. So it is found for the
+same content under any name and in any manifest, and an interrupted run loses one batch at most.
+"""
+
+import hashlib
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import cv2
+import safetensors.numpy
+from safetensors import SafetensorError
+
+from vsodpipe.errors import VsodpipeError
+from vsodpipe.io import derived
+from vsodpipe.io.files import write_bytes
+from vsodpipe.io.fingerprints import locate_cache
+from vsodpipe.runtime import cluster as clusters
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.stats import measure
+from vsodpipe.stats.measure import Arrays
+from vsodpipe.stats.readers import DatasetReader
+
+BATCH_FRAMES = 128
+"""Short videos are joined to tasks of at least this many frames."""
+_FRAME_INPUTS = ("img", "size", "location")
+"""The inputs that thumbnails depend on."""
+
+
+@dataclass(frozen=True)
+class _Batch:
+    """Videos of one dataset to measure in one task."""
+
+    reader: DatasetReader
+    numbers: list[int]
+    """Their positions among the videos of all datasets."""
+    frames_only: bool
+
+
+class VideoResults:
+    """The measures of all videos of some datasets; with `frames_only`, just their thumbnails.
+
+    It starts with what is kept, unless `force`. `complete` computes the rest.
+    """
+
+    def __init__(
+        self, readers: Sequence[DatasetReader], *, frames_only: bool = False, force: bool = False
+    ) -> None:
+        self.readers = readers
+        self.videos = [(reader, video) for reader in readers for video in reader.split.videos]
+        self._frames_only = frames_only
+        self._inputs = [
+            inputs
+            for reader in readers
+            for inputs in reader.fingerprint_videos(frames_only=frames_only)
+        ]
+        self._arrays = [None if force else self._load(number) for number in range(len(self.videos))]
+        self.missing = [number for number, arrays in enumerate(self._arrays) if arrays is None]
+        """Positions of the videos that were not kept."""
+
+    @property
+    def missing_frames(self) -> int:
+        """Number of frames that `complete` has to read."""
+        return sum(len(self.videos[number][1].frames) for number in self.missing)
+
+    def complete(self, reporter: Reporter, cluster: str | None = None) -> list[Arrays]:
+        """Return the arrays of every video. Raises DataError for data that cannot be read."""
+        if self.missing:
+            self._measure_missing(reporter, cluster)
+        return [arrays for arrays in self._arrays if arrays is not None]
+
+    def _measure_missing(self, reporter: Reporter, cluster: str | None) -> None:
+        total = sum(reader.split.frames for reader in self.readers)
+        title = "read thumbnails" if self._frames_only else "measure"
+        is_writable = True
+        with reporter.task(title, total, "frame", total - self.missing_frames) as counter:
+            batches = clusters.map_unordered(
+                _measure_batch,
+                self._form_batches(),
+                cluster,
+                advance=counter.advance,
+                say=reporter.say,
+            )
+            for batch, results in batches:
+                self._check_unchanged(batch)
+                for number, arrays in zip(batch.numbers, results, strict=True):
+                    self._arrays[number] = arrays
+                    is_writable = is_writable and self._save(number, arrays, reporter)
+
+    def _form_batches(self) -> Iterator[_Batch]:
+        numbers: list[int] = []
+        frames = 0
+        for number, following in zip(self.missing, [*self.missing[1:], None], strict=True):
+            reader, video = self.videos[number]
+            numbers.append(number)
+            frames += len(video.frames)
+            is_last = following is None or self.videos[following][0] is not reader
+            if is_last or frames >= BATCH_FRAMES:
+                part = reader.select([self.videos[number][1] for number in numbers])
+                yield _Batch(part, numbers, self._frames_only)
+                numbers = []
+                frames = 0
+
+    def _check_unchanged(self, batch: _Batch) -> None:
+        latest = batch.reader.fingerprint_videos(frames_only=self._frames_only)
+        for number, inputs in zip(batch.numbers, latest, strict=True):
+            reader, video = self.videos[number]
+            record = derived.Record("vsodpipe stats", {}, self._inputs[number])
+            derived.check_unchanged(f"{reader.split.dataset}/{video.name}", record, inputs.copy)
+
+    def _make_records(self, number: int) -> dict[str, derived.Record]:
+        """Return the provenance of the `thumbnails` of a video, and of its `measures`."""
+        inputs = self._inputs[number]
+        frame_inputs = {key: value for key, value in inputs.items() if key in _FRAME_INPUTS}
+        settings = {"version": measure.VERSION, "opencv": cv2.__version__}
+        parts = {"thumbnails": frame_inputs, **({} if self._frames_only else {"measures": inputs})}
+        return {
+            part: derived.Record("vsodpipe stats", {"part": part, **settings}, own)
+            for part, own in parts.items()
+        }
+
+    def _load(self, number: int) -> Arrays | None:
+        """Return the kept arrays of a video; None if any are missing or damaged."""
+        arrays: Arrays = {}
+        try:
+            for record in self._make_records(number).values():
+                arrays |= safetensors.numpy.load(_locate_file(record).read_bytes())
+        except (OSError, SafetensorError):
+            return None
+        frames = len(self.videos[number][1].frames)
+        return arrays if {len(values) for values in arrays.values()} == {frames} else None
+
+    def _save(self, number: int, arrays: Arrays, reporter: Reporter) -> bool:
+        """Keep the arrays of a video. Warns and returns False if that is not possible."""
+        try:
+            for part, record in self._make_records(number).items():
+                is_thumbnails = part == "thumbnails"
+                own = {k: v for k, v in arrays.items() if (k == "thumbnails") == is_thumbnails}
+                metadata = {"provenance": record.dump().decode()}
+                write_bytes(_locate_file(record), safetensors.numpy.save(own, metadata))
+        except VsodpipeError as error:
+            reporter.warn(f"the statistics are not kept; XDG_CACHE_HOME sets the folder. {error}")
+            return False
+        return True
+
+
+def locate_results() -> Path:
+    """Return the folder of the kept results, which may be deleted at any time."""
+    return locate_cache() / "stats"
+
+
+def _locate_file(record: derived.Record) -> Path:
+    key = hashlib.sha256(record.dump()).hexdigest()[:24]
+    return locate_results() / key[:2] / f"{key[2:]}.safetensors"
+
+
+def _measure_batch(batch: _Batch, advance: Callable[[], None]) -> tuple[_Batch, list[Arrays]]:
+    function = measure.make_thumbnails if batch.frames_only else measure.measure_video
+    reader = batch.reader
+    threads = cv2.getNumThreads()
+    cv2.setNumThreads(1)  # on images this small, more threads only cost time
+    try:
+        return batch, [function(reader, video, advance) for video in reader.split.videos]
+    finally:
+        cv2.setNumThreads(threads)

@@ -1,0 +1,68 @@
+"""Selecting the frames of a manifest with an expression of `--where`."""
+
+import numpy as np
+
+from vsodpipe.errors import DataError, counted, few
+from vsodpipe.manifest.schema import Manifest, Selection, Source, Video
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.stats import where
+from vsodpipe.stats.table import FrameTable, compute_table
+
+
+def select_frames(source: Source, expression: where.Expression, reporter: Reporter) -> Manifest:
+    """Return the manifest of the frames for which `expression` holds, and report each term.
+
+    A gap in a video becomes a cut. Raises DataError if no frame is left.
+    """
+    table = compute_table(source, reporter)
+    terms = list(where.evaluate_terms(expression, table))
+    reports = [_describe_term(term, table) for term in terms]
+    is_selected = np.logical_and.reduce([term.rows for term in terms])
+    if not is_selected.any():
+        raise DataError(
+            f"--where selects none of the {len(table)} frames: {'; '.join(reports)}. Relax it; "
+            "vsodpipe stats shows the values."
+        )
+    for report in reports:
+        reporter.say(report)
+    reporter.say(f"selected {np.count_nonzero(is_selected)} of {counted(len(table), 'frame')}")
+    thresholds = {name: value for term in terms for name, value in term.thresholds.items()}
+    all_rows = map(table.get_rows, range(len(table.videos)))
+    splits = []
+    for split in source.manifest.datasets:
+        parts = (
+            _select_in_video(video, is_selected[rows], table.columns["cut"][rows])
+            for video, rows in zip(split.videos, all_rows, strict=False)
+        )
+        if not (videos := tuple(video for video in parts if video is not None)):
+            reporter.warn(f"{split.dataset}: --where selects none of its frames, so it is left out")
+            continue
+        selection = Selection(where=expression.text, thresholds=thresholds, of_frames=split.frames)
+        selections = (*(split.selections or ()), selection)
+        splits.append(split.model_copy(update={"videos": videos, "selections": selections}))
+    return source.manifest.model_copy(update={"datasets": tuple(splits)})
+
+
+def _select_in_video(video: Video, is_selected: where.Rows, is_cut: where.Rows) -> Video | None:
+    """Return a video with only the selected frames; None if there are none."""
+    positions = np.flatnonzero(is_selected)
+    if not len(positions):
+        return None
+    cuts = tuple((1 + np.flatnonzero((np.diff(positions) > 1) | is_cut[positions[1:]])).tolist())
+    frames = tuple(video.frames[position] for position in positions)
+    return video.model_copy(update={"frames": frames, "cuts": cuts})
+
+
+def _describe_term(term: where.TermResult, table: FrameTable) -> str:
+    """Return what a term removes by itself, whatever the other terms do."""
+    values = ", ".join(f"{name} = {value:.4g}" for name, value in term.thresholds.items())
+    text = f"{term.text} ({values})" if values else term.text
+    text += f" removes {counted(np.count_nonzero(~term.rows), 'frame')}"
+    if undefined := np.count_nonzero(term.undefined & ~term.rows):
+        text += f", {undefined} of them without a value"
+    emptied = np.flatnonzero(~np.logical_or.reduceat(term.rows, table.offsets[:-1]))
+    if len(emptied):
+        is_one_dataset = table.videos[0][0] is table.videos[-1][0]
+        names = [table.name_video(video, video if is_one_dataset else None) for video in emptied]
+        text += f", and all of {counted(len(emptied), 'video')}: {few(names, 10)}"
+    return text

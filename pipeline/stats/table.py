@@ -1,0 +1,166 @@
+"""The table with a row for each frame of some datasets."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from itertools import pairwise
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe.errors import counted
+from vsodpipe.flows import shots
+from vsodpipe.io.thumbnails import compare_thumbnails
+from vsodpipe.manifest.schema import Source, Video
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.stats import duplicates
+from vsodpipe.stats.columns import MEASURES
+from vsodpipe.stats.duplicates import Overlap
+from vsodpipe.stats.measure import Arrays
+from vsodpipe.stats.readers import DatasetReader, open_readers
+from vsodpipe.stats.results import VideoResults
+
+_OF_PAIRS = ("motion", "camera_motion", "object_motion", "warp_error", "mask_jump")
+"""The measures of a frame and the next, which mean nothing across a cut."""
+
+
+@dataclass(frozen=True)
+class FrameTable:
+    """The frames of all videos, in order. In the methods, `video` is a position in `videos`."""
+
+    videos: Sequence[tuple[DatasetReader, Video]]
+    offsets: NDArray[Any]
+    """Video v has the rows `offsets[v]` to `offsets[v + 1] - 1`."""
+    columns: dict[str, NDArray[Any]]
+    """The measures, with NaN where they are undefined, and the flags."""
+    originals: NDArray[Any]
+    """For each row, the earlier video that has its frame; -1 if there is none."""
+    overlaps: Sequence[Overlap]
+    measured: int
+    """Number of videos whose results were not kept from an earlier run."""
+
+    def __len__(self) -> int:
+        return int(self.offsets[-1])
+
+    @cached_property
+    def video_of_row(self) -> NDArray[Any]:
+        """The video of each row."""
+        return np.repeat(np.arange(len(self.videos)), np.diff(self.offsets))
+
+    def get_rows(self, video: int) -> slice:
+        """Return the rows of a video."""
+        return slice(int(self.offsets[video]), int(self.offsets[video + 1]))
+
+    def locate_row(self, row: int) -> tuple[int, int]:
+        """Return the video of a row, and the position of its frame there."""
+        video = int(self.video_of_row[row])
+        return video, row - int(self.offsets[video])
+
+    def name_video(self, video: int, seen_from: int | None = None) -> str:
+        """Return DATASET/VIDEO, or only VIDEO if it is in the dataset of the video `seen_from`."""
+        reader, entry = self.videos[video]
+        is_local = seen_from is not None and self.videos[seen_from][0] is reader
+        return entry.name if is_local else f"{reader.split.dataset}/{entry.name}"
+
+    def name_row(self, row: int) -> dict[str, str]:
+        """Return the `dataset`, `video` and `frame` of a row."""
+        video, frame = self.locate_row(row)
+        reader, entry = self.videos[video]
+        name = entry.frames[frame].name
+        return {"dataset": reader.split.dataset, "video": entry.name, "frame": name}
+
+    def list_texts(self, column: str) -> list[str]:
+        """Return a column of names; an empty one is undefined."""
+        if column == "duplicate_of":
+            pairs = zip(self.originals.tolist(), self.video_of_row.tolist(), strict=True)
+            return ["" if first < 0 else self.name_video(first, video) for first, video in pairs]
+        if column == "frame":
+            return [frame.name for _, video in self.videos for frame in video.frames]
+        names = [r.split.dataset if column == "dataset" else v.name for r, v in self.videos]
+        return [names[video] for video in self.video_of_row.tolist()]
+
+    def compute_medians(self, column: str) -> NDArray[Any]:
+        """Return the median of the defined values of each video; NaN if it has none."""
+        values = self.columns[column].astype(np.float64)
+        ordered = values[np.lexsort((values, self.video_of_row))]  # NaN is last in each video
+        starts = self.offsets[:-1]
+        counts = np.add.reduceat(~np.isnan(values), starts, dtype=np.int64)
+        lower = ordered[starts + np.maximum(counts - 1, 0) // 2]
+        return np.asarray((lower + ordered[starts + counts // 2]) / 2)
+
+    def describe_flow(self) -> dict[str, str]:
+        """Return which flow the statistics of each dataset use."""
+        return {reader.split.dataset: reader.flow.description for reader, _ in self.videos}
+
+
+def compute_table(
+    source: Source, reporter: Reporter, *, cluster: str | None = None, force: bool = False
+) -> FrameTable:
+    """Return the table of a manifest; only videos without kept results are read, or all if `force`.
+
+    Raises DataError for data that cannot be read.
+    """
+    readers = open_readers(source)
+    results = VideoResults(readers, force=force)
+    for reader in readers:
+        if any(len(video.frames) > 1 for video in reader.split.videos):
+            reporter.say(f"{reader.split.dataset}: motion from {reader.flow.description}")
+    if reused := len(results.videos) - len(results.missing):
+        new = f", measuring {len(results.missing)} more" if results.missing else ""
+        reporter.say(f"reusing the statistics of {counted(reused, 'video')}{new}")
+    return assemble_table(results, results.complete(reporter, cluster))
+
+
+def assemble_table(results: VideoResults, arrays: Sequence[Arrays]) -> FrameTable:
+    """Return the table of the videos of `results`, given the `arrays` of each."""
+    offsets = np.cumsum([0, *(len(video.frames) for _, video in results.videos)])
+    columns = {name: np.concatenate([own[name] for own in arrays]) for name in MEASURES}
+    columns["cut"] = np.zeros(offsets[-1], bool)
+    for start, (_, video), own in zip(offsets, results.videos, arrays, strict=False):
+        cuts = _detect_cuts(own["thumbnails"]) if video.cuts is None else video.cuts
+        columns["cut"][start + np.array(cuts, np.int64)] = True
+    _end_shots(columns, offsets)
+    overlaps = duplicates.find_overlaps([own["thumbnails"] for own in arrays])
+    originals = _find_originals(overlaps, offsets)
+    columns["duplicate"] = originals >= 0
+    return FrameTable(results.videos, offsets, columns, originals, overlaps, len(results.missing))
+
+
+def _detect_cuts(thumbnails: NDArray[Any]) -> list[int]:
+    return shots.find_cuts([compare_thumbnails(*pair) for pair in pairwise(thumbnails)])
+
+
+def _end_shots(columns: dict[str, NDArray[Any]], offsets: NDArray[Any]) -> None:
+    """Clear the measures across cuts. The neighbour of a shot's last mask is the one before."""
+    last_rows = np.union1d(np.flatnonzero(columns["cut"]), offsets[1:]) - 1
+    for name in _OF_PAIRS:
+        columns[name][last_rows] = np.nan
+    columns["mask_jump"][last_rows] = columns["mask_jump"][last_rows - 1]
+
+
+def _find_originals(overlaps: Sequence[Overlap], offsets: NDArray[Any]) -> NDArray[Any]:
+    """Return for each row the first video that has its frame, if that is an earlier one, or -1."""
+    originals = np.full(offsets[-1], -1)
+    for overlap in overlaps:
+        inherited = np.unique(originals[offsets[overlap.earlier_video] + overlap.earlier_frames])
+        is_copy_of_copy = len(inherited) == 1 and inherited[0] >= 0
+        original = inherited[0] if is_copy_of_copy else overlap.earlier_video
+        rows = offsets[overlap.video] + overlap.frames
+        originals[rows[(originals[rows] < 0) | (originals[rows] > original)]] = original
+    return originals
+
+
+def format_ranges(video: Video, frames: NDArray[Any], most: int = 3) -> str:
+    """Return some frames of a video, given by position, as `frames 00003 to 00007, 00012`."""
+    runs = list(_split_runs(frames))
+    names = [(video.frames[first].name, video.frames[last].name) for first, last in runs[:most]]
+    text = ", ".join(first if first == last else f"{first} to {last}" for first, last in names)
+    rest = sum(last - first + 1 for first, last in runs[most:])
+    return f"frame{'s' * (len(frames) > 1)} {text}{f' and {rest} more' if rest else ''}"
+
+
+def _split_runs(frames: NDArray[Any]) -> Iterator[tuple[int, int]]:
+    edges = [0, *(np.flatnonzero(np.diff(frames) > 1) + 1), len(frames)]
+    for start, end in pairwise(edges):
+        yield int(frames[start]), int(frames[end - 1])

@@ -1,0 +1,276 @@
+"""The expressions of `--where`, which select rows of the table of frames.
+
+    video.object_motion > 0.3 and not duplicate
+    p10 < motion < p99.5 or video == 'bear'
+
+The syntax is a small part of Python's, and so its parser reads it. Nothing is ever executed: the
+tree is checked and translated node by node. A comparison with an undefined value is false.
+"""
+
+import ast
+import operator
+import re
+import warnings
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from functools import reduce
+from itertools import pairwise
+from typing import Any, Literal
+
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe.datasets import frame_names
+from vsodpipe.errors import DataError, UsageError, similar, unknown
+from vsodpipe.io.text import make_name_key
+from vsodpipe.manifest.schema import Video
+from vsodpipe.stats.columns import COLUMNS, FLAGS, MEASURES, TEXTS
+from vsodpipe.stats.table import FrameTable
+
+MAX_LENGTH = 2000
+"""Longest expression, in characters."""
+MAX_DEPTH = 50
+"""Deepest nesting of `and`, `or` and `not`."""
+EXAMPLE = "motion > p10 and not duplicate"
+
+_COMPARISONS: dict[type[ast.cmpop], Callable[[Any, Any], Any]] = {
+    ast.Lt: operator.lt,
+    ast.LtE: operator.le,
+    ast.Gt: operator.gt,
+    ast.GtE: operator.ge,
+    ast.Eq: operator.eq,
+    ast.NotEq: operator.ne,
+}
+_QUOTED = "'[^']*'|\"[^\"]*\""
+_DECIMAL_QUANTILE = re.compile(rf"({_QUOTED})|\b(p\d+)\.(?=\d)")
+"""Matches `p99.` of `p99.5` outside of quotes, which becomes the name `p99_5`."""
+_QUANTILE = re.compile(r"p([0-9]+(?:_[0-9]+)?)")
+
+Rows = NDArray[np.bool_]
+"""Whether each row of the table is selected."""
+
+
+@dataclass(frozen=True)
+class _Operand:
+    kind: Literal["column", "median", "quantile", "number", "text"]
+    value: Any
+
+    @property
+    def is_column(self) -> bool:
+        return self.kind in ("column", "median")
+
+    def __str__(self) -> str:
+        return f"video.{self.value}" if self.kind == "median" else str(self.value)
+
+
+@dataclass(frozen=True)
+class _Comparison:
+    left: _Operand
+    compare: Callable[[Any, Any], Any]
+    right: _Operand
+
+
+@dataclass(frozen=True)
+class _Combination:
+    kind: Literal["and", "or", "not"]
+    parts: tuple["_Comparison | _Combination", ...]
+
+
+_Condition = _Comparison | _Combination
+
+
+@dataclass(frozen=True)
+class Expression:
+    """A checked expression."""
+
+    text: str
+    terms: tuple[tuple[str, _Condition], ...]
+    """The parts that `and` joins at the top, with their texts."""
+
+
+@dataclass(frozen=True)
+class TermResult:
+    """What one term selects by itself."""
+
+    text: str
+    rows: Rows
+    undefined: Rows
+    """The rows in which one of its columns is undefined."""
+    thresholds: dict[str, float]
+    """The values of its quantiles, such as `p10 of motion`."""
+
+
+def parse_expression(text: str) -> Expression:
+    """Return the expression in `text`. Raises UsageError if it is none."""
+    text = " ".join(make_name_key(text).strip().splitlines())
+    if len(text) > MAX_LENGTH:
+        raise UsageError(f"--where: has {len(text)} characters, the limit is {MAX_LENGTH}.")
+    try:
+        with warnings.catch_warnings():
+            warnings.simplefilter("ignore")  # of escape sequences in names
+            source = _DECIMAL_QUANTILE.sub(lambda match: match[1] or f"{match[2]}_", text)
+            if "#" in re.sub(_QUOTED, "", text):
+                raise ValueError("Python would ignore the rest")
+            tree = ast.parse(source, mode="eval").body
+    except (SyntaxError, ValueError, RecursionError, MemoryError) as error:
+        offset = getattr(error, "offset", None)
+        place = f" at character {offset}" if offset else ""
+        raise UsageError(
+            f"--where {text!r}: cannot be read{place}. It takes < <= > >= == !=, and, or, not, "
+            f"brackets, and names in quotes: --where '{EXAMPLE}'"
+        ) from error
+    translator = _Translator(text)
+    is_joined = isinstance(tree, ast.BoolOp) and isinstance(tree.op, ast.And)
+    nodes = tree.values if isinstance(tree, ast.BoolOp) and is_joined else [tree]
+    terms = ((translator.quote(node), translator.translate(node, 0)) for node in nodes)
+    return Expression(text, tuple(terms))
+
+
+class _Translator:
+    """Turns the nodes that are allowed into conditions, and refuses all others."""
+
+    def __init__(self, text: str) -> None:
+        self._text = text
+
+    def quote(self, node: ast.AST) -> str:
+        return ast.get_source_segment(self._text, node) or self._text
+
+    def translate(self, node: ast.AST, depth: int) -> _Condition:
+        if depth > MAX_DEPTH:
+            raise UsageError(f"--where: is nested more than {MAX_DEPTH} levels deep. Simplify it.")
+        if isinstance(node, ast.BoolOp):
+            parts = tuple(self.translate(value, depth + 1) for value in node.values)
+            return _Combination("and" if isinstance(node.op, ast.And) else "or", parts)
+        if isinstance(node, ast.UnaryOp) and isinstance(node.op, ast.Not):
+            return _Combination("not", (self.translate(node.operand, depth + 1),))
+        if isinstance(node, ast.Compare):
+            operands = map(self._translate_operand, (node.left, *node.comparators))
+            pairs = zip(pairwise(operands), node.ops, strict=True)
+            return _Combination("and", tuple(self._compare(node, *two, op) for two, op in pairs))
+        operand = self._translate_operand(node)
+        if not (operand.is_column and operand.value in FLAGS):
+            raise self._refuse(node, "is no condition. Compare it, as in: motion > 0.5")
+        return _Comparison(operand, operator.ge, _Operand("number", 0.5))
+
+    def _translate_operand(self, node: ast.AST) -> _Operand:
+        match node:
+            case ast.Constant(str(text)):
+                return _Operand("text", text)
+            case ast.Constant(int(number) | float(number)) if abs(number) < 1e300:
+                return _Operand("number", float(number))
+            case ast.UnaryOp(ast.USub(), ast.Constant(int(number) | float(number))):
+                return _Operand("number", -float(min(number, 1e300)))
+            case ast.Attribute(ast.Name("video"), column):
+                if column not in (*MEASURES, "duplicate"):
+                    raise unknown("median in --where: video.", column, [*MEASURES, "duplicate"])
+                return _Operand("median", column)
+            case ast.Name(name) if quantile := _QUANTILE.fullmatch(name):
+                percent = float(quantile[1].replace("_", "."))
+                if percent > 100:
+                    raise self._refuse(node, "is no quantile. Use p0 to p100")
+                return _Operand("quantile", percent)
+            case ast.Name(name) if name in COLUMNS:
+                return _Operand("column", name)
+            case ast.Name(name):
+                raise UsageError(
+                    f"--where: unknown column {name!r}.{similar(name, COLUMNS)} Known: "
+                    f"{', '.join(COLUMNS)}. Names of videos need quotes."
+                )
+        raise self._refuse(node, f"is not a column, number, quantile or name. Example: {EXAMPLE}")
+
+    def _compare(self, node: ast.AST, left: _Operand, right: _Operand, op: ast.cmpop) -> _Condition:
+        if type(op) not in _COMPARISONS:
+            raise self._refuse(node, "is no comparison. Use < <= > >= == or !=")
+        if not (left.is_column or right.is_column):
+            raise self._refuse(node, "compares no column. Name one, as in: motion > p10")
+        column, operand = (left, right) if left.is_column else (right, left)
+        if _compares_names(left, right):
+            if column.value not in TEXTS or not _is_name(operand):
+                raise self._refuse(node, "compares a name with a number. Put names in quotes")
+            if not isinstance(op, (ast.Eq, ast.NotEq)):
+                raise self._refuse(node, "compares names. Use == or !=")
+        return _Comparison(left, _COMPARISONS[type(op)], right)
+
+    def _refuse(self, node: ast.AST, reason: str) -> UsageError:
+        return UsageError(f"--where: {self.quote(node)!r} {reason}.")
+
+
+def _is_name(operand: _Operand) -> bool:
+    return operand.kind == "text" or (operand.kind == "column" and operand.value in TEXTS)
+
+
+def _compares_names(*operands: _Operand) -> bool:
+    """Return whether there is a name among them; `frame` can also be its number."""
+    return any(_is_name(operand) and operand != _Operand("column", "frame") for operand in operands)
+
+
+def evaluate_terms(expression: Expression, table: FrameTable) -> Iterator[TermResult]:
+    """Yield what each term selects. Raises DataError for a column that no frame has."""
+    for text, condition in expression.terms:
+        evaluator = _Evaluator(table)
+        rows = evaluator.evaluate(condition)
+        yield TermResult(text, rows, evaluator.undefined, evaluator.thresholds)
+
+
+class _Evaluator:
+    """Evaluates a condition, and notes its thresholds and undefined values on the way."""
+
+    def __init__(self, table: FrameTable) -> None:
+        self._table = table
+        self.undefined = np.zeros(len(table), bool)
+        self.thresholds: dict[str, float] = {}
+
+    def evaluate(self, condition: _Condition) -> Rows:
+        if isinstance(condition, _Combination):
+            parts = map(self.evaluate, condition.parts)
+            if condition.kind == "not":
+                return ~next(parts)
+            return reduce(operator.and_ if condition.kind == "and" else operator.or_, parts)
+        pairs = ((condition.left, condition.right), (condition.right, condition.left))
+        if _compares_names(condition.left, condition.right):
+            return np.asarray(condition.compare(*(self._read_names(*pair) for pair in pairs)), bool)
+        left, right = (self._read_numbers(*pair) for pair in pairs)
+        is_undefined = np.isnan(left) | np.isnan(right)
+        self.undefined |= is_undefined
+        return np.asarray(condition.compare(left, right) & ~is_undefined)
+
+    def _read_names(self, operand: _Operand, opposite: _Operand) -> Any:
+        if operand.is_column:
+            return np.array(self._table.list_texts(operand.value), object)
+        if opposite.value != "duplicate_of":  # a typo would select nothing, or everything
+            names = set(self._table.list_texts(opposite.value))
+            if operand.value not in names:
+                raise unknown(f"{opposite.value} in --where:", operand.value, names)
+        return operand.value
+
+    def _read_numbers(self, operand: _Operand, opposite: _Operand) -> Any:
+        if operand.kind == "number":
+            return operand.value
+        if operand.kind == "quantile":
+            threshold = float(np.nanpercentile(self._read_column(opposite), operand.value))
+            self.thresholds[f"p{operand.value:g} of {opposite}"] = threshold
+            return threshold
+        values = self._read_column(operand)
+        return values[self._table.video_of_row] if operand.kind == "median" else values
+
+    def _read_column(self, operand: _Operand) -> NDArray[Any]:
+        """Return a value for each row; of a median, for each video."""
+        table = self._table
+        if operand.kind == "median":
+            values = table.compute_medians(operand.value)
+        elif operand.value == "frame":
+            values = np.array([number for _, v in table.videos for number in _number_frames(v)])
+        else:
+            values = table.columns[operand.value].astype(np.float64)
+        if np.isnan(values).all():
+            needs = "masks" if operand.value.startswith("mask") else "videos with texture"
+            needs = "numbers in the names of frames" if operand.value == "frame" else needs
+            raise DataError(
+                f"--where: {operand} is undefined for all frames, as it needs {needs}. Remove it."
+            )
+        return values
+
+
+def _number_frames(video: Video) -> list[float]:
+    numbers = frame_names.parse_frame_numbers(frame.name for frame in video.frames)
+    return [numbers.get(frame.name, np.nan) for frame in video.frames]
