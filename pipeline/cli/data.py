@@ -181,6 +181,14 @@ def manifest(
     video: Annotated[
         list[str] | None, Option(help="Only videos with this name or quoted glob; repeatable.")
     ] = None,
+    where: Annotated[
+        str | None,
+        Option(
+            metavar="EXPRESSION",
+            help="Only frames for which this holds: comparisons of the columns of stats, joined by "
+            "and, or, not. p10 is a quantile, video.motion the median of a video.",
+        ),
+    ] = None,
     sample: Annotated[
         int | None, Option(min=1, help="Random sample of N videos per dataset.")
     ] = None,
@@ -198,7 +206,7 @@ def manifest(
         Option(metavar="DATASET=W", help="Sampling weight of a dataset in training; repeatable."),
     ] = None,
     check: Annotated[
-        bool, Option("--check", help="Check existing manifests and all their files.")
+        bool, Option("--check", help="Check existing manifests, all their files, and leaks.")
     ] = False,
     quick: Annotated[
         bool, Option("--quick", help="With --check: read only the headers of some images.")

@@ -9,10 +9,13 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from vsodpipe.errors import DataError, UsageError, counted
+from vsodpipe.errors import DataError, UsageError, counted, few
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.stats.leaks import group_duplicates
 
+SEEDS_TRIED = 20
+"""Seeds among which a better one is proposed if the held-out share is far from the fraction."""
 _SHOT_NUMBER = re.compile(r"(?<=.)[-_ .](shot|scene)[-_ .]?\d+$", re.IGNORECASE)
 """The end of the name of one shot of a video, as in `race_shot2` or `race-Scene-002`."""
 _SHOT_PATTERNS = {"YouTube-Objects": re.compile(r"_\d+$")}
@@ -55,16 +58,16 @@ def split_source(
     source: Source,
     hold_out: HoldOut,
     reporter: Reporter,
-    groups: Mapping[str, Iterable[Collection[str]]] | None = None,
     only: str | None = None,
 ) -> Source:
     """Return the manifest with each training dataset split into NAME_train and NAME_val.
+
+    Videos that share frames stay on one side, and so do the shots of a video.
 
     Args:
         source: The manifest. Datasets without a split count as training data.
         hold_out: The fraction and the seed.
         reporter: Is told how many videos are held out.
-        groups: Dataset -> sets of videos that stay on one side, besides the shots of a video.
         only: The one dataset to split.
 
     Raises UsageError without training data and if a new name is taken, and DataError for a dataset
@@ -83,7 +86,8 @@ def split_source(
         parts: Sequence[Split] = [split]
         if split.dataset in training:
             _check_names_are_free(split.dataset, source)
-            parts = _split_dataset(split, hold_out, (groups or {}).get(split.dataset, ()), reporter)
+            groups = group_duplicates(source, split, reporter)
+            parts = _split_dataset(split, hold_out, groups, reporter)
         splits += parts
         roots |= {part.dataset: source.of(split).root for part in parts}
     manifest = source.manifest.model_copy(update={"datasets": tuple(splits)})
@@ -100,7 +104,7 @@ def _check_names_are_free(dataset: str, source: Source) -> None:
 
 
 def _split_dataset(
-    split: Split, hold_out: HoldOut, groups: Iterable[Collection[str]], reporter: Reporter
+    split: Split, hold_out: HoldOut, groups: Sequence[Collection[str]], reporter: Reporter
 ) -> list[Split]:
     has_masks = {video.name: any(frame.gt for frame in video.frames) for video in split.videos}
     held_out = choose_videos(split.original_name, has_masks, hold_out, groups, reporter)
@@ -115,6 +119,26 @@ def _split_dataset(
         f"{split.dataset}: {len(held_out)} of {counted(len(split.videos), 'video')} held out as "
         f"{parts[1].dataset} (seed {hold_out.seed})"
     )
+    if groups:
+        copies = few([" + ".join(group) for group in groups])
+        reporter.say(f"{split.dataset}: videos that share frames stay on one side: {copies}")
+    target = max(1, round(hold_out.fraction * len(has_masks)))
+    if abs(len(held_out) - target) > max(1, target / 2):
+        silent = Reporter(quiet=True)
+        silent.console.quiet = True
+
+        def measure_miss(seed: int) -> int:
+            settings = HoldOut(hold_out.fraction, seed)
+            videos = choose_videos(split.original_name, has_masks, settings, groups, silent)
+            return abs(len(videos) - target)
+
+        seed = min(range(SEEDS_TRIED), key=measure_miss)
+        is_closer = measure_miss(seed) < abs(len(held_out) - target)
+        command = f"vsodpipe manifest --hold-out {hold_out.fraction:g} --seed {seed}"
+        reporter.warn(
+            f"{split.dataset}: that is far from {hold_out.fraction:.0%}, as each video's side is "
+            f"chosen by itself.{f' {command} comes closer.' if is_closer else ''}"
+        )
     return parts
 
 

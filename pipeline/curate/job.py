@@ -7,13 +7,12 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from vsodpipe.curate import hold_out
+from vsodpipe.curate import check, hold_out
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError, counted, shell
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io.text import LIST_SUFFIXES
 from vsodpipe.manifest import build, current, mask_reading, progress, subset
-from vsodpipe.manifest import check as manifest_check
 from vsodpipe.manifest.layouts.read import read_layout
 from vsodpipe.manifest.schema import Source, Split, read_manifest
 from vsodpipe.resolve.names import (
@@ -25,6 +24,7 @@ from vsodpipe.resolve.names import (
 )
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.stats import selection, where
 
 
 @dataclass(frozen=True)
@@ -38,6 +38,7 @@ class ManifestOptions:
     split: str | None = None
     """Select one split. Like all that selects or weights, it needs a `name`."""
     video: Sequence[str] = ()
+    where: str | None = None
     sample: int | None = None
     hold_out: float | None = None
     hold_out_of: str | None = None
@@ -61,7 +62,8 @@ class ManifestOptions:
     @property
     def selects_subset(self) -> bool:
         """Whether a subset of the data is selected, or datasets are weighted."""
-        return any((self.split, self.video, self.sample, self.weight, self.hold_out is not None))
+        is_filtered = self.where is not None or self.hold_out is not None
+        return any((self.split, self.video, self.sample, self.weight, is_filtered))
 
 
 def run(options: ManifestOptions, reporter: Reporter) -> Outcome:
@@ -124,7 +126,7 @@ def _run_check(options: ManifestOptions, root: Path, reporter: Reporter) -> Outc
     sources = [
         open_source(location, reporter, data=root, start=options.start) for location in locations
     ]
-    verdict = manifest_check.check_manifests(sources, reporter, quick=options.quick, data=root)
+    verdict = check.check_sources(sources, reporter, quick=options.quick, data=root)
     if not verdict.ok:
         fault = f"{', '.join(locations)}: {verdict.summarise()}."
         return Outcome(verdict.as_dict(), tuple(verdict.format_faults()), fault=fault)
@@ -253,6 +255,7 @@ def _build_mixture(
 ) -> Source:
     """Return one manifest of the selected videos of all `names`."""
     weights = subset.parse_weights(options.weight)
+    expression = None if options.where is None else where.parse_expression(options.where)
     source = subset.join_sources(_open_names(options, names, root, reporter), name)
     if not options.selects_subset and _is_whole_group(source, root):
         return _sort_splits(source)
@@ -262,10 +265,14 @@ def _build_mixture(
         manifest = subset.select_split(manifest, options.split)
     if options.video:
         manifest = subset.select_videos(manifest, options.video)
+    subset.check_name_is_not_reserved(manifest, root)
+    if expression is not None:
+        selected = replace(source, manifest=manifest)
+        current.check_up_to_date(selected)
+        manifest = selection.select_frames(selected, expression, reporter)
     if options.sample is not None:
         manifest = subset.sample_videos(manifest, options.sample, options.seed or 0)
     manifest = subset.apply_weights(manifest, weights)
-    subset.check_name_is_not_reserved(manifest, root)
     source = replace(
         source, manifest=manifest.model_copy(update={"made_by": _format_command(options)})
     )
@@ -311,6 +318,7 @@ def _format_command(options: ManifestOptions) -> str:
     words: list[object] = ["vsodpipe", "manifest", *options.names, "--name", options.name]
     words += [] if options.split is None else ["--split", options.split]
     words += [word for video in options.video for word in ("--video", video)]
+    words += [] if options.where is None else ["--where", " ".join(options.where.splitlines())]
     words += [] if options.sample is None else ["--sample", options.sample]
     words += _list_split_options(options)
     return shell(*words, *(word for weight in options.weight for word in ("--weight", weight)))

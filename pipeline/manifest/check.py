@@ -1,7 +1,7 @@
 """`vsodpipe manifest --check`: validate manifests and all their files.
 
-Every file is decoded (`quick`: only its header), frame numbers are compared, and no image may
-be in both train and test, across all manifests checked together.
+Every file is decoded (`quick`: only its header), and frame numbers are compared. With `quick`, no
+path may be in both train and test; else `curate.check` compares the images themselves.
 """
 
 import collections
@@ -168,25 +168,28 @@ def _check_files(
 def _find_repeats(
     images: Sequence[_SeenImage], keys: Sequence[str | int], seen: _Seen
 ) -> Iterator[Fault]:
-    """Yield a fault for each image that repeats in its video, or leaks between train and test."""
-    role = _classify_split(images[0].dataset.split.split or "")
+    """Yield a fault for each image that repeats in its video, or whose path leaks."""
+    dataset = images[0].dataset
+    role = classify_split(dataset.split.split) if dataset.quick else ""
     own = seen[role]
     opposite = seen[_OPPOSITE_ROLE[role]]
     for image, key in zip(images, keys, strict=True):
         if key == NO_DIGEST:
             continue
-        first = own.setdefault(key, image)
+        if key not in own or own[key].video is not image.video:  # repeats count within a video
+            own[key] = image
+        first = own[key]
         kind = "repeat"
         if role and key in opposite:
             first = opposite[key]
             kind = "leak"
-        elif first.video is not image.video or first.file == image.file:
+        elif first.file == image.file:
             continue  # the same path is reported as a duplicate
         yield Fault(kind, image.place, f"the same image as {first.place}", image.file)
 
 
-def _classify_split(name: str) -> str:
+def classify_split(name: str | None) -> str:
     """Return `train` or `test`; empty for splits that may contain both, as `all` of MSRA-B."""
-    if name.startswith("train"):
-        return "train"
-    return "" if name in ("", "all") else "test"
+    if not name or name == "all":
+        return ""
+    return "train" if name.startswith("train") else "test"

@@ -9,10 +9,10 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from vsodpipe.curate.check import check_sources
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest import check as manifest_check
 from vsodpipe.manifest.build import build_manifests, write_manifest
 from vsodpipe.manifest.check import Verdict
 from vsodpipe.manifest.faults import PROBLEMS, WARNINGS
@@ -23,7 +23,7 @@ QUIET = Reporter(quiet=True)
 
 
 def checked(*sources: Source, quick: bool = False) -> Verdict:
-    return manifest_check.check_manifests(sources, QUIET, quick=quick, threads=2)
+    return check_sources(sources, QUIET, quick=quick)
 
 
 def changed(source: Source, number: int, change: Callable[[Frame], Frame | None]) -> Source:
@@ -223,7 +223,7 @@ def test_an_image_of_train_in_test(source: Source) -> None:
     copied = Path(source.path(test.videos[0].frames[4].img))
     replace_frame(copied, Path(source.path(train.videos[0].frames[0].img)))
     line = the_one(checked(source), "leak")
-    assert line.startswith("leak: TINY_test/dice/00004: ") and "as TINY_train/ball/00000" in line
+    assert line.startswith("leak: TINY_test/dice: frame 00004 = TINY_train/ball, frame 00000.")
     assert checked(source, quick=True).ok
     # in separate manifests, in the other order
     apart = [
@@ -237,7 +237,7 @@ def test_an_image_of_train_in_test(source: Source) -> None:
 def test_splits_that_overlap_on_purpose_do_not_leak(source: Source) -> None:
     # RGBD-TR has train and train2985, MSRA-B has all, train and test
     train = source.manifest.datasets[0]
-    for end, kinds in (("train2985", {}), ("all", {}), ("val", {"leak": train.frames})):
+    for end, kinds in (("train2985", {}), ("all", {}), ("val", {"leak": len(train.videos)})):
         other = train.model_copy(update={"dataset": f"TINY_{end}", "split": end})
         made = source.manifest.model_copy(update={"datasets": (train, other)})
         assert checked(replace(source, manifest=made)).problems == kinds, end

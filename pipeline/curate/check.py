@@ -1,0 +1,55 @@
+"""`vsodpipe manifest --check`: the faults of the files, and the leaks between the splits."""
+
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from vsodpipe.manifest import check as manifest_check
+from vsodpipe.manifest.faults import Fault
+from vsodpipe.manifest.schema import Source
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.stats.leaks import LeakSearch
+from vsodpipe.stats.readers import DatasetReader, open_reader
+
+_UNREADABLE = ("missing", "damaged", "size")
+"""Kinds of faults that keep frames from being compared."""
+
+
+def check_sources(
+    sources: Sequence[Source], reporter: Reporter, *, quick: bool = False, data: Path | None = None
+) -> manifest_check.Verdict:
+    """Check manifests as `check_manifests` does. Unless `quick`, also look for near-duplicates."""
+    verdict = manifest_check.check_manifests(sources, reporter, quick=quick, data=data)
+    if quick:
+        return verdict
+    if any(kind in verdict.problems for kind in _UNREADABLE):
+        reporter.say("note: leaks between splits are searched once all files can be read")
+        return verdict
+    for fault in dict.fromkeys(_find_leaks(sources, reporter)):
+        verdict.add(fault)
+    return verdict
+
+
+def _find_leaks(sources: Sequence[Source], reporter: Reporter) -> Iterator[Fault]:
+    for together in _group_sources(sources):
+        readers: dict[str, list[DatasetReader]] = {"train": [], "test": []}
+        for source in together:
+            for split in source.manifest.datasets:
+                if role := manifest_check.classify_split(split.split):
+                    readers[role].append(open_reader(source, split, frames_only=True))
+        if all(readers.values()):
+            for leak in LeakSearch(readers["train"], readers["test"]).find_leaks(reporter):
+                text = f"{leak.evaluated.ranges} = {leak.trained}"
+                yield Fault("leak", leak.evaluated.place, text)
+
+
+def _group_sources(sources: Sequence[Source]) -> list[list[Source]]:
+    """Return the manifests to compare with each other: all but those with a split of their own.
+
+    The validation videos of one hold-out are rightly the training videos of another.
+    """
+    own = [source for source in sources if _is_held_out(source)]
+    return [[source for source in sources if not _is_held_out(source)], *([part] for part in own)]
+
+
+def _is_held_out(source: Source) -> bool:
+    return any(split.origin and split.split == "val" for split in source.manifest.datasets)
