@@ -28,10 +28,7 @@ from vsodpipe.stream.readers import FileReader, Reader, Sample
 from vsodpipe.train import stores
 from vsodpipe.train.distributed import Distributed
 from vsodpipe.train.run_folder import Job
-from vsodpipe.train.splits import StageData, describe_leakage, split_off_validation
-
-DEBUG_STAGE = "debug"
-"""The quick check of a network, which takes any training data if that of its recipe is missing."""
+from vsodpipe.train.splits import StageData, split_off_validation
 
 
 def apply_training_inputs(model: str, stage: Stage) -> Stage:
@@ -47,10 +44,7 @@ def select_data(stage: Stage, source: Source, *, strict: bool = False) -> StageD
     Raises DataError if the manifest has none of the recipe's datasets, or with `strict` not all of
     them, and if flow is missing.
     """
-    named = stage.data.datasets
-    is_foreign = not set(named) & set(source.names())
-    if not named or (is_foreign and stage.name == DEBUG_STAGE and not strict):
-        named = _find_train_splits(stage, source)
+    named = stage.data.datasets or _find_train_splits(stage, source)
     datasets = tuple(name for name in named if name in source.names())
     lacking = tuple(name for name in named if name not in source.names())
     if not datasets or (strict and lacking):
@@ -154,7 +148,9 @@ def describe_data(stage: Stage, data: StageData) -> list[str]:
             count = sum(len(split.videos) for split in data.validation)
             use = f"{count} videos of {names} are held out for validation"
         mean = ", with equal weight per dataset" if len(data.validation) > 1 else ""
-        notes.append(f"{use}{mean}{describe_leakage(stage, data)}")
+        is_test = stage.validate.split != "train" and "test" in (s.split for s in data.validation)
+        bias = " (this is test data, so its test scores will be biased)" if is_test else ""
+        notes.append(f"{use}{mean}{bias}")
     elif stage.validate.split == "val":
         notes.append(
             "no validation data, so no best.pt; to hold out training videos: "

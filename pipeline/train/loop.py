@@ -30,6 +30,7 @@ from vsodpipe.train import data as train_data
 from vsodpipe.train import (
     distributed,
     initial_weights,
+    leaks,
     loggers,
     micro_batches,
     optimisers,
@@ -212,6 +213,7 @@ def _run_stage(run: StageRun, start: Position, state: TrainState) -> None:
     stage = run.stage
     total = run.clips.steps() * stage.epochs
     done = start.epoch * run.clips.steps() + start.step
+    are_leaks_deferred = leaks.report_leaks(run, may_defer=True)
     previews = validate.choose_previews(job, stage, run.data, run.reporter) if run.loggers else []
     with (
         run.reporter.task(f"train {job.model} {stage.name}", total, "step", done) as counter,
@@ -222,6 +224,8 @@ def _run_stage(run: StageRun, start: Position, state: TrainState) -> None:
         trainer = _StageTrainer(run, state, log, stop, previews, first_step=done)
         for epoch in range(start.epoch, stage.epochs):
             trainer.run_epoch(start if epoch == start.epoch else Position(start.stage, epoch))
+            if are_leaks_deferred and epoch == start.epoch:
+                leaks.report_leaks(run, may_defer=False)
 
 
 @dataclass

@@ -1,4 +1,4 @@
-"""The training and validation splits of a stage, and leakage between them."""
+"""The training and validation splits of a stage."""
 
 from dataclasses import dataclass, replace
 
@@ -6,7 +6,6 @@ import numpy as np
 
 from vsodpipe.errors import DataError
 from vsodpipe.manifest.schema import Source, Split
-from vsodpipe.models import trained
 from vsodpipe.models.recipe import Stage
 
 
@@ -73,33 +72,3 @@ def _filter_videos(split: Split, names: set[str], *, keep: bool) -> Split:
     """Return `split` with only the videos `names` if `keep`, else without them."""
     videos = tuple(video for video in split.videos if (video.name in names) == keep)
     return split.model_copy(update={"videos": videos})
-
-
-def describe_leakage(stage: Stage, data: StageData) -> str:
-    """Return a warning in brackets if the validation data is training or test data; else ""."""
-    faults = []
-    if overlap := _describe_overlap(data):
-        faults.append(f"{overlap} are also training data, so its scores mean little")
-    if stage.validate.split != "train" and any(split.split == "test" for split in data.validation):
-        faults.append("this is test data, so its test scores will be biased")
-    return f" ({'; '.join(faults)})" if faults else ""
-
-
-def _describe_overlap(data: StageData) -> str:
-    """Return how many validation videos and frames are also trained on; "" if none are."""
-    source = data.training
-    training = [source.split(name) for name in data.datasets]
-    fingerprints = {split.dataset: trained.fingerprint_videos(source, split) for split in training}
-    shared_videos = 0
-    shared_frames = 0
-    for split in data.validation:
-        copies = trained.find_common_videos(fingerprints, source, split)
-        counts = trained.count_shared_frames(source, training, split)
-        shared_videos += len(copies)
-        shared_frames += sum(count for name, count in counts.items() if name not in copies)
-    videos = [video for split in data.validation for video in split.videos]
-    frames = sum(len(video.frames) for video in videos)
-    shared = [f"{shared_videos} of {len(videos)} videos"] if shared_videos else []
-    if shared_frames:
-        shared.append(f"{shared_frames} {'more' if shared_videos else f'of {frames}'} frames")
-    return " and ".join(shared)

@@ -224,8 +224,18 @@ def test_tied_weights_that_safetensors_saved_once(tmp_path):
     torch.testing.assert_close(torch_file.align_keys(state, network), dict(network.state_dict()))
 
 
-@pytest.mark.parametrize("copied, words", [([1, 2, 3], "3 of 5 frames"), ([4], "1 of 5 frames")])
-def test_frames_shared_with_the_training_are_noticed(train, vsodpipe, source, copied, words):
+@pytest.mark.parametrize(
+    "copied, words, is_deferred",
+    [
+        ([1, 2, 3], "frames 00000 to 00002 = TINY_train/ball, frames 00001 to 00003", False),
+        ([4], "frame 00000 = TINY_train/ball, frame 00004", True),
+    ],
+)
+def test_frames_shared_with_the_training_are_noticed(
+    train, vsodpipe, source, monkeypatch, copied, words, is_deferred
+):
+    if is_deferred:
+        monkeypatch.setattr("vsodpipe.train.leaks.MAX_FRAMES_AT_START", 0)
     root = Path(source.root)
     for number, frame in enumerate(copied):  # under other names
         target = root / f"TINY_test/dice/RGB/{number:05d}.jpg"
@@ -233,6 +243,7 @@ def test_frames_shared_with_the_training_are_noticed(train, vsodpipe, source, co
     shutil.rmtree(root / "TINY_test/dice/FLOW")
     assert vsodpipe("manifest", "--data", root)[0] == 0
     err = train("--run", "run", "--set", "validate.split=TINY_test")
-    assert f"{words} are also training data" in err
+    assert "1 of 1 video of TINY_test have frames that are also training data" in err
+    assert err.count(f"TINY_test/dice, {words}") == 1
     _, _, err = vsodpipe("test", "small.py", "--checkpoint", "run", "--manifest", source.file)
     assert "was trained on 1 of these 1 videos" in " ".join(err.split())

@@ -104,11 +104,9 @@ def test_training_sets_that_are_left_out_are_named(source: Source, tmp_path: Pat
     assert "does not use" not in told(both, 'data.datasets=["TINY_train", "mine_train"]')
 
 
-def test_best_weights_chosen_on_training_videos_are_reported(source: Source) -> None:
-    words = told(source, "validate.split=TINY_train")
-    assert "chosen on TINY_train (2 of 2 videos are also training data" in words
+def test_best_weights_chosen_on_test_videos_are_reported(source: Source) -> None:
     assert "(this is test data" in told(source, "validate.split=TINY_test")
-    assert "also training data" not in told(source, "validate.split=train")
+    assert "this is test data" not in told(source, "validate.split=train")
 
 
 @pytest.mark.parametrize("name", ["cars_Train", "cars_TRAIN", "cars_train"])
