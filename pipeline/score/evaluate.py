@@ -175,6 +175,8 @@ def _list_frames(
         "coverage": saved.measure_coverage(folder, protocol.frames, masks),
         "card_protocol": usual if usual != protocol.name else None,
         "of_videos": saved.count_official_videos(folder),
+        "selections": [selection.model_dump() for selection in split.selections or ()],
+        "selected_frames": split.frames if split.selections else None,
         "variant": saved.read_variant(folder),
         "notes": saved.collect_notes(folder, reporter),
         "record": saved.build_record(folder),
@@ -214,7 +216,7 @@ def _report_matching(folder: Folder, reporter: Reporter) -> None:
             f"{folder.path}: {few(late)}: only the first frame has no map. If the maps "
             "are numbered from 1 and the frames from 0, these scores are wrong."
         )
-    if matched.extra:
+    if matched.extra and not folder.split.selections:
         names = few(matched.extra)
         reporter.warn(f"{folder.path}: {len(matched.extra)} maps have no frame: {names}.")
 

@@ -60,7 +60,7 @@ def make_terminal_tables(result: Row, chosen: Sequence[Metric] = ()) -> list[Tab
             videos = first["videos"] if _has_videos(first) else {}
             classes = first.get("classes", {}).items()
             rows = [*videos.items(), *((f"class {name}", row) for name, row in classes)]
-            title = ", ".join([title, *list_notes(first)])
+            title = ", ".join([title, *_list_remarks(first)])
             tables.append(make_metric_table(title, rows, metrics, total=first["total"]))
         if "attributes" in first:
             for method, scored in methods.items():
@@ -99,16 +99,27 @@ def describe_coverage(scored: Row) -> str:
     return f"{videos}, {counts['frames']} of {counts['of_frames']} frames"
 
 
+def describe_selection(scored: Row) -> str:
+    """Return how the frames of a dataset were filtered, as text, empty if they were not."""
+    selections = scored.get("selections")
+    if not selections:
+        return ""
+    conditions = ", then ".join(selection["where"] for selection in selections)
+    frames = f"{scored['selected_frames']} of {selections[0]['of_frames']} frames"
+    return f"filtered to {frames} where {conditions}"
+
+
 def list_notes(scored: Row) -> list[str]:
     """Return remarks on the results of a dataset, such as `epoch 2 of 400`."""
-    return [*filter(None, [describe_coverage(scored)]), *scored.get("notes", ())]
+    remarks = (describe_selection(scored), describe_coverage(scored))
+    return [*filter(None, remarks), *scored.get("notes", ())]
 
 
 def as_csv(result: Row, chosen: Sequence[Metric] = ()) -> str:
     """Return a row per method, dataset and video, with all metrics unless some are `chosen`.
 
-    The last row of a dataset is its total. There are additional columns `coverage` and `notes` if
-    any total has them.
+    The last row of a dataset is its total. There are additional columns `coverage`, `notes` and
+    `selection` if any total has them.
     """
     sets = [
         (dataset, method, scored)
@@ -118,7 +129,11 @@ def as_csv(result: Row, chosen: Sequence[Metric] = ()) -> str:
     every = [row for _, _, scored in sets for row in (*scored["videos"].values(), scored["total"])]
     candidates = [metric.key for metric in chosen] or METRICS
     keys = [key for key in candidates if any(key in row for row in every)]
-    remarks = {"coverage": describe_coverage, "notes": lambda s: "; ".join(s.get("notes", ()))}
+    remarks = {
+        "coverage": describe_coverage,
+        "notes": lambda s: "; ".join(s.get("notes", ())),
+        "selection": describe_selection,
+    }
     remarks = {name: of for name, of in remarks.items() if any(of(s) for _, _, s in sets)}
     out = io.StringIO()
     writer = csv.writer(out, lineterminator="\n")
@@ -231,11 +246,16 @@ def _has_videos(scored: Row) -> bool:
     return any(row["frames"] > 1 for row in scored["videos"].values())
 
 
+def _list_remarks(scored: Row) -> list[str]:
+    """Return the variant of a method, such as `cpu`, and the notes on its results."""
+    return [*filter(None, [scored.get("variant")]), *list_notes(scored)]
+
+
 def _label_totals(methods: Scored) -> list[tuple[str, Row]]:
     """Return name and total of each method, with remarks behind the name."""
     return [
         (
-            f"{method} ({', '.join(list_notes(scored))})" if list_notes(scored) else method,
+            f"{method} ({', '.join(_list_remarks(scored))})" if _list_remarks(scored) else method,
             scored["total"],
         )
         for method, scored in methods.items()
