@@ -16,6 +16,7 @@ from vsodpipe.manifest.schema import Source
 from vsodpipe.report import page, reproduce
 from vsodpipe.report import runs as report_runs
 from vsodpipe.report import scores as report_scores
+from vsodpipe.report import statistics as report_statistics
 from vsodpipe.report import strips as report_strips
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.outcome import Outcome
@@ -59,6 +60,8 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
     if folders:
         result = report_scores.load_or_evaluate(folders, options, reporter, options.scores)
     strips, thumbnails, notes = report_strips.build_strips(result, folders, reporter)
+    statistics, omissions = report_statistics.describe_videos(folders, reporter)
+    notes += omissions
     used = [
         source for source in sources if any(f.source.manifest is source.manifest for f in folders)
     ]
@@ -77,6 +80,7 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
         "manifests": [str(source.file) for source in used],
         "datasets": list(datasets.values()),
         "comparison": _compare_methods(result),
+        "statistics": statistics,
         "strips": strips,
         "notes": notes,
         "runs": [report_runs.describe_run(run) for run in runs],

@@ -22,8 +22,8 @@ Strip = list[list[str]]
 
 def render_page(data: Mapping[str, Any], thumbnails: Sequence[Strip]) -> bytes:
     """Return the page with this content as HTML."""
-    style = _read_asset("report.css")
-    script = _read_asset("report.js")
+    style = _read_asset("report.css") + _read_asset("stats_table.css", "stats")
+    script = _read_asset("stats_table.js", "stats") + _read_asset("report.js")
     policy = (
         f"default-src 'none'; img-src data:; style-src '{_hash_for_policy(style)}'; "
         f"script-src '{_hash_for_policy(script)}'; base-uri 'none'; form-action 'none'"
@@ -50,8 +50,8 @@ def _format_json_block(name: str, value: Any) -> str:
     return f'<script type="application/json" id="{name}">{text}</script>'
 
 
-def _read_asset(name: str) -> str:
-    return resources.files("vsodpipe.report").joinpath(name).read_text(encoding="utf-8")
+def _read_asset(name: str, package: str = "report") -> str:
+    return resources.files(f"vsodpipe.{package}").joinpath(name).read_text(encoding="utf-8")
 
 
 def _hash_for_policy(text: str) -> str:

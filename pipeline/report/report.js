@@ -434,6 +434,11 @@
     }
     section("curves", "Curves", data.datasets.map(curves));
   }
+  if (data.statistics) {
+    const statistics = h("div");
+    renderStats(statistics, data.statistics);
+    section("statistics", "Data", statistics);
+  }
   if (data.strips.length) {
     section("frames", "Frames",
       h("p", { class: "note" }, "The best and worst videos by the first score of the protocol, averaged over all methods, and those where the methods differ most. Move the slider with the arrow keys."),

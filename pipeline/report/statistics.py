@@ -1,0 +1,39 @@
+"""The statistics of the evaluated videos, as `vsodpipe stats` computes them."""
+
+from collections.abc import Sequence
+from typing import Any
+
+from vsodpipe.errors import DataError, shell
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.score.match_maps import Folder
+from vsodpipe.stats import findings, summary
+from vsodpipe.stats.readers import open_reader
+from vsodpipe.stats.results import VideoResults
+from vsodpipe.stats.table import assemble_table
+
+MAX_UNMEASURED_FRAMES = 10_000
+"""Frames that a report measures by itself, at most; that takes a minute or two."""
+MAX_VIDEOS = 2000
+"""Videos that fit on the page."""
+
+
+def describe_videos(
+    folders: Sequence[Folder], reporter: Reporter
+) -> tuple[dict[str, Any] | None, list[str]]:
+    """Return the value that `stats_table.js` shows; without one, perhaps a note that says why."""
+    videos = {f.split.dataset: f for f in folders if not f.split.is_still}.values()
+    if not videos:
+        return None, []
+    manifests = dict.fromkeys(folder.source.file for folder in videos)
+    command = shell("vsodpipe", "stats", *manifests)
+    if sum(len(folder.split.videos) for folder in videos) > MAX_VIDEOS:
+        return None, [f"Statistics of more than {MAX_VIDEOS} videos are not shown. See: {command}"]
+    try:
+        results = VideoResults([open_reader(folder.source, folder.split) for folder in videos])
+        if results.missing_frames > MAX_UNMEASURED_FRAMES:
+            return None, [f"To add the statistics of the videos, first run: {command}"]
+        table = assemble_table(results, results.complete(reporter))
+    except DataError as error:  # metrics need only the masks
+        return None, [f"The statistics of the videos are not shown: {error}"]
+    value = summary.summarise_table(table, findings.list_findings(table))
+    return {key: value[key] for key in ("flow", "columns", "videos", "findings")}, []
