@@ -3,11 +3,12 @@
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.errors import UsageError, shell
+from vsodpipe.datasets import catalogue, next_step
+from vsodpipe.errors import UsageError
 from vsodpipe.flows import record as flow_record
-from vsodpipe.manifest.schema import Split
+from vsodpipe.manifest.schema import MANIFEST_SUFFIXES, Split
 from vsodpipe.models.recipe import Stage
-from vsodpipe.pack import destination, manifest, next_step, summary
+from vsodpipe.pack import manifest, summary
 from vsodpipe.pack.estimate import estimate_pack
 from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.request import plan_requests
@@ -28,24 +29,23 @@ def run(options: PackOptions, reporter: Reporter) -> Outcome:
     requests = plan_requests(options, stage, reporter)
     lines = []
     values = {}
+    command = ""
     for request in requests:
         if options.dry_run:
             value, own_lines = summary.summarize_estimate(
                 request.url, estimate_pack(request.source)
             )
         else:
-            value, own_lines = _pack_request(request, options, reporter)
+            with Cluster(options.cluster, reporter.say) as cluster:
+                result = pack_store(request, cluster, reporter)
+            value, own_lines = _report_result(request, result, reporter)
+            command = command or _propose_next(options, request, result, value["manifest"], stage)
         if stage is not None and stage.data.features:
             value["features"] = _pack_features(options, request.url, stage, reporter)
             own_lines[0] += f", and {value['features'] or 'the features of the frozen encoder'}"
         values[request.source.dataset] = value
         lines += own_lines
-    first = next(iter(values.values()))
-    result = values if len(values) > 1 else first
-    if options.dry_run:
-        return Outcome(result, tuple(lines))
-    command = _propose_next(options, requests[0], first["manifest"], stage)
-    return Outcome(result, tuple(lines), command)
+    return Outcome(values if len(values) > 1 else value, tuple(lines), command)
 
 
 def pack(
@@ -69,12 +69,10 @@ def pack(
         return pack_store(request, cluster, reporter)
 
 
-def _pack_request(
-    request: PackRequest[Any], options: PackOptions, reporter: Reporter
+def _report_result(
+    request: PackRequest[Any], result: PackResult, reporter: Reporter
 ) -> summary.Summary:
-    """Pack a store; one of decoded videos also gets a manifest, as they have no other."""
-    with Cluster(options.cluster, reporter.say) as cluster:
-        result = pack_store(request, cluster, reporter)
+    """Return the summary of a store. Decoded videos get a manifest, as they have no other."""
     source = request.source
     layout = result.layout
     if isinstance(source, FileSource) and source.split.flow is None:
@@ -87,31 +85,50 @@ def _pack_request(
     file = None
     line = f"no manifest, as it has over {manifest.MAX_FRAMES} frames: use VideoDataset"
     if result.frames <= manifest.MAX_FRAMES:
-        file = manifest.write_manifest(result.path, result.attributes, layout)
+        file = manifest.write_manifest(result.path)
         line = f"wrote {file}"
     value, lines = summary.summarize_result(result, file, reporter)
     return value, [*lines, line]
 
 
 def _propose_next(
-    options: PackOptions, request: PackRequest[Any], file: Path | None, stage: Stage | None
+    options: PackOptions,
+    request: PackRequest[Any],
+    result: PackResult,
+    file: Path | None,
+    stage: Stage | None,
 ) -> str:
-    """Return the command to run next: a training if the data allows one, else `vsodpipe store`."""
+    """Return the command to run next: a training if the data allows one, else a preview."""
     source = request.source
-    training = []
+    arrays = result.layout.arrays
+    name = str(file or result.path)
+    if isinstance(source, FileSource) and options.out is None and (stage or source.split.flow):
+        name = _name_manifest(options, source)
+    progress = next_step.DatasetProgress(
+        source.dataset,
+        result.attributes["split"],
+        has_videos=result.frames > len(result.layout.videos),
+        has_masks="gt" in arrays,
+        flow="images" if {"flow", "flow_picture"} & set(arrays) else "none",
+        store=result.path,
+    )
+    network = []
     if stage is not None:
-        training = [str(options.network), *(["--stage", stage.name] if options.stage else [])]
-    if isinstance(source, FileSource):
-        has_flow_images = source.split.flow is not None and source.settings.flow != "raw"
-        training = training or next_step.name_training(source.split, has_flow_images)
-        if training and options.out is None:
-            return next_step.propose_training(options.name, source.root, source.split, training)
-    elif file is not None:
-        attributes = destination.read_attributes(request.url) or {}
-        can_train = {"gt", "flow_picture"} <= set(attributes["arrays"])
-        if training or (can_train and attributes["split"] in ("train", None)):
-            return shell("vsodpipe", "train", *(training or ["dbsnet"]), "--manifest", file)
-    return shell("vsodpipe", "store", request.url, "--preview", f"{source.dataset}.jpg")
+        network = [str(options.network), *(["--stage", stage.name] if options.stage else [])]
+    return next_step.propose_command([progress], next_step.ManifestProgress(name), network=network)
+
+
+def _name_manifest(options: PackOptions, source: FileSource) -> str:
+    """Return what `--manifest` takes for the files that were packed."""
+    if options.name.endswith(MANIFEST_SUFFIXES) or not options.is_dataset:
+        return options.name
+    root = Path(source.root)
+    file = (
+        manifest.FOLDER / f"{catalogue.group_in(catalogue.load_cards(root), options.name)[0]}.json"
+    )
+    if file.is_file():
+        return str(file)
+    return str(root / options.name) if catalogue.data_option(root) else options.name
 
 
 def _choose_stage(options: PackOptions) -> Stage | None:

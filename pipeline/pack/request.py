@@ -18,24 +18,22 @@ from vsodpipe.errors import DataError, UsageError, counted, few
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows import workers
 from vsodpipe.flows.engine_options import EngineOptions
-from vsodpipe.io import archive
-from vsodpipe.manifest.build import group_in
-from vsodpipe.manifest.open import FILES, open_manifest
-from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.manifest.schema import MANIFEST_SUFFIXES, Source, Split
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack import destination, for_stage
 from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.rows import ReadContext
 from vsodpipe.pack.settings import PackSettings, parse_settings, parse_size
-from vsodpipe.pack.sources import dataset_flow, listing, naming
-from vsodpipe.pack.sources.files import FileSource
-from vsodpipe.pack.sources.labels import MaskSource
+from vsodpipe.pack.sources import dataset_flow, listing, mask_search, naming
+from vsodpipe.pack.sources.files import FileSource, find_vectors
+from vsodpipe.pack.sources.labels import MaskSettings
 from vsodpipe.pack.sources.listing import ListedVideo
 from vsodpipe.pack.sources.remainder import RemainderSource
 from vsodpipe.pack.sources.videos import DecodedSource
 from vsodpipe.pack.write import PackRequest
+from vsodpipe.resolve import names
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.store import containers, hdf5_format
+from vsodpipe.store import hdf5_format, schema
 from vsodpipe.store.reader import Store
 
 
@@ -45,16 +43,35 @@ def plan_requests(
     """Return a request for each store to write. Flow files that a dataset lacks are computed."""
     if options.size is not None:
         parse_size(options.size)
-    if options.remove and not options.more and _is_store(options.name):
-        return [_request_removal(options)]
+    if options.remove and not options.more and options.out is None:
+        if (store := _find_store(options)) is not None:
+            return [_request_removal(options, store)]
     if _is_decoded(options, stage, reporter):
-        return [_request_videos(options, stage, reporter)]
-    return _request_files(options, stage, reporter)
+        requests = [_request_videos(options, stage, reporter)]
+    else:
+        requests = _request_files(options, stage, reporter)
+    if options.flow_error is not None:
+        for request in requests:
+            _check_flow_error(request.source.context.settings)
+    return requests
 
 
-def _is_store(name: str) -> bool:
-    is_archive = name.lower().endswith(".zip")
-    return not is_archive and containers.detect_container(name) in ("zarr", "hdf5")
+def _check_flow_error(settings: PackSettings) -> None:
+    """Raise UsageError unless a store with these settings has vectors for `--flow-error`."""
+    if settings.compression != "video":
+        raise UsageError("--flow-error is for --compression video. Add that, or remove it.")
+    if not settings.has_vectors:
+        raise UsageError(
+            "--flow-error: the store gets no flow vectors. Add --engine, such as dis or "
+            "raft_large, and --flow vectors; or remove --flow-error."
+        )
+
+
+def _find_store(options: PackOptions) -> Store | None:
+    """Open the store that is named instead of a source, if there is one that can be written."""
+    if options.name.lower().endswith(".zip") or listing.is_video_argument(options.name):
+        return None
+    return names.find_store(options.name, options.data)
 
 
 def _read_settings(url: str) -> PackSettings | None:
@@ -101,7 +118,8 @@ def _is_decoded(options: PackOptions, stage: Stage | None, reporter: Reporter) -
 
 def _serves_stage(stored: PackSettings, stage: Stage) -> bool:
     wanted = for_stage.choose_options(stage.data)
-    return stored.size == wanted.size and stored.flow in (wanted.flow, "both")
+    # flow images can be rendered from vectors
+    return stored.size == wanted.size and (wanted.flow == "picture" or stored.flow != "picture")
 
 
 def _choose_settings(
@@ -109,8 +127,12 @@ def _choose_settings(
     stage: Stage | None,
     stored: PackSettings | None,
     source: Literal["files", "videos"],
+    files: tuple[Split, str] | None = None,
 ) -> PackSettings:
-    """Return the settings that are given, else those of the store, else the defaults."""
+    """Return the settings that are given, else those of the store, else the defaults.
+
+    `files` are a dataset and its root, which may have flow vectors.
+    """
     if stored is None or stored.source != source:
         is_computed = source == "videos" and options.engine is not None
         # the engine computes the vectors anyway
@@ -125,13 +147,28 @@ def _choose_settings(
         changes["size"] = parse_size(options.size)
     if options.stride is not None or options.fps is not None:
         changes |= {"stride": None if options.stride == 1 else options.stride, "fps": options.fps}
-    for key in ("compression", "flow", "occlusion"):
+    for key in ("compression", "occlusion"):
         if value := getattr(options, key):
             changes[key] = value
+    if options.flow_error is not None:
+        changes["flow_error"] = options.flow_error
+    if options.stored_flow is not None:
+        changes["flow"] = options.stored_flow
+    elif options.compression == "video" and settings.compression != "video":
+        if options.engine is not None or (files is not None and _has_vectors(*files)):
+            changes["flow"] = "raw"  # flow images are rendered from them
     return replace(settings, **changes)
 
 
-def _request_removal(options: PackOptions) -> PackRequest[Any]:
+def _has_vectors(split: Split, root: str) -> bool:
+    """Return whether all videos of a dataset have the vectors that its flow images show."""
+    try:
+        return schema.is_same_flow(split.flow, find_vectors(split, root).record)
+    except DataError:
+        return False
+
+
+def _request_removal(options: PackOptions, named: Store) -> PackRequest[Any]:
     """Return the request of `vsodpipe pack STORE --remove NAME`."""
     plain = PackOptions(
         options.name, remove=options.remove, cluster=options.cluster, data=options.data
@@ -141,7 +178,7 @@ def _request_removal(options: PackOptions) -> PackRequest[Any]:
             f"{options.name}: is a store, from which --remove only removes videos. Leave out the "
             "other options, or name the videos to pack and the store with --out."
         )
-    store = Store(options.name)
+    store = Store(named.url)  # with the name of its dataset, not of its file
     context = ReadContext(parse_settings(store.attributes, store.url))
     if context.settings.source == "files":
         return PackRequest(RemainderSource(store, context), store.url, remove=options.remove)
@@ -156,7 +193,7 @@ def _request_files(
     """Return a request for each dataset of a manifest."""
     if options.device != "auto" and options.engine is None and stage is None:
         raise _make_device_error()
-    whole = open_manifest(options.name, reporter, data=options.data, masks_as=options.masks_as)
+    whole = names.open_source(options.name, reporter, data=options.data, masks_as=options.masks_as)
     splits = whole.manifest.datasets
     if stage is not None:
         splits = for_stage.select_training_splits(splits)
@@ -171,8 +208,10 @@ def _request_files(
         source = whole.of(split)
         url = _choose_target(options, source, split, stage)
         destination.check_name(url, options.container)
+        if source.store is not None and os.path.realpath(url) == os.path.realpath(source.store[0]):
+            raise UsageError(f"{url}: is the store to read from. Name another one with --out.")
         stored = None if options.force else _read_settings(url)
-        settings = _choose_settings(options, stage, stored, "files")
+        settings = _choose_settings(options, stage, stored, "files", (split, source.root))
         files = FileSource(split, source.root, settings, options.skip_bad)
         root = None if "://" in source.root else Path(source.root)
         requests.append(PackRequest(files, url, options.force, options.remove, root, is_disposable))
@@ -186,10 +225,10 @@ def _choose_target(options: PackOptions, source: Source, split: Split, stage: St
     if options.container == "hdf5":
         return f"{for_stage.locate_stores(source)}/{split.dataset}.h5"
     if stage is None and source.store is not None:
-        raise UsageError(f"{source.file}: is the manifest of a store. Name the new one with --out.")
+        raise UsageError(f"{source.file}: is a store already. Name the new one with --out.")
     if stage is None:
         return f"{source.root}/{split.dataset}.zarr"
-    settings = _choose_settings(options, stage, None, "files")
+    settings = _choose_settings(options, stage, None, "files", (split, source.root))
     return for_stage.choose_target(source, split, stage.data, settings)
 
 
@@ -211,21 +250,20 @@ def _request_videos(
     is_official = is_dataset and card.find_card(dataset, root) is not None
     source = DecodedSource(
         dataset=dataset,
-        split=group_in(card.load_cards(root), dataset)[1],
-        videos=videos,
+        split=catalogue.group_in(card.load_cards(root), dataset)[1],
+        videos=mask_search.attach_masks(videos, options.masks, root, reporter),
         context=_create_context(options, stage, stored, url, reporter),
-        masks=MaskSource(
-            _locate_masks(options, reporter), len(videos) == 1, options.masks_as, is_official
-        ),
+        masks=MaskSettings(options.masks_as, is_official),
         keep_unlisted=not is_dataset,
         skip_bad=options.skip_bad,
+        default_url=url if options.out is None and not is_dataset else None,
     )
     return PackRequest(source, url, options.force, options.remove, root)
 
 
 def _check_video_options(options: PackOptions) -> None:
     for name in options.names:
-        if name.endswith(FILES) and not listing.is_video_argument(name):
+        if name.endswith(MANIFEST_SUFFIXES) and not listing.is_video_argument(name):
             raise UsageError(f"{name}: a manifest is packed as it is. Name its dataset instead.")
     if options.container != "zarr" or (options.out or "").endswith(hdf5_format.SUFFIXES):
         raise UsageError("videos are packed into zarr stores only. Use --out NAME.zarr.")
@@ -293,21 +331,3 @@ def _inherit_engine(options: PackOptions, fingerprint: Any, url: str) -> PackOpt
     if needed:
         raise UsageError(f"{url}: its flow is of {name}, from a file. Add {few(needed)}.")
     return replace(options, **{**values, **options.engine_arguments})
-
-
-def _locate_masks(options: PackOptions, reporter: Reporter) -> str | None:
-    """Return the folder of `--masks` for any worker; an archive is unpacked beside itself."""
-    if options.masks is None or "://" in options.masks:
-        return options.masks and options.masks.rstrip("/")
-    path = Path(options.masks).absolute()
-    if path.is_file() and archive.is_archive(path):
-        folder = path.with_name(f"{path.name}_FILES")
-        archive.extract_archive(path, folder, reporter)
-        wrapper = folder / archive.strip_suffixes(path)
-        return str(wrapper if wrapper.is_dir() else folder)
-    if not path.is_dir():
-        raise DataError(
-            f"--masks {options.masks}: expected a folder with a folder of images for each video. "
-            "For the exports of labelling tools, use vsodpipe import --own, then pack its dataset."
-        )
-    return str(path)

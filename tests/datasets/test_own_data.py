@@ -306,10 +306,11 @@ def test_errors_name_the_file_and_leave_nothing(tmp_path: Path) -> None:
     for nothing in ("in", "other_tool.json"):
         with pytest.raises(DataError, match="no masks found.*a folder of images for each video"):
             own(root, file, masks=tmp_path / nothing)
+    (tmp_path / "empty").mkdir()
     for source, words in (
         (tmp_path / "none", "no such file or folder"),
         (tmp_path / "m/a/000.png", "is a single image"),
-        (tmp_path, "no videos found"),
+        (tmp_path / "empty", "no videos found"),
     ):
         with pytest.raises(DataError, match=words):
             own(root, source)

@@ -55,7 +55,7 @@ def add_vectors(root: Path, form: str = "raw") -> None:
     flow_job.compute_dataset_flow(dataset, engine, options, Reporter(quiet=True))
 
 
-def add_feature_array(url: Path | str) -> str:
+def add_feature_array(url: Path | str, labels: bool = True) -> str:
     """Cache the features of a small encoder in a zarr store; return the name of their array."""
     import torch
 
@@ -64,7 +64,7 @@ def add_feature_array(url: Path | str) -> str:
 
     encoder = torch.nn.Conv2d(3, 2, 8, stride=8)
     store = reader.Store(str(url))
-    return add_features(store, encoder, Data(), Compute(), Reporter(quiet=True)).name
+    return add_features(store, encoder, Data(labels=labels), Compute(), Reporter(quiet=True)).name
 
 
 def have_same_files(one: Path, two: Path) -> bool:

@@ -2,7 +2,6 @@
 
 import os
 import signal
-import time
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -23,7 +22,6 @@ from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.schema import Source
 from vsodpipe.pack import settings as pack_settings
 from vsodpipe.pack.estimate import estimate_pack
-from vsodpipe.pack.shard_writer import ShardWriter
 from vsodpipe.pack.sources.files import FileSource
 from vsodpipe.store import reader, zarr_format
 from vsodpipe.stream.readers import FileReader
@@ -177,37 +175,8 @@ def test_a_killed_pack_continues(source: Source, tmp_path: Path, forks: Zygote) 
     assert not [name for name in os.listdir(tmp_path) if name.startswith(".")]
 
 
-def test_a_remote_pack_is_committed_last_and_continues(
-    source: Source, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    url = f"memory://test-{time.time_ns()}/t.zarr"
-    real = ShardWriter.write_files
-    calls = []
-
-    def stops(self: Any, task: Any, *rest: Any) -> Any:
-        if task.number == 2 and not calls:
-            calls.append(task)
-            raise KeyboardInterrupt
-        return real(self, task, *rest)
-
-    monkeypatch.setattr(ShardWriter, "write_files", stops)
-    with pytest.raises(KeyboardInterrupt):
-        pack_train(source, url)
-    system = fsspec.filesystem("memory")
-    shard = f"{url}/img/c/0/0/0/0"
-    before = system.info(shard)["created"]
-    assert system.exists(shard) and not system.exists(f"{url}/zarr.json")
-    with pytest.raises(DataError, match="not a store"):
-        reader.Store(url)
-    assert not pack_train(source, url).kept
-    assert system.info(shard)["created"] == before, "the shard was written again"
-    assert pack_train(source, url).kept
-    assert not [name for name in system.find(url) if "/." in name]
-    with pytest.raises(DataError, match="Use --force"):
-        pack_train(source, url, compression="lossless")
-    pack_train(source, url, compression="lossless", force=True)
-    assert reader.Store(url).codec("flow_picture") == "lz4hc"
-    system.pipe_file("memory://mine/file", b"x")
+def test_a_folder_at_a_url_that_is_no_store_stays(source: Source) -> None:
+    fsspec.filesystem("memory").pipe_file("memory://mine/file", b"x")
     with pytest.raises(DataError, match="is not a store"):
         pack_train(source, "memory://mine", force=True)
 
@@ -271,6 +240,7 @@ def test_sizes() -> None:
     assert pack_settings.parse_size("384") == (384, 384)
     assert pack_settings.parse_size("48x64") == (48, 64)
     assert pack_settings.parse_size("480p") == (480, 854)
+    assert pack_settings.parse_size("short:96") == 96
     assert pack_settings.parse_size("native") is None
     for text in ("0", "x", "3x4x5", "-1", "1e3", ""):
         with pytest.raises(UsageError, match="expected N"):

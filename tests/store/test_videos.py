@@ -124,35 +124,6 @@ def test_fps_follows_the_timestamps_and_repeats_nothing():
     assert scan.select_frames([5, 5.1, 5.4999, 5.6, 8, 8.1, 8.5], two, "") == [0, 2, 4, 6]
 
 
-def test_only_new_videos_are_computed(pack, computed):
-    pack()
-    before = Path("s.zarr/img/c/0/0/0/0").stat().st_ino
-    computed.clear()
-    assert pack()["computed"] == 0
-    Path("clips/a.mp4").touch()
-    write_file("clips/0.mp4", render_shot(4, 6))
-    assert pack()["computed"] == 1 and computed == ["0"] * 6
-    assert Path("s.zarr/img/c/0/0/0/0").stat().st_ino == before
-    pack(out="whole.zarr")
-    assert Store("s.zarr").videos == ["a", "b", "0"] and read_store("s.zarr") == read_store(
-        "whole.zarr"
-    )
-
-
-def test_a_changed_video_is_replaced_and_the_others_are_moved(pack, computed):
-    pack()
-    computed.clear()
-    write_file("clips/a.mp4", render_shot(6, 2))
-    pack()
-    assert computed == ["a"] * 2
-    pack(out="whole/s.zarr")
-    assert Store("s.zarr").fingerprint == Store("whole/s.zarr").fingerprint
-    files = [
-        {p.relative_to(root) for p in Path(root).rglob("*")} for root in ("s.zarr", "whole/s.zarr")
-    ]
-    assert files[0] == files[1], "nothing of the longer store is left"
-
-
 def test_videos_that_are_gone_stay_and_moved_ones_are_recognised(pack, computed):
     pack()
     expected = read_store("s.zarr")
@@ -175,18 +146,7 @@ def test_a_second_native_size_regroups_the_store(vsodpipe):
     assert read_store("s.zarr") == read_store("whole.zarr") and not Path("s.zarr/img").exists()
 
 
-def test_an_open_reader_reads_on_or_is_told(pack):
-    pack()
-    store = Store("s.zarr")
-    expected = store.read(1, 11, "img")
-    write_file("clips/c.mp4", render_shot(4, 6))
-    pack()
-    with pytest.raises(DataError, match="packed anew while it was open"):
-        store.read(1, 11, "img")
-    np.testing.assert_array_equal(Store("s.zarr").read(1, 11, "img"), expected)
-
-
-def test_an_interrupted_job_keeps_the_store_and_its_shards(pack, computed, monkeypatch):
+def test_new_arrivals_do_not_shift_the_shards_of_an_interrupted_job(pack, computed, monkeypatch):
     pack()
     expected = read_store("s.zarr")
     write_file("clips/d.mp4", render_shot(4, 9))
@@ -202,14 +162,6 @@ def test_an_interrupted_job_keeps_the_store_and_its_shards(pack, computed, monke
 
 def interrupt(*_):
     raise KeyboardInterrupt
-
-
-def test_other_settings_need_force(pack):
-    pack()
-    assert "stride null instead of 2. Use --force" in pack("--stride", "2", code=2)
-    assert pack("--stride", "2", "--force")["frames"] == 12
-    pack("--stride", "2", out="whole.zarr")
-    assert read_store("s.zarr") == read_store("whole.zarr")
 
 
 def test_masks_can_come_later_without_new_flow(pack, computed):
@@ -253,23 +205,6 @@ def read_features(url):
     }
 
 
-@pytest.mark.parametrize("url", ["s.zarr", "memory://bucket/s.zarr"])
-def test_a_store_that_grows_computes_features_only_for_new_frames(pack, encoded, url):
-    pack(out=url)
-    name = cache_features(url)
-    for video_name in "cd":
-        write_file(f"clips/{video_name}.mp4", render_shot(4, 3))
-        pack(out=url)
-        assert name not in xarray.open_zarr(url)
-    encoded.clear()
-    name = cache_features(url)
-    assert encoded == list(range(20, 29)), "the last shard of the 23 old frames was not full"
-    assert len(xarray.open_zarr(url)[name]) == 29
-    pack(out="once.zarr")
-    cache_features("once.zarr")
-    assert read_features(url) == read_features("once.zarr")
-
-
 def test_an_interrupted_move_of_features_continues(pack, encoded, monkeypatch):
     pack()
     cache_features("s.zarr")
@@ -306,15 +241,6 @@ def test_features_of_annotated_frames_grow_too(pack, encoded):
     pack("--masks", "masks", out="once.zarr")
     cache_features("once.zarr")
     assert read_features("s.zarr") == read_features("once.zarr")
-
-
-def test_a_changed_video_deletes_the_features_and_says_so(pack, vsodpipe):
-    pack()
-    name = add_feature_array("s.zarr")
-    write_file("clips/a.mp4", render_shot(4, 13))
-    code, _, err = vsodpipe("pack", "clips/*.mp4", *ENGINE, *NATIVE, "--out", "s.zarr")
-    assert code == 0 and f"cached features ({name}) were deleted" in " ".join(err.split())
-    assert not Path("s.zarr", name).exists()
 
 
 def test_new_masks_keep_the_features_listed(pack, vsodpipe):
@@ -387,7 +313,8 @@ def test_all_ways_to_name_videos_give_the_same_store(pack, tmp_path):
 
 def test_a_dataset_gets_its_missing_flow_on_the_way(vsodpipe, data_root):
     code, _, err = vsodpipe("pack", "TINY_train", *ENGINE, "--size", "native")
-    assert code == 0 and "Next: vsodpipe train dbsnet --manifest manifests/TINY_train.json" in err
+    assert code == 0 and "Next: vsodpipe train dbsnet" in err
+    assert err.endswith("--manifest manifests/TINY_train.json\n")
     assert not list(data_root.glob("*/*/FLOW*"))
     computed = read_store("datasets/TINY_train.zarr")
     assert vsodpipe("flow", "TINY_train", *ENGINE, "--format", "raw")[0] == 0

@@ -4,12 +4,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from vsodpipe.datasets import catalogue, flow_hints
+from vsodpipe.datasets import catalogue, next_step
 from vsodpipe.datasets.card import load_cards
 from vsodpipe.datasets.importing.data_folder import ImportSettings
 from vsodpipe.datasets.importing.official import import_dataset
 from vsodpipe.datasets.importing.own import import_own
-from vsodpipe.errors import UsageError, counted, shell
+from vsodpipe.errors import UsageError, counted
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 
@@ -49,11 +49,9 @@ def run(options: ImportOptions, reporter: Reporter) -> Outcome:
         terms = f" ({card.terms})" if card.terms else ""
         cite = f"Please cite: {card.citation}" if card.citation else f"How to cite: {card.home}"
         lines.append(f"{card.title}{terms}. {cite}.")
-    step = "manifest" if card is not None and card.kind == "image" else "flow"
     value = {s.dataset: {"videos": s.videos, "frames": s.frames} for s in imported}
-    flow_options = flow_hints.propose_options(imported[0].dataset, root) if step == "flow" else ()
-    options_of_step = (*flow_options, *catalogue.data_option(root))
-    return Outcome(value, tuple(lines), shell("vsodpipe", step, *value, *options_of_step))
+    command = next_step.propose_command([next_step.inspect_folder(name, root) for name in value])
+    return Outcome(value, tuple(lines), command)
 
 
 def _check_official(options: ImportOptions) -> None:

@@ -314,31 +314,8 @@ def _make_record(video: OwnVideo, stride: int, earlier: derived.Record | None) -
 
 
 def _attach_decoded_frames(video: OwnVideo, length: int, rgb: Path) -> OwnVideo:
-    """Return a video file of `length` frames with those in the folder `rgb`, and their masks.
-
-    Masks may be numbered from 0 or from 1. If the first is 1, they are numbered from 1 if this
-    gives the last frame a mask; otherwise it is ambiguous, which is an error.
-    """
-    files = {mask.stem: mask for mask in video.unmatched}
-    names = [f"{number:05d}" for number in range(length)]
-    positions, _ = own_masks.match_by_position(video, names, video.unmatched)
-    numbers = {} if positions else frame_names.parse_frame_numbers(files)
-    first = min(numbers.values(), default=0)
-    last = max(numbers.values(), default=0)
-    start = 1 if first > 0 and last == length else 0
-    if first == 1 and not start:
-        raise DataError(
-            f"{files[next(iter(numbers))]}: may belong to the first or the second frame of "
-            f"{video.place}. Extract the frames with the numbers of their masks, starting at 1 or "
-            "0, and import that folder: "
-            f"{shell('ffmpeg', '-i', video.place, '-start_number', 1, 'FRAMES/%05d.png')}"
-        )
-    names = [f"{number + start:05d}" for number in range(length)]
-    frames = {names[int(name)]: ImportFrame(img) for name, img in folders.list_frames(rgb).items()}
-    decoded = own_masks.match_masks(replace(video, frames=frames), names, video.unmatched)
-    if not first:
-        return decoded
-    file = files[list(numbers)[-1 if start else 0]]
-    place = "the last frame" if start else f"frame {first}"
-    note = f"{video.name}: masks are numbered from {start}; {file.name} is {place}"
-    return replace(decoded, note=note)
+    """Return a video file of `length` frames with those in the folder `rgb`, and their masks."""
+    files, notes = own_masks.match_to_video_file(str(video.place), length, video.unmatched)
+    frames = {name: ImportFrame(img) for name, img in folders.list_frames(rgb).items()}
+    masks = {name: files.get(int(name), ()) for name in frames}
+    return own_masks.attach_matches(replace(video, frames=frames), masks, notes)

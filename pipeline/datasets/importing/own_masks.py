@@ -3,14 +3,14 @@
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from itertools import chain
 from pathlib import Path
 
 from vsodpipe.datasets import file_tree, folders, frame_names
 from vsodpipe.datasets.folders import is_folder, list_entries, list_images
 from vsodpipe.datasets.importing import annotation_masks
 from vsodpipe.datasets.importing.data_folder import ImportFrame
-from vsodpipe.errors import DataError, few
+from vsodpipe.datasets.importing.mask_folders import VOC_CLASS_FOLDER, MaskFolders
+from vsodpipe.errors import DataError, shell
 from vsodpipe.io import images
 from vsodpipe.runtime.progress import Reporter
 
@@ -18,8 +18,6 @@ _POSITION = re.compile(r"position-(\d+)")
 _CVAT_POSITION = re.compile(r"cvat-(\d+)")
 _CVAT_FRAME = re.compile(r"frame_(\d{6})")
 """Names that CVAT gives to the frames of a video, by position."""
-VOC_CLASS_FOLDER = "SegmentationClass"
-"""The folder of masks in exports as PASCAL VOC."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,8 +49,8 @@ class MaskFinder:
     classes: Sequence[str]
     videos: Sequence[OwnVideo]
     reporter: Reporter
-    mask_folders: dict[Path, dict[Path, set[str]]] = field(default_factory=dict)
-    """By source: each folder with masks, and the names of videos in its path."""
+    mask_folders: dict[Path, MaskFolders] = field(default_factory=dict)
+    """By source."""
 
     def attach_masks(self, video: OwnVideo) -> OwnVideo:
         """Return `video` with its masks."""
@@ -65,9 +63,11 @@ class MaskFinder:
                 self.mask_folders[place] = self._list_mask_folders(place, is_beside)
             # clip/GT always has the masks of clip/RGB or clip, even if there are other videos
             is_own = (self.source is None and own in (place, place.parent)) or place == video.place
-            folder = _choose_mask_folder(self.mask_folders[place], video.name, is_own or is_alone)
-            if folder is not None:
-                names = self.mask_folders[place][folder]
+            index = self.mask_folders[place]
+            named = index.list_named(video.name)
+            if (chosen := index.choose_folder(video.name, named, is_own or is_alone)) is not None:
+                folder = Path(index.locate(chosen))
+                names = index.names[chosen]
                 # one level up, they may be of anything
                 is_far = self.source is None and own.parent.parent == place.parent
                 if is_alone and video.name not in names and (names or is_far):
@@ -78,11 +78,8 @@ class MaskFinder:
                 return replace(video, unmatched=tuple(list_images(folder)))
         return match_masks(video, list(video.frames), video.unmatched) if video.unmatched else video
 
-    def _list_mask_folders(self, source: Path, is_beside: bool) -> dict[Path, set[str]]:
-        """Return the entry of `mask_folders` for `source`, without masks of neighbouring videos.
-
-        Names that no video has are included, but not usual ones, such as masks.
-        """
+    def _list_mask_folders(self, source: Path, is_beside: bool) -> MaskFolders:
+        """Return the entry of `mask_folders` for `source`, without masks of neighbouring videos."""
         target = self.work / f"{len(self.mask_folders)}-{source.name}"
         ours = [video.name for video in self.videos]
         files = {video.place for video in self.videos}
@@ -90,27 +87,14 @@ class MaskFinder:
             source, target, self.classes, self.reporter, files, is_beside
         )
         if folder is None or not is_folder(folder):
-            return {}
+            return MaskFolders(str(source), (), source.stem, ())
         neighbours = {
             path.stem if path.suffix.lower() in images.VIDEO_SUFFIXES else path.name
             for parent in {_get_video_path(video).parent for video in self.videos}
             for path in (() if parent.is_relative_to(folder.absolute()) else list_entries(parent))
         } - {*ours, source.stem}
-        places: dict[Path, list[str]] = {}
-        for path in map(Path, file_tree.scan_folder(folder)):
-            # exports have the masks of classes and of objects, and sometimes the frames
-            is_mask = (
-                folders.guess_kind(path) in (None, "gt") and "SegmentationObject" not in path.parts
-            )
-            if is_mask and list_images(folder / path):
-                names = [part for part in path.parts if folders.guess_kind(Path(part)) is None]
-                places[folder / path] = [
-                    n for n in names if n not in (source.stem, VOC_CLASS_FOLDER)
-                ]
-        parts = dict.fromkeys(chain.from_iterable(places.values()))
-        video_of = frame_names.match_names([*ours, *neighbours], parts, stills=True).frames
-        named = {path: {video_of.get(n, n) for n in names} for path, names in places.items()}
-        return {path: names for path, names in named.items() if names.isdisjoint(neighbours)}
+        paths = [path for path in file_tree.scan_folder(folder) if list_images(folder / path)]
+        return MaskFolders(str(folder), paths, source.stem, ours, neighbours)
 
 
 def _get_video_path(video: OwnVideo) -> Path:
@@ -146,33 +130,63 @@ def find_mask_sources(video: Path) -> list[Path]:
     return [*named, *exports]
 
 
-def _choose_mask_folder(places: Mapping[Path, set[str]], name: str, belongs: bool) -> Path | None:
-    """Return the folder with the masks of the video `name`, the one whose path has its name.
-
-    If all masks in these `places` belong to the video, it may also have another name. Raises
-    DataError if there are several.
-    """
-    named = [path for path, names in places.items() if name in names]
-    chosen = named or (list(places) if belongs else [])
-    for folder in chosen:
-        if all(path.is_relative_to(folder) for path in chosen):
-            return folder
-    if belongs and chosen:
-        inside = few(list(map(str, chosen)))
-        raise DataError(f"{name}: has masks in {inside}. Name one of them with --masks.")
-    return None
-
-
 def match_masks(video: OwnVideo, names: Sequence[str], masks: Sequence[Path]) -> OwnVideo:
-    """Return `video` with `masks` matched to its frames by `names`, and a note on assumptions.
+    """Return `video` with `masks` matched to its frames by `names`; see `match_to_frames`."""
+    return attach_matches(video, *match_to_frames(str(video.place), names, masks))
 
-    Raises DataError for masks without a frame, and if it is not certain which frame they show.
+
+def attach_matches(
+    video: OwnVideo, files: Mapping[str, tuple[Path, ...]], notes: Sequence[str]
+) -> OwnVideo:
+    """Return `video` with the masks of its frames, and a note on what was assumed."""
+    note = f"{video.name}: {'; '.join(notes)}" if notes else ""
+    frames = {name: replace(f, masks=files.get(name, ())) for name, f in video.frames.items()}
+    return replace(video, frames=frames, unmatched=(), note=note)
+
+
+def match_to_video_file(
+    place: str, length: int, masks: Sequence[Path], *, assume_zero: bool = False
+) -> tuple[dict[int, tuple[Path, ...]], list[str]]:
+    """Do the same as `match_to_frames` for a video file of `length` frames, by their positions.
+
+    Masks may be numbered from 0 or from 1. If the first is 1, they are numbered from 1 if this
+    gives the last frame a mask; otherwise it is ambiguous, which is an error unless `assume_zero`.
     """
-    numbered, notes = match_by_position(video, names, masks)
+    files = {mask.stem: mask for mask in masks}
+    positions, _ = _match_by_position(place, [f"{n:05d}" for n in range(length)], masks)
+    is_counted = not positions and not frame_names.are_times(files)  # as with numbers of objects
+    numbers = frame_names.parse_frame_numbers(files) if is_counted else {}
+    first = min(numbers.values(), default=0)
+    last = max(numbers.values(), default=0)
+    start = 1 if first > 0 and last == length else 0
+    if first == 1 and not start and not assume_zero:
+        raise DataError(
+            f"{files[next(iter(numbers))]}: may belong to the first or the second frame of "
+            f"{place}. Extract the frames with the numbers of their masks, starting at 1 or "
+            "0, and import that folder: "
+            f"{shell('ffmpeg', '-i', place, '-start_number', 1, 'FRAMES/%05d.png')}"
+        )
+    matches, notes = match_to_frames(place, [f"{n + start:05d}" for n in range(length)], masks)
+    if first:
+        file = files[list(numbers)[-1 if start else 0]]
+        frame = "the last frame" if start else f"frame {first}"
+        notes = [f"masks are numbered from {start}; {file.name} is {frame}"]
+    return {int(name) - start: own for name, own in matches.items()}, notes
+
+
+def match_to_frames(
+    place: str, names: Sequence[str], masks: Sequence[Path]
+) -> tuple[dict[str, tuple[Path, ...]], list[str]]:
+    """Return the masks of each frame of the video at `place`, and notes on what was assumed.
+
+    Only the names of the files matter. Raises DataError for masks without a frame, and if it is not
+    certain which frame they show.
+    """
+    numbered, notes = _match_by_position(place, names, masks)
     matches = numbered or frame_names.match_files(names, masks)
     if matches.extra:
         raise DataError(
-            f"{video.place}: {len(matches.extra)} masks match no frame by number (first: "
+            f"{place}: {len(matches.extra)} masks match no frame by number (first: "
             f"{min(matches.extra)}). The {len(names)} frames are {names[0]} to {names[-1]}. Rename "
             "or remove these masks."
         )
@@ -187,16 +201,11 @@ def match_masks(video: OwnVideo, names: Sequence[str], masks: Sequence[Path]) ->
     masked = [name in matches.files for name in names]
     if 1 < sum(masked) < len(names) and all(masked[: sum(masked)]):
         notes.append(f"only the first {sum(masked)} frames have masks, according to their numbers")
-    note = f"{video.name}: {'; '.join(notes)}" if notes else ""
-    frames = {
-        name: replace(frame, masks=matches.files.get(name, ()))
-        for name, frame in video.frames.items()
-    }
-    return replace(video, frames=frames, unmatched=(), note=note)
+    return matches.files, notes
 
 
-def match_by_position(
-    video: OwnVideo, names: Sequence[str], masks: Sequence[Path]
+def _match_by_position(
+    place: str, names: Sequence[str], masks: Sequence[Path]
 ) -> tuple[frame_names.FileMatch[Path] | None, list[str]]:
     """Match masks that labelling tools number by position or task, not by the names of frames."""
     stems = {mask.stem for mask in masks}
@@ -211,7 +220,7 @@ def match_by_position(
     if tasks := {
         m: task for m in masks if (task := annotation_masks.LABEL_STUDIO_NAME.fullmatch(m.stem))
     }:
-        positions, notes = _place_tasks(video, names, tasks)
+        positions, notes = _place_tasks(place, names, tasks)
         masks = [mask for mask in masks if mask in positions or mask not in tasks]
     elif stems and all(map(_CVAT_POSITION.fullmatch, stems)):
         positions = _place_cvat_frames(names, masks)
@@ -229,7 +238,7 @@ def match_by_position(
 
 
 def _place_tasks(
-    video: OwnVideo, names: Sequence[str], tasks: Mapping[Path, re.Match[str]]
+    place: str, names: Sequence[str], tasks: Mapping[Path, re.Match[str]]
 ) -> tuple[dict[Path, int], list[str]]:
     """Return the frame position of Label Studio's masks, and notes on what was assumed.
 
@@ -239,7 +248,7 @@ def _place_tasks(
     latest = dict(sorted(numbers.values()))
     if len(latest) != len(names):
         raise DataError(
-            f"{video.place}: Label Studio names masks by task, not by frame, and there are "
+            f"{place}: Label Studio names masks by task, not by frame, and there are "
             f"{len(latest)} tasks for {len(names)} frames. Export them as JSON, which has the "
             "names of the frames, and import that file."
         )

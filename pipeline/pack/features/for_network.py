@@ -5,7 +5,7 @@ import torch
 from vsodpipe import models
 from vsodpipe.errors import UsageError, shell
 from vsodpipe.models import checkpoint, frozen, own_file
-from vsodpipe.models.choose import choose_stages, name_cpu_stages
+from vsodpipe.models.choose import choose_stage_names, choose_stages
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack.features.add_features import Compute, add_features
 from vsodpipe.runtime import devices
@@ -16,8 +16,8 @@ from vsodpipe.store.reader import Store
 def choose_stage(network: str, stage: str | None, device: str) -> Stage:
     """Return the named stage of `network`, or else the last one that `train` runs on `device`."""
     model = own_file.register_network(network)
-    on_cpu = name_cpu_stages(model) if devices.resolve_device(device) == "cpu" else ()
-    return choose_stages(model, [stage] if stage else on_cpu, (), None)[-1]
+    stages = [stage] if stage else choose_stage_names(model, devices.resolve_device(device))
+    return choose_stages(model, stages, (), None)[-1]
 
 
 def pack_features(

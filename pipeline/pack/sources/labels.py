@@ -1,129 +1,219 @@
-"""Finding the masks of a video, matching them to its frames, and checking them, on a worker."""
+"""Matching the masks of a video to its frames, and checking them, on a worker."""
 
 import hashlib
 import json
+import os
 import zlib
-from collections.abc import Sequence
-from dataclasses import dataclass
-from pathlib import PurePosixPath
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
+from itertools import pairwise
+from pathlib import Path
+from typing import Any
 
-from vsodpipe.datasets import frame_names, mask_survey
+from vsodpipe.datasets import mask_survey
+from vsodpipe.datasets.importing import own_masks
 from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, counted
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.pack.sources import file_rows, listing
 from vsodpipe.pack.sources.listing import ListedVideo
-from vsodpipe.pack.sources.scanned import Frames, Labels, compress
+from vsodpipe.pack.sources.scanned import Frames, Labels, ScannedVideo, compress
 
 FILE_ARRAYS = ("gt", "depth", "thermal")
 """Arrays that come from files beside the frames."""
 
 
 @dataclass(frozen=True)
-class MaskSource:
-    """Where the masks are, and how to read them."""
+class MaskSettings:
+    """How to read masks."""
 
-    folder: str | None = None
-    """Path or URL of `--masks`, with a folder for each video."""
-    is_single: bool = False
-    """Whether there is one video only, whose masks may lie in `folder` itself."""
     choice: str | None = None
     """The value of `--masks-as`."""
     is_official: bool = False
     """Whether they belong to a published dataset, whose background is dark."""
 
 
-def scan_labels(source: ListedVideo, frames: Frames, masks: MaskSource, known: Labels) -> Labels:
-    """Return the labels of a video: `known`, if their files are unchanged or were not asked for.
+def scan_labels(
+    source: ListedVideo,
+    frames: Frames,
+    masks: MaskSettings,
+    previous: ScannedVideo | None,
+    cached: Labels,
+) -> Labels:
+    """Return the labels of a video: those that the store has of it, `previous`, or `cached` ones.
 
-    Raises DataError for masks that match no frame, have another size or cannot be decoded.
+    They are read anew if files have changed. Masks of another folder are added to the previous
+    ones. Raises DataError for masks that match no frame, have another size, cannot be decoded, or
+    are gone and would be lost.
     """
-    if masks.folder is None and not source.frames:
-        return known
-    files = {
+    known = previous.labels if previous else Labels()
+    files: dict[str, dict[str, Any]] = {
         array: {f.name: str(getattr(f, array)) for f in source.frames if getattr(f, array)}
         for array in FILE_ARRAYS
     }
-    listed = _list_masks(source, masks)
-    if listed:
+    earlier = _list_matched_masks(previous)
+    earlier_folders = dict.fromkeys(_get_folder(urls[0]) for urls in earlier.values())
+    current = _list_masks(source, earlier_folders)
+    if current:
         files["gt"] = {}
-    stamps = {
-        url: listing.read_stamp(url) for by_name in files.values() for url in by_name.values()
-    }
-    stamp = _hash_json([stamps, listed, masks.choice, frames.numbers, frames.size])
-    if not stamps and not listed:
-        return Labels()
-    if stamp == known.stamp:
+    elif files["gt"]:
+        earlier, earlier_folders = {}, {}
+    stamps = {url: listing.read_stamp(url) for own in files.values() for url in own.values()}
+    if not stamps and not current:
+        if not earlier:
+            return Labels()
+        if previous and known.stamp and previous.frames.numbers == frames.numbers:
+            return known
+    current_folder = _get_folder(next(iter(current), ""))
+    listings = [_list_images(folder) for folder in earlier_folders if folder != current_folder]
+    listed = {url: stamp for own in (*listings, current) for url, stamp in own.items()}
+
+    def hash_files(choice: str | None) -> str:
+        return _hash_json([stamps, listed, choice, frames.numbers, frames.size])
+
+    choices = [masks.choice] if masks.choice else [None, *mask_survey.CHOICES]
+    if known.stamp in map(hash_files, choices):
         return known
-    note = ""
-    if listed:
-        files["gt"], note = _match_masks(source, frames.total, list(listed))
+    if cached.stamp == hash_files(masks.choice):
+        return cached
+    notes: list[str] = []
+    for own in filter(None, listings):
+        files["gt"] |= _match_masks(source, frames, list(own))[0]
+    files["gt"] |= {
+        n: urls for n, urls in earlier.items() if n in files["gt"] and urls[0] in listed
+    }
+    if current:
+        matches, notes = _match_masks(source, frames, list(current))
+        if others := files["gt"].keys() - matches.keys():
+            notes.append(f"keeps {counted(len(others), 'mask')} of an earlier --masks folder")
+        files["gt"] = {**{name: files["gt"][name] for name in others}, **matches}
+    for name, urls in earlier.items():
+        if name not in files["gt"] and _get_folder(urls[0]) != current_folder:
+            raise DataError(
+                f"{source.url}: its stored masks would be lost, as {urls[0]} is gone. Restore it, "
+                "name its new place with --masks, or first take the video out with --remove."
+            )
+    labels = _read_labels(files, frames, masks, is_matched=bool(listed))
+    return replace(labels, stamp=hash_files(masks.choice), note="; ".join(notes))
+
+
+def _read_labels(
+    files: Mapping[str, Mapping[str, Any]], frames: Frames, masks: MaskSettings, is_matched: bool
+) -> Labels:
+    """Check the `files` of the stored frames: array -> frame -> a file, or a list of masks."""
     names = frames.list_names()
-    stored = {array: [by_name.get(name) for name in names] for array, by_name in files.items()}
+    stored = {array: [_unwrap(own.get(name)) for name in names] for array, own in files.items()}
     stored = {array: urls for array, urls in stored.items() if any(urls)}
+    mask_files = [file for file in stored.get("gt", ()) if file]
     survey = mask_survey.survey_masks(
-        [url for url in stored.get("gt", ()) if url],
+        [url for file in mask_files for url in _wrap(file)],
         choice=masks.choice,
         expected=WHITE_ON_BLACK if masks.is_official else None,
         official=masks.is_official,
     )
     checksums = {
-        array: [url and _check_file(url, array, frames, survey.reading) for url in urls]
+        array: [
+            file
+            and _unwrap([_check_file(url, array, frames, survey.reading) for url in _wrap(file)])
+            for file in urls
+        ]
         for array, urls in stored.items()
     }
-    content = _hash_json([checksums, str(survey.reading)])
     beside = {
         array: {str(place): url for place, url in enumerate(urls) if url}
         for array, urls in stored.items()
-        if array != "gt" or not listed
+        if array != "gt" or not is_matched
     }
     return Labels(
-        stamp=stamp,
-        content=content,
+        content=_hash_json([checksums, str(survey.reading)]),
         arrays=tuple(stored),
         files=compress(stored),
         reading=str(survey.reading),
         foreground=survey.foreground,
-        note=note,
         fingerprints=tuple(zip(beside, compute_fingerprints(beside.values()), strict=True)),
+        left_out=len(files["gt"]) - len(mask_files),
     )
 
 
-def _list_masks(source: ListedVideo, masks: MaskSource) -> dict[str, str]:
-    """Return URL and stamp of each mask of a video that has yet to be matched to a frame."""
-    if masks.folder is None:
+def _wrap(file: str | Sequence[str]) -> list[str]:
+    return [file] if isinstance(file, str) else list(file)
+
+
+def _unwrap(values: Any) -> Any:
+    """Return the only item of a list, and anything else as it is."""
+    return values[0] if isinstance(values, list) and len(values) == 1 else values
+
+
+def _get_folder(url: str) -> str:
+    return url.rpartition("/")[0] if "://" in url else os.path.dirname(url)
+
+
+def _list_matched_masks(video: ScannedVideo | None) -> dict[str, list[str]]:
+    """Return frame -> its stored masks, unless these are a part of the video's own layout."""
+    if video is None or "gt" not in video.labels.arrays or "gt" in dict(video.labels.fingerprints):
+        return {}
+    pairs = zip(video.list_names(), video.labels.list_files()["gt"], strict=True)
+    return {name: _wrap(file) for name, file in pairs if file}
+
+
+def _list_masks(source: ListedVideo, earlier_folders: Collection[str]) -> dict[str, str]:
+    """Return URL and stamp of each mask that has yet to be matched to a frame of `source`."""
+    folder = source.mask_folder
+    if folder is None:
         return {str(mask): listing.read_stamp(str(mask)) for mask in source.masks}
-    stem = PurePosixPath(source.url.partition("?")[0]).stem
-    names = [source.name, *([] if source.frames else [stem]), *([""] if masks.is_single else [])]
-    for name in dict.fromkeys(names):
-        files = listing.list_files(f"{masks.folder}/{name}".rstrip("/"))
-        if mask_files := {url: stamp for url, stamp in files.items() if _is_image(url)}:
-            return mask_files
-    return {}
+    has_others = earlier_folders and folder not in earlier_folders
+    if has_others and not source.is_mask_folder_named:  # those that the user has named stay
+        return {}
+    return _list_images(folder)
 
 
-def _is_image(url: str) -> bool:
-    path = PurePosixPath(url)
-    return path.suffix.lower() in images.IMAGE_SUFFIXES and not path.name.startswith(".")
+def _list_images(folder: str) -> dict[str, str]:
+    paths = {
+        url: (listing.to_path(url), stamp) for url, stamp in listing.list_files(folder).items()
+    }
+    return {
+        url: stamp
+        for url, (path, stamp) in paths.items()
+        if path.suffix.lower() in images.IMAGE_SUFFIXES and not path.name.startswith(".")
+    }
 
 
 def _match_masks(
-    source: ListedVideo, total: int, urls: Sequence[str]
-) -> tuple[dict[str, str], str]:
-    """Return frame name -> mask, and what was assumed. `total` is the length of the video."""
-    names = [frame.name for frame in source.frames] or [f"{n:05d}" for n in range(total)]
-    by_path = {PurePosixPath(url): url for url in urls}
-    matches = frame_names.match_files(names, by_path)
-    if matches.extra:
-        raise DataError(
-            f"{source.url}: {len(matches.extra)} masks match no frame by number (first: "
-            f"{by_path[min(matches.extra)]}). The {len(names)} frames are {names[0]} to "
-            f"{names[-1]}. Rename or remove these masks."
+    source: ListedVideo, frames: Frames, urls: Sequence[str]
+) -> tuple[dict[str, list[str]], list[str]]:
+    """Return frame name -> its masks, also for frames that are not stored, and what was assumed."""
+    by_path = {Path(listing.to_path(url)): url for url in urls}
+    if source.frames:
+        names = [frame.name for frame in source.frames]
+        matches, notes = own_masks.match_to_frames(source.url, names, list(by_path))
+        positions = [position for position, name in enumerate(names) if name in matches]
+    else:
+        by_position, notes = own_masks.match_to_video_file(
+            source.url, frames.total, list(by_path), assume_zero=True
         )
-    note = f"{matches.describe_shift('mask')}: paired in order" if matches.shift else ""
-    return {name: by_path[path] for name, path in matches.require_one_per_frame().items()}, note
+        matches = {f"{position:05d}": paths for position, paths in by_position.items()}
+        positions = sorted(by_position)
+    _check_numbering(source.url, positions, frames)
+    return {name: [by_path[path] for path in paths] for name, paths in matches.items()}, notes
+
+
+def _check_numbering(url: str, positions: Sequence[int], frames: Frames) -> None:
+    """Raise DataError if masks at these ascending `positions` seem to count the selected frames.
+
+    Such a series ends where the selection ends, long before the video does.
+    """
+    if len(positions) < 2 or set(positions) <= set(frames.list_numbers()):
+        return
+    step = min(later - earlier for earlier, later in pairwise(positions))
+    last = positions[-1]
+    if last - 1 <= frames.count <= last + step < frames.total:
+        raise DataError(
+            f"{url}: its masks end at number {last}, so they seem to count the {frames.count} "
+            f"frames that --stride or --fps selects, not all {frames.total}. Number each mask as "
+            "its frame in the whole video; if they are, remove those of frames that are not stored."
+        )
 
 
 def _check_file(url: str, array: str, frames: Frames, reading: MaskEncoding) -> int:

@@ -1,21 +1,24 @@
 """Listing the videos to pack: paths, URLs, globs, archives, datasets, and lists of files."""
 
 import glob
+import hashlib
 import os
+import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path, PurePosixPath
 from urllib.parse import unquote, urlsplit
 
 from vsodpipe.datasets import catalogue, folders, select
 from vsodpipe.datasets.catalogue import FrameFiles, VideoFiles
+from vsodpipe.datasets.importing.data_folder import UNPACKED_FOLDER
 from vsodpipe.errors import DataError, MissingFileError, UsageError
-from vsodpipe.io import archive, images, remote, remote_listing
+from vsodpipe.io import archive, images, remote, remote_listing, text
 from vsodpipe.io.files import make_read_error
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.io.remote_file import RemoteFile
-from vsodpipe.io.text import read_text
 from vsodpipe.io.video import Location
 from vsodpipe.pack.settings import check_video_count
 from vsodpipe.pack.sources.scanned import ScannedVideo
@@ -35,23 +38,27 @@ class ListedVideo:
     """The files of a folder of frames."""
     masks: tuple[Path, ...] = ()
     """Masks found beside the frames, if they are not matched to them yet."""
+    mask_folder: str | None = None
+    """Path or URL of the folder with its masks, if they are elsewhere."""
+    is_mask_folder_named: bool = True
+    """Whether that is in `--masks`, and not just found beside the video."""
 
 
 def is_video_argument(name: str) -> bool:
     """Return whether an argument of `pack` names video files, rather than a dataset or manifest."""
     if _is_video_list(name):
         return True
+    if name.rstrip("/").endswith(folders.STORE_SUFFIXES):
+        return False
     if "://" in name:
-        return name.endswith("/") or remote_listing.has_wildcards(name) or _is_video_file(name)
+        return name.endswith("/") or remote_listing.has_wildcards(name) or is_video_file(name)
     path = Path(name)
     if path.is_dir():
         is_dataset = catalogue.has_videos(path) or bool(folders.list_images(path))
-        return not is_dataset and any(
-            _is_video_file(str(file)) for file in folders.list_entries(path)
-        )
+        return not is_dataset and select.has_video_files(path, depth=2)
     if path.is_file():
-        return _is_video_file(name) or archive.is_archive(path)
-    return glob.has_magic(name) or _is_video_file(name)
+        return is_video_file(name) or archive.is_archive(path)
+    return glob.has_magic(name) or is_video_file(name)
 
 
 def find_sources(names: Sequence[str], root: Path, reporter: Reporter) -> list[ListedVideo]:
@@ -63,9 +70,20 @@ def find_sources(names: Sequence[str], root: Path, reporter: Reporter) -> list[L
     local = []
     for name in names:
         if _is_video_list(name):
-            sources += map(_make_source, _read_list(name))
+            rows = _read_rows(name)
+            check_video_count(len(sources) + len(rows))
+            sources += map(_make_source, _parse_list(name, rows))
         elif "://" in name:
             sources += _list_remote(name)
+        elif (
+            Path(name).is_file()
+            and archive.is_archive(Path(name))
+            and not _is_in_writable_folder(Path(name))
+        ):
+            datasets = select.find_at_paths(
+                [name], reporter, partial(choose_unpacked_folder, root=root)
+            )
+            sources += _describe_local([video for dataset in datasets for video in dataset.videos])
         else:
             local.append(name)
     matches = sum(len(glob.glob(name, recursive=True)) for name in local if glob.has_magic(name))
@@ -74,6 +92,18 @@ def find_sources(names: Sequence[str], root: Path, reporter: Reporter) -> list[L
         sources += _describe_local(select.find_videos(local, root, reporter).videos)
     check_video_count(len(sources))
     return list({source.url: source for source in sources}.values())
+
+
+def choose_unpacked_folder(file: Path, root: Path) -> Path:
+    """Return where to unpack an archive: beside it, or if that is read-only, in the data root."""
+    if _is_in_writable_folder(file):
+        return file.with_name(f"{file.name}_FILES")
+    place = hashlib.sha256(os.fsencode(os.path.abspath(file))).hexdigest()[:8]
+    return (root / UNPACKED_FOLDER / f"{file.name}_{place}").absolute()
+
+
+def _is_in_writable_folder(file: Path) -> bool:
+    return os.access(file.absolute().parent, os.W_OK)
 
 
 def locate_file(url: str, stamp: str) -> Location:
@@ -115,47 +145,101 @@ def list_files(folder: str) -> dict[str, str]:
     return {url: stamps[url] for url in sorted(stamps, key=images.natural_key)}
 
 
-def _to_path(name: str) -> PurePosixPath:
+def to_path(name: str) -> PurePosixPath:
+    """Return a path or URL as a path, for its names; that of a web server without its query."""
     is_web = name.startswith(("http://", "https://"))
     return PurePosixPath(unquote(urlsplit(name).path) if is_web else name)
 
 
-def _is_video_file(name: str) -> bool:
-    path = _to_path(name)
+def is_video_file(name: str) -> bool:
+    """Return whether a path or URL has the name of a video file."""
+    path = to_path(name)
     return path.suffix.lower() in images.VIDEO_SUFFIXES and not path.name.startswith(".")
 
 
 def _make_source(url: str, stamp: str | None = None) -> ListedVideo:
-    return ListedVideo(url, _to_path(url).stem, stamp)
+    return ListedVideo(url, to_path(url).stem, stamp)
 
 
 def _is_video_list(name: str) -> bool:
-    """Return whether `name` is a text file that lists videos, not the frames of a manifest."""
-    if _to_path(name).suffix.lower() != ".txt" or not ("://" in name or Path(name).is_file()):
+    """Return whether `name` is a text file that lists videos, not the frames of a manifest.
+
+    Raises UsageError for a list without any row.
+    """
+    is_list = to_path(name).suffix.lower() in text.LIST_SUFFIXES
+    if not is_list or not ("://" in name or Path(name).is_file()):
         return False
     try:
-        return _is_video_file(next(_read_list(name), ""))
+        rows = _read_rows(name)
     except DataError:  # reported when it is read as a manifest
         return False
+    if not rows:
+        raise UsageError(
+            f"{name}: the list is empty. Write the path or URL of a video on each line."
+        )
+    return any(_find_video(row) for _, row in rows[:2])  # the first may be a header
 
 
-def _read_list(name: str) -> Iterator[str]:
-    """Yield the lines of a list as URLs or absolute paths; relative ones start at the list."""
-    for line in map(str.strip, read_text(name, file_names=True).splitlines()):
-        if not line or line.startswith("#"):
+def _read_rows(name: str) -> list[tuple[int, str]]:
+    return list(text.split_rows(text.read_text(name, file_names=True)))
+
+
+def _find_video(row: str) -> str | None:
+    """Return the video in a row of a list, which may have other columns, such as a class."""
+    # a web server's URL may have any of the separators in its query
+    if is_video_file(row) and row.startswith(("http://", "https://")):
+        return re.split(r"\s", row)[0] if "?" in row else row
+    for separator in "\t,;":
+        if separator in row or row.startswith(("'", '"')):
+            cells = text.split_cells(row, separator)
+            if videos := [cell for cell in cells if is_video_file(cell)]:
+                return videos[0]
+    words = row.split(" ")
+    starts = (" ".join(words[:count]) for count in range(len(words), 0, -1))
+    return next(filter(is_video_file, starts), None)
+
+
+def _parse_list(name: str, rows: Sequence[tuple[int, str]]) -> Iterator[str]:
+    """Yield the videos of a list as URLs or absolute paths; relative ones start at the list."""
+    for position, (number, row) in enumerate(rows):
+        video = _find_video(row)
+        if video is None and not position:  # a header
             continue
-        if "://" in name and "://" not in line:
-            yield f"{name.rpartition('/')[0]}/{line.lstrip('/')}"
-        elif "://" in name and line.startswith(("file:", "local:")):
-            raise DataError(f"{name}: lists the local file {line}. Copy the list to this machine.")
-        else:
-            yield line if "://" in line else os.path.abspath(Path(name).parent / line)
+        is_ambiguous = video != row and is_video_file(row)  # `Surf, day 1.mp4`, or `surfing,a.mp4`
+        if video is None and re.search(r"[\s,;]", row):
+            raise DataError(
+                f"{name}: line {number} names no video file. Write the path or URL of one video "
+                "on each line; other columns are ignored."
+            )
+        if video is None or (is_ambiguous and _is_one_name(name, row)):
+            video = row
+        yield _locate_entry(name, video)
+
+
+def _is_one_name(name: str, row: str) -> bool:
+    """Return whether a row of the list `name` is the name of one file, despite its separators."""
+    url = _locate_entry(name, row)
+    return (
+        to_path(name).suffix.lower() == ".txt" and "\t" not in row
+        if "://" in url
+        else os.path.isfile(url)
+    )
+
+
+def _locate_entry(name: str, entry: str) -> str:
+    if "://" not in name:
+        # as the file system would name these bytes, which differs in an ASCII locale
+        path = os.fsdecode(entry.encode(errors="surrogateescape"))
+        return entry if "://" in entry else os.path.abspath(Path(name).parent / path)
+    if entry.startswith(("file:", "local:")):
+        raise DataError(f"{name}: lists the local file {entry}. Copy the list to this machine.")
+    return entry if "://" in entry else f"{name.rpartition('/')[0]}/{entry.lstrip('/')}"
 
 
 def _list_remote(url: str) -> list[ListedVideo]:
-    if not remote_listing.has_wildcards(url) and _is_video_file(url):
+    if not remote_listing.has_wildcards(url) and is_video_file(url):
         return [_make_source(url)]
-    if not remote_listing.has_wildcards(url) and _to_path(url).suffix.lower() in (
+    if not remote_listing.has_wildcards(url) and to_path(url).suffix.lower() in (
         ".zip",
         ".tar",
         ".gz",
@@ -167,7 +251,7 @@ def _list_remote(url: str) -> list[ListedVideo]:
     sources = [
         _make_source(file, status.stamp if (status := files[file]) else None)
         for file in sorted(files, key=images.natural_key)
-        if _is_video_file(file)
+        if is_video_file(file)
     ]
     if not sources:
         raise UsageError(f"{url}: no video files there. Check the URL, and quote a glob.")

@@ -3,6 +3,7 @@
 import re
 from collections import deque
 from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import PurePosixPath
 
@@ -58,6 +59,8 @@ def merge_videos(
 
 def clean_name(name: str) -> str:
     """Return a name that a store and a manifest accept."""
+    with suppress(UnicodeError):  # an ASCII locale has the bytes of accents as surrogates
+        name = name.encode(errors="surrogateescape").decode()
     printable = "".join(c if c.isprintable() else "_" for c in name)
     # a colon would look like a drive, as the name starts the paths of a manifest
     cleaned = make_name_key(re.sub(r"[/\\:]", "_", printable))[: MAX_NAME - _SUFFIX_CHARACTERS]

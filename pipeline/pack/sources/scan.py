@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
+from typing import NamedTuple
 
 import numpy as np
 
@@ -34,8 +35,15 @@ from vsodpipe.pack.sources.scanned import (
 TIMESTAMP_TOLERANCE = 1e-3
 """Seconds by which a frame may precede its tick: containers round timestamps to a millisecond."""
 
-ScanRequest = tuple[ListedVideo, ScannedVideo | None]
-"""A video, and what an earlier scan found."""
+
+class ScanRequest(NamedTuple):
+    """A video to scan."""
+
+    source: ListedVideo
+    known: ScannedVideo | None
+    """What an earlier scan has found."""
+    stored: ScannedVideo | None
+    """The video at this URL in the store."""
 
 
 @dataclass(frozen=True)
@@ -44,7 +52,7 @@ class Scanner:
 
     journal: PackJournal
     settings: PackSettings
-    masks: labels.MaskSource
+    masks: labels.MaskSettings
     skip_bad: bool
 
     def __call__(
@@ -52,21 +60,23 @@ class Scanner:
     ) -> list[ScannedVideo | BadVideo]:
         """Return a result for each video; without `skip_bad`, the first bad one is the last."""
         results: list[ScannedVideo | BadVideo] = []
-        for source, known in batch:
+        for request in batch:
             try:
-                results.append(self._scan_video(source, known))
+                results.append(self._scan_video(*request))
             except DataError as error:
-                results.append(BadVideo(source.url, str(error)))
+                results.append(BadVideo(request.source.url, str(error)))
                 if not self.skip_bad:
                     break
             advance()
         pairs = zip(results, batch, strict=False)
-        fresh = [new for new, (_, old) in pairs if isinstance(new, ScannedVideo) and new != old]
+        fresh = [new for new, old in pairs if isinstance(new, ScannedVideo) and new != old.known]
         if fresh:
             self.journal.save_scans(_name_selection(self.settings), VIDEOS.dump_json(fresh))
         return results
 
-    def _scan_video(self, source: ListedVideo, known: ScannedVideo | None) -> ScannedVideo:
+    def _scan_video(
+        self, source: ListedVideo, known: ScannedVideo | None, stored: ScannedVideo | None
+    ) -> ScannedVideo:
         stamp = source.stamp or listing.read_stamp(source.url)
         if known is not None and known.stamp == stamp and known.url == source.url:
             frames = known.frames
@@ -74,8 +84,8 @@ class Scanner:
             frames = _scan_folder(source, self.settings)
         else:
             frames = _scan_file(listing.locate_file(source.url, stamp), self.settings)
-        earlier = known.labels if known and known.frames.count == frames.count else Labels()
-        scanned_labels = labels.scan_labels(source, frames, self.masks, earlier)
+        cached = known.labels if known else Labels()
+        scanned_labels = labels.scan_labels(source, frames, self.masks, stored, cached)
         return ScannedVideo(source.url, source.name, stamp, frames, scanned_labels)
 
 

@@ -77,9 +77,11 @@ class Labels:
     """What was assumed to match them to the frames."""
     fingerprints: tuple[tuple[str, str], ...] = ()
     """(array, fingerprint) of the files that lie beside the frames, as a manifest has them."""
+    left_out: int = 0
+    """Masks of frames that are not stored."""
 
-    def list_files(self) -> dict[str, list[str | None]]:
-        """Return array -> the file of each stored frame, None if it has none."""
+    def list_files(self) -> dict[str, list[str | list[str] | None]]:
+        """Return array -> the file of each stored frame, the masks of its objects, or None."""
         return decompress(self.files) if self.files else {}
 
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from functools import lru_cache
 
 from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
-from vsodpipe.errors import DataError, few
+from vsodpipe.errors import DataError
 from vsodpipe.io import images
 from vsodpipe.io import video as video_files
 from vsodpipe.io.derived import Record
@@ -17,9 +17,9 @@ from vsodpipe.io.output import OutputFolder
 from vsodpipe.pack.rows import ReadContext, RowReader
 from vsodpipe.pack.settings import Size
 from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
-from vsodpipe.pack.sources import decode, listing, naming, scan
+from vsodpipe.pack.sources import checks, decode, listing, naming, scan
 from vsodpipe.pack.sources.file_rows import plan_file_rows
-from vsodpipe.pack.sources.labels import MaskSource
+from vsodpipe.pack.sources.labels import MaskSettings
 from vsodpipe.pack.sources.listing import ListedVideo
 from vsodpipe.pack.sources.scanned import VIDEOS, Labels, ScannedVideo, compress
 from vsodpipe.pack.stored import SOURCES
@@ -39,10 +39,12 @@ class DecodedSource:
     split: str | None
     videos: Sequence[ListedVideo]
     context: ReadContext
-    masks: MaskSource = MaskSource()
+    masks: MaskSettings = MaskSettings()
     keep_unlisted: bool = True
     """Whether to keep videos of the store that are not among the `videos`."""
     skip_bad: bool = False
+    default_url: str | None = None
+    """The store, if it is named after the videos and not by the user."""
     is_cheap: bool = field(default=False, init=False)
 
     def load_stored(self, url: str) -> list[ScannedVideo]:
@@ -54,9 +56,9 @@ class DecodedSource:
         removed = {video.url for video in context.stored if context.is_removed(video.name)}
         listed = [video for video in self.videos if video.url not in removed]
         good, skipped = self._scan_videos(listed, context, self.skip_bad)
-        self._check_masks(good)
+        if self.default_url is not None:
+            checks.check_related(self.default_url, good, context.stored)
         videos = naming.merge_videos(context.stored, good, self.keep_unlisted)
-        unlisted = len(videos) - len(good)
         if not self.keep_unlisted and not context.is_rebuilt:
             bad_urls = {bad.url for bad in skipped}
             videos += [video for video in context.stored if video.url in bad_urls]
@@ -70,9 +72,14 @@ class DecodedSource:
             and videos == context.stored
             and [bad.as_record() for bad in skipped] == context.attributes.get("skipped")
         )
+        checks.report_left_out(videos, context.reporter)
         if videos and not is_stored:
+            checks.check_masks(videos, context.stored)
+            checks.report_changes(videos, context.stored, context.reporter)
             context.journal.save_order([video.url for video in videos])
-        return Listing(videos, skipped, is_stored, unlisted if self.videos and not removed else 0)
+        listed_urls = {video.url for video in self.videos}
+        unlisted = sum(video.url not in listed_urls for video in videos)
+        return Listing(videos, skipped, is_stored, unlisted if self.videos else 0)
 
     def _scan_videos(
         self, listed: Sequence[ListedVideo], context: ListContext[ScannedVideo], skip_bad: bool
@@ -82,17 +89,25 @@ class DecodedSource:
             return [], []
         journal = context.journal
         scans = scan.load_scans(journal, self.context.settings, context.files)
-        for video in () if context.is_rebuilt else context.stored:
-            scans.setdefault(video.url, []).append(video)
+        stored = {}
+        for video in context.stored:
+            if context.is_rebuilt:  # it only tells where the masks are
+                stored[video.url] = replace(video, labels=replace(video.labels, stamp=""))
+            else:
+                stored[video.url] = video
+                scans.setdefault(video.url, []).append(video)
         results: dict[str, ScannedVideo | BadVideo] = {}
-        requests: list[scan.ScanRequest] = []
+        requests = []
         for source in listed:
             earlier = scans.get(source.url, [])
             known = next((old for old in reversed(earlier) if old.stamp == source.stamp), None)
-            if known is not None and self.masks.folder is None and not source.frames:
+            old = stored.get(source.url)
+            has_files = source.mask_folder is not None or source.frames
+            if known and not has_files and known.labels == (old.labels if old else Labels()):
                 results[source.url] = replace(known, name=source.name)
             else:
-                requests.append((source, known or (earlier[-1] if earlier else None)))
+                known = known or (earlier[-1] if earlier else None)
+                requests.append(scan.ScanRequest(source, known, old))
         scanner = scan.Scanner(journal, self.context.settings, self.masks, skip_bad)
         batches = split_tasks(requests, MAX_VIDEOS_PER_TASK)
         title = f"scan {self.dataset}"
@@ -119,23 +134,13 @@ class DecodedSource:
         """Return `videos` with new scans of those that only the store knows, if they are there."""
         stored = {id(video) for video in context.stored}
         unlisted = [video for video in videos if id(video) in stored]
-        listed = [found for video in unlisted if (found := listing.find_again(video))]
+        listed = [again for video in unlisted if (again := listing.find_again(video))]
         scans = {video.url: video for video in self._scan_videos(listed, context, True)[0]}
         return [
             replace(scans[video.url], name=video.name) if id(video) in stored else video
             for video in videos
             if id(video) not in stored or video.url in scans
         ]
-
-    def _check_masks(self, videos: Sequence[ScannedVideo]) -> None:
-        """Raise DataError if `--masks` matches no video."""
-        if self.masks.folder and videos and not any("gt" in v.labels.arrays for v in videos):
-            names = few([video.name for video in videos])
-            raise DataError(
-                f"--masks {self.masks.folder}: has no folder of images named like a video "
-                f"({names}). For the exports of labelling tools, use vsodpipe import --own, then "
-                "pack its dataset."
-            )
 
     def plan_readers(
         self, video: ScannedVideo, start: int, stop: int, arrays: Collection[str]
@@ -242,5 +247,5 @@ def load_scanned_videos(url: str) -> list[ScannedVideo]:
 
 
 @lru_cache(maxsize=1)  # the tasks of a long video follow each other
-def _list_labels(labels: Labels) -> dict[str, list[str | None]]:
+def _list_labels(labels: Labels) -> dict[str, list[str | list[str] | None]]:
     return labels.list_files()

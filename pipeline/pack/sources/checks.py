@@ -1,0 +1,113 @@
+"""What to refuse or to say when scanned videos join those of a store."""
+
+import re
+from collections.abc import Sequence
+
+from vsodpipe.errors import DataError, UsageError, counted, few, shell
+from vsodpipe.pack.sources import listing
+from vsodpipe.pack.sources.scanned import ScannedVideo
+from vsodpipe.runtime.progress import Reporter
+
+_SPLIT = re.compile(
+    r"(?i)(?:.*[_-])?(train|val|test)(?:ing|id|idation)?(?:[_-]?(?:set|videos|\d+))?"
+)
+"""The name of a folder that holds a split."""
+
+
+def check_masks(videos: Sequence[ScannedVideo], stored: Sequence[ScannedVideo]) -> None:
+    """Raise DataError if two different videos would get the same masks, or one would lose its."""
+    before = {video.name: video.labels for video in stored}
+    owners: dict[str, ScannedVideo] = {}
+    for video in videos:
+        labels = video.labels
+        if "gt" not in labels.arrays:
+            old = before.get(video.name)
+            is_own_layout = bool(video.frames.files)
+            if old and "gt" in old.arrays and not is_own_layout and not labels.left_out:
+                raise DataError(
+                    f"{video.url}: its stored masks would be lost. Name their folder with --masks, "
+                    "or first take the video out with --remove."
+                )
+            continue
+        first = str(next(filter(None, labels.list_files()["gt"])))
+        owner = owners.setdefault(first, video)
+        is_new = any(before.get(v.name) != v.labels for v in (owner, video))
+        if is_new and owner.frames.content != video.frames.content:
+            path = listing.to_path(video.url)
+            raise DataError(
+                f"{owner.url} and {video.url} have the same name, and would share the masks "
+                f"({first}). Put masks into folders like those of their videos, such as "
+                f"{path.parent.name}/{path.stem}."
+            )
+
+
+def check_related(url: str, videos: Sequence[ScannedVideo], stored: Sequence[ScannedVideo]) -> None:
+    """Raise UsageError unless a listed video lies beside a `stored` one, or is one.
+
+    This is for a store that the user has not named: `train/videos` and `val/videos` lead to one.
+    """
+    if not videos or not stored:
+        return
+    folders = {listing.to_path(video.url).parent for video in stored}
+    contents = {video.frames.content for video in stored}
+    if any(
+        listing.to_path(v.url).parent in folders or v.frames.content in contents for v in videos
+    ):
+        return
+    raise UsageError(
+        f"{url}: holds other videos, such as {stored[0].url}. Name another store with --out, or "
+        f"add these to it with {shell('--out', url)}."
+    )
+
+
+def report_changes(
+    videos: Sequence[ScannedVideo], stored: Sequence[ScannedVideo], reporter: Reporter
+) -> None:
+    """Report videos that have moved, new copies of a video, and videos of several splits."""
+    before = {video.name: video for video in stored}
+    moved = [
+        video.name
+        for video in videos
+        if (old := before.get(video.name))
+        and old.url != video.url
+        and old.frames.content == video.frames.content
+    ]
+    if moved:
+        count = counted(len(moved), "video")
+        reporter.say(f"note: {count} moved or renamed, and not stored again: {few(moved)}")
+    originals: dict[str, str] = {}
+    copies = [
+        f"{video.name} of {original}"
+        for video in videos
+        if (original := originals.setdefault(video.frames.content, video.name)) != video.name
+        and video.name not in before
+    ]
+    if copies:
+        reporter.warn(
+            f"the store gets identical copies of videos: {few(copies)}. To keep one, delete the "
+            "file of the other, and use --remove."
+        )
+    if any(video.name not in before for video in videos):
+        _warn_of_splits(videos, reporter)
+
+
+def _warn_of_splits(videos: Sequence[ScannedVideo], reporter: Reporter) -> None:
+    examples: dict[str, str] = {}
+    for folder in dict.fromkeys(listing.to_path(video.url).parent for video in videos):
+        if match := next(filter(None, map(_SPLIT.fullmatch, reversed(folder.parts))), None):
+            examples.setdefault(match[1].lower(), str(folder))
+    if len(examples) > 1:
+        reporter.warn(
+            f"the store mixes videos of the splits {' and '.join(examples)} "
+            f"({few(list(examples.values()))}). Pack each split with an --out of its own."
+        )
+
+
+def report_left_out(videos: Sequence[ScannedVideo], reporter: Reporter) -> None:
+    """Warn of masks whose frames `--stride` or `--fps` does not select."""
+    names = [video.name for video in videos if video.labels.left_out]
+    if names:
+        count = counted(sum(video.labels.left_out for video in videos), "mask")
+        reporter.warn(
+            f"{count} left out, as --stride or --fps skips their frames (in {few(names)})."
+        )

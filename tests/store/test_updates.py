@@ -1,0 +1,272 @@
+"""Growing, shrinking, replacing and interrupting a store: alike for both sources and all places."""
+
+import itertools
+import json
+import shutil
+from pathlib import Path
+
+import cv2
+import fsspec
+import numpy as np
+import pytest
+import torch
+
+from helpers.stores import add_feature_array, use_small_shards
+from helpers.videos import read_store, render_shot, write_file, write_masks
+from vsodpipe.errors import DataError
+from vsodpipe.io.output import OutputFolder
+from vsodpipe.pack import commit
+from vsodpipe.pack.features import encoder_worker
+from vsodpipe.pack.sources import decode, file_rows
+from vsodpipe.store import features
+from vsodpipe.store.reader import Store
+
+NATIVE = (24, 32)
+FIRST_SHARD = "img/c/0/0/0/0"
+
+
+class Project:
+    """Videos `a` (5 frames) and `b` (6) with masks, and their store, whose shards have 4 frames."""
+
+    def __init__(self, source, url, vsodpipe):
+        self.source = source
+        self.url = url
+        self.vsodpipe = vsodpipe
+        self.frames_read = []
+        """The video of each frame that was read from its source."""
+        self.add("a", 5)
+        self.add("b", 6)
+
+    def add(self, name, frames, seed=None):
+        shot = render_shot(2 * ord(name) if seed is None else seed, frames, NATIVE)
+        if self.source == "videos":
+            write_file(f"clips/{name}.mp4", shot)
+            write_masks(f"truth/{name}", [0], NATIVE)
+            return
+        folder = Path("datasets/clips", name)
+        shutil.rmtree(folder, ignore_errors=True)
+        write_masks(folder / "GT", [0], NATIVE)
+        (folder / "RGB").mkdir()
+        for number, frame in enumerate(shot):
+            cv2.imwrite(str(folder / f"RGB/{number:05d}.png"), frame)
+
+    def delete(self, name):
+        if self.source == "videos":
+            Path(f"clips/{name}.mp4").unlink()
+        else:
+            shutil.rmtree(f"datasets/clips/{name}")
+
+    def run(self, *words, code=0):
+        self.frames_read.clear()
+        ended, out, err = self.vsodpipe("pack", *words, "--json")
+        assert ended == code, err
+        return json.loads(out) if code == 0 else " ".join(err.split())
+
+    def pack(self, *words, out=None, code=0):
+        own = ("--masks", "truth") if self.source == "videos" else ()
+        return self.run("clips", *own, "--out", out or self.url, *words, code=code)
+
+    def create(self, *words, out=None, code=0):
+        own = ("--engine", "dis", "--preset", "ultrafast") if self.source == "videos" else ()
+        return self.pack("--size", "32x40", *own, *words, out=out, code=code)
+
+    def read_files(self, url=None):
+        """Return the content of each file of a store."""
+        folder = OutputFolder(url or self.url)
+        return {name: folder.read(name) for name in folder.list_files()}
+
+    def assert_fresh(self, *words):
+        """Assert that the store has the files of a new one."""
+        shutil.rmtree("fresh", ignore_errors=True)
+        self.create(*words, out="fresh/s.zarr")
+        assert self.read_files() == self.read_files("fresh/s.zarr")
+
+
+@pytest.fixture(params=itertools.product(["files", "videos"], ["disk", "bucket"]), ids="-".join)
+def project(request, vsodpipe, tmp_path, monkeypatch):
+    source, place = request.param
+    use_small_shards(monkeypatch)
+    bucket = f"memory://{tmp_path.name}"
+    project = Project(source, "s.zarr" if place == "disk" else f"{bucket}/s.zarr", vsodpipe)
+    make_row = decode.DecodedRows._make_row
+    read_image = file_rows.FileRows._read_image
+
+    def count_decoded(self, *rest):
+        project.frames_read.append(Path(self.url).stem)
+        return make_row(self, *rest)
+
+    def count_file(self, file, array, *rest):
+        if array == "img":
+            project.frames_read.append(Path(file).parents[1].name)
+        return read_image(self, file, array, *rest)
+
+    monkeypatch.setattr(decode.DecodedRows, "_make_row", count_decoded)
+    monkeypatch.setattr(file_rows.FileRows, "_read_image", count_file)
+    yield project
+    if fsspec.filesystem("memory").exists(bucket):
+        fsspec.filesystem("memory").rm(bucket, recursive=True)
+
+
+def interrupt_after(monkeypatch, method, count, pattern=""):
+    """Interrupt the job after it has written or moved `count` files with `pattern` in the name."""
+    real = getattr(OutputFolder, method)
+    calls = itertools.count(1)
+
+    def call(self, name, *rest):
+        real(self, name, *rest)
+        if pattern in name and next(calls) == count:
+            raise KeyboardInterrupt
+
+    monkeypatch.setattr(OutputFolder, method, call)
+
+
+def test_only_new_and_changed_videos_are_read(project, monkeypatch):
+    project.create()
+    assert project.pack()["kept"] and not project.frames_read
+    reader = Store(project.url)
+    project.add("c", 3)
+    written = []
+    write = OutputFolder.write
+    with monkeypatch.context() as patch:
+        patch.setattr(OutputFolder, "write", lambda *a: (written.append(a[1]), write(*a)))
+        summary = project.pack()  # with the size and the engine of the store
+    assert summary["computed"] == 1 and project.frames_read == ["c"] * 3
+    assert "img/c/2/0/0/0" in written and FIRST_SHARD not in written
+    with pytest.raises(DataError, match="packed anew while it was open"):
+        reader.read(1, 5, "img")
+    project.add("a", 2, seed=0)
+    project.pack()
+    assert project.frames_read == ["a"] * 2
+    project.assert_fresh()
+
+
+def test_cached_features_survive(project, monkeypatch):
+    encoded = []
+    encode_frames = encoder_worker.encode_frames
+
+    def count(encoder, store, frames, *rest):
+        encoded.extend(frames)
+        return encode_frames(encoder, store, frames, *rest)
+
+    def cache_features(url):
+        torch.manual_seed(0)
+        encoded.clear()
+        name = add_feature_array(url, labels=False)
+        return {file: data for file, data in project.read_files(url).items() if name in file}
+
+    monkeypatch.setattr(features, "MAX_SHARD_FRAMES", 4)
+    monkeypatch.setattr(encoder_worker, "encode_frames", count)
+    project.create()
+    cache_features(project.url)
+    project.add("c", 3)
+    project.pack()
+    grown = cache_features(project.url)
+    assert set(encoded) - {0} <= set(range(8, 14)), "the first frame shows that it is that encoder"
+    project.create(out="fresh.zarr")
+    assert grown == cache_features("fresh.zarr")
+
+
+def test_videos_are_removed_by_name_without_reading_any(project):
+    project.add("c", 3)
+    project.create()
+    assert "has no such video" in project.run(project.url, "--remove", "z", code=2)
+    assert "no videos left" in project.run(project.url, "--remove", "*", code=2)
+    project.delete("a")
+    assert project.run(project.url, "--remove", "a")["removed"] == ["a"]
+    assert not project.frames_read
+    project.assert_fresh()
+    assert project.pack("--remove", "c")["videos"] == 1 and not project.frames_read
+
+
+def test_force_stops_for_videos_that_it_cannot_rebuild(project):
+    project.create()
+    before = read_store(project.url)
+    jpeg = ("--compression", "jpeg")
+    assert '"raw" instead of "jpeg". Use --force' in project.pack(*jpeg, code=2)
+    project.delete("a")
+    said = project.create(*jpeg, "--force", code=2)
+    assert "would lose 1 video" in said and "add --remove a." in said
+    assert read_store(project.url) == before
+    project.create(*jpeg, "--force", "--remove", "a")
+    project.assert_fresh(*jpeg)
+
+
+def test_an_interrupted_new_store_continues(project, monkeypatch):
+    with monkeypatch.context() as patch:
+        interrupt_after(patch, "write", 1, "notes/")
+        project.create(code=130)
+    with pytest.raises(DataError, match="not a store"):
+        Store(project.url)
+    project.create()
+    assert len(project.frames_read) <= 7, "the first shard is kept"
+    project.assert_fresh()
+
+
+def test_a_store_stays_readable_until_it_is_replaced(project, monkeypatch):
+    project.create()
+    before = read_store(project.url)
+    words = ("--compression", "jpeg", "--force")
+    with monkeypatch.context() as patch:
+        interrupt_after(patch, "write", 3, "notes/")
+        project.create(*words, code=130)
+    assert read_store(project.url) == before
+    with monkeypatch.context() as patch:
+        interrupt_after(patch, "move", 5)
+        project.create(*words, code=130)
+    assert not project.frames_read
+    project.create(*words[:2])
+    assert not project.frames_read
+    project.assert_fresh(*words[:2])
+
+
+def test_shards_of_an_abandoned_plan_do_not_enter_the_store(project, monkeypatch):
+    project.create()
+
+    def interrupt(_):
+        raise KeyboardInterrupt
+
+    project.add("a", 5, seed=0)
+    with monkeypatch.context() as patch:
+        patch.setattr(commit, "commit_store", interrupt)
+        project.pack(code=130)
+    project.add("a", 5)
+    project.add("c", 3)
+    project.pack()
+    project.assert_fresh()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("method", ["write", "move"])
+def test_an_update_continues_from_every_step(project, monkeypatch, method):
+    project.create()
+    for count in itertools.count(1):
+        project.add("a", 2 + count % 2, seed=2 * count)
+        with monkeypatch.context() as patch:
+            interrupt_after(patch, method, count)
+            own = ("--masks", "truth") if project.source == "videos" else ()
+            code = project.vsodpipe("pack", "clips", *own, "--out", project.url)[0]
+        project.pack()
+        project.assert_fresh()
+        if code == 0:
+            break
+    assert count > 10
+
+
+def test_a_bad_video_is_skipped_on_request(project):
+    project.add("c", 3)
+    file = Path("clips/c.mp4" if project.source == "videos" else "datasets/clips/c/RGB/00001.png")
+    file.write_bytes(file.read_bytes()[:100])
+    assert file.name in project.create(code=2)
+    summary = project.create("--skip-bad")
+    assert summary["videos"] == 2 and file.name in summary["skipped"][0]["reason"]
+    assert project.pack("--skip-bad")["kept"]
+    assert project.pack("--skip-bad", "--dry-run")["seconds"] > 0
+
+
+def test_the_short_side_keeps_the_aspect_ratio(project):
+    words = ("pack", "clips", "--out", project.url)
+    err = project.vsodpipe(*words, "--size", "16")[2]
+    assert "at 16x16" in err and "2 videos stretched from 24x32" in err
+    err = project.vsodpipe(*words, "--size", "short:12", "--force")[2]
+    assert "at 12x16" in err and "stretched" not in err
+    assert np.shape(Store(project.url).read(0, 0, "img")) == (12, 16, 3)

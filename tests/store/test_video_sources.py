@@ -1,0 +1,195 @@
+"""How `vsodpipe pack` finds videos and their masks, and what it says about them."""
+
+import json
+import os
+import shutil
+from pathlib import Path
+
+import cv2
+import fsspec
+import numpy as np
+import pytest
+
+from helpers.videos import read_store, render_shot, write_file, write_masks
+from vsodpipe.pack import settings
+from vsodpipe.pack.sources import listing
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store.reader import Store
+
+SIZE = (36, 48)
+
+
+@pytest.fixture
+def pack(vsodpipe):
+    def run(*words, out="s.zarr", code=0):
+        place = ("--out", out) if out else ()
+        ended, _, err = vsodpipe("pack", *words, "--size", "native", *place)
+        assert ended == code, err
+        return " ".join(err.split())
+
+    return run
+
+
+def write_video(path, seed, frames=4):
+    write_file(path, render_shot(2 * seed, frames, SIZE))
+
+
+def read_masks():
+    """Return video -> frame number -> the number of the mask that `write_masks` gave it."""
+    store = Store("s.zarr")
+    masks = {name: {} for name in store.videos}
+    for video, frame in store.masked():
+        width = store.read(video, frame, "gt").any(0).sum()
+        masks[store.videos[video]][store.numbers(video)[frame]] = width - 8
+    return masks
+
+
+@pytest.mark.parametrize("place", ["truth", "clips/masks", "memory://class-masks"])
+def test_class_folders_and_their_masks(pack, place):
+    for seed, name in enumerate(("cats/a", "dogs/a", "dogs/b")):
+        write_video(f"clips/{name}.mp4", seed)
+    folder = "upload" if "://" in place else place
+    write_masks(f"{folder}/dogs/a", [0, 2], SIZE)
+    write_masks(f"{folder}/dogs/b/GT", [3], SIZE)
+    if "://" in place:
+        fsspec.filesystem("memory").put("upload/", place, recursive=True)
+    pack("clips", *(() if place == "clips/masks" else ("--masks", place)))
+    assert read_masks() == {"cats-a.mp4": {}, "dogs-a.mp4": {0: 0, 2: 2}, "b": {3: 3}}
+
+
+def test_masks_beside_the_videos_can_be_ignored(pack):
+    write_video("clips/a.mp4", 0)
+    write_masks("masks/a", [0], SIZE)
+    pack("clips", "--masks", "none")
+    assert read_masks() == {"a": {}}
+    assert "has masks of 1 video" in pack("clips") and read_masks() == {"a": {0: 0}}
+
+
+def test_namesakes_never_share_masks(pack):
+    write_video("monday/take.mp4", 0)
+    write_video("tuesday/take.mp4", 1)
+    write_masks("truth/take", [0], SIZE)
+    assert "same name" in pack("monday", "tuesday", "--masks", "truth", code=2)
+    pack("monday", "--masks", "truth")
+    assert "same name" in pack("tuesday", "--masks", "truth", code=2)
+    pack("tuesday")
+    assert read_masks() == {"take": {0: 0}, "tuesday-take": {}}
+
+
+def test_masks_of_objects_are_combined(pack):
+    write_video("a.mp4", 0)
+    Path("truth").mkdir()
+    for frame in range(4):
+        for number in (1, 2):
+            mask = np.zeros(SIZE, np.uint8)
+            mask[4:12, 10 * number : 10 * number + 4] = 255
+            cv2.imwrite(f"truth/{frame:05d}_obj{number}.png", mask)
+    assert "2 masks per frame are combined" in pack("a.mp4", "--masks", "truth")
+    assert Store("s.zarr").read(0, 3, "gt").sum() == 2 * 8 * 4
+
+
+def test_another_folder_adds_masks_and_force_keeps_them(pack):
+    write_video("clips/a.mp4", 0)
+    write_video("clips/b.mp4", 1)
+    write_video("later/c.mp4", 2)
+    write_masks("first/a", [0], SIZE)
+    write_masks("first/b", [0], SIZE)
+    write_masks("second/b", [2], SIZE)
+    pack("clips", "--masks", "first")
+    assert "keeps 1 mask of an earlier" in pack("clips", "--masks", "second")
+    expected = {"a": {0: 0}, "b": {0: 0, 2: 2}}
+    assert read_masks() == expected and "up to date" in pack("clips", "--masks", "second")
+    pack("later", "--force", "--stride", "2")
+    assert read_masks() == {**expected, "c": {}} and len(Store("s.zarr")) == 6
+    shutil.rmtree("first")
+    assert "masks would be lost" in pack("clips", "--force", code=2)
+
+
+def test_masks_of_skipped_frames_are_counted_or_refused(pack):
+    write_video("a.mp4", 0, frames=12)
+    write_masks("sparse", [0, 5, 6, 10], SIZE)
+    write_masks("renumbered", range(4), SIZE)
+    words = ("a.mp4", "--stride", "3", "--masks")
+    assert "seem to count the 4 frames" in pack(*words, "renumbered", code=2)
+    assert "2 masks left out" in pack(*words, "sparse")
+    assert read_masks() == {"a": {0: 0, 6: 6}}
+
+
+def test_a_video_is_its_content(pack):
+    write_video("old/x/0.mp4", 0)
+    write_video("old/y/0.mp4", 1)
+    pack("old")
+    expected = read_store("s.zarr")
+    os.rename("old", "new")
+    os.rename("new/y/0.mp4", "new/y/renamed.mp4")
+    assert "2 videos moved or renamed" in pack("new") and read_store("s.zarr") == expected
+    shutil.copy("new/x/0.mp4", "new/x/copy.mp4")
+    assert "identical copies of videos: copy of x-0" in pack("new")
+
+
+def test_two_splits_do_not_meet_unnoticed(pack):
+    for seed, split in enumerate(("train", "val", "test")):
+        write_video(f"{split}/videos/{split}.mp4", seed)
+        pack(f"{split}/videos", out=f"{split}/s.zarr")
+    roots = {json.loads(file.read_text())["root"] for file in Path("manifests").iterdir()}
+    assert len(roots) == 3
+    pack("train/videos", out=None)
+    assert "Name another store with --out" in pack("val/videos", out=None, code=2)
+    assert "mixes videos of the splits" in pack("val/videos", out="datasets/videos.zarr")
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "expected"),
+    [
+        ("list.txt", "x/a.mp4 1\nx/b c.mp4 2\n", ["x/a.mp4", "x/b c.mp4"]),
+        ("list.txt", "# mine\nSurf, day 1.mp4\n", ["Surf, day 1.mp4"]),
+        ("list.csv", 'label,file\nsurf,a.mp4\ndive,"b, c.mp4"\n', ["a.mp4", "b, c.mp4"]),
+        ("list.tsv", "é.mp4\t3\n", ["é.mp4"]),
+    ],
+)
+def test_lists_may_have_other_columns(tmp_path, name, text, expected):
+    (tmp_path / "Surf, day 1.mp4").touch()
+    (tmp_path / name).write_text(text, encoding="utf-8")
+    videos = listing.find_sources([str(tmp_path / name)], tmp_path, Reporter(quiet=True))
+    assert [video.url for video in videos] == [str(tmp_path / file) for file in expected]
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("# nothing yet\n", "the list is empty"),
+        ("a.mp4\nnot a video\n", "line 2 names no video"),
+        ("a.mp4\n" * 3, "a store holds 2 at most"),
+    ],
+)
+def test_a_wrong_list_is_refused(pack, monkeypatch, text, message):
+    monkeypatch.setattr(settings, "MAX_VIDEOS", 2)
+    Path("list.txt").write_text(text)
+    assert message in pack("list.txt", code=2)
+
+
+def test_an_archive_on_a_read_only_disk_is_unpacked_in_the_data_root(pack, monkeypatch):
+    write_video("clips/a.mp4", 0)
+    shutil.make_archive("shared/clips", "zip", "clips")
+    monkeypatch.setattr(listing, "_is_in_writable_folder", lambda _: False)
+    pack("shared/clips.zip")
+    assert os.listdir("shared") == ["clips.zip"] and Store("s.zarr").videos == ["a"]
+
+
+def test_a_store_keeps_the_source_that_it_was_made_from(pack, vsodpipe, data_root):
+    engine = ("--engine", "dis", "--preset", "ultrafast")
+    pack("TINY_test", *engine, out=None)
+    assert vsodpipe("flow", "TINY_test", *engine)[0] == 0
+    assert "up to date" in pack("TINY_test", *engine, out=None)
+    assert "up to date" in pack("TINY_test", out=None)
+    assert vsodpipe("flow", "TINY_test", "--engine", "dis", "--force")[0] == 0
+    assert "not from the files of a dataset" in pack("TINY_test", out=None, code=2)
+
+
+def test_a_dataset_that_has_lost_files_does_not_take_them_from_its_store(pack, with_flow):
+    assert "flow_picture" in pack("TINY_train", "--skip-bad")
+    for folder in with_flow.glob("TINY_train/*/FLOW"):
+        shutil.rmtree(folder)
+    assert "would lose all its flow_picture" in pack("TINY_train", code=2)
+    shutil.rmtree(with_flow / "TINY_train/ball")
+    assert "would lose 1 video" in pack("TINY_train", code=2)
