@@ -109,7 +109,7 @@ ManifestOption = Annotated[
     Option(
         "--manifest",
         metavar="PATH",
-        help="Manifest: a .json, .txt or .csv file, a folder, or a URL.",
+        help="Manifest (.json, .txt, .csv), dataset, folder or store; a name, path or URL.",
     ),
 ]
 DeviceOption = Annotated[

@@ -15,7 +15,7 @@ def run(
     name: Annotated[
         str,
         Argument(
-            help="Dataset, such as davis; or cars for your own cars_train and cars_test.",
+            help="Dataset (davis; cars for cars_train and cars_test), store or manifest.",
             autocompletion=completion.suggest_cards,
         ),
     ],
@@ -90,4 +90,7 @@ def run(
     device: app.DeviceOption = "auto",
     data: app.DataOption = None,
 ) -> None:
-    """Go from a download to a table: import, flow, train, test and compare networks."""
+    """Go from a download to a table: import, flow, train, test and compare networks.
+
+    Of a dataset with only one split, about a fifth of the videos is held out for evaluation.
+    """

@@ -99,7 +99,7 @@ def eval_(
         list[str] | None,
         Option(
             metavar="PATH",
-            help="Manifest with the ground truth; repeatable. Needed for saliency maps.",
+            help="Manifest, dataset or store with the masks; repeatable. Needed for saliency maps.",
         ),
     ] = None,
     truth: Annotated[
@@ -145,7 +145,7 @@ def report(
         Option(
             "--manifest",
             metavar="PATH",
-            help="Manifest with the ground truth; repeatable (default: that of the run).",
+            help="Manifest, dataset or store with the masks; repeatable (default: the run's).",
         ),
     ] = None,
     out: Annotated[Path, Option(help="HTML file to write.")] = Path("report.html"),

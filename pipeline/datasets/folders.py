@@ -109,17 +109,16 @@ def locate_flow_record(folder: Path, video: str = "") -> Path:
 
 
 def list_other_flow_folders(folder: Path) -> list[Path]:
-    """Return the folders in `folder` that are named like flow, such as OF_FlowNet2 or flow_raft.
+    """Return the folders in `folder` that `is_flow_name` accepts."""
+    return sorted(p for p in list_entries(folder) if is_flow_name(p.name) and is_folder(p))
 
-    Those that `vsodpipe flow` writes beside FLOW, such as FLOW_RAW, are left out.
+
+def is_flow_name(name: str) -> bool:
+    """Return whether a folder is named like flow, such as FLOW, OF_FlowNet2 or flow_raft.
+
+    Those that `vsodpipe flow` writes beside FLOW, such as FLOW_RAW, do not count.
     """
-    return sorted(
-        path
-        for path in list_entries(folder)
-        if _FLOW_NAME.search(path.name)
-        and not _OWN_FLOW_SUFFIX.search(path.name)
-        and is_folder(path)
-    )
+    return bool(_FLOW_NAME.search(name)) and not _OWN_FLOW_SUFFIX.search(name)
 
 
 def is_store(path: Path) -> bool:

@@ -99,9 +99,8 @@ def is_in_data_root(name: str, root: Path) -> bool:
     if catalogue.is_dataset(catalogue.in_root(name, root)):
         return True
     cards = card.load_cards(root)
-    datasets = list_datasets(root)
-    names = {*datasets, *(catalogue.group_in(cards, dataset)[0] for dataset in datasets)}
-    return make_name_key(name) in map(make_name_key, names)
+    groups = {make_name_key(catalogue.group_in(cards, d)[0]) for d in catalogue.present(root)}
+    return make_name_key(name) in groups or bool(stores.open_stores(root, [name]))
 
 
 def is_store(place: Place) -> bool:
@@ -121,7 +120,7 @@ def find_store(name: Place, data: Path | None = None) -> Store | None:
     root = catalogue.data_root(data)
     if is_in_data_root(place, root):
         is_folder = catalogue.is_dataset(root / place)
-        return None if is_folder else stores.open_stores(root).get(place.rstrip("/"))
+        return None if is_folder else stores.open_stores(root, [place]).get(place.rstrip("/"))
     return stores.open_named_store(place, root) if is_store(place) else None
 
 
@@ -140,7 +139,7 @@ def open_groups(
 
     `names` are datasets or groups of the data root `root`. Raises UsageError for other names.
     """
-    in_root = stores.open_stores(root)
+    in_root = stores.open_stores(root, names)
     return {
         group: _open_group(group, datasets, in_root, root, reporter, masks_as)
         for group, datasets in build.select_datasets(names, root, reporter, in_root).items()

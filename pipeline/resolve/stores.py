@@ -3,7 +3,7 @@
 import hashlib
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from pathlib import Path
 
@@ -11,6 +11,7 @@ from vsodpipe.datasets import card, catalogue, folders
 from vsodpipe.datasets.masks import WHITE_ON_BLACK
 from vsodpipe.errors import DataError
 from vsodpipe.io import images
+from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest import schema
 from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video
 from vsodpipe.store import filesystem, view
@@ -20,15 +21,21 @@ _STAGE_STORE = re.compile(r".+\.\d+x\d+(\.decoded)?")
 """The name of a store that a training has packed for the size of its stage."""
 
 
-def open_stores(root: Path) -> dict[str, Store]:
+def open_stores(root: Path, only: Collection[str] = ()) -> dict[str, Store]:
     """Return the stores that are datasets of the data root `root`, by the names of their files.
 
     A store that was packed from a folder of the data root, or for a stage, is only a faster copy
-    of another dataset. It is left out, and so are files that do not open as a store.
+    of another dataset. It is left out, and so are files that do not open as a store. `only` are
+    names of datasets or groups, to spare opening the others.
     """
+    cards = card.load_cards(root)
+    keys = {make_name_key(name.rstrip("/")) for name in only}
     stores: dict[str, Store] = {}
     for name, path in _list_candidates(root):
-        if name not in stores and (store := _open_dataset(name, path)) is not None:
+        aliases = map(make_name_key, (name, catalogue.group_in(cards, name)[0]))
+        if name in stores or (keys and keys.isdisjoint(aliases)):
+            continue
+        if (store := _open_dataset(name, path)) is not None:
             stores[name] = store
     return {name: stores[name] for name in sorted(stores, key=images.natural_key)}
 

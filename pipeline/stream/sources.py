@@ -10,7 +10,6 @@ from vsodpipe.errors import UsageError
 from vsodpipe.manifest import current
 from vsodpipe.pack import fit
 from vsodpipe.resolve import names, stores
-from vsodpipe.resolve.names import is_store as is_store
 from vsodpipe.store.reader import Store
 from vsodpipe.store.view import StoreView
 from vsodpipe.stream.readers import FileReader, Reader

@@ -125,3 +125,9 @@ def test_flow_with_another_name_is_used_or_named(root, vsodpipe, dataset, name):
     assert name in json.loads(file.read_text())["datasets"][0]["videos"][1]["frames"][0]["flow"]
     compute_flow(root, dataset)
     assert f"the flow in {name} is not used" in vsodpipe(*arguments)[2]
+
+
+def test_flow_that_a_published_layout_does_not_read_is_named(root, vsodpipe):
+    shutil.copytree(root / "flat_train", root / "dpa" / "DAVIS_train")
+    shutil.copytree(root / "flat_train" / "RGB", root / "dpa" / "DAVIS_train" / "flow_raft")
+    assert "the flow in flow_raft is not used" in vsodpipe("manifest", root / "dpa")[2]

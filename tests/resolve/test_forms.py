@@ -55,7 +55,7 @@ DATA_ROOTS = {
     "hdf5": "hdf5",
 }
 """The folder that is the data root, for the forms that are named in one."""
-QUICK_FORMS = ("flat", "store", "manifest of a store")
+QUICK_FORMS = ("flat", "store")
 """The other cells are slow tests."""
 
 
@@ -99,7 +99,7 @@ class Shell:
         self.vsodpipe = vsodpipe
 
     def run(self, line):
-        line = line.replace("tiny.py", shlex.quote(str(self.network)))
+        line = line.replace(" tiny.py", f" {shlex.quote(str(self.network))}")
         code, out, err = self.vsodpipe(*shlex.split(line), "--json")
         assert "vsodpipe-store" not in out + err
         assert code == 0, err
@@ -169,6 +169,13 @@ def infer(shell, name):
     return {str(file): file.read_bytes() for file in Path("new").rglob("*.png")}
 
 
+def predict(shell, name):
+    network = shlex.quote(str(shell.network))
+    options = f"--checkpoint tiny --network {network} --no-overlay --out new"
+    shell.run_on_files(f"predict {{name}} {options}", name)
+    return [file.read_bytes() for file in sorted(Path("new").rglob("*.png"))]
+
+
 def evaluate(shell, name):
     for record in Path("tiny/maps").rglob("maps.json"):  # as for the maps of another program
         record.unlink()
@@ -191,7 +198,10 @@ def run(shell, name):
     return [(row["method"], row["dataset"], row["scores"]) for row in rows[1:]]
 
 
-COMMANDS = (stream, datasets, flow, export, manifest, pack, train, infer, evaluate, report, run)
+COMMANDS = (
+    *(stream, datasets, flow, export, manifest, pack),
+    *(train, infer, predict, evaluate, report, run),
+)
 EXPECTED = {}
 """The result of each command for the nested folder."""
 

@@ -14,9 +14,9 @@ from dataclasses import replace
 from pathlib import Path
 
 from vsodpipe.datasets import card, catalogue, file_tree, flat
-from vsodpipe.datasets.folders import list_images
+from vsodpipe.datasets.folders import is_flow_name, list_images
 from vsodpipe.datasets.importing import locate
-from vsodpipe.errors import DataError, shell
+from vsodpipe.errors import DataError, few, shell
 from vsodpipe.io import images
 from vsodpipe.manifest.build import DatasetFiles, entry, split_of, with_published_flow
 from vsodpipe.manifest.layouts.match import Cards, LayoutReader, split_into_official
@@ -60,6 +60,7 @@ def read_layout(
     _check_pairs(datasets, root)
     for note in reader.notes:
         reporter.say(f"note: {note}")
+    _warn_of_unused_flow(reader, datasets, reporter)
     published = {
         "engine": {"engine": "unknown"},
         "layout": layout,
@@ -74,6 +75,21 @@ def read_layout(
     with valid(f"{folder}", "Rename the files."):
         name = root.resolve().name or layout
         return Manifest(name=name, root=root.as_posix(), datasets=tuple(splits))
+
+
+def _warn_of_unused_flow(
+    reader: LayoutReader, datasets: Sequence[DatasetFiles], reporter: Reporter
+) -> None:
+    """Warn of folders that are named like flow, and of which the layout reads nothing."""
+    paths = (path for dataset in datasets for kind in KINDS for path in dataset.paths(kind))
+    used_names = {part for folder in set(map(os.path.dirname, paths)) for part in folder.split("/")}
+    names = {part for folder, files in reader.tree.items() if files for part in folder.split("/")}
+    if unused := sorted(filter(is_flow_name, names - used_names)):
+        layout = LAYOUTS[reader.layout]
+        reporter.warn(
+            f"{reader.folder}: the flow in {few(unused)} is not used, as the layout of "
+            f"{layout.title} is {layout.looks}. Rename it, or name the folder of one dataset."
+        )
 
 
 def _check_pairs(datasets: Sequence[DatasetFiles], folder: Path) -> None:
