@@ -44,7 +44,7 @@ MEDIA_TYPES = {
 }
 """Types that a browser may show; other files are served as plain bytes."""
 _PAGE = Path(str(resources.files("vsodpipe.service.page")))
-_STATS = Path(str(resources.files("vsodpipe"))) / "stats"
+_STATS = Path(str(resources.files("vsodpipe.stats")))
 _ASSETS = {
     "report.css": Path(str(resources.files("vsodpipe.report"))) / "report.css",
     **{f"stats_table.{suffix}": _STATS / f"stats_table.{suffix}" for suffix in ("css", "js")},

@@ -115,5 +115,6 @@ def _read_headline_scores(file: Path) -> list[dict[str, Any]]:
                 for key in about["protocol"]["headline"]
                 if isinstance(total.get(key), (int, float)) and math.isfinite(total[key])
             }
-            rows.append({"method": str(method), "dataset": str(dataset), "scores": headline})
+            names = {"method": str(method), "dataset": str(dataset)}
+            rows.append({**names, "scores": headline, "notes": about.get("notes", [])})
     return rows

@@ -27,17 +27,29 @@ def build_environment(settings: Settings) -> dict[str, str]:
     return outer | own | {OWNER_VARIABLE: str(settings.state), "PYTHONUNBUFFERED": "1"}
 
 
+def _prepare_working_folder(settings: Settings) -> Path:
+    """Return a folder in which relative paths find nothing but `manifests`, where `pack` writes."""
+    link = settings.state / "work" / "manifests"
+    settings.manifests.mkdir(parents=True, exist_ok=True)
+    if link.resolve() != settings.manifests.resolve():
+        link.parent.mkdir(exist_ok=True)
+        link.parent.chmod(0o755)
+        link.unlink(missing_ok=True)
+        link.symlink_to(settings.manifests)
+        link.parent.chmod(0o555)
+    return link.parent
+
+
 async def start_job(words: Sequence[str], out: Path, settings: Settings) -> Process:
     """Start `vsodpipe WORDS`, with stdout written to `out` and stderr as a pipe."""
-    empty = settings.state / "empty"  # so that relative paths do not find anything
-    empty.mkdir(exist_ok=True, mode=0o555)
+    folder = _prepare_working_folder(settings)
     with open(out, "wb") as file:
         return await asyncio.create_subprocess_exec(
             *(sys.executable, "-m", "vsodpipe", *words),
             stdin=asyncio.subprocess.DEVNULL,
             stdout=file,
             stderr=asyncio.subprocess.PIPE,
-            cwd=empty,
+            cwd=folder,
             env=build_environment(settings),
             start_new_session=True,  # Ctrl-C in the server's terminal only reaches the server
             limit=2**20,

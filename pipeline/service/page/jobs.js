@@ -1,11 +1,13 @@
 // Jobs: their cards with progress and errors, the view of all jobs, logs, and the import of an archive.
 import { openCommandForm } from "./command_form.js";
 import { ask, at, attempt, count, createButton, createFault, duration, h, redraw, table, when } from "./dom.js";
-import { OPEN, cancelJob, complain, isOpen, listJobs, loadJobs, noteJob, on, state } from "./state.js";
+import { OPEN, cancelJob, complain, emit, isOpen, listJobs, loadJobs, noteJob, on, state } from "./state.js";
 import { sendFile } from "./upload.js";
 
 const MAX_CARDS = 8; // further open jobs are folded away
 const MAX_LOG_LINES = 5000;
+const MAX_WARNINGS = 10; // on a card; the log has all
+const warnings = new Map(); // by the number of the job
 let isUnfolded = false;
 
 const createBadge = (job) => h("span", { class: `tag ${job.state}` }, job.state);
@@ -22,6 +24,18 @@ export const describeProgress = (job) => {
   return [`${now.label}: ${count(now.done)} of ${count(now.total)} ${now.unit}s`, rate, left, now.note].filter(Boolean).join(", ");
 };
 
+// The warnings in the log of a job that has ended; they are loaded when first asked for.
+const listWarnings = (job) => {
+  if (job.state === "done" && !warnings.has(job.id)) {
+    warnings.set(job.id, []);
+    ask(`/api/jobs/${job.id}/log`).then((log) => {
+      warnings.set(job.id, log.split("\n").filter((line) => line.startsWith("warning: ")).slice(0, MAX_WARNINGS));
+      emit("change");
+    }, complain);
+  }
+  return warnings.get(job.id) ?? [];
+};
+
 // A job with its command, and its progress or last words. `title` says what it is for.
 export const createJobCard = (job, title = null) => {
   const now = job.progress;
@@ -35,7 +49,8 @@ export const createJobCard = (job, title = null) => {
     title && command,
     // a bar without a value is animated: the job runs but has not reported progress yet
     job.state === "running" && h("progress", { max: now?.total || 1, value: now?.total ? now.done : null, "aria-label": `progress of job ${job.id}` }),
-    job.state === "failed" ? createFault(job.message) : h("p", { class: "note status" }, isOpen(job) ? describeProgress(job) : job.message));
+    job.state === "failed" ? createFault(job.message) : h("p", { class: "note status" }, isOpen(job) ? describeProgress(job) : job.message),
+    listWarnings(job).map((warning) => h("p", { class: "warning" }, warning)));
 };
 
 // Only update the cards of the job that moved, to keep a page with many jobs fast.

@@ -96,6 +96,9 @@ const showSettings = ({ dataset }) => {
   if (store) at("size").append(h("option", { selected: true, "data-stored": true }, store.size ? `${store.size[1]} × ${store.size[0]}` : "Several sizes"));
 };
 
+const describeResult = ({ kind, summary, message }) =>
+  kind === "pack" && summary?.frames ? `${counted(summary.frames, "frame")}, ${bytes(summary.bytes)}` : message;
+
 export const drawPrepare = (project) => {
   showSettings(project);
   isFirstDraw = false;
@@ -104,8 +107,8 @@ export const drawPrepare = (project) => {
   const isRunning = jobs.some(isOpen);
   at("prepare").querySelector("button").disabled = isRunning || !(project.sources?.videos.length || project.dataset);
   if (!isRunning) redraw(at("estimate"), ...describeEstimate(project));
-  const isDone = jobs.length > 0 && jobs.every((job) => job.state === "done" || job.kind === "stats");
-  redraw(at("preparation"), ...jobs.map((job) => createJobCard(job, TITLES[job.kind])),
+  const isDone = project.dataset && jobs.length > 0 && jobs.every((job) => job.state === "done" || job.kind === "stats");
+  redraw(at("preparation"), ...jobs.map((job) => createJobCard({ ...job, message: describeResult(job) }, TITLES[job.kind])),
     isDone && h("a", { class: "button main", href: linkStep("dataset", project.name), "data-key": "next" }, "Next: look at the dataset"),
     !jobs.length && h("dl", { class: "explanation" },
       h("dt", {}, "Flow"), h("dd", {}, "The motion of every pixel from each frame to the next. Shot boundaries are detected on the way."),

@@ -6,12 +6,15 @@ import { complain, emit, isOpen, listJobs, on, readAddress, refresh, state, subm
 
 const CURVES_MS = 1500; // between two updates of the curves of a running training
 const TITLES = { train: "Train", test: "Predict saliency maps", eval: "Compute the metrics", report: "Write the report" };
-const STAGES = { cpu: "cpu: minutes on a CPU", debug: "debug: a quick trial" };
+const STAGES = { cpu: "cpu: minutes on a CPU", debug: "debug: a trial" };
+const MINOR_METRIC = / (rec|dec)$/; // recall and decay are left to the report
 
 let shownDataset = null;
+let proposedManifest = null;
 let chosenRun = null; // the name of the run that the user picked or started
 let curves = { run: null, version: null, stages: [] };
 let curvesTimer = 0;
+let isSubmitting = false;
 
 export const listOwnRuns = ({ dataset }) => state.runs.filter((run) => dataset?.manifests.map(getFileName).includes(run.manifest));
 
@@ -56,7 +59,8 @@ const createCharts = () => {
 
 const formatScores = (run) => run.scores.map((row) =>
   h("div", { class: "scores" }, h("span", { class: "soft" }, name(row.dataset)),
-    Object.entries(row.scores).map(([metric, value]) => h("span", { class: "score" }, `${metric} `, h("b", {}, value.toFixed(3)))),
+    Object.entries(row.scores).filter(([metric]) => !MINOR_METRIC.test(metric)).map(([metric, value]) => h("span", { class: "score" }, `${metric} `, h("b", {}, value.toFixed(3)))),
+    row.notes.map((note) => h("span", { class: "note" }, note)),
     row.fault && h("span", { class: "fault words" }, row.fault)));
 
 const evaluateRun = (run) => {
@@ -106,12 +110,12 @@ const drawRuns = () => {
   redraw(at("runs"), ...(state.runs.length ? [h("h2", {}, "All runs"), table("Runs", columns, state.runs)] : []));
 };
 
-const drawForm = ({ name: datasetName, dataset }) => {
+const drawForm = ({ dataset }) => {
   const { networks, has_gpu: hasGpu } = state.machine;
   const manifests = [...new Set(state.datasets.flatMap((each) => each.manifests))].map(getFileName);
-  const own = dataset?.manifests.map(getFileName)[0];
-  const isNew = datasetName !== shownDataset || !at("manifest").value;
-  setChoices(at("manifest"), manifests.map((each) => [each, each]), isNew ? own : undefined);
+  const own = dataset?.manifests.map(getFileName)[0]; // NAME-split.json comes before NAME.json
+  setChoices(at("manifest"), manifests.map((each) => [each, each]), own === proposedManifest ? undefined : own);
+  proposedManifest = own;
   const stages = networks[at("network").value];
   setChoices(at("stage"), [["", "default for this machine"], ...stages.map((stage) => [stage, STAGES[stage] ?? stage])]);
   at("epochs").disabled = !at("stage").value; // of which stage would they be?
@@ -155,7 +159,9 @@ export const startTrain = () => {
   form.addEventListener("change", () => emit("change"));
   form.addEventListener("submit", (event) => {
     event.preventDefault();
-    attempt(form.querySelector(".fault"), startTraining);
+    if (isSubmitting) return; // a double click
+    isSubmitting = true;
+    attempt(form.querySelector(".fault"), startTraining).then(() => (isSubmitting = false));
   });
   on("progress", (job) => {
     if (job.kind !== "train" || getRunName(job) !== curves.run || readAddress().step !== "train") return;
