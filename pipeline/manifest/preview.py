@@ -36,8 +36,8 @@ Row = tuple[str, list[contact_sheet.Cell]]
 def write_preview(file: Path, source: Source, count: int) -> None:
     """Write a JPEG sheet with up to `count` frames of every dataset, evenly spaced.
 
-    Frames with masks are preferred. Raises DataError for unreadable images and masks of another
-    size.
+    Of a video with masks, only frames that have one are shown. Raises DataError for unreadable
+    images and masks of another size.
     """
     rows: list[Row] = []
     for split in source.manifest.datasets:
@@ -70,8 +70,10 @@ def save_sheet(file: Path, rows: Sequence[Row]) -> None:
 
 def _select_frames(split: Split, count: int) -> list[tuple[str, Frame]]:
     """Return evenly spaced pairs (video, frame) of the dataset."""
-    frames = [(video.name, frame) for video in split.videos for frame in video.frames]
-    frames = [(video, frame) for video, frame in frames if frame.gt is not None] or frames
+    frames = []
+    for video in split.videos:
+        annotated = [frame for frame in video.frames if frame.gt is not None]
+        frames += [(video.name, frame) for frame in annotated or video.frames]
     return images.spaced(frames, count)
 
 

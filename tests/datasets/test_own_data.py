@@ -351,7 +351,7 @@ def test_the_commands(vsodpipe: Run, tmp_path: Path) -> None:
     code, _, err = vsodpipe("import", "davis", "a.zip", "b.zip")
     assert code == 2 and "expected one folder or archive, got 2" in err
     code, _, err = vsodpipe("manifest", "holiday.avi")
-    assert code == 2 and "vsodpipe import --own NAME holiday.avi" in err
+    assert code == 2 and "vsodpipe pack holiday.avi --engine" in err
     assert not (tmp_path / "datasets").exists()
     call = ("import", "--own", "mine_test", "holiday.avi", "--masks", "m")
     code, out, err = vsodpipe(*call, "--json")
