@@ -26,17 +26,18 @@ MIN_CHANGING_CELLS = 6
 """Cells of all these frames that have to change by more than `CELL_NOISE`."""
 MIN_COPY_AGREEMENT = 0.98
 """Agreement of the changes, 1 if they are equal, from which the frames are copies."""
-MIN_INTERLEAVED_AGREEMENT = 0.55
-"""The same for frames that lie between those of the other video."""
 MIN_INTERLEAVED_SHARE = 0.015
-"""Share of the cells that has to change for that; smaller objects are too much alike."""
+"""Share of the cells that has to change to tell that frames lie between those of the other video.
+Smaller objects are too much alike."""
 MIN_ORDERED_SHARE = 0.8
 """Share of such frames that have to be in the same order in both videos."""
 CHANGING_SHARES = (0.15, 0.5)
 """Shares of changing cells that are typical of one object, and of a moving camera."""
+MIN_INTERLEAVED_AGREEMENT = (0.8, 0.55)
+"""Agreement of the changes in these two cases. One object agrees by chance far more easily than a
+whole scene."""
 MAX_UNEXPLAINED = (0.02, 0.2)
-"""Share of the changes that may lie outside those of the other video, in these two cases. One
-object agrees by chance far more easily than a whole scene."""
+"""Share of the changes that may lie outside those of the other video, in the same cases."""
 MIN_DISTINCT_CELLS = 16
 """Cells in which a single frame has to differ from its video's background to count by itself."""
 TIE = (1.1, 0.1)
@@ -202,7 +203,8 @@ class _WindowPair:
         if agreement > MIN_COPY_AGREEMENT:
             return True
         share = is_changing.mean()
-        if agreement < MIN_INTERLEAVED_AGREEMENT or share < MIN_INTERLEAVED_SHARE:
+        min_agreement = np.interp(share, CHANGING_SHARES, MIN_INTERLEAVED_AGREEMENT)
+        if agreement < min_agreement or share < MIN_INTERLEAVED_SHARE:
             return False
         if np.mean(np.diff(nearest) >= 0) < MIN_ORDERED_SHARE:
             return False

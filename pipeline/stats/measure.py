@@ -178,13 +178,13 @@ def _compare_frames(
 def _measure_motion(
     grey: Grey, following: Grey, targets: warping.Positions, errors: NDArray[Any], view: SceneView
 ) -> dict[str, float]:
-    """Return `motion`, `camera_motion` and `object_motion`; none of them for a flat frame.
+    """Return `motion`, `camera_motion` and `object_motion`; none if either frame is flat.
 
     `errors` are the differences from the `following` frame at the `targets`.
     """
     has_texture = _find_texture(grey)
     textured_share = np.count_nonzero(has_texture) / has_texture.size
-    if textured_share < MIN_TEXTURED_SHARE:
+    if textured_share < MIN_TEXTURED_SHARE or cv2.meanStdDev(following)[1].item() < MIN_TEXTURE:
         return {}
     points = np.zeros_like(has_texture)
     points[GRID_SPACING // 2 :: GRID_SPACING, GRID_SPACING // 2 :: GRID_SPACING] = True

@@ -29,8 +29,8 @@ _HEADINGS = {
     "camera_motion": ("camera", 2),
     "object_motion": ("object", 2),
     "warp_error": ("warp\nerror", 1),
-    "brightness": ("bright\nness", 0),
-    "sharpness": ("sharp\nness", 0),
+    "brightness": ("bright", 0),
+    "sharpness": ("sharp", 0),
     "mask_area": ("mask\narea", 3),
     "mask_jump": ("mask\njump", 2),
 }

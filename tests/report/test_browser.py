@@ -86,6 +86,7 @@ def test_sections_and_numbers(page: Any) -> None:
         "Videos",
         "Comparison",
         "Curves",
+        "Data",
         "Frames",
         "Training",
         "Reproduce",
@@ -100,6 +101,14 @@ def test_sections_and_numbers(page: Any) -> None:
     page.get_by_label("show all scores").check()
     heads = page.locator("section[aria-labelledby=scores] thead th").all_inner_texts()
     assert "MAE" in heads and len(heads) > 15
+
+
+def test_the_statistics_of_the_videos_can_be_sorted(page: Any) -> None:
+    assert HOSTILE in column(page, "statistics", 1)
+    page.locator(".stats").get_by_role("button", name="video").click()
+    assert column(page, "statistics", 1)[1:] == list(GOOD)
+    page.locator(".stats").get_by_role("button", name="video").click()
+    assert column(page, "statistics", 1)[0] == "v12"
 
 
 def test_a_quoted_metric_outside_the_protocol_is_shown(
