@@ -6,12 +6,12 @@ from typing import Any
 
 import cv2
 import numpy as np
-from numpy.typing import NDArray
 
 from vsodpipe.errors import counted, few
 from vsodpipe.flows import shots
 from vsodpipe.io import bars
 from vsodpipe.io.memory import Image
+from vsodpipe.io.thumbnails import Change, Thumbnail, compare_thumbnails
 from vsodpipe.predict.inputs import object_motion
 from vsodpipe.predict.inputs.video_source import VideoSource
 from vsodpipe.runtime.progress import Reporter
@@ -48,8 +48,8 @@ class SceneCheck:
         self._source = source
         self._logs = logs
         self._runs: list[range] = []
-        self._thumbnail: NDArray[np.float32] | None = None
-        self._changes: list[float] = []
+        self._thumbnail: Thumbnail | None = None
+        self._changes: list[Change] = []
         self._motion = object_motion.ObjectMotion()
         self._is_static: list[list[bool]] = []
         self._frames_with_bars: list[int] = []
@@ -58,9 +58,9 @@ class SceneCheck:
     def add_frame(self, run: range, img: Image, masks: Sequence[object_motion.Mask]) -> None:
         """Examine the next frame, RGB (H, W, 3), which the video shows as the frames in `run`."""
         small = cv2.resize(img, THUMBNAIL_SIZE, interpolation=cv2.INTER_AREA)
-        thumbnail = cv2.cvtColor(small, cv2.COLOR_RGB2GRAY).astype(np.float32)
+        thumbnail = np.asarray(cv2.cvtColor(small, cv2.COLOR_RGB2GRAY), np.uint8)
         if self._thumbnail is not None:
-            self._changes.append(float(np.abs(thumbnail - self._thumbnail).mean()))
+            self._changes.append(compare_thumbnails(self._thumbnail, thumbnail))
         self._thumbnail = thumbnail
         if len(self._runs) == 1 or len(self._runs) % BARS_INTERVAL == 0:
             self._check_for_bars(run.start, img)
@@ -126,7 +126,7 @@ class SceneCheck:
                     f"in frames {frames}, what {log.label or 'the network'} segments does not move "
                     "by itself, so these maps are guesses."
                 )
-        is_still = max(self._changes, default=0) < MAX_STATIC_CHANGE
+        is_still = all(change.level < MAX_STATIC_CHANGE for change in self._changes)
         by_network = zip(*self._is_static, strict=True)
         is_uniform = all(all(frames) or not any(frames) for frames in by_network)
         if is_still and is_uniform:
