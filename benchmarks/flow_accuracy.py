@@ -32,6 +32,8 @@ RAFT_VARIANTS = (
     {"updates": 12},
     {"updates": 6},
     {"updates": 3},
+    {"tolerance": 0.05},
+    {"tolerance": 0.1},
     {"max_side": 480},
     {"max_side": 320},
 )
