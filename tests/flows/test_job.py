@@ -279,6 +279,7 @@ def test_the_summary_and_the_warning_of_still_frames(root: Path, quiet: Reporter
     done = flow_job.compute_dataset_flow(dataset, Difference(), FlowOptions(), quiet)
     assert done.largest == pytest.approx(np.hypot(30, 100), abs=0.1) and done.still == 0
     assert "the largest motion is 104.4 px" in flow_job.format_summary(done)[1]
+    assert "cuts in b" in warned.pop()  # its two frames differ widely
     assert not warned
     rng = np.random.default_rng(0)
     noise = rng.integers(0, 255, (48, 64, 3), dtype=np.uint8)
