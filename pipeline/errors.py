@@ -15,14 +15,19 @@ redacted.
 
 import errno
 import os
+import re
 import shlex
 from collections.abc import Iterable, Sequence
 from difflib import get_close_matches
 from numbers import Integral
 from pathlib import Path
 from typing import Any
+from urllib.parse import unquote
 
 from vsodpipe.redaction import redact
+
+_STORE_ROOT = re.compile(r"vsodpipe-store://[0-9a-f]{16}@([\w.~%-]*[\w~%-])")
+"""The internal URL below which the frames of a store are files."""
 
 
 class VsodpipeError(Exception):
@@ -31,7 +36,14 @@ class VsodpipeError(Exception):
     exit_code = 1
 
     def __init__(self, *args: object) -> None:
-        super().__init__(*(redact(arg) if isinstance(arg, str) else arg for arg in args))
+        super().__init__(
+            *(redact(_name_stores(arg)) if isinstance(arg, str) else arg for arg in args)
+        )
+
+
+def _name_stores(message: str) -> str:
+    """Return `message` with the path or URL of each store in place of its internal one."""
+    return _STORE_ROOT.sub(lambda root: unquote(root[1]), message)
 
 
 class UsageError(VsodpipeError):

@@ -108,7 +108,7 @@ class ClusterWatch:
                 others.setdefault(name, []).append(worker)
         for version, addresses in others.items():
             log.warning(
-                f"cluster: another version of vsodpipe on {counted(len(addresses), 'worker')} "
+                f"cluster: another version runs on {counted(len(addresses), 'worker')} "
                 f"({few(addresses, 3)}): {version}, and here {describe_version()}. Tasks may fail "
                 "or give other results: install this version there, and restart the workers."
             )

@@ -57,3 +57,8 @@ def test_a_value_that_may_name_the_file_is_hidden_but_still_tells_files_apart(qu
 )
 def test_other_text_stays(text):
     assert redact(text) == text
+
+
+def test_a_message_names_a_store_by_its_own_url():
+    root = f"vsodpipe-store://{'f' * 16}@{quote('http://ada:SECRET@host/my s.zarr', safe='')}"
+    assert str(DataError(f"{root}/v/gt/0.png: bad.")) == "http://host/my s.zarr/v/gt/0.png: bad."

@@ -74,7 +74,7 @@ def test_another_version_and_the_devices_are_reported(scheduler, warnings_queue,
     )
     assert list(results) == [11 * 2**20] * 3
     assert said[-1] == "computing with 1 worker on 1 cuda device"
-    assert "another version of vsodpipe on 1 worker (tcp://old:1)" in warnings_queue.get_nowait()
+    assert "another version runs on 1 worker (tcp://old:1)" in warnings_queue.get_nowait()
 
 
 def test_shared_gpus_and_a_worker_without_one_show(warnings_queue):
