@@ -202,6 +202,7 @@ def store(
     """Show the contents of a store, or verify its checksums."""
     from vsodpipe.datasets import catalogue
     from vsodpipe.pack import inspect as store_inspect
+    from vsodpipe.pack.check import check_store
     from vsodpipe.store import reader
 
     if preview is not None:
@@ -210,19 +211,24 @@ def store(
     about = store_inspect.describe(opened)
     for line in store_inspect.format_description(about):
         reporter.say(line)
+    if store_inspect.has_stored_secrets(opened):
+        reporter.warn(
+            f"{url} holds passwords or signatures of URLs. Before you share it, run its vsodpipe "
+            "pack command again, which removes them."
+        )
     if preview is not None:
         frames = store_inspect.write_preview(preview, opened)
         about["preview"] = str(preview)
         reporter.say(f"wrote {preview}: {frames} stored frames")
     if not check:
         return Outcome(about)
-    result = store_inspect.check(opened, catalogue.data_root(data), reporter)
+    result, remedy = check_store(opened, catalogue.data_root(data), reporter)
     about["check"] = asdict(result)
     verdict = f"{len(result.faults)} faults" if result.faults else "all intact"
     reporter.say(f"checked {result.chunks} chunks and {result.sources} files: {verdict}")
     for problem in result.faults[:MAX_LISTED_FAULTS]:
         reporter.warn(problem)
-    fault = f"{url}: {verdict}. Re-pack it with --force." if result.faults else ""
+    fault = f"{url}: {verdict}. {remedy}" if result.faults else ""
     return Outcome(about, fault=fault)
 
 

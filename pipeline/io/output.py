@@ -1,17 +1,21 @@
 """Output folders, local or at any URL that fsspec can write to."""
 
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
+from typing import TypeVar
 
 from vsodpipe.errors import MissingFileError
 from vsodpipe.io import files, remote, remote_listing
 
+T = TypeVar("T")
+R = TypeVar("R")
+
 PARALLEL_REQUESTS = 32
-"""Files that are read at the same time."""
+"""Files at a URL that are read or moved at the same time."""
 
 
 @dataclass(frozen=True)
@@ -23,12 +27,20 @@ class OutputFolder:
 
     url: str
 
+    @property
+    def is_local(self) -> bool:
+        """Whether the folder is on this machine."""
+        return self._local_folder is not None
+
     def write(self, name: str, data: bytes) -> None:
         """Write `data` as the file `name`, atomically."""
         if folder := self._local_folder:
             files.write_bytes(folder / name, data)
         else:
-            remote.write_file(remote.join_url(self.url, name), data)
+            self._upload(name, data)
+
+    def _upload(self, name: str, data: bytes) -> None:
+        remote.write_file(remote.join_url(self.url, name), data)
 
     def read(self, name: str) -> bytes | None:
         """Return the content of the file `name`, None if it does not exist."""
@@ -41,13 +53,7 @@ class OutputFolder:
 
     def read_many(self, names: Iterable[str]) -> Iterator[bytes | None]:
         """Yield the content of each file, in order, as `read` does; at a URL, many at once."""
-        if self._local_folder:
-            yield from map(self.read, names)
-            return
-        waiting = iter(names)
-        with ThreadPoolExecutor(PARALLEL_REQUESTS) as pool:
-            while batch := list(islice(waiting, 8 * PARALLEL_REQUESTS)):
-                yield from pool.map(self.read, batch)
+        return self._map_requests(self.read, names)
 
     def list_files(self, subfolder: str = "") -> list[str]:
         """Return the sorted names of all files, or of those in and below a `subfolder`.
@@ -61,7 +67,23 @@ class OutputFolder:
                 for name in names
             )
         urls = remote_listing.list_tree(remote.join_url(self.url, subfolder))
-        return sorted(url[len(self.url.rstrip("/")) + 1 :] for url in urls)
+        return sorted(map(self._name_file, urls))
+
+    def match_files(self, pattern: str) -> list[str]:
+        """Return the sorted names of the files that match a glob, such as `*/zarr.json`."""
+        if folder := self._local_folder:
+            paths = filter(Path.is_file, folder.glob(pattern))
+            return sorted(path.relative_to(folder).as_posix() for path in paths)
+        urls = remote_listing.match_files(remote.join_url(self.url, pattern))
+        return sorted(map(self._name_file, urls))
+
+    def measure_files(self) -> dict[str, int | None]:
+        """Return the size in bytes of each file in all subfolders, None if it is not known."""
+        if folder := self._local_folder:
+            paths = {name: folder / name for name in self.list_files()}
+            return {name: path.stat().st_size for name, path in paths.items() if path.exists()}
+        statuses = remote_listing.list_tree(self.url).items()
+        return {self._name_file(url): status.size if status else None for url, status in statuses}
 
     def remove(self, names: Iterable[str]) -> None:
         """Delete files, ignoring missing ones."""
@@ -85,6 +107,22 @@ class OutputFolder:
             os.replace(folder / name, folder / target)
         else:
             remote.move_file(remote.join_url(self.url, name), remote.join_url(self.url, target))
+
+    def move_many(self, pairs: Iterable[tuple[str, str]]) -> None:
+        """Move files, given by name and target, as `move` does; at a URL, many at once."""
+        list(self._map_requests(lambda pair: self.move(*pair), pairs))
+
+    def _map_requests(self, request: Callable[[T], R], items: Iterable[T]) -> Iterator[R]:
+        if self.is_local:
+            yield from map(request, items)
+            return
+        waiting = iter(items)
+        with ThreadPoolExecutor(PARALLEL_REQUESTS) as pool:
+            while batch := list(islice(waiting, 8 * PARALLEL_REQUESTS)):
+                yield from pool.map(request, batch)
+
+    def _name_file(self, url: str) -> str:
+        return url[len(self.url.rstrip("/")) + 1 :]
 
     @property
     def _local_folder(self) -> Path | None:

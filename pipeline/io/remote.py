@@ -27,7 +27,7 @@ from vsodpipe.errors import (
     unwritable,
 )
 from vsodpipe.io import remote_http
-from vsodpipe.io.remote_retry import is_past_end, retry
+from vsodpipe.io.remote_retry import is_occupied, is_past_end, is_unsupported, retry
 
 STORE_SCHEME = "vsodpipe-store"
 """Scheme of the file system that shows the frames of a store as image files."""
@@ -274,11 +274,30 @@ def download_file(url: str, file: BinaryIO, status: FileStatus | None = None) ->
 def write_file(url: str, data: bytes) -> None:
     """Write a file; in a bucket, it appears complete or not at all."""
     system, path = open_filesystem(url)
-    retry(
-        partial(_put_into_folder, system, url, partial(system.pipe_file, path, data)),
-        url,
-        "written",
-    )
+    put = partial(system.pipe_file, path, data)
+    retry(partial(_put_into_folder, system, url, put), url, "written")
+
+
+def create_file(url: str, data: bytes) -> bool:
+    """Write a file unless it exists, and return whether it did not.
+
+    A bucket decides that when the upload ends. Where that cannot be had, the file is replaced.
+    """
+    system, path = open_filesystem(url)
+
+    def request() -> bool:
+        system.invalidate_cache(path)
+        try:
+            _put_into_folder(system, url, partial(system.pipe_file, path, data, mode="create"))
+        except Exception as error:
+            if is_occupied(error):
+                return False
+            if not is_unsupported(error):
+                raise
+            write_file(url, data)
+        return True
+
+    return retry(request, url, "written")
 
 
 def move_file(url: str, target: str) -> None:

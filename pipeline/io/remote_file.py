@@ -52,13 +52,6 @@ class RemoteFile:
         """Return the hash of the content. What was read in order before is not fetched again."""
         return self._blocks.compute_sha256()
 
-    @property
-    def content(self) -> bytes | None:
-        """The bytes of a small file; None for a large one."""
-        if self._blocks.size > MAX_IN_MEMORY_BYTES:
-            return None
-        return self._blocks.read_block(0) if self._blocks.size else b""
-
     @cached_property
     def _blocks(self) -> "_Blocks":
         return _Blocks(self.url, FileStatus(self.size, self.version))

@@ -51,9 +51,26 @@ def retry(request: Callable[[], T], url: str, action: Action = "read") -> T:
 
 def is_past_end(error: BaseException) -> bool:
     """Return whether `error` says that a requested range starts after the end of its file."""
-    response = getattr(error.__cause__, "response", None)  # of botocore
-    code = response.get("Error", {}).get("Code") if isinstance(response, dict) else None
-    return code == "InvalidRange" or _get_status(error) == 416
+    return _get_s3_code(error) == "InvalidRange" or _get_status(error) == 416
+
+
+def is_occupied(error: BaseException) -> bool:
+    """Return whether `error` says that a file which was to be created exists."""
+    return isinstance(error, FileExistsError) or _get_s3_code(error) == "PreconditionFailed"
+
+
+def is_unsupported(error: BaseException) -> bool:
+    """Return whether `error` says that a file system or a server lacks an option."""
+    return (
+        isinstance(error, TypeError | NotImplementedError)
+        or _get_s3_code(error) == "NotImplemented"
+    )
+
+
+def _get_s3_code(error: BaseException) -> str | None:
+    """Return the code of an error of botocore, which s3fs has wrapped."""
+    response = getattr(error.__cause__, "response", None)
+    return response.get("Error", {}).get("Code") if isinstance(response, dict) else None
 
 
 def _get_status(error: BaseException) -> int | None:

@@ -40,11 +40,12 @@ class Commit:
     """The new content of a store, whose shards are all written."""
 
     journal: PackJournal
-    owner: bytes
-    """The token that this job wrote to the journal."""
+    """With the claim of this job."""
     layout: ShardLayout[Any]
     provenance: Provenance
     stored: StoredState[Any]
+    is_resumed: bool
+    """Whether an earlier job has left a journal, and so perhaps other files."""
 
 
 def commit_store(commit: Commit) -> None:
@@ -56,9 +57,7 @@ def commit_store(commit: Commit) -> None:
     output = journal.output
     layout = commit.layout
     stored = commit.stored
-    if output.read(journal_files.OWNER) != commit.owner:
-        raise VsodpipeError(f"{output.url}: another process is packing there. Stop one, run again.")
-    old = Store(stored.url) if stored.shards else None
+    old = Store(stored.url, allow_damage=True) if stored.layout.videos and stored.occupied else None
     notes = _collect_notes(journal, layout, stored, old)
     attributes, tables = metadata.describe_store(layout, commit.provenance, notes)
     if layout.settings.container == "hdf5":
@@ -68,7 +67,10 @@ def commit_store(commit: Commit) -> None:
         journal.discard()
         return
     files = dict(zarr_format.encode_metadata_files(attributes, tables))
-    existing = output.list_files()
+    if old is None or commit.is_resumed or not _is_appended(stored.layout, layout):
+        existing = output.list_files()
+    else:  # no shard becomes obsolete, and listing them all takes the longer the more there are
+        existing = output.match_files(f"{features.PREFIX}*/*")
     kept, markers = _keep_features(output, existing, old, tables["stored_crc32c"][:, 0])
     files |= {**commit.provenance.files, **markers}
     for name, data in files.items():
@@ -92,8 +94,8 @@ def finish_commit(journal: PackJournal) -> None:
         return
     plan = json.loads(data)
     staged = set(journal.staging.list_files()) & set(plan["keep"])
-    for name in sorted(staged, key=lambda name: name == ROOT):
-        output.move(f"{journal_files.STAGED}/{name}", name)
+    for names in (staged - {ROOT}, staged & {ROOT}):
+        output.move_many((f"{journal_files.STAGED}/{name}", name) for name in sorted(names))
     output.remove([name for name in plan["delete"] if _is_own_file(name)])
     journal.discard()
 
@@ -131,6 +133,17 @@ def _keep_features(
     return {name for name in cached if name.startswith(folders)}, markers
 
 
+def _is_appended(old: ShardLayout[Any], new: ShardLayout[Any]) -> bool:
+    """Return whether `new` has all frames and arrays of `old` in the same places."""
+    paths = {group.path for group, _ in new.groups}
+    if old.arrays != new.arrays or any(group.path not in paths for group, _ in old.groups):
+        return False
+    return len(old.videos) <= len(new.videos) and all(
+        before.hash_arrays(old.settings) == after.hash_arrays(new.settings)
+        for before, after in zip(old.videos, new.videos, strict=False)
+    )
+
+
 def _is_own_file(name: str) -> bool:
     """Return whether `pack` wrote a file in the store, other than its root and its journal."""
     if name == SOURCES:
@@ -149,13 +162,17 @@ def _collect_notes(
     journal: PackJournal, layout: ShardLayout[Any], stored: StoredState[Any], old: Store | None
 ) -> Iterator[Note]:
     """Yield the note of each shard: from the store if the shard stays, else from the journal."""
+    notes = journal.load_notes(s.key for s in layout.shards if s.key not in stored.shards)
     for shard in layout.shards:
         if old is not None and shard.key in stored.shards:
             yield _restore_note(old, stored.layout, stored.shards[shard.key])
-        elif (note := journal.load_note(shard.key)) is not None:
+        elif (note := next(notes)) is not None:
             yield note
         else:
-            raise VsodpipeError(f"{journal.output.url}: a shard is missing. Run again.")
+            raise VsodpipeError(
+                f"{journal.output.url}: a shard is missing; another process may be packing there. "
+                "Run again."
+            )
 
 
 def _restore_note(store: Store, layout: ShardLayout[Any], shard: Shard) -> Note:

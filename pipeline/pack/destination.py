@@ -34,7 +34,7 @@ class Destination:
     """Where shards and journal are written."""
 
     def read_attributes(self, files: Collection[str]) -> dict[str, Any]:
-        """Return the attributes of the store, empty if it is new; `files` are those of `output`.
+        """Return the attributes of the store, empty if it is new, given the journal's `files`.
 
         Raises DataError if something else is there.
         """

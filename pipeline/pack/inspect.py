@@ -1,41 +1,31 @@
-"""Describing, checking and previewing a store."""
+"""Describing and previewing a store."""
 
-from dataclasses import dataclass
+import json
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 
-from vsodpipe.datasets import catalogue
-from vsodpipe.errors import DataError, UsageError, counted, shell
+from vsodpipe.errors import DataError, counted
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.files import STEPS
 from vsodpipe.io import images
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.manifest import preview as manifest_preview
-from vsodpipe.manifest.build import split_of
 from vsodpipe.pack.features import feature_index
-from vsodpipe.pack.settings import parse_settings
-from vsodpipe.pack.sources import file_rows
-from vsodpipe.pack.sources.files import FileSource
-from vsodpipe.runtime.progress import Reporter
+from vsodpipe.pack.sources.scanned import VIDEOS
+from vsodpipe.pack.stored import SOURCES
+from vsodpipe.redaction import has_secrets
+from vsodpipe.store import schema
+from vsodpipe.store.fetch import Files
 from vsodpipe.store.reader import Store
+from vsodpipe.store.zip_files import ZipFiles
 
 SUFFIXES = (".jpg", ".jpeg", ".png")
 """File types of a preview."""
 PREVIEW_ROWS = 24
 """Frames on a contact sheet."""
-
-
-@dataclass(frozen=True)
-class CheckResult:
-    """Result of a check."""
-
-    chunks: int
-    """Frames checked in the store, over all arrays."""
-    sources: int
-    """Source files compared; 0 if they are not available."""
-    faults: list[str]
 
 
 def describe(store: Store) -> dict[str, Any]:
@@ -54,6 +44,8 @@ def describe(store: Store) -> dict[str, Any]:
         "bytes": store.nbytes,
         "fingerprint": store.fingerprint,
         "flow": store.attributes.get("flow"),
+        "flow_error": store.flow_error,
+        "renders_flow_images": store.name_source("flow_picture") == "flow",
         "cuts": sum(len(store.cuts(video)) for video in range(len(store.videos))),
         "skipped": [dict(bad) for bad in store.attributes.get("skipped", ())],
         "features": {
@@ -75,6 +67,10 @@ def format_description(description: dict[str, Any]) -> list[str]:
         missing = description["frames"] - array["frames"]
         gaps = f", missing in {missing} frames" if missing else ""
         text.append(f"  {name}: {array['codec']}{gaps}")
+    if (bound := description["flow_error"]) is not None:
+        text.append(f"flow vectors are at most {bound:g} px from the computed ones")
+    if description["renders_flow_images"]:
+        text.append("flow images are rendered from the vectors")
     for name, array in description["features"].items():
         origin = ", ".join(f"{key} {value}" for key, value in array["provenance"].items())
         text.append(f"  {name}: float16 {'x'.join(map(str, array['shape']))} ({origin})")
@@ -88,71 +84,23 @@ def format_description(description: dict[str, Any]) -> list[str]:
     return text
 
 
-def check(store: Store, root: Path, reporter: Reporter) -> CheckResult:
-    """Verify the checksums of all frames, and those of the source files in data root `root`."""
-    source = _find_source(store, root, reporter)
-    packed_checksums = store.source_crc32c
-    faults: list[str] = []
-    chunks = sources = 0
-    with reporter.task(f"check {store.url}", len(store), "frame") as counter:
-        for number, video in enumerate(store.videos):
-            files = source.list_files(video) if source else {}
-            vectors = file_rows.VectorFiles(files.get("flow", ()))
-            for frame, name in enumerate(store.frames(number)):
-                index = int(store.offsets[number]) + frame
-                for column, key in enumerate(store.arrays):
-                    try:
-                        chunks += store.chunk(index, key) is not None
-                        if source is None:
-                            continue
-                        file = files[key][frame] if key in files else None
-                        crc = file_rows.compute_source_crc(key, file, name, vectors)
-                    except DataError as error:
-                        faults.append(str(error))
-                        continue
-                    sources += crc != 0
-                    if crc != packed_checksums[index, column]:
-                        place = f"{store.dataset}/{video}/{name}"
-                        faults.append(f"{place}: {key} has changed since packing.")
-                counter.advance()
-    return CheckResult(chunks, sources, faults)
-
-
-def _find_source(store: Store, root: Path, reporter: Reporter) -> FileSource | None:
-    """Return the source files of the store, None if they are not in the data root."""
-    settings = parse_settings(store.attributes, store.url)
-    if settings.source == "videos":  # `pack` compares these itself
-        return None
-    try:
-        dataset = catalogue.find(store.dataset, root)
-    except (UsageError, DataError) as error:
-        reporter.warn(f"checking only the store, without its source files: {error}")
-        return None
-    split = split_of(dataset, root, reporter)
-    source = FileSource(split, str(root.resolve()), settings)
-    try:
-        source.list_files(split.videos[0].name)
-    except DataError as error:  # raw flow is often deleted after packing
-        reporter.warn(f"checking only the store, without its source files: {error}")
-        return None
-    skipped = {bad["video"] for bad in store.attributes.get("skipped", ())}
-    listed = [
-        (video.name, [frame.name for frame in video.frames])
-        for video in split.videos
-        if video.name in store.videos or f"{store.dataset}/{video.name}" not in skipped
-    ]
-    if listed != [(name, store.frames(number)) for number, name in enumerate(store.videos)]:
-        raise DataError(
-            f"{store.url}: its frames differ from those in {root / store.dataset}. "
-            f"Run: {shell('vsodpipe', 'pack', store.dataset)}"
-        )
-    return source
+def has_stored_secrets(store: Store) -> bool:
+    """Return whether a store of decoded videos has the secrets of URLs, as older ones do."""
+    if "skipped" not in store.attributes or store.container == "hdf5":
+        return False
+    texts = [json.dumps(store.attributes["skipped"])]
+    with suppress(DataError, ValueError, KeyError, TypeError):  # `pack` reports these
+        files = (ZipFiles if store.container == "zip" else Files)(store.url, None, 0)
+        videos = json.loads(bytes(files.read_whole([SOURCES])[0]))["attributes"]["videos"]
+        texts += (f"{v.url} {v.labels.list_files()}" for v in VIDEOS.validate_python(videos))
+    return any(map(has_secrets, texts))
 
 
 def write_preview(file: Path, store: Store) -> int:
     """Write a contact sheet of a store and return its number of rows.
 
-    Frames are evenly spaced, preferring those with a mask. Raises DataError for a damaged store.
+    Frames are evenly spaced; of a video with masks, only frames that have one. Raises DataError for
+    a damaged store.
     """
     rows = [
         _make_preview_row(store, video, index) for video, index in _select_preview_frames(store)
@@ -163,18 +111,22 @@ def write_preview(file: Path, store: Store) -> int:
 
 def _select_preview_frames(store: Store) -> list[tuple[int, int]]:
     """Return evenly spaced pairs of video and frame number."""
-    every = [(v, frame) for v in range(len(store.videos)) for frame in range(len(store.frames(v)))]
-    return images.spaced(store.masked() or every, PREVIEW_ROWS)
+    candidates = []
+    for video in range(len(store.videos)):
+        annotated = store.annotated(video)
+        candidates += [(video, n) for n, has in enumerate(annotated) if has or not any(annotated)]
+    return images.spaced(candidates, PREVIEW_ROWS)
 
 
 def _make_preview_row(store: Store, video: int, frame: int) -> manifest_preview.Row:
     index = int(store.offsets[video]) + frame
-    arrays = {k: store.read(video, frame, k) for k in store.arrays if store.has(k)[index]}
+    arrays = {k: store.read(video, frame, k) for k in schema.KINDS if store.has(k)[index]}
     others = {"flow": arrays.get("flow_picture")}
     others |= {key: arrays.get(key) for key in ("depth", "thermal")}
     if "occlusion" in arrays:
         others["occlusion"] = arrays["occlusion"] == 1
-    if "flow" in arrays:  # int16 (2, H, W) -> pixels (H, W, 2)
+    if "flow" in arrays and store.name_source("flow_picture") != "flow":
+        # int16 (2, H, W) -> pixels (H, W, 2)
         flow = np.moveaxis(arrays["flow"], 0, -1).astype(np.float32) / np.float32(STEPS)
         others["flow u, v"] = flow_to_picture(flow)
     names = store.dataset, store.videos[video], store.frames(video)[frame]

@@ -23,13 +23,13 @@ class ShardWriter:
 
     def __call__(self, tasks: Sequence[ShardTask], advance: Callable[[], None]) -> None:
         """Write the shards of `tasks`; `advance` is called for each frame."""
+        if len(tasks) > 1:  # a worker may have died after some of them
+            notes = list(self.journal.load_notes(task.key for task in tasks))
+            tasks = [task for task, note in zip(tasks, notes, strict=True) if note is None]
         with run_behind(1, 1) as upload:
             for task in tasks:
-                # a worker may have died after some of them
-                if len(tasks) == 1 or self.journal.load_note(task.key) is None:
-                    size = task.group.size
-                    rows = encode.encode_segments(task.segments, self.context, size, advance)
-                    upload(partial(self._finish_shard, task, rows))
+                rows = encode.encode_segments(task.segments, self.context, task.group.size, advance)
+                upload(partial(self._finish_shard, task, rows))
 
     def _finish_shard(self, task: ShardTask, rows: Sequence[EncodedRow]) -> None:
         self.journal.save_note(task.key, self.write_files(task, rows))

@@ -1,12 +1,13 @@
 """The store as it is before a job: what of it can stay, and what can be copied."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any, Generic
 
 from vsodpipe.errors import DataError
 from vsodpipe.io import derived
+from vsodpipe.pack.damage import Damage
 from vsodpipe.pack.layout import Shard, ShardLayout, read_capacities
 from vsodpipe.pack.settings import PackSettings, parse_settings
 from vsodpipe.pack.source import PackSource, V
@@ -27,12 +28,14 @@ class StoredState(Generic[V]):
     """Without videos if the store is new, or if nothing of it is kept."""
     occupied: Mapping[str, int]
     """Number of shards of each group by its path, which readers use until the commit."""
+    damage: Damage = Damage()
 
     @cached_property
     def shards(self) -> dict[str, Shard]:
         """The shards that can stay, by their keys; none of an HDF5 file, which is written anew."""
         is_zarr = self.layout.settings.container == "zarr"
-        return {shard.key: shard for shard in self.layout.shards if is_zarr}
+        shards = self.layout.shards if is_zarr else []
+        return {shard.key: shard for shard in shards if shard.key not in self.damage.shards}
 
     def is_occupied(self, shard: Shard) -> bool:
         """Return whether a new shard replaces one of the store, and so has to be staged."""
@@ -67,11 +70,3 @@ def check_settings(name: str, attributes: Mapping[str, Any], source: PackSource[
     record = replace(record, inputs={})
     wanted = replace(record, settings={"dataset": dataset, **settings.as_record()})
     derived.can_reuse_record(name, record, wanted)
-
-
-def check_shards(name: str, stored: StoredState[Any], files: Collection[str]) -> None:
-    """Raise DataError if a shard of the store `name` is not among its `files`."""
-    for shard in stored.shards.values():
-        for file in shard.name_files(stored.layout.arrays):
-            if file not in files:
-                raise DataError(f"{name}/{file}: missing. Restore it, or pack anew with --force.")

@@ -56,6 +56,9 @@ class TaskPlanner(Generic[V]):
         by_offset: dict[int | None, list[str]] = {}
         for array, content in video.hash_arrays(self._layout.settings).items():
             offset = self._offsets.get((array, content, video.size, video.count))
+            if offset is not None:
+                indices = range(offset + span.start, offset + span.stop)
+                offset = None if self._stored.damage.has_frames(array, indices) else offset
             by_offset.setdefault(offset, []).append(array)
         stored = self._stored
         readers: list[RowReader] = []

@@ -1,17 +1,16 @@
 """Packing a store from any source: hold its place, plan, write the missing shards, commit."""
 
 import os
-import secrets
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Generic
 
 from vsodpipe.errors import DataError, UsageError, VsodpipeError, counted, few
 from vsodpipe.io import derived
 from vsodpipe.io.output import OutputFolder
-from vsodpipe.pack import commit, destination, losses
+from vsodpipe.pack import claim, commit, damage, destination, losses
 from vsodpipe.pack import journal as journal_files
 from vsodpipe.pack import stored as stored_state
 from vsodpipe.pack.destination import Destination
@@ -104,8 +103,10 @@ class _StoreUpdate(Generic[V]):
         self._cluster = cluster
         self._reporter = reporter
         self._journal = PackJournal(place.output)
-        commit.finish_commit(self._journal)
-        self._files = set(place.output.list_files())
+        self._files = self._journal.list_files()
+        if journal_files.COMMIT in self._files:
+            commit.finish_commit(PackJournal(claim.claim_store(place.output)))
+            self._files = self._journal.list_files()
         self._attributes = place.read_attributes(self._files)
         self._removal = losses.Removal(request.remove)
 
@@ -118,18 +119,21 @@ class _StoreUpdate(Generic[V]):
         layout = self._lay_out(listing, stored)
         removed += self._check_losses(sorted(set(names) - set(removed)), previous, stored, layout)
         attributes = self._attributes
-        if not listing.is_stored:
+        # Listing all shards takes many requests at a URL, which adding videos does without.
+        stored = self._find_damage(stored, listing.is_stored or self._place.output.is_local)
+        is_kept = listing.is_stored and not stored.damage.shards
+        if not is_kept:
             attributes = self._write_store(listing, layout, stored)
         elif any(map(journal_files.is_journal_file, self._files)):  # of an interrupted job
-            commit.abandon_work(self._journal, attributes)
-        elif self._place.url == self._place.output.url:  # which may have left empty folders
-            with suppress(OSError):
+            commit.abandon_work(self._claim_store(), attributes)
+        elif self._place.url == self._place.output.url and self._place.output.is_local:
+            with suppress(OSError):  # that job may have left empty folders
                 self._journal.discard()
         before = {(v.name, v.hash_arrays(self._settings)["img"]) for v in stored.layout.videos}
         after = {(v.name, v.hash_arrays(self._settings)["img"]) for v in layout.videos}
         computed = len(after - before)
         path = self._place.name
-        return PackResult(path, attributes, layout, listing, computed, removed, listing.is_stored)
+        return PackResult(path, attributes, layout, listing, computed, removed, is_kept)
 
     def _load_stored(self) -> tuple[list[V], StoredState[V]]:
         """Return the videos of the store as far as they are known, and what can be kept of it."""
@@ -145,15 +149,40 @@ class _StoreUpdate(Generic[V]):
         try:
             videos = self._source.load_stored(url)
             if not self._request.force:
-                stored = stored_state.describe_stored(url, attributes, videos, self._settings)
-                stored_state.check_shards(name, stored, self._files)
-                return videos, stored
+                return videos, stored_state.describe_stored(url, attributes, videos, self._settings)
         except DataError:
             if not self._request.force:
                 if not self._source.is_cheap:
                     raise
                 self._reporter.say(f"{name}: recreating it, because it is damaged.")
         return videos, nothing
+
+    def _find_damage(self, stored: StoredState[V], compare_sizes: bool) -> StoredState[V]:
+        """Return `stored` with its damage; see the module `damage`."""
+        if not stored.shards:
+            return stored
+        misfits = set()
+        if compare_sizes:
+            sizes = self._place.output.measure_files()
+            misfits = damage.find_misfits(self._attributes, stored.layout, sizes)
+        suspects = self._journal.load_damaged() if journal_files.DAMAGED in self._files else set()
+        faults = damage.verify_shards(stored.url, stored.layout, misfits, suspects)
+        if faults.shards:
+            sources = f" from the sources of {few(list(faults.videos))}" if faults.videos else ""
+            shards = counted(len(faults.shards), "damaged shard")
+            self._reporter.say(f"{self._place.name}: rebuilding {shards}{sources}.")
+        return replace(stored, damage=faults)
+
+    def _claim_store(self) -> PackJournal:
+        """Return the journal with a claim. Raises VsodpipeError if another job was faster."""
+        journal = PackJournal(claim.claim_store(self._place.output))
+        if "://" in self._place.url:  # without a lock since this job has read the store
+            commit.finish_commit(journal)
+            if (destination.read_attributes(self._place.url) or {}) != self._attributes:
+                raise VsodpipeError(
+                    f"{self._place.name}: another process has packed it meanwhile. Run again."
+                )
+        return journal
 
     def _list_videos(self, previous: Sequence[V], is_rebuilt: bool) -> Listing[V]:
         context = ListContext(
@@ -208,18 +237,18 @@ class _StoreUpdate(Generic[V]):
                     f"{few(changed)}."
                 )
         feature_arrays = feature_index.list_arrays(output)
-        owner = secrets.token_bytes(16)
-        output.write(journal_files.OWNER, owner)
+        is_resumed = any(map(journal_files.is_journal_file, self._files))
+        journal = self._claim_store()
         try:
-            self._write_shards(layout, stored)
+            self._write_shards(journal, layout, stored)
             self._source.check_unchanged(self._place.name)
         except DataError:
             if self._source.is_cheap:
                 with suppress(VsodpipeError, OSError):
                     is_zarr = self._settings.container == "zarr"
-                    commit.abandon_work(self._journal, self._attributes if is_zarr else {})
+                    commit.abandon_work(journal, self._attributes if is_zarr else {})
             raise
-        final = commit.Commit(self._journal, owner, layout, provenance, stored)
+        final = commit.Commit(journal, layout, provenance, stored, is_resumed)
         if layout.offsets[-1] > MAX_CLIENT_FRAMES:
             list(self._cluster.map_unordered(commit.commit_store, [final]))
         else:
@@ -229,11 +258,12 @@ class _StoreUpdate(Generic[V]):
         feature_index.report_dropped_arrays(store, feature_arrays, self._reporter)
         return destination.read_attributes(self._place.url) or {}
 
-    def _write_shards(self, layout: ShardLayout[V], stored: StoredState[V]) -> None:
+    def _write_shards(
+        self, journal: PackJournal, layout: ShardLayout[V], stored: StoredState[V]
+    ) -> None:
         """Write the shards that neither the store nor an interrupted job has."""
-        journal = self._journal
         notes = {journal.name_note(s.key): s for s in layout.shards if s.key not in stored.shards}
-        finished = {file for file in self._files if file.startswith(journal_files.NOTES)}
+        finished = set(journal.output.list_files(journal_files.NOTES))
         # those of an earlier plan, whose shards are about to be overwritten
         if outdated := sorted(finished - notes.keys()):
             journal.output.remove(outdated)

@@ -17,7 +17,6 @@ from typing import BinaryIO
 from vsodpipe.errors import DataError
 from vsodpipe.io import remote
 from vsodpipe.io.files import remove
-from vsodpipe.io.remote_retry import ATTEMPTS, FIRST_WAIT, retry  # noqa: F401  (for pack/videos)
 from vsodpipe.runtime import locks
 
 PART_BYTES = 2 * 2**20

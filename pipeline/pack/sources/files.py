@@ -191,7 +191,7 @@ class FileSource:
 
     def load_stored(self, url: str) -> list[FileVideo]:
         """See `PackSource`."""
-        return load_file_videos(Store(url))
+        return load_file_videos(Store(url, allow_damage=True))
 
     def list_videos(self, context: ListContext[FileVideo]) -> Listing[FileVideo]:
         """See `PackSource`. A stored video whose files have gone bad stays as it is."""

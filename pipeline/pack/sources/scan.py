@@ -123,7 +123,7 @@ def select_frames(times: Sequence[float], settings: PackSettings, url: str) -> l
 def _scan_file(location: Location, settings: PackSettings) -> Frames:
     index = video_index.index_video(location, shots.THUMBNAIL, MAX_VIDEO_FRAMES)
     numbers = select_frames(index.times, settings, str(location))
-    return _describe_frames(_hash_file(location), index, numbers)
+    return _describe_frames(hash_file(location), index, numbers)
 
 
 def _scan_folder(source: ListedVideo, settings: PackSettings) -> Frames:
@@ -159,7 +159,7 @@ def _describe_frames(
     )
 
 
-def _hash_file(location: Location) -> str:
+def hash_file(location: Location) -> str:
     """Return a hash of a file's content."""
     if isinstance(location, RemoteFile):
         return location.compute_sha256()[:16]
