@@ -1,10 +1,11 @@
 """A file server with a simulated latency and bandwidth, for benchmarks/stream.py.
 
-    python benchmarks/range_server.py FOLDER LATENCY BYTES_PER_SECOND
+    python benchmarks/range_server.py FOLDER LATENCY BYTES_PER_SECOND [shared]
 
 It prints its port. LATENCY is the delay of each response in seconds, the bandwidth is per
-connection. Files are sent by the kernel, to use little CPU time. /served returns the number of
-requests and bytes so far. For s3fs, it is an S3 server whose bucket `data` is the folder.
+connection, or `shared` by all. Files are sent by the kernel, to use little CPU time. /served
+returns the number of requests and bytes so far. For s3fs, it is an S3 server whose bucket `data` is
+the folder.
 """
 
 from __future__ import annotations
@@ -14,7 +15,10 @@ import sys
 from pathlib import Path
 
 PIECE = 2**18
+IS_SHARED = sys.argv[4:] == ["shared"]
 requests = sent = 0
+busy_until = 0.0
+"""When a shared line has sent all that was asked for so far."""
 
 
 async def answer(
@@ -25,7 +29,7 @@ async def answer(
     writer: asyncio.StreamWriter,
 ) -> None:
     """Answer the requests of one connection."""
-    global requests, sent
+    global requests, sent, busy_until
     loop = asyncio.get_running_loop()
     try:
         while line := await reader.readline():
@@ -63,6 +67,9 @@ async def answer(
                     for first in range(start, end, PIECE):
                         length = min(PIECE, end - first)
                         due = loop.time() + length / rate
+                        if IS_SHARED:
+                            busy_until = max(busy_until, loop.time()) + length / rate
+                            await asyncio.sleep(busy_until - loop.time())
                         await loop.sendfile(writer.transport, file, first, length)
                         sent += length
                         await asyncio.sleep(due - loop.time())

@@ -95,10 +95,14 @@ def measure_fsspec(source: Source, url: str) -> float:
 
 
 @contextmanager
-def serve_folder(folder: str) -> Iterator[str]:
-    """Serve a folder from another process; yield its URL."""
+def serve_folder(folder: str, total_rate: float | None = None) -> Iterator[str]:
+    """Serve a folder from another process; yield its URL.
+
+    `total_rate` limits all connections together, in bytes per second, instead of each to RATE.
+    """
     script = Path(__file__).with_name("range_server.py")
-    command = [sys.executable, str(script), folder, str(LATENCY), str(RATE)]
+    bandwidth = [str(RATE)] if total_rate is None else [str(total_rate), "shared"]
+    command = [sys.executable, str(script), folder, str(LATENCY), *bandwidth]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
         try:

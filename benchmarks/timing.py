@@ -11,10 +11,11 @@ def measure_variants(
     variants: dict[str, Callable[[], Any]],
     rounds: int,
     check: Callable[[dict[str, Any]], None] | None = None,
+    clock: Callable[[], float] = time.perf_counter,
 ) -> dict[str, float]:
     """Return the median time of each variant in seconds, in random order, after a warm-up.
 
-    `check` gets the results of the warm-up.
+    `check` gets the results of the warm-up. With `time.process_time`, the `clock` is CPU time.
     """
     results = {name: variant() for name, variant in variants.items()}
     if check is not None:
@@ -22,7 +23,7 @@ def measure_variants(
     seconds: dict[str, list[float]] = {name: [] for name in variants}
     for _ in range(rounds):
         for name in random.sample(list(variants), len(variants)):
-            start = time.perf_counter()
+            start = clock()
             variants[name]()
-            seconds[name].append(time.perf_counter() - start)
+            seconds[name].append(clock() - start)
     return {name: statistics.median(values) for name, values in seconds.items()}
