@@ -156,6 +156,9 @@ def _apply_corrections(header: _Header, data: bytes, out: NDArray[Any]) -> None:
         numcodecs.blosc.decompress(data, table)
     except RuntimeError as error:
         raise ValueError(str(error)) from error
-    rows, columns = np.unravel_index(table[0].cumsum(), out.shape[1:])  # ValueError if outside
-    corrected = out[:, rows, columns] + table[1:] * header.correction_step
-    out[:, rows, columns] = corrected.clip(_INT16.min, _INT16.max)
+    pixels = table[0].cumsum()
+    if table[0].min() < 0 or pixels[-1] >= out[0].size:
+        raise ValueError("corrections outside the frame")
+    for component, corrections in zip(out, table[1:], strict=True):
+        corrected = component.take(pixels) + corrections * header.correction_step
+        component.put(pixels, corrected.clip(_INT16.min, _INT16.max))
