@@ -11,7 +11,7 @@ from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import KINDS, Source, Split
 from vsodpipe.pack.settings import FLOW_WORDS, PackSettings, format_size, parse_settings
 from vsodpipe.pack.sources.files import FileSource, list_inputs
-from vsodpipe.store import bounded_flow
+from vsodpipe.store import bounded_flow, schema
 from vsodpipe.store.reader import CACHE_BYTES, Store
 
 
@@ -43,12 +43,10 @@ def choose_store(
 
 def find_fault(store: Store, source: Source, split: Split) -> str | None:
     """Return how a store differs from the files, None if it fits or the files are not here."""
-    stored_flow = (store.attributes.get("flow") or {}).get("fingerprint")
-    listed_flow = (split.flow or {}).get("fingerprint")
     names = {video.name: [frame.name for frame in video.frames] for video in split.videos}
     if (
         store.dataset != split.dataset
-        or ("flow_picture" in store.arrays and stored_flow != listed_flow)
+        or _has_other_flow_images(store, split)
         or store.videos != list(names)
         or any(store.frames(n) != frames for n, frames in enumerate(names.values()))
     ):
@@ -72,6 +70,16 @@ def find_fault(store: Store, source: Source, split: Split) -> str | None:
     changed = derived.list_changed_keys(record.inputs, list_inputs(videos))
     changed = [name for name in changed if not name.endswith(deleted)]
     return f"these files have changed since packing: {few(changed)}" if changed else None
+
+
+def _has_other_flow_images(store: Store, split: Split) -> bool:
+    """Return whether the flow images of a store, stored or rendered, are not those of `split`."""
+    stored = store.attributes.get("flow") or {}
+    if store.name_source("flow_picture") == "flow" and split.flow is not None:
+        is_same_colour = stored.get("colour", "frame") == split.flow.get("colour", "frame")
+        return not (is_same_colour and schema.is_same_flow(split.flow, stored))
+    listed = (split.flow or {}).get("fingerprint")
+    return "flow_picture" in store.arrays and stored.get("fingerprint") != listed
 
 
 def check_against_dataset(store: Store) -> None:

@@ -2,6 +2,7 @@
 
 import json
 import shutil
+from dataclasses import replace
 from pathlib import Path
 
 import cv2
@@ -17,7 +18,8 @@ from vsodpipe import flows
 from vsodpipe.errors import DataError
 from vsodpipe.flows.files import STEPS
 from vsodpipe.io import images, video
-from vsodpipe.pack import layout, shard_writer, summary
+from vsodpipe.manifest.schema import read_manifest
+from vsodpipe.pack import fit, layout, shard_writer, summary
 from vsodpipe.pack.sources import decode
 from vsodpipe.store.reader import Store
 
@@ -139,6 +141,7 @@ def test_growth_and_removal_copy_frames_and_keep_features(pack, run, monkeypatch
     assert read_store("s.zarr")["b"]["flow"] == before["b"]["flow"]
 
 
+@pytest.mark.slow
 def test_a_resumed_pack_has_identical_bytes(pack, monkeypatch):
     pack(*VIDEO, out="once/s.zarr")
     write_files = shard_writer.ShardWriter.write_files
@@ -194,6 +197,7 @@ def test_old_and_new_words_mean_the_same(pack, word, old_word):
     assert ("flow" in Store("s.zarr").arrays) == (word == "vectors")
 
 
+@pytest.mark.slow
 def test_a_dataset_keeps_its_flow_images_only_without_their_vectors(run, data_root):
     def pack_dataset():
         run("pack", "TINY_train", *VIDEO, "--size", "32", "--force")
@@ -229,6 +233,20 @@ def test_rendered_flow_images_are_those_of_the_dataset(run, tmp_path, colour):
         words = ("--flow", "vectors", "--compression", compression)
         run("pack", "own", *words, *options, f"{compression}.zarr")
         assert measure_levels(read_all(Store(f"{compression}.zarr"), "flow_picture"), expected) < 3
+
+
+def test_a_store_does_not_stand_in_for_other_flow_images(run, data_root):
+    run("flow", "TINY_train", *ENGINE, "--format", "jpg", "--format", "flo")
+    run("manifest", "TINY_train")
+    run("pack", "TINY_train", "--flow", "vectors", "--size", "32")
+    store = Store("datasets/TINY_train.zarr")
+    # the files of a manifest at a URL are not compared
+    source = replace(read_manifest("manifests/tiny.json"), root="memory://datasets")
+    split = source.split("TINY_train")
+    assert fit.find_fault(store, source, split) is None
+    for change in ({"gap": 2}, {"colour": "video"}):
+        other = split.model_copy(update={"flow": {**split.flow, **change}})
+        assert "another flow" in fit.find_fault(store, source, other)
 
 
 def test_an_unpacked_store_has_flow_images_and_vectors(pack, run):
