@@ -2,7 +2,6 @@
 
 import json
 import runpy
-import shlex
 import socket
 import subprocess
 import sys
@@ -12,9 +11,8 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from helpers import ROOT, notebook
+from helpers import ROOT
 from vsodpipe import flows, models
-from vsodpipe.__main__ import main
 
 PROGRAMS = {
     "own_training_loop": "loss of the last batch",
@@ -99,31 +97,20 @@ def test_an_estimator_of_ptlflow(tmp_path: Path) -> None:
     assert flow.shape == (160, 200, 2)
 
 
-def test_the_quickstart_notebook_runs(
-    made: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Run every cell on the small demo, and check that the saved outputs belong to these cells."""
+@pytest.mark.checkout
+def test_the_quickstart_notebook_goes_from_videos_to_metrics(tmp_path, monkeypatch) -> None:
+    """To save new outputs, run `jupyter execute --inplace` on a copy in an empty folder."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setenv("MPLBACKEND", "agg")
+    monkeypatch.delenv("VSODPIPE_DATA", raising=False)
     monkeypatch.setattr(models, "_registered", {})
     monkeypatch.setattr(sys, "path", [*sys.path])
-
-    def command(line: str) -> str:
-        words = shlex.split(line)
-        if words[1] == "demo":
-            (tmp_path / "vsodpipe-demo").symlink_to(made / "demo")
-            return ""
-        monkeypatch.setattr(sys, "argv", words)
-        with pytest.raises(SystemExit) as ended:
-            main()
-        assert not ended.value.code
-        return ""
-
-    kept = json.loads(notebook.FILE.read_text(encoding="utf-8"))["cells"]
-    quick = [{**cell, "source": [*map(smaller, cell["source"])]} for cell in kept]
-    found = list(notebook.run(quick, command))
-    cells = [cell for cell in kept if cell["cell_type"] == "code"]
-    for cell, now in zip(cells, found, strict=True):
-        kinds = [output["output_type"] for output in now["outputs"]]
-        before = [output["output_type"] for output in cell["outputs"]]
-        assert kinds == before or cell["source"][0].startswith("!")
+    cells = json.loads((ROOT / "examples/quickstart.ipynb").read_text(encoding="utf-8"))["cells"]
+    names = {}
+    for number, cell in enumerate((cell for cell in cells if cell["cell_type"] == "code"), 1):
+        assert cell["execution_count"] == number, "the saved outputs are not those of one run"
+        first, *rest = cell["source"]
+        if first.startswith("%%writefile "):
+            Path(first.split()[1]).write_text("".join(rest), encoding="utf-8")
+        else:
+            exec("".join(cell["source"]), names)
+    assert names["metrics"]["jf"] > 0.3 and (tmp_path / "report.html").is_file()
