@@ -9,7 +9,7 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from vsodpipe.errors import DataError, UsageError, counted, few
+from vsodpipe.errors import DataError, UsageError, counted, few, shell
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats.leaks import group_duplicates
@@ -134,7 +134,9 @@ def _split_dataset(
 
         seed = min(range(SEEDS_TRIED), key=measure_miss)
         is_closer = measure_miss(seed) < abs(len(held_out) - target)
-        command = f"vsodpipe manifest --hold-out {hold_out.fraction:g} --seed {seed}"
+        command = shell(
+            "vsodpipe", "manifest", split.dataset, "--hold-out", hold_out.fraction, "--seed", seed
+        )
         reporter.warn(
             f"{split.dataset}: that is far from {hold_out.fraction:.0%}, as each video's side is "
             f"chosen by itself.{f' {command} comes closer.' if is_closer else ''}"

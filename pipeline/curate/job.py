@@ -15,6 +15,7 @@ from vsodpipe.io.text import LIST_SUFFIXES
 from vsodpipe.manifest import build, current, mask_reading, progress, subset
 from vsodpipe.manifest.layouts.read import read_layout
 from vsodpipe.manifest.schema import Source, Split, read_manifest
+from vsodpipe.resolve import stores
 from vsodpipe.resolve.names import (
     abbreviate,
     is_in_data_root,
@@ -126,6 +127,9 @@ def _run_check(options: ManifestOptions, root: Path, reporter: Reporter) -> Outc
     sources = [
         open_source(location, reporter, data=root, start=options.start) for location in locations
     ]
+    for source in sources:  # one error for a changed store, not one for each of its frames
+        for split in source.manifest.datasets:
+            stores.open_store(source, split)
     verdict = check.check_sources(sources, reporter, quick=options.quick, data=root)
     if not verdict.ok:
         fault = f"{', '.join(locations)}: {verdict.summarise()}."

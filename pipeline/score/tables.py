@@ -60,7 +60,9 @@ def make_terminal_tables(result: Row, chosen: Sequence[Metric] = ()) -> list[Tab
             videos = first["videos"] if _has_videos(first) else {}
             classes = first.get("classes", {}).items()
             rows = [*videos.items(), *((f"class {name}", row) for name, row in classes)]
-            title = ", ".join([title, *_list_remarks(first)])
+            if _list_remarks(first):
+                ((label, _),) = _label_totals(methods)
+                title = f"{title}; {escape_name(label)}"
             tables.append(make_metric_table(title, rows, metrics, total=first["total"]))
         if "attributes" in first:
             for method, scored in methods.items():

@@ -11,7 +11,7 @@ bad_batch.json   the samples of a batch with a NaN or infinite loss
 import hashlib
 import json
 import os
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -160,7 +160,7 @@ def build_provenance(
         **({"network": own} if own else {}),
         "manifest": redact(str(job.source.file)),
         "manifest_sha256": job.source.sha256(),
-        "training_data_sha256": _hash_training_data(job.source, job.stages),
+        **_hash_data(job.source, job.stages),
         "flow": {name: record["fingerprint"] for name, record in flows.items() if record},
         "flow_records": {name: record for name, record in flows.items() if record},
         "initial_weights": init,
@@ -298,7 +298,7 @@ def read_saved_stages(run: Path, model: str, source: Source) -> tuple[recipe.Sta
     """Return the saved stages of a run folder.
 
     Raises DataError if `run` is not a valid run folder, or has another model or other
-    training data. Test data may change.
+    training data. Test data may change, and validation data once the run has finished.
     """
     note = run / "run.json"
     file = run / "recipe.toml"
@@ -315,22 +315,40 @@ def read_saved_stages(run: Path, model: str, source: Source) -> tuple[recipe.Sta
     if trained_model != model:
         raise DataError(f"{run} is a run of {trained_model}, not {model}. {_NEW_RUN_REMEDY}")
     stages = tuple(recipe.stage_from_dict(s, models.load(model).Options) for s in chosen)
-    is_same = digest == source.sha256()
-    if not is_same and started.get("training_data_sha256") != _hash_training_data(source, stages):
+    if digest != source.sha256() and not _has_same_data(run, started, source, stages):
         raise OtherDataError(
             f"{source.file} is not the manifest that {run} was started with. {_NEW_RUN_REMEDY}"
         )
     return stages
 
 
-def _hash_training_data(source: Source, stages: Sequence[recipe.Stage]) -> str:
-    """Return a hash of the datasets that `stages` may train or validate on; not of test data."""
-    named = {name for stage in stages for name in (*stage.data.datasets, stage.validate.split)}
-    digest = hashlib.sha256()
-    for split in source.manifest.datasets:
-        if split.split in ("train", "val", None) or split.dataset in named:
-            digest.update(split.model_dump_json(exclude={"root"}, exclude_none=True).encode())
-    return digest.hexdigest()
+def _has_same_data(
+    run: Path, started: Mapping[str, Any], source: Source, stages: Sequence[recipe.Stage]
+) -> bool:
+    """Return whether `source` has the data that the run `started` with, as far as it matters."""
+    hashes = _hash_data(source, stages)
+    if stages and (run / "checkpoints" / f"{stages[-1].name}.pt").is_file():
+        del hashes["validation_data_sha256"]
+    return all(started.get(key) == digest for key, digest in hashes.items())
+
+
+def _hash_data(source: Source, stages: Sequence[recipe.Stage]) -> dict[str, str]:
+    """Return hashes of the datasets that `stages` may train on, and may validate on."""
+
+    def hash_splits(kinds: Container[str | None], names: Container[str]) -> str:
+        digest = hashlib.sha256()
+        for split in source.manifest.datasets:
+            if split.split in kinds or split.dataset in names:
+                # `files` and `store` also cover videos that the dataset does not list
+                text = split.model_dump_json(exclude={"root", "store", "files"}, exclude_none=True)
+                digest.update(text.encode())
+        return digest.hexdigest()
+
+    trained_names = {name for stage in stages for name in stage.data.datasets}
+    return {
+        "training_data_sha256": hash_splits(("train", None), trained_names),
+        "validation_data_sha256": hash_splits(("val",), {s.validate.split for s in stages}),
+    }
 
 
 @contextmanager

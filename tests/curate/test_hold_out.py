@@ -2,6 +2,7 @@
 
 import json
 import shutil
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -13,7 +14,7 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest.schema import read_manifest
 from vsodpipe.models import choose, recipe
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.train import one_network
+from vsodpipe.train import one_network, run_folder
 from vsodpipe.train.options import TrainOptions
 
 NETWORK = """
@@ -113,6 +114,14 @@ def test_a_held_out_store_is_trained_beside_a_folder(succeed, with_flow, network
     ]
     assert set(scores["clips_val"]["record"]["inputs"]) == {"maps", "masks"}
     assert "notes" not in scores["TINY_test"]
+    grown = read_manifest("manifests/mix.json")
+    other_val = val.model_copy(update={"videos": (*val.videos, *train.videos)})
+    manifest = grown.manifest.model_copy(update={"datasets": (train, other_val)})
+    grown = replace(grown, manifest=manifest, is_built=True)
+    assert run_folder.read_saved_stages(Path("run"), "Held", grown), "a finished run is kept"
+    Path("run/checkpoints/train.pt").unlink()
+    with pytest.raises(run_folder.OtherDataError):
+        run_folder.read_saved_stages(Path("run"), "Held", grown)
     last = ("--checkpoint", "run/checkpoints/last.pt", "--out", "last")
     assert "was chosen" not in succeed("test", network, *last, "--manifest", "mix")
 

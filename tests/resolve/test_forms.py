@@ -134,6 +134,12 @@ def datasets(shell, name):
     return [state[key] for key in ("state", "videos", "frames", "masks")]
 
 
+def stats(shell, name):
+    rows = [row for row in shell.run(f"stats {name}")["videos"] if row["dataset"] == "toy_train"]
+    keys = ("video", "frames", "brightness", "mask_area", "duplicate")
+    return [[row[key] for key in keys] for row in rows]
+
+
 def flow(shell, name):
     shell.run_on_files("flow {name} --engine dis --out new --format flo", name)
     return [file.read_bytes() for file in sorted(Path("new").rglob("*.flo"))]
@@ -199,7 +205,7 @@ def run(shell, name):
 
 
 COMMANDS = (
-    *(stream, datasets, flow, export, manifest, pack),
+    *(stream, datasets, stats, flow, export, manifest, pack),
     *(train, infer, predict, evaluate, report, run),
 )
 EXPECTED = {}
