@@ -126,6 +126,7 @@ def test_a_held_out_store_is_trained_beside_a_folder(succeed, with_flow, network
     assert "was chosen" not in succeed("test", network, *last, "--manifest", "mix")
 
 
+@pytest.mark.slow
 def test_a_run_is_kept_when_only_the_test_data_grows(succeed, with_flow, network):
     command = ("run", "tiny", "--network", network, "--no-objects", *SHORT)
     succeed(*command)

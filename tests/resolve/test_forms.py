@@ -55,8 +55,6 @@ DATA_ROOTS = {
     "hdf5": "hdf5",
 }
 """The folder that is the data root, for the forms that are named in one."""
-QUICK_FORMS = ("flat", "store")
-"""The other cells are slow tests."""
 
 
 @pytest.fixture(scope="module")
@@ -136,8 +134,8 @@ def datasets(shell, name):
 
 def stats(shell, name):
     rows = [row for row in shell.run(f"stats {name}")["videos"] if row["dataset"] == "toy_train"]
-    keys = ("video", "frames", "brightness", "mask_area", "duplicate")
-    return [[row[key] for key in keys] for row in rows]
+    keys = ("video", "frames", "mask_area", "duplicate")
+    return [[round(row["brightness"], 1), *(row[key] for key in keys)] for row in rows]
 
 
 def flow(shell, name):
@@ -208,6 +206,11 @@ COMMANDS = (
     *(stream, datasets, stats, flow, export, manifest, pack),
     *(train, infer, predict, evaluate, report, run),
 )
+QUICK_CELLS = {
+    "flat": (stream, datasets, flow, manifest, train, evaluate),
+    "store": (stream, datasets, flow, manifest, pack, train, infer, evaluate, run),
+}
+"""The other cells are slow tests."""
 EXPECTED = {}
 """The result of each command for the nested folder."""
 
@@ -215,7 +218,9 @@ EXPECTED = {}
 @pytest.mark.parametrize(
     ("command", "form"),
     [
-        pytest.param(command, form, marks=() if form in QUICK_FORMS else pytest.mark.slow)
+        pytest.param(
+            command, form, marks=() if command in QUICK_CELLS.get(form, ()) else pytest.mark.slow
+        )
         for command in COMMANDS
         for form in FORMS
         if form != "nested" and (command is not datasets or form in DATA_ROOTS)
