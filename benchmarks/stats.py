@@ -348,11 +348,20 @@ def run_scaling(davis, arguments):
             )
 
 
+GOALS = {
+    "motion": run_motion,
+    "copies": run_copies,
+    "masks": run_masks,
+    "speed": run_speed,
+    "scaling": run_scaling,
+}
+
+
 def main():
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("goal", choices=("motion", "copies", "masks", "speed", "scaling"))
+    parser.add_argument("goal", choices=GOALS)
     parser.add_argument("davis", type=Path)
     parser.add_argument("stills", type=Path, nargs="?", help="a folder of JPEG images, for motion")
     parser.add_argument("--split", choices=("train", "val", "all"), default="all")
@@ -367,7 +376,7 @@ def main():
     with tempfile.TemporaryDirectory() as folder:
         keep = arguments.keep or Path(folder)
         keep.mkdir(parents=True, exist_ok=True)
-        globals()[f"run_{arguments.goal}"](Davis(arguments.davis, arguments.split, keep), arguments)
+        GOALS[arguments.goal](Davis(arguments.davis, arguments.split, keep), arguments)
 
 
 if __name__ == "__main__":

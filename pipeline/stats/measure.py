@@ -46,7 +46,7 @@ MIN_ERROR_RATIO = 1.3
 MIN_ERROR_GAIN = 0.75
 """Grey levels by which it does on top of that."""
 BORDER = 4
-"""Margin in which the flow is unreliable, as pixels enter and leave the frame."""
+"""Margin that is unreliable: pixels enter and leave the frame, and a bar may leave an edge."""
 OBJECT_QUANTILE = 0.99
 """Quantile of the residual flow that is `object_motion`: an object counts from 1 % of the area."""
 MIN_RELATIVE_UNION = 0.5
@@ -128,7 +128,8 @@ def measure_video(reader: DatasetReader, video: Video, advance: Callable[[], Non
         detailed, grey = view.scale_image(reader.read_image(video, number, luma=True))
         thumbnails[number] = resize_array(grey, shots.THUMBNAIL)
         columns["brightness"][number] = cv2.mean(grey)[0]
-        columns["sharpness"][number] = cv2.meanStdDev(cv2.Laplacian(detailed, cv2.CV_16S))[1].item()
+        inner = detailed[2 * BORDER : -2 * BORDER, 2 * BORDER : -2 * BORDER]
+        columns["sharpness"][number] = cv2.meanStdDev(cv2.Laplacian(inner, cv2.CV_16S))[1].item()
         mask = reader.read_mask(video, number)
         if mask is not None:
             mask = view.crop(mask)

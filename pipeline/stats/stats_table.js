@@ -18,7 +18,7 @@ globalThis.renderStats = (() => {
     { key: "brightness", title: "brightness", digits: 0 },
     { key: "sharpness", title: "sharpness", digits: 1 },
     { key: "mask_area", title: "mask area", digits: 3 },
-    { key: "max_mask_jump", title: "largest mask jump", digits: 2, help: "mask_jump" },
+    { key: "max_mask_jump", title: "max mask jump", digits: 2, help: "mask_jump" },
   ];
 
   function make(tag, className, ...children) {
