@@ -7,17 +7,15 @@ job finishes the moves.
 
 import json
 import os
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import numpy as np
-from numpy.typing import NDArray
 
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.io.files import is_leftover
-from vsodpipe.io.output import OutputFolder
 from vsodpipe.pack import journal as journal_files
 from vsodpipe.pack import metadata
 from vsodpipe.pack.features import outgrown_features
@@ -71,7 +69,9 @@ def commit_store(commit: Commit) -> None:
         existing = output.list_files()
     else:  # no shard becomes obsolete, and listing them all takes the longer the more there are
         existing = output.match_files(f"{features.PREFIX}*/*")
-    kept, markers = _keep_features(output, existing, old, tables["stored_crc32c"][:, 0])
+    kept, markers = outgrown_features.plan_survival(
+        output, existing, old, attributes["videos"], tables
+    )
     files |= {**commit.provenance.files, **markers}
     for name, data in files.items():
         journal.staging.write(name, data)
@@ -114,23 +114,6 @@ def abandon_work(journal: PackJournal, attributes: Mapping[str, Any]) -> None:
         return
     files = journal.output.list_files()
     journal.discard([name for name in files if _is_shard_file(name) and name not in shards])
-
-
-def _keep_features(
-    output: OutputFolder, files: Sequence[str], old: Store | None, checksums: NDArray[np.uint32]
-) -> tuple[set[str], dict[str, bytes]]:
-    """Return the files of cached features that stay, and new files that mark arrays as outgrown.
-
-    `checksums` are those of the new images.
-    """
-    if old is None or not outgrown_features.is_prefix(old.checksums("img"), checksums):
-        return set(), {}
-    cached = [name for name in files if name.startswith(features.PREFIX)]
-    if len(checksums) == len(old):
-        return set(cached), {}
-    markers = outgrown_features.make_markers(output, cached)
-    folders = tuple(f"{name.partition('/')[0]}/c/" for name in markers)
-    return {name for name in cached if name.startswith(folders)}, markers
 
 
 def _is_appended(old: ShardLayout[Any], new: ShardLayout[Any]) -> bool:

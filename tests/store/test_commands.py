@@ -101,8 +101,9 @@ def test_new_frames_are_reported_to_delete_the_features(vsodpipe, data_root):
     assert vsodpipe(*words)[0] == 0
     name = add_feature_array(data_root / "TINY_train.zarr")
     assert "cached features" not in vsodpipe(*words)[2]
-    first, second = sorted(data_root.glob("TINY_train/cube/RGB/*"))[:2]
-    first.write_bytes(second.read_bytes())
+    for video in ("ball", "cube"):
+        first, second = sorted(data_root.glob(f"TINY_train/{video}/RGB/*"))[:2]
+        first.write_bytes(second.read_bytes())
     code, _, err = vsodpipe(*words)
     assert code == 0 and f"cached features ({name}) were deleted" in " ".join(err.split())
     assert not (data_root / "TINY_train.zarr" / name).exists()

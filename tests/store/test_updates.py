@@ -164,6 +164,14 @@ def test_cached_features_survive(project, monkeypatch):
     assert set(encoded) - {0} <= set(range(8, 14)), "the first frame shows that it is that encoder"
     project.create(out="fresh.zarr")
     assert grown == cache_features("fresh.zarr")
+    project.add("a", 2, seed=0)
+    project.add("ab", 1, seed=2)
+    project.pack()
+    project.pack("--remove", "ab")
+    shifted = cache_features(project.url)
+    assert set(encoded) <= set(range(5)), "those of the shard of the changed video"
+    project.create("--force", "--remove", "ab", out="fresh.zarr")
+    assert shifted == cache_features("fresh.zarr")
 
 
 def test_videos_are_removed_by_name_without_reading_any(project):

@@ -68,8 +68,7 @@ def add_features(
         is_local = "://" not in store.url
         with locks.hold_lock(Path(store.url), reporter.say) if is_local else nullcontext():
             output = OutputFolder(store.url)
-            for count in outgrown_features.list_frame_counts(output):
-                outgrown_features.adopt_shards(output, lay_out(count), layout, by_shard)
+            outgrown_features.adopt_features(output, lay_out, len(store), by_shard)
             missing = _find_missing(writer, by_shard, sizes, reporter)
             _write_shards(writer, missing, len(frames), compute, reporter)
             register_array(output, layout.name, layout.encode_metadata())
@@ -123,7 +122,7 @@ def _find_missing(
     store = writer.store
     layout = writer.layout
     output = OutputFolder(store.url)
-    files = set(output.list_files())
+    files = set(output.list_files(layout.name))
     stored = [number for number in by_shard if layout.shard_file(number) in files]
     if stored:
         frames = by_shard[stored[0]][:1]

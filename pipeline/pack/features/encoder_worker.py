@@ -16,7 +16,7 @@ from vsodpipe.errors import UsageError
 from vsodpipe.flows.workers import choose_device
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.models.recipe import Data
-from vsodpipe.runtime import own_code
+from vsodpipe.runtime import cluster, own_code
 from vsodpipe.store import features, shards
 from vsodpipe.store.reader import Store
 
@@ -90,7 +90,9 @@ class RemoteFeatureWriter:
         return hash((self.url, self.layout.name, self.encoder))
 
     def __call__(self, frames: Sequence[int], advance: Callable[[], None]) -> None:
-        _build_writer(self)(frames, advance)
+        writer = _build_writer(self)
+        cluster.report_device(writer.device)
+        writer(frames, advance)
 
 
 def serialize_encoder(encoder: nn.Module) -> bytes:

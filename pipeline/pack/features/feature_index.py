@@ -2,24 +2,20 @@
 
 import hashlib
 import json
-import os
-import shutil
 from collections.abc import Iterable
-from contextlib import suppress
-from pathlib import Path
 from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.errors import VsodpipeError
+from vsodpipe.errors import DataError, RefusedError
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.features import PREFIX
 
 METADATA = "zarr.json"
 OUTGROWN = "outgrown.json"
-"""Replaces the metadata of an array when frames are appended, and has its number of `frames`."""
+"""Replaces the metadata of an array when the frames of its store change."""
 
 
 def fingerprint_images(checksums: NDArray[np.uint32]) -> str:
@@ -36,7 +32,7 @@ def list_arrays(store: OutputFolder) -> dict[str, dict[str, Any]]:
             for name, metadata in arrays.items()
             if name.startswith(PREFIX) and name.removeprefix(PREFIX).isalnum()
         }
-    except (VsodpipeError, OSError, ValueError, KeyError, TypeError, AttributeError):
+    except (DataError, RefusedError, OSError, ValueError, KeyError, TypeError, AttributeError):
         return {}
 
 
@@ -48,19 +44,6 @@ def register_array(store: OutputFolder, name: str, metadata: bytes) -> None:
     root = json.loads(store.read(METADATA) or b"")
     root["consolidated_metadata"]["metadata"][name] = json.loads(metadata)
     store.write(METADATA, json.dumps(root, indent=2).encode())
-
-
-def carry_over_arrays(old: Path, new: Path, checksums: NDArray[np.uint32]) -> None:
-    """Give a store that replaces `old` its feature arrays, if their images are the same.
-
-    So the features survive new flow or masks. `checksums` are those of the new images.
-    """
-    for name, metadata in list_arrays(OutputFolder(str(old))).items():
-        if metadata["provenance"].get("images") == fingerprint_images(checksums):
-            with suppress(OSError):  # without hard links, they are computed again
-                shutil.rmtree(new / name, ignore_errors=True)
-                shutil.copytree(old / name, new / name, copy_function=os.link)
-                register_array(OutputFolder(str(new)), name, (old / name / METADATA).read_bytes())
 
 
 def register_kept_arrays(store: OutputFolder, before: Iterable[str]) -> None:
@@ -77,8 +60,8 @@ def report_dropped_arrays(store: OutputFolder, before: Iterable[str], reporter: 
     dropped = [name for name in ended if store.read(f"{name}/{OUTGROWN}") is None]
     if len(dropped) < len(ended):
         reporter.say(
-            f"note: {store.url} has no cached features for its new frames yet. The next train, or "
-            "pack --for, adds them."
+            f"note: {store.url} has no cached features for its new content yet. The next train, or "
+            "pack --for, adds those that are missing."
         )
     if dropped:
         reporter.warn(
