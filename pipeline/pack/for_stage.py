@@ -9,8 +9,8 @@ from pathlib import Path
 from vsodpipe.errors import DataError
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Data
-from vsodpipe.pack import fit
-from vsodpipe.pack.settings import PackSettings
+from vsodpipe.pack import destination, fit
+from vsodpipe.pack.settings import PackSettings, parse_settings
 from vsodpipe.store import filesystem
 from vsodpipe.store.reader import CACHE_BYTES, Store
 
@@ -57,7 +57,8 @@ def choose_target(source: Source, split: Split, data: Data, options: PackSetting
     """Return where to pack a dataset for a stage, without replacing a store for another purpose."""
     usual = f"{source.root}/{split.dataset}.zarr"
     sized = name_sized_store(source, split, data)
-    if "://" in usual or split.origin is not None:  # the usual name would look like a dataset
+    is_part = split.origin is not None or split.selections  # the usual name is for the whole
+    if "://" in usual or is_part:
         return sized
     if not Path(usual).exists():
         return sized if Path(sized).exists() else usual
@@ -69,6 +70,15 @@ def choose_target(source: Source, split: Split, data: Data, options: PackSetting
     # an earlier state of this dataset, not a larger one of which the manifest lists a part
     has_no_others = set(store.videos) <= {video.name for video in split.videos}
     return usual if is_same_kind and has_no_others else sized
+
+
+def has_other_settings(target: str, options: PackSettings) -> bool:
+    """Return whether a stage has to replace the store of files that `choose_target` names."""
+    try:
+        stored = parse_settings(destination.read_attributes(target) or {}, target)
+    except DataError:  # there is none, or `pack` says what is wrong with it
+        return False
+    return stored.source == "files" and stored != options
 
 
 def find_store(

@@ -31,6 +31,7 @@ from vsodpipe.pack.sources.listing import ListedVideo
 from vsodpipe.pack.sources.remainder import RemainderSource
 from vsodpipe.pack.sources.videos import DecodedSource
 from vsodpipe.pack.write import PackRequest
+from vsodpipe.redaction import redact
 from vsodpipe.resolve import names
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import hdf5_format, schema
@@ -222,12 +223,14 @@ def _choose_target(options: PackOptions, source: Source, split: Split, stage: St
     """Return the path or URL of the store of a dataset."""
     if options.out is not None:
         return options.out.rstrip("/")
+    # a selection of frames must not take the place of its dataset's store
+    name = f"{split.dataset}.{source.manifest.name}" if split.selections else split.dataset
     if options.container == "hdf5":
-        return f"{for_stage.locate_stores(source)}/{split.dataset}.h5"
+        return f"{for_stage.locate_stores(source)}/{name}.h5"
     if stage is None and source.store is not None:
         raise UsageError(f"{source.file}: is a store already. Name the new one with --out.")
     if stage is None:
-        return f"{source.root}/{split.dataset}.zarr"
+        return f"{source.root}/{name}.zarr"
     settings = _choose_settings(options, stage, None, "files", (split, source.root))
     return for_stage.choose_target(source, split, stage.data, settings)
 
@@ -280,9 +283,9 @@ def _name_store(options: PackOptions, videos: Sequence[ListedVideo], is_dataset:
     if is_dataset:
         return options.name
     if not options.more and not any(sign in options.name for sign in "*?["):
-        name = options.name.rstrip("/")
+        name = redact(options.name).rstrip("/")
         return naming.clean_name(Path(name if "://" in name else os.path.abspath(name)).stem)
-    folders = [PurePosixPath(source.url).parent.parts for source in videos]
+    folders = [PurePosixPath(redact(source.url)).parent.parts for source in videos]
     shared = os.path.commonprefix([min(folders), max(folders)])
     return naming.clean_name(shared[-1] if len(shared) > 1 else "videos")
 

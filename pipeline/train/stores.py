@@ -121,5 +121,7 @@ def _pack_store(job: Job, stage: Stage, source: Source, split: Split, reporter: 
     target = for_stage.choose_target(source, split, stage.data, options)
     height, width = stage.data.size
     reporter.say(f"{target}: packing {split.dataset} at {height}x{width}, once")
-    pack_job.pack(split, source.root, target, options, reporter, where=job.compute.cluster)
+    force = for_stage.has_other_settings(target, options)
+    where = job.compute.cluster
+    pack_job.pack(split, source.root, target, options, reporter, where=where, force=force)
     return Store(target, job.cache, job.cache_bytes)

@@ -3,7 +3,7 @@
 from collections.abc import Collection
 from dataclasses import dataclass, field, replace
 
-from vsodpipe.errors import UsageError
+from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import derived
 from vsodpipe.pack.rows import ReadContext, RowReader
 from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
@@ -39,8 +39,11 @@ class RemainderSource:
     def plan_readers(
         self, video: FileVideo, start: int, stop: int, arrays: Collection[str]
     ) -> list[RowReader]:
-        """See `PackSource`. All arrays are copied from the store."""
-        raise AssertionError(f"{video.name} is in the store")
+        """See `PackSource`. Only a damaged video cannot be copied from the store."""
+        raise DataError(
+            f"{self.store.url}: {video.name} is damaged. Run its vsodpipe pack command again "
+            "first: it rebuilds the damaged shards."
+        )
 
     def check_unchanged(self, url: str) -> None:
         """See `PackSource`. The readers compare the store's fingerprint."""
