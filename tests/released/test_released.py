@@ -1,7 +1,8 @@
 """What version 0.1.0 stored can be used as before, and its commands, names and routes exist.
 
 `0.1.0.zip` was written by that version: frames, flow, manifest, stores, a finished run and an
-interrupted one, maps, scores, and its commands, Python names and HTTP routes (`surface.json`).
+interrupted one, maps, scores. The commands, Python names and HTTP routes are those of the later
+`stores.zip` (`surface.json`).
 """
 
 import hashlib
@@ -91,7 +92,8 @@ def old(tmp_path: Path, vsodpipe: Run, monkeypatch: pytest.MonkeyPatch) -> dict[
 
 @pytest.fixture(scope="module")
 def surface() -> dict[str, Any]:
-    with zipfile.ZipFile(ARCHIVE) as archive:
+    """That of the latest release, which includes those before it."""
+    with zipfile.ZipFile(ARCHIVE.with_name("stores.zip")) as archive:
         return dict(json.loads(archive.read("surface.json")))
 
 
@@ -162,7 +164,8 @@ def test_commands_and_options_exist(surface: dict[str, Any]) -> None:
 
 def test_names_and_arguments_exist(surface: dict[str, Any]) -> None:
     for name, about in surface["python"].items():
-        value = getattr(vp, name)
+        module, _, attribute = f"vsodpipe.{name}".rpartition(".")
+        value = getattr(importlib.import_module(module), attribute)
         for member, parameters in {"": about["parameters"], **about["members"]}.items():
             if not isinstance(parameters, list):
                 continue
@@ -172,7 +175,7 @@ def test_names_and_arguments_exist(surface: dict[str, Any]) -> None:
                 continue
             missing = {row[0] for row in parameters if "VAR" not in row[1]} - set(arguments)
             assert not missing, f"{name}.{member}: {missing}"
-    assert set(surface["networks"]) <= set(models.names())
+    assert {name.partition(",")[0] for name in surface["networks"]} <= set(models.names())
 
 
 def test_routes_and_their_arguments_exist(surface: dict[str, Any], tmp_path: Path) -> None:
