@@ -4,9 +4,11 @@
     python benchmarks/pack.py workers 'clips/*.mp4'
     python benchmarks/pack.py videos 2000 20000
     python benchmarks/pack.py requests 200
+    python benchmarks/pack.py against OTHER/bin/python 'clips/*.mp4' datasets/DAVIS_test 1000
 
-Each variant is a whole process, its start included. `requests` needs moto, and talks to its own S3
-server on loopback.
+Each variant is a whole process, its start included. `against` compares this installation with
+another, on video files, on a dataset's files and on so many tiny videos. `requests` needs moto, and
+talks to its own S3 server on loopback.
 """
 
 import argparse
@@ -114,6 +116,28 @@ def measure_videos(counts: list[int]) -> None:
             print(f"{count} videos: {first:.1f} CPU s, {memory:.0f} MB; again {again:.1f} CPU s")
 
 
+def compare_installations(python: str, pattern: str, dataset: str, count: str, rounds: int) -> None:
+    """Print CPU time and memory of three jobs with another `python` and with this one, in turns."""
+    data, name = os.path.split(os.path.abspath(dataset))
+    with tempfile.TemporaryDirectory() as tiny:
+        write_tiny_videos(Path(tiny, "clips"), int(count))
+        jobs = {
+            "video files": [*PACK, os.path.abspath(pattern), "--engine", "dis", "--out", "s.zarr"],
+            "dataset": [*PACK, name, "--data", data, "--out", "s.zarr"],
+            "tiny videos": pack_tiny_videos(f"{tiny}/clips/*.mp4", "s.zarr"),
+        }
+        for title, words in jobs.items():
+            figures = []
+            for interpreter in (python, sys.executable) * rounds:
+                with tempfile.TemporaryDirectory() as folder:
+                    figures.append(measure_process([interpreter, *words[1:]], Path(folder))[1:])
+            other, own = np.median(figures[::2], axis=0), np.median(figures[1::2], axis=0)
+            print(
+                f"{title:12} {other[0]:.2f} -> {own[0]:.2f} CPU s (x {own[0] / other[0]:.2f}), "
+                f"{other[1]:.0f} -> {own[1]:.0f} MB (x {own[1] / other[1]:.2f})"
+            )
+
+
 def count_requests(count: int) -> None:
     """Print the requests to S3 for packing tiny videos, by where they go and by method."""
     import s3fs
@@ -152,7 +176,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawTextHelpFormatter
     )
-    parser.add_argument("what", choices=("speed", "workers", "videos", "requests"))
+    parser.add_argument("what", choices=("speed", "workers", "videos", "requests", "against"))
     parser.add_argument("values", nargs="+", help="a quoted glob of videos, or numbers of videos")
     parser.add_argument("--engine", default="dis")
     parser.add_argument("--weights")
@@ -160,6 +184,8 @@ def main() -> None:
     options = parser.parse_args()
     if options.what == "videos":
         return measure_videos(list(map(int, options.values)))
+    if options.what == "against":
+        return compare_installations(*options.values[:4], rounds=options.rounds)
     if options.what == "requests":
         return count_requests(int(options.values[0]))
     pattern = os.path.abspath(options.values[0])
