@@ -16,7 +16,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.datasets import masks
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows import Flow, Image
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.files import STEPS
@@ -202,7 +202,8 @@ def open_reader(source: Source, split: Split, *, frames_only: bool = False) -> D
         # decided once, as a part of the dataset may not show it
         encoding = mask_reading.get_mask_reading(split, source.root)
         split = split.model_copy(update={"masks": str(encoding)})
-    with suppress(DataError):  # not all videos have vectors; the job says which flow it uses
+    # not all videos have vectors, or they are in no data root; the job says which flow it uses
+    with suppress(DataError, UsageError):
         vectors = find_vectors(split, source.root)
         folders = vectors.folders
         fits = all(_fits_vectors(v, source.root, folders[v.name]) for v in split.videos)
