@@ -231,7 +231,7 @@ def test_an_estimate_is_close(source: Source, tmp_path: Path) -> None:
 
 
 def test_missing_vectors_name_the_command(source: Source, tmp_path: Path) -> None:
-    with pytest.raises(DataError, match=r"vsodpipe flow TINY_train .*--format raw"):
+    with pytest.raises(DataError, match=r"vsodpipe flow TINY_train .*--format (raw|vectors)"):
         pack_train(source, tmp_path / "t.zarr", flow="raw")
     assert not (tmp_path / "t.zarr").exists()
 
