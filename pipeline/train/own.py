@@ -180,7 +180,7 @@ def _list_splits(item: DataArgument, role: str, with_val: bool) -> list[tuple[So
     A manifest of several splits gives the one of that name, and `with_val` its val splits too.
     """
     if isinstance(item, VideoDataset):
-        pairs = []
+        pairs: list[tuple[Source, Split]] = []
         chosen = set(item.videos)
         for source, split in map(_describe_reader, item.readers):
             videos = tuple(v for v in split.videos if f"{split.dataset}/{v.name}" in chosen)

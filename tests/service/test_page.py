@@ -280,7 +280,6 @@ def test_an_upload_becomes_a_data_set(page: Any, server: Server, tmp_path: Path)
     page.get_by_role("button", name="Upload").click()
     row = page.locator("#past tbody tr").filter(has_text="import --own surf")
     expect(row).to_contain_text("done")
-    expect(page.locator("#dataset")).to_contain_text("surf")
     row.get_by_role("button", name="Log").click()
     expect(page.get_by_role("dialog")).to_contain_text("1 video, 8 frames")
     page.keyboard.press("Escape")
@@ -288,6 +287,8 @@ def test_an_upload_becomes_a_data_set(page: Any, server: Server, tmp_path: Path)
     row.get_by_role("button", name="fill in").click()
     expect(page.get_by_role("dialog")).to_contain_text("vsodpipe import")
     assert page.get_by_role("checkbox", name="own").is_checked()
+    page.goto(f"{server.url}/#dataset/surf")
+    expect(page.locator(".facts")).to_contain_text("1 video, 8 frames, 0 with a mask")
 
 
 def test_a_job_that_is_refused_and_one_that_is_cancelled(page: Any, server: Server) -> None:

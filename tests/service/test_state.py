@@ -5,6 +5,7 @@ import os
 import shutil
 import time
 from collections.abc import Iterator
+from contextlib import chdir
 from pathlib import Path
 from typing import Any
 
@@ -15,8 +16,10 @@ pytest.importorskip("starlette", reason="the extra serve is not installed")
 from starlette.applications import Starlette
 from starlette.testclient import TestClient
 
+import vsodpipe as vp
 from helpers.routed import settings_of
 from helpers.stores import pack_train, use_small_shards
+from helpers.videos import render_shot, write_file
 from vsodpipe.datasets import folders as dataset_folders
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.flows import record as flow_record
@@ -103,6 +106,16 @@ def test_a_store_without_a_folder_is_counted_and_shown(client, settings, source)
     assert (shown["gt"] == 255).mean() == pytest.approx((mask > 0).mean(), abs=0.03)
     for query in ("video=cube&frame=4", "video=cube&frame=-1", "video=cube&frame=0&key=x", ""):
         assert client.get(f"/api/data/alone/image?{query}").status_code == 404
+
+
+def test_flow_is_shown_from_a_store_with_only_vectors(client, settings, tmp_path) -> None:
+    video = write_file(tmp_path / "cat.mp4", render_shot(0, 3))
+    options = {"engine": "dis", "size": 32, "compression": "video", "quiet": True}
+    with chdir(tmp_path):
+        vp.commands.pack(video, out=settings.data / "cat.zarr", **options)
+    frame = client.get("/api/data/cat/frames?video=cat").json()["frames"][1]
+    assert frame["gt"] is None
+    assert images.decode_image("flow", client.get(frame["flow"]).content).shape == (32, 32, 3)
 
 
 def test_a_flat_dataset_is_counted_and_shown(client, settings) -> None:
@@ -204,7 +217,7 @@ def test_runs(client: TestClient, settings: Settings) -> None:
     assert found["reports"] == ["/runs/a%20b/report.html"] and found["checkpoints"] == ["last"]
     fault = "cannot be checked: maps or manifest are gone"
     assert found["scores"] == [
-        {"method": "a b", "dataset": "D", "scores": {"J&F": 0.5}, "fault": fault}
+        {"method": "a b", "dataset": "D", "scores": {"J&F": 0.5}, "notes": [], "fault": fault}
     ]
 
 

@@ -73,7 +73,7 @@ def add_file(file: Path, folder: Path) -> None:
     without either, and for another video under a name that is taken.
     """
     videos = [file]
-    masks = []
+    masks: list[Path] = []
     if file.suffix.lower() not in images.VIDEO_SUFFIXES:
         unpacked = file.with_name("unpacked")
         archive.extract_archive(file, unpacked, Reporter(quiet=True))

@@ -7,8 +7,6 @@ from typing import Any
 
 import numpy as np
 
-from vsodpipe.flows.colour import flow_to_picture
-from vsodpipe.flows.files import STEPS
 from vsodpipe.io import images
 from vsodpipe.store.reader import Store
 
@@ -16,6 +14,8 @@ JPEG_QUALITY = 88
 """Quality of the images in the viewer."""
 OPEN_STORES = 8
 """Number of stores that stay open for the viewer."""
+_ARRAYS = {"img": "img", "gt": "gt", "flow": "flow_picture"}
+"""The array that is shown for each key; a store with only vectors renders its flow images."""
 
 
 def locate_metadata(store: Path) -> Path:
@@ -67,16 +67,12 @@ def list_videos(store: Store) -> list[dict[str, Any]]:
 def list_keys(store: Store, video: int, frame: int) -> list[str]:
     """Return which of img, gt and flow a frame has."""
     index = store.offsets[video] + frame
-    arrays = {"img": ("img",), "gt": ("gt",), "flow": ("flow", "flow_picture")}
-    return [key for key, names in arrays.items() if any(store.has(name)[index] for name in names)]
+    return [key for key, array in _ARRAYS.items() if store.has(array)[index]]
 
 
 def render_frame(store: Store, video: int, frame: int, key: str) -> tuple[bytes, str]:
     """Return img, gt or flow of a frame as an image file, and its media type."""
     if key == "gt":
         return images.encode_png(store.read(video, frame, "gt") * np.uint8(255)), "image/png"
-    if key == "flow" and "flow_picture" not in store.arrays:
-        image = flow_to_picture(store.read(video, frame, "flow").astype(np.float32) / STEPS)
-    else:
-        image = store.read(video, frame, "img" if key == "img" else "flow_picture")
+    image = store.read(video, frame, _ARRAYS[key])
     return images.encode_jpeg(image, JPEG_QUALITY), "image/jpeg"

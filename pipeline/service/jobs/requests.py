@@ -114,7 +114,7 @@ def _build_field(kind: str, name: str, parameter: Parameter) -> tuple[Any, Any]:
     examples = hide_old_words(list_choices(parameter.annotation))
     if about.rules.get(name) is Rule.KNOWN:
         examples = list(flows.names() if name == "engine" else models.names())
-    settings = {
+    settings: dict[str, Any] = {
         "alias": name,
         "ge": parameter.minimum,
         "le": parameter.maximum,
@@ -123,10 +123,9 @@ def _build_field(kind: str, name: str, parameter: Parameter) -> tuple[Any, Any]:
     }
     if parameter.is_list:
         settings |= {"max_length": _MAX_VALUES, "min_length": 1}
-    default = ... if parameter.default is REQUIRED else parameter.default
+    default: Any = ... if parameter.default is REQUIRED else parameter.default
     settings = {key: value for key, value in settings.items() if value is not None}
-    field = Field(str(default) if isinstance(default, Path) else default, **settings)  # type: ignore[call-overload]
-    return _to_json_type(parameter.annotation), field
+    return _to_json_type(parameter.annotation), Field(default, **settings)
 
 
 def _to_json_type(base: Any) -> Any:
