@@ -111,6 +111,8 @@ def _propose_access(error: Exception, url: str) -> str:
             "address, such as http://host:8765, and VSODPIPE_TOKEN to the token; add --server '' "
             "to run locally"
         )
+    if url.startswith(("http://", "https://")):
+        return "Name it by a URL with its password or signature; stores and logs keep none"
     return "Check the credentials and permissions, also those of the workers of a cluster"
 
 

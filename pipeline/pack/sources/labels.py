@@ -20,6 +20,7 @@ from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.pack.sources import file_rows, listing
 from vsodpipe.pack.sources.listing import ListedVideo
 from vsodpipe.pack.sources.scanned import Frames, Labels, ScannedVideo, compress
+from vsodpipe.redaction import redact
 
 FILE_ARRAYS = ("gt", "depth", "thermal")
 """Arrays that come from files beside the frames."""
@@ -225,4 +226,4 @@ def _check_file(url: str, array: str, frames: Frames, reading: MaskEncoding) -> 
 
 
 def _hash_json(values: object) -> str:
-    return hashlib.sha256(json.dumps(values).encode()).hexdigest()[:16]
+    return hashlib.sha256(redact(json.dumps(values)).encode()).hexdigest()[:16]

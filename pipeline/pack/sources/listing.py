@@ -14,7 +14,7 @@ from urllib.parse import unquote, urlsplit
 from vsodpipe.datasets import catalogue, folders, select
 from vsodpipe.datasets.catalogue import FrameFiles, VideoFiles
 from vsodpipe.datasets.importing.data_folder import UNPACKED_FOLDER
-from vsodpipe.errors import DataError, MissingFileError, UsageError
+from vsodpipe.errors import DataError, MissingFileError, RefusedError, UsageError
 from vsodpipe.io import archive, images, remote, remote_listing, text
 from vsodpipe.io.files import make_read_error
 from vsodpipe.io.fingerprints import compute_fingerprints
@@ -22,6 +22,7 @@ from vsodpipe.io.remote_file import RemoteFile
 from vsodpipe.io.video import Location
 from vsodpipe.pack.settings import check_video_count
 from vsodpipe.pack.sources.scanned import ScannedVideo
+from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
 
 
@@ -30,7 +31,7 @@ class ListedVideo:
     """A video file, or a folder of frames."""
 
     url: str
-    """An absolute path or a URL; it identifies the video in its store."""
+    """An absolute path or a URL; redacted, it identifies the video in its store."""
     name: str
     stamp: str | None = None
     """Size and version of the file; None if a worker has to ask for them."""
@@ -51,7 +52,8 @@ def is_video_argument(name: str) -> bool:
     if name.rstrip("/").endswith(folders.STORE_SUFFIXES):
         return False
     if "://" in name:
-        return name.endswith("/") or remote_listing.has_wildcards(name) or is_video_file(name)
+        is_plain = name.endswith("/") or remote_listing.has_wildcards(name) or is_video_file(name)
+        return is_plain or _is_remote_video_folder(name)
     path = Path(name)
     if path.is_dir():
         is_dataset = catalogue.has_videos(path) or bool(folders.list_images(path))
@@ -59,6 +61,15 @@ def is_video_argument(name: str) -> bool:
     if path.is_file():
         return is_video_file(name) or archive.is_archive(path)
     return glob.has_magic(name) or is_video_file(name)
+
+
+def _is_remote_video_folder(url: str) -> bool:
+    """Return whether a URL without a slash at its end is a folder with video files."""
+    if to_path(url).suffix.lower() in (".json", *text.LIST_SUFFIXES):
+        return False
+    with suppress(DataError, RefusedError):  # a manifest or a store may be readable all the same
+        return any(map(is_video_file, remote_listing.list_folder(url)))
+    return False
 
 
 def find_sources(names: Sequence[str], root: Path, reporter: Reporter) -> list[ListedVideo]:
@@ -91,7 +102,7 @@ def find_sources(names: Sequence[str], root: Path, reporter: Reporter) -> list[L
     if local:
         sources += _describe_local(select.find_videos(local, root, reporter).videos)
     check_video_count(len(sources))
-    return list({source.url: source for source in sources}.values())
+    return list({redact(source.url): source for source in sources}.values())
 
 
 def choose_unpacked_folder(file: Path, root: Path) -> Path:
@@ -233,7 +244,9 @@ def _locate_entry(name: str, entry: str) -> str:
         return entry if "://" in entry else os.path.abspath(Path(name).parent / path)
     if entry.startswith(("file:", "local:")):
         raise DataError(f"{name}: lists the local file {entry}. Copy the list to this machine.")
-    return entry if "://" in entry else f"{name.rpartition('/')[0]}/{entry.lstrip('/')}"
+    # the signature of a list, which may have slashes, is not that of its videos
+    folder = (name.partition("?")[0] if remote.is_web_url(name) else name).rpartition("/")[0]
+    return entry if "://" in entry else f"{folder}/{entry.lstrip('/')}"
 
 
 def _list_remote(url: str) -> list[ListedVideo]:

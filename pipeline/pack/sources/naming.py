@@ -10,6 +10,7 @@ from pathlib import PurePosixPath
 from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest.schema import MAX_NAME
 from vsodpipe.pack.sources.scanned import ScannedVideo
+from vsodpipe.redaction import redact
 
 _SUFFIX_CHARACTERS = 8
 """Characters left free in a name for the number that makes it unique."""
@@ -71,7 +72,7 @@ def _choose_name(video: ScannedVideo, used_names: Collection[str]) -> str:
     """Return the video's name, with that of its folder in front or a number behind if need be."""
     name = clean_name(video.name)
     if name in used_names:
-        name = clean_name(f"{PurePosixPath(video.url).parent.name}-{video.name}")
+        name = clean_name(f"{PurePosixPath(redact(video.url)).parent.name}-{video.name}")
     candidate = name
     number = 1
     while candidate in used_names:

@@ -22,6 +22,7 @@ from vsodpipe.pack.journal import PackJournal
 from vsodpipe.pack.settings import MAX_VIDEO_FRAMES, PackSettings
 from vsodpipe.pack.source import BadVideo
 from vsodpipe.pack.sources import labels, listing
+from vsodpipe.pack.sources.credentials import redact_video
 from vsodpipe.pack.sources.listing import ListedVideo
 from vsodpipe.pack.sources.scanned import (
     VIDEOS,
@@ -71,7 +72,8 @@ class Scanner:
         pairs = zip(results, batch, strict=False)
         fresh = [new for new, old in pairs if isinstance(new, ScannedVideo) and new != old.known]
         if fresh:
-            self.journal.save_scans(_name_selection(self.settings), VIDEOS.dump_json(fresh))
+            data = VIDEOS.dump_json(list(map(redact_video, fresh)))
+            self.journal.save_scans(_name_selection(self.settings), data)
         return results
 
     def _scan_video(
@@ -91,13 +93,12 @@ class Scanner:
 
 def load_scans(
     journal: PackJournal, settings: PackSettings, files: Iterable[str]
-) -> dict[str, list[ScannedVideo]]:
-    """Return URL -> its scans by an interrupted job; `files` are all files of the store."""
-    scans: dict[str, list[ScannedVideo]] = {}
+) -> list[ScannedVideo]:
+    """Return the scans of an interrupted job; `files` are those of the journal."""
+    scans = []
     for data in journal.load_scans(_name_selection(settings), files):
         with suppress(ValueError):  # it is only a cache
-            for video in VIDEOS.validate_json(data):
-                scans.setdefault(video.url, []).append(video)
+            scans += VIDEOS.validate_json(data)
     return scans
 
 

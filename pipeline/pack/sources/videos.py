@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Collection, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field, replace
-from functools import lru_cache
+from functools import cached_property, lru_cache
 
 from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError
@@ -18,12 +18,14 @@ from vsodpipe.pack.rows import ReadContext, RowReader
 from vsodpipe.pack.settings import Size
 from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
 from vsodpipe.pack.sources import checks, decode, listing, naming, scan
+from vsodpipe.pack.sources.credentials import Credentials, redact_video
 from vsodpipe.pack.sources.file_rows import plan_file_rows
 from vsodpipe.pack.sources.labels import MaskSettings
 from vsodpipe.pack.sources.listing import ListedVideo
 from vsodpipe.pack.sources.scanned import VIDEOS, Labels, ScannedVideo, compress
 from vsodpipe.pack.stored import SOURCES
 from vsodpipe.pack.tasks import split_tasks
+from vsodpipe.redaction import redact
 
 MAX_VIDEOS_PER_TASK = 64
 """Maximum videos that one task scans."""
@@ -47,12 +49,20 @@ class DecodedSource:
     """The store, if it is named after the videos and not by the user."""
     is_cheap: bool = field(default=False, init=False)
 
+    @cached_property
+    def _credentials(self) -> Credentials:
+        return Credentials(self.videos)
+
     def load_stored(self, url: str) -> list[ScannedVideo]:
         """See `PackSource`."""
         return load_scanned_videos(url)
 
     def list_videos(self, context: ListContext[ScannedVideo]) -> Listing[ScannedVideo]:
         """See `PackSource`. A stored video whose file has gone bad stays as it is."""
+        has_secrets = any(redact_video(video) != video for video in context.stored)
+        context = replace(
+            context, stored=list(map(self._credentials.restore_video, context.stored))
+        )
         removed = {video.url for video in context.stored if context.is_removed(video.name)}
         listed = [video for video in self.videos if video.url not in removed]
         good, skipped = self._scan_videos(listed, context, self.skip_bad)
@@ -67,8 +77,10 @@ class DecodedSource:
             videos = self._rescan_unlisted(videos, context)
         if not self.videos:
             skipped = [BadVideo(b["video"], b["reason"]) for b in context.attributes["skipped"]]
+        skipped = [BadVideo(redact(bad.url), redact(bad.reason)) for bad in skipped]
         is_stored = (
             not context.is_rebuilt
+            and not has_secrets
             and videos == context.stored
             and [bad.as_record() for bad in skipped] == context.attributes.get("skipped")
         )
@@ -76,7 +88,7 @@ class DecodedSource:
         if videos and not is_stored:
             checks.check_masks(videos, context.stored)
             checks.report_changes(videos, context.stored, context.reporter)
-            context.journal.save_order([video.url for video in videos])
+            context.journal.save_order([redact(video.url) for video in videos])
         listed_urls = {video.url for video in self.videos}
         unlisted = sum(video.url not in listed_urls for video in videos)
         return Listing(videos, skipped, is_stored, unlisted if self.videos else 0)
@@ -88,7 +100,10 @@ class DecodedSource:
         if not listed:
             return [], []
         journal = context.journal
-        scans = scan.load_scans(journal, self.context.settings, context.files)
+        scans: dict[str, list[ScannedVideo]] = {}
+        saved = scan.load_scans(journal, self.context.settings, context.files)
+        for video in map(self._credentials.restore_video, saved):
+            scans.setdefault(video.url, []).append(video)
         stored = {}
         for video in context.stored:
             if context.is_rebuilt:  # it only tells where the masks are
@@ -122,7 +137,8 @@ class DecodedSource:
                     if isinstance(result, BadVideo) and not skip_bad:
                         raise DataError(f"{result.reason} To go on without bad videos: --skip-bad.")
                     results[result.url] = result
-        planned = {url: place for place, url in enumerate(journal.load_order())}
+        order = map(self._credentials.restore_url, journal.load_order())
+        planned = {url: place for place, url in enumerate(order)}
         urls = sorted((video.url for video in listed), key=lambda u: planned.get(u, math.inf))
         ordered = [results[url] for url in urls]
         good = [result for result in ordered if isinstance(result, ScannedVideo)]
@@ -173,7 +189,9 @@ class DecodedSource:
             if video.frames.files
             for array, fingerprint in (("img", video.frames.content), *video.labels.fingerprints)
         }
-        sources = {"videos": VIDEOS.dump_python(list(listing.videos), mode="json")}
+        sources = {
+            "videos": VIDEOS.dump_python(list(map(redact_video, listing.videos)), mode="json")
+        }
         group = {"zarr_format": 3, "node_type": "group", "attributes": sources}
         return Provenance(
             dataset=self.dataset,
