@@ -351,7 +351,7 @@ def list_folder_files(folder: str) -> dict[str, Path]:
 
 def find_vectors(split: Split, root: str) -> VectorFolders:
     """Find raw flow (u, v) written by `vsodpipe flow --format raw|flo|kitti`."""
-    remedy = flow_record.format_remedy(split.dataset, root, " --format raw")
+    remedy = flow_record.format_remedy(split.dataset, root, " --format vectors")
     if "://" in root:
         raise DataError(f"{split.dataset}: raw flow needs a local data root. Copy the dataset.")
     videos = {video.name: video for video in catalogue.find(split.original_name, Path(root)).videos}

@@ -76,7 +76,8 @@ def _attach_masks_beside(
         files = [
             path for path in folders.list_entries(source.parent) if listing.is_video_file(str(path))
         ]
-        belongs = len(waiting) == 1 and files == [Path(waiting[0].url)]
+        is_alone = len(waiting) == 1 and files == [Path(waiting[0].url)]
+        belongs = is_alone and bool(folders.list_images(source))
         if matches := _choose_folders(str(source), waiting, belongs):
             count = counted(len(matches), "video")
             reporter.say(f"note: {source} has masks of {count}; --masks {NO_MASKS} ignores it")
