@@ -290,11 +290,13 @@ def create_file(url: str, data: bytes) -> bool:
         try:
             _put_into_folder(system, url, partial(system.pipe_file, path, data, mode="create"))
         except Exception as error:
-            if is_occupied(error):
+            if is_unsupported(error):
+                write_file(url, data)
+            # a server may refuse by hanging up in the middle of the upload
+            elif is_occupied(error) or system.isfile(path):
                 return False
-            if not is_unsupported(error):
+            else:
                 raise
-            write_file(url, data)
         return True
 
     return retry(request, url, "written")

@@ -149,8 +149,9 @@ def test_a_bucket_with_odd_names_and_empty_folders(s3_server):
     output.remove(["b [x].mp4", "none"])
     output.remove(["empty", "none", "a.mp4"])
     assert output.list_files() == sorted(NAMES[2:])
-    with pytest.raises(MissingFileError, match="cannot be written: no such bucket"):
-        OutputFolder("s3://other/raw").write("a", b"")
+    if "VSODPIPE_TEST_S3_PORT" not in os.environ:  # SeaweedFS would create the bucket
+        with pytest.raises(MissingFileError, match="cannot be written: no such bucket"):
+            OutputFolder("s3://other/raw").write("a", b"")
 
 
 def test_listed_urls_keep_host_and_user(monkeypatch):
