@@ -14,7 +14,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from vsodpipe.errors import counted, few
+from vsodpipe.errors import VsodpipeError, counted, few
 
 if TYPE_CHECKING:
     from dask.distributed import Client
@@ -41,11 +41,15 @@ class ClusterWatch:
         self._lock = threading.Lock()
         self._devices: dict[str, tuple[str, str]] = {}
         self._compared_workers: set[str] = set()
+        self._unfit_workers: list[str] = []
         self._last_lines: dict[str, str] = {}
 
     @contextmanager
     def keep_watching(self) -> Iterator[None]:
-        """Report now, and during the block whatever changes."""
+        """Report now, and during the block whatever changes.
+
+        Raises VsodpipeError if a worker could not even load a task, which would end it.
+        """
         stopped = threading.Event()
 
         def poll() -> None:
@@ -55,6 +59,11 @@ class ClusterWatch:
                     self.report_changes()
 
         self.report_changes()
+        if self._unfit_workers:
+            raise VsodpipeError(
+                f"--cluster {self._address}: an older version, or none, is installed on "
+                f"{few(self._unfit_workers, 3)}. Install this one there, and restart the workers."
+            )
         thread = threading.Thread(target=poll, name="cluster watch", daemon=True)
         thread.start()
         try:
@@ -77,6 +86,7 @@ class ClusterWatch:
             self._report("count", self._say, describe_workers(len(workers), self._address, link))
             self._report("stall", log.warning, _describe_stall(workers, self._address))
             self._compare_versions(workers)
+            self._unfit_workers = [worker for worker in self._unfit_workers if worker in workers]
             with self._lock:
                 self._devices = {key: self._devices[key] for key in self._devices.keys() & workers}
         self.report_devices()
@@ -105,6 +115,7 @@ class ClusterWatch:
         for worker, version in versions.items():
             if version != describe_version() and not isinstance(version, OSError):  # else it left
                 name = version if isinstance(version, str) else "an older one, or none"
+                self._unfit_workers += [] if isinstance(version, str) else [worker]
                 others.setdefault(name, []).append(worker)
         for version, addresses in others.items():
             log.warning(

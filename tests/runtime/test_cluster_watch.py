@@ -9,6 +9,7 @@ import pytest
 from distributed import LocalCluster, Worker
 from distributed.core import Status
 
+from vsodpipe.errors import VsodpipeError
 from vsodpipe.runtime import cluster, cluster_watch
 
 
@@ -66,7 +67,7 @@ def test_another_version_and_the_devices_are_reported(scheduler, warnings_queue,
 
     scheduler.scale(1)
     scheduler.wait_for_workers(1, 120)
-    monkeypatch.setattr("distributed.Client.run", lambda *_, **__: {"tcp://old:1": ImportError()})
+    monkeypatch.setattr("distributed.Client.run", lambda *_, **__: {"tcp://old:1": "0.0.9"})
     said = []
     large = partial(compute, bytes(11 * 2**20))  # dask would warn of so large a task
     results = cluster.map_unordered(
@@ -75,6 +76,11 @@ def test_another_version_and_the_devices_are_reported(scheduler, warnings_queue,
     assert list(results) == [11 * 2**20] * 3
     assert said[-1] == "computing with 1 worker on 1 cuda device"
     assert "another version runs on 1 worker (tcp://old:1)" in warnings_queue.get_nowait()
+    monkeypatch.setattr(
+        "distributed.Client.run", lambda *_, workers, **__: {workers[0]: ImportError()}
+    )
+    with pytest.raises(VsodpipeError, match="an older version, or none, is installed on tcp://"):
+        list(cluster.map_unordered(abs, [1], scheduler.scheduler_address))
 
 
 def test_shared_gpus_and_a_worker_without_one_show(warnings_queue):
