@@ -193,3 +193,11 @@ def test_a_dataset_that_has_lost_files_does_not_take_them_from_its_store(pack, w
     assert "would lose all its flow_picture" in pack("TINY_train", code=2)
     shutil.rmtree(with_flow / "TINY_train/ball")
     assert "would lose 1 video" in pack("TINY_train", code=2)
+
+
+def test_a_path_that_the_locale_cannot_decode(pack):
+    write_video("a.mp4", 0)
+    os.rename(b"a.mp4", b"caf\xe9.mp4")
+    Path("list.txt").write_bytes(b"caf\xe9.mp4\n")
+    pack("list.txt")
+    assert "up to date" in pack("list.txt") and Store("s.zarr").videos == ["caf_"]

@@ -1,6 +1,7 @@
 """Scanning videos on a worker: their frames, shot boundaries and masks, or why they are bad."""
 
 import hashlib
+import json
 import math
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Sequence
@@ -72,7 +73,7 @@ class Scanner:
         pairs = zip(results, batch, strict=False)
         fresh = [new for new, old in pairs if isinstance(new, ScannedVideo) and new != old.known]
         if fresh:
-            data = VIDEOS.dump_json(list(map(redact_video, fresh)))
+            data = json.dumps(VIDEOS.dump_python(list(map(redact_video, fresh)))).encode()
             self.journal.save_scans(_name_selection(self.settings), data)
         return results
 
@@ -98,7 +99,7 @@ def load_scans(
     scans = []
     for data in journal.load_scans(_name_selection(settings), files):
         with suppress(ValueError):  # it is only a cache
-            scans += VIDEOS.validate_json(data)
+            scans += VIDEOS.validate_python(json.loads(data))
     return scans
 
 

@@ -129,4 +129,5 @@ class ScannedVideo:
 
 
 VIDEOS = TypeAdapter(list[ScannedVideo])
-"""Converts scanned videos to and from JSON."""
+"""Converts scanned videos to and from plain values. Use `json` for the text: unlike pydantic, it
+takes the surrogates that stand for bytes of a path which the locale cannot decode."""

@@ -189,9 +189,7 @@ class DecodedSource:
             if video.frames.files
             for array, fingerprint in (("img", video.frames.content), *video.labels.fingerprints)
         }
-        sources = {
-            "videos": VIDEOS.dump_python(list(map(redact_video, listing.videos)), mode="json")
-        }
+        sources = {"videos": VIDEOS.dump_python(list(map(redact_video, listing.videos)))}
         group = {"zarr_format": 3, "node_type": "group", "attributes": sources}
         return Provenance(
             dataset=self.dataset,
