@@ -73,7 +73,7 @@ def test_convolutions_have_the_precision_of_the_engine(own: str | None, precisio
         pytest.skip("torch before 2.9")
     backends: Any = torch.backends
     conv, before = backends.cudnn.conv, backends.fp32_precision
-    default = conv.fp32_precision
+    default, rnn_default = conv.fp32_precision, backends.cudnn.rnn.fp32_precision
     try:
         if own is not None:
             backends.fp32_precision, conv.fp32_precision = own, "none"
@@ -86,3 +86,4 @@ def test_convolutions_have_the_precision_of_the_engine(own: str | None, precisio
             assert conv.fp32_precision != own
     finally:
         backends.fp32_precision, conv.fp32_precision = before, default
+        backends.cudnn.rnn.fp32_precision = rnn_default
