@@ -305,7 +305,7 @@ def test_the_command(vsodpipe: Run, data_root: Path, tmp_path: Path) -> None:
     code, out, _ = vsodpipe("datasets", "FBMS_test")
     assert code == 0 and "vsodpipe import fbms" in out and "FBMS_test: missing" in out
     for key, one in card.load_cards().items():
-        out = inventory.describe_card(one, data_root)
+        out = inventory.describe_card(one, data_root, inventory.inspect_datasets(data_root, key))
         assert f"vsodpipe import {key}" in out and "missing" in out
         assert one.citation and f"cite        {one.citation}" in out
     code, out, _ = vsodpipe("datasets", "FBMS_test", "--json")
