@@ -165,7 +165,7 @@ def _hide_main_script() -> Iterator[None]:
 
 def _build_signature(declared: Mapping[str, Parameter]) -> inspect.Signature:
     """Return the signature: arguments by position, options by keyword."""
-    entries = []
+    entries: list[inspect.Parameter] = []
     for name, parameter in declared.items():
         is_variadic = parameter.flag is None and parameter.is_list
         is_path = isinstance(parameter.default, Path)

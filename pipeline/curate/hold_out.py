@@ -80,8 +80,8 @@ def split_source(
             f"--hold-out splits training data, and there is only {', '.join(source.names())}. "
             "Name a training dataset."
         )
-    splits = []
-    roots = {}
+    splits: list[Split] = []
+    roots: dict[str, str] = {}
     for split in source.manifest.datasets:
         parts: Sequence[Split] = [split]
         if split.dataset in training:

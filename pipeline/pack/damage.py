@@ -64,7 +64,7 @@ def verify_shards(
     store = Store(url, allow_damage=True)
     keys = set()
     frames: dict[str, set[int]] = {}
-    videos = {}
+    videos: dict[str, None] = {}
     for shard in layout.shards:
         for array, file in zip(layout.arrays, shard.name_files(layout.arrays), strict=True):
             if file in misfits:

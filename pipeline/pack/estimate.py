@@ -2,7 +2,7 @@
 
 import math
 import time
-from collections import Counter
+from collections import defaultdict
 from dataclasses import dataclass
 from typing import Any
 
@@ -42,7 +42,7 @@ def estimate_pack(source: PackSource[Any]) -> PackEstimate:
     seconds_per_pixel = (time.perf_counter() - started) / len(rows) / math.prod(sample.size)
     columns = ([row[array][0] for row in rows if array in row] for array in sample.arrays)
     frame_bytes = sum(map(_count_shard_bytes, columns)) / len(rows)
-    groups: dict[Size, float] = Counter()
+    groups: dict[Size, float] = defaultdict(float)
     for native, frames in sample.frames.items():
         groups[settings.choose_size(native)] += frames
     total_bytes = 0.0

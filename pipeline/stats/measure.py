@@ -134,7 +134,7 @@ def measure_video(reader: DatasetReader, video: Video, advance: Callable[[], Non
         if mask is not None:
             mask = view.crop(mask)
             columns["mask_area"][number] = np.count_nonzero(mask) / mask.size
-        smooth = cv2.GaussianBlur(grey, (0, 0), SMOOTHING)
+        smooth = np.asarray(cv2.GaussianBlur(grey, (0, 0), SMOOTHING), np.uint8)
         frame = _ScaledFrame(smooth, None if mask is None else view.scale_mask(mask))
         if previous is not None:
             if reader.flow.is_stored:

@@ -57,11 +57,11 @@ def _describe_term(term: where.TermResult, table: FrameTable) -> str:
     """Return what a term removes by itself, whatever the other terms do."""
     values = ", ".join(f"{name} = {value:.4g}" for name, value in term.thresholds.items())
     text = f"{term.text} ({values})" if values else term.text
-    text += f" removes {counted(np.count_nonzero(~term.rows), 'frame')}"
+    text += f" removes {counted(int(np.count_nonzero(~term.rows)), 'frame')}"
     if undefined := np.count_nonzero(term.undefined & ~term.rows):
         text += f", {undefined} of them without a value"
-    emptied = np.flatnonzero(~np.logical_or.reduceat(term.rows, table.offsets[:-1]))
-    if len(emptied):
+    emptied = np.flatnonzero(~np.logical_or.reduceat(term.rows, table.offsets[:-1])).tolist()
+    if emptied:
         is_one_dataset = table.videos[0][0] is table.videos[-1][0]
         names = [table.name_video(video, video if is_one_dataset else None) for video in emptied]
         text += f", and all of {counted(len(emptied), 'video')}: {few(names, 10)}"

@@ -116,7 +116,7 @@ def decode_units(chunk: bytes, out: NDArray[Any]) -> int:
     return STEPS << header.shift
 
 
-def _square_lengths(vectors: NDArray[np.float32]) -> NDArray[np.float32]:
+def _square_lengths(vectors: NDArray[np.number]) -> NDArray[np.float32]:
     """Return the squared lengths of `vectors`, (2, ...)."""
     return np.asarray(np.square(vectors[0]) + np.square(vectors[1]))
 

@@ -71,6 +71,7 @@ def _open_splits(source: Place | Store) -> list[tuple[str | None, Reader]]:
     if store is not None:
         fit.check_against_dataset(store)
         return [(stores.find_split_name(store, catalogue.data_root(None)), store)]
+    assert not isinstance(source, Store)
     opened = names.open_source(source)
     return [
         (split.split, stores.open_store(opened, split) or FileReader(opened, split))

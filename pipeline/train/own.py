@@ -22,7 +22,7 @@ from vsodpipe.runtime.progress import Reporter, is_main_process
 from vsodpipe.store.reader import Store
 from vsodpipe.store.view import StoreView
 from vsodpipe.stream.dataset import VideoDataset
-from vsodpipe.stream.readers import Reader
+from vsodpipe.stream.readers import FileReader, Reader
 from vsodpipe.train import job
 
 DEFAULT_SIZE = (384, 384)
@@ -211,6 +211,7 @@ def _describe_reader(reader: Reader) -> tuple[Source, Split]:
     if isinstance(reader, Store):
         source = stores.describe_store(reader)
         return source, source.manifest.datasets[0]
+    assert isinstance(reader, FileReader)
     return reader.source.of(reader.split), reader.split
 
 

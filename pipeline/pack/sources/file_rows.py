@@ -97,8 +97,8 @@ def plan_file_rows(
 class VectorFiles:
     """Reads the flow vectors of one video from `files`: one for each frame, or all one folder."""
 
-    def __init__(self, files: Sequence[str | None]) -> None:
-        self._first = Path(next(filter(None, files), ""))
+    def __init__(self, files: Sequence[FrameFile]) -> None:
+        self._first = Path(next((file for file in files if isinstance(file, str)), ""))
 
     @cached_property
     def _raw_flow(self) -> tuple[dict[str, int], Any]:
