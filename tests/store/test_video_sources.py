@@ -105,6 +105,18 @@ def test_another_folder_adds_masks_and_force_keeps_them(pack):
     assert "masks would be lost" in pack("clips", "--force", code=2)
 
 
+def test_new_masks_of_a_moved_video_do_not_displace_stored_ones(pack):
+    write_video("clips/a.mp4", 0)
+    write_masks("first/a", [0], SIZE)
+    write_masks("second/a", [2], SIZE)
+    pack("clips", "--masks", "first")
+    os.rename("clips", "moved")
+    assert "would lose 1 stored mask" in pack("moved", "--masks", "second", code=2)
+    pack("moved", "--masks", "none")
+    pack("moved", "--masks", "second")
+    assert read_masks() == {"a": {0: 0, 2: 2}}
+
+
 def test_masks_of_skipped_frames_are_counted_or_refused(pack):
     write_video("a.mp4", 0, frames=12)
     write_masks("sparse", [0, 5, 6, 10], SIZE)

@@ -41,6 +41,26 @@ def check_masks(videos: Sequence[ScannedVideo], stored: Sequence[ScannedVideo]) 
             )
 
 
+def check_moved_masks(videos: Sequence[ScannedVideo], stored: Sequence[ScannedVideo]) -> None:
+    """Raise DataError if new masks of a video that has moved would displace stored ones.
+
+    The scan merges masks by a video's URL, as it does not know the content yet.
+    """
+    before = {video.name: video for video in stored if "gt" in video.labels.arrays}
+    for video in videos:
+        old = before.get(video.name)
+        if old is None or old.url == video.url or "gt" not in video.labels.arrays:
+            continue
+        if old.frames.numbers != video.frames.numbers:
+            continue
+        pairs = zip(old.labels.list_files()["gt"], video.labels.list_files()["gt"], strict=True)
+        if lost := sum(bool(earlier) and not later for earlier, later in pairs):
+            raise DataError(
+                f"{video.url}: has moved, and would lose {counted(lost, 'stored mask')}. Pack it "
+                "with --masks none first, then add the new masks."
+            )
+
+
 def check_related(url: str, videos: Sequence[ScannedVideo], stored: Sequence[ScannedVideo]) -> None:
     """Raise UsageError unless a listed video lies beside a `stored` one, or is one.
 

@@ -2,7 +2,7 @@
 
 import json
 import math
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Collection, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field, replace
@@ -87,6 +87,7 @@ class DecodedSource:
         checks.report_left_out(videos, context.reporter)
         if videos and not is_stored:
             checks.check_masks(videos, context.stored)
+            checks.check_moved_masks(videos, context.stored)
             checks.report_changes(videos, context.stored, context.reporter)
             context.journal.save_order([redact(video.url) for video in videos])
         listed_urls = {video.url for video in self.videos}
@@ -207,7 +208,7 @@ class DecodedSource:
         """See `PackSource`. It reads the headers of a few videos, and leaves out masks."""
         step = -(-len(self.videos) // MEASURED_VIDEOS)
         sample = self.videos[::step]
-        counts: dict[Size, float] = Counter()
+        counts: dict[Size, float] = defaultdict(float)
         measured: list[tuple[Size, RowReader]] = []
         faults = []
         for video in sample:
