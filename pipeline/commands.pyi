@@ -40,6 +40,7 @@ def flow(
     engine: str | Path = "raft_large",
     weights: str | Path | None = None,
     updates: int | None = None,
+    tolerance: float | None = None,
     preset: Literal["ultrafast", "fast", "medium"] | None = None,
     precision: Literal["fp32", "tf32", "bf16", "fp16"] | None = None,
     batch: int | None = None,
@@ -49,8 +50,8 @@ def flow(
     direction: Literal["forward", "backward", "both"] = "forward",
     gap: int = 1,
     tail: Literal["backward", "repeat", "zero", "none"] = "backward",
-    format: Literal["jpg", "png", "flo", "kitti", "raw"]
-    | Iterable[Literal["jpg", "png", "flo", "kitti", "raw"]]
+    format: Literal["jpg", "png", "flo", "kitti", "vectors"]
+    | Iterable[Literal["jpg", "png", "flo", "kitti", "vectors"]]
     | None = None,
     colour: str | Path = "frame",
     occlusion: bool = False,
@@ -71,6 +72,8 @@ def flow(
         engine: raft_large, raft_small, dis (fast on a CPU), or your own: FILE.py.
         weights: RAFT weights: a file, which also selects its network, or a name such as C_T_V1.
         updates: RAFT iterations per frame pair (default: 20).
+        tolerance: Stop RAFT for a pair once an iteration moves its flow by less than this on
+            average, such as 0.1; updates is then the maximum.
         preset: DIS preset (default: medium).
         precision: Precision of the convolutions of RAFT (default: fp32).
         batch: RAFT batch size in frame pairs (default: by device).
@@ -80,7 +83,8 @@ def flow(
         direction: forward: frame t to t+gap; backward: t to t-gap.
         gap: Distance between the two frames of a pair.
         tail: Flow of the last frame; backward: to the frame before it.
-        format: Flow images (jpg, png) or flow vectors; or a list (default: jpg).
+        format: Flow images (jpg, png), a file of vectors per frame (flo, kitti), or one zarr array
+            per video (vectors); or a list (default: jpg).
         colour: Normalisation of flow images: by the largest motion of the frame or of the video, or
             radius:N for N pixels.
         occlusion: Also write occlusion masks as PNG (255: occluded).
@@ -102,7 +106,9 @@ def manifest(
     name: str | Path | None = None,
     split: str | Path | None = None,
     video: str | Path | Iterable[str | Path] | None = None,
+    where: str | Path | None = None,
     sample: int | None = None,
+    hold_out: float | None = None,
     seed: int | None = None,
     weight: str | Path | Iterable[str | Path] | None = None,
     check: bool = False,
@@ -118,14 +124,17 @@ def manifest(
     """Write manifests: checked lists of frames, masks and flow, for training and evaluation.
 
     Args:
-        names: Datasets, groups, or .json, .txt and .csv manifests (default: all datasets).
+        names: Datasets, groups, folders, stores or manifests (default: all datasets).
         name: Write a single manifest with this name.
         split: Only this split: train, val or test.
         video: Only videos with this name or quoted glob; or a list.
+        where: Only frames for which this holds: comparisons of the columns of stats, joined by and,
+            or, not. p10 is a quantile, video.motion the median of a video.
         sample: Random sample of N videos per dataset.
-        seed: Random seed of sample (default: 0).
+        hold_out: Split by video into train and val; about this share is val.
+        seed: Random seed of sample and hold_out (default: 0).
         weight: Sampling weight of a dataset in training; or a list.
-        check: Check existing manifests and all their files.
+        check: Check existing manifests, all their files, and leaks.
         quick: With check: read only the headers of some images.
         root: Folder that the paths in a .txt are relative to.
         layout: Read a folder in the layout of this published code.
@@ -143,14 +152,17 @@ def pack(
     *more: str | Path | Iterable[str | Path],
     format: Literal["zarr", "hdf5"] = "zarr",
     size: str | int | None = None,
-    compression: Literal["raw", "lossless", "jpeg", "small"] = "raw",
-    flow: Literal["picture", "raw", "both"] | None = None,
+    compression: Literal["raw", "lossless", "jpeg", "small", "video"] | None = None,
+    flow: Literal["images", "vectors", "both"] | None = None,
+    flow_error: float | None = None,
     for_: str | Path | None = None,
     stage: str | Path | None = None,
     out: str | Path | None = None,
+    remove: str | Path | Iterable[str | Path] | None = None,
     engine: str | Path | None = None,
     weights: str | Path | None = None,
     updates: int | None = None,
+    tolerance: float | None = None,
     preset: Literal["ultrafast", "fast", "medium"] | None = None,
     precision: Literal["fp32", "tf32", "bf16", "fp16"] | None = None,
     batch: int | None = None,
@@ -176,16 +188,23 @@ def pack(
         name: Dataset or manifest; or videos: a file, folder, glob, archive, URL or .txt list.
         more: More videos.
         format: Store format.
-        size: Stored size in pixels: N, HEIGHTxWIDTH, 480p or native (default: 384).
-        compression: raw loads fastest; small is jpeg at a lower quality.
-        flow: Store flow images (picture), vectors (raw) or both (default: both if the flow is
-            computed here, else flow images).
+        size: Stored size in pixels: N, HEIGHTxWIDTH, 480p, native, or short:N for the short side at
+            the same aspect ratio (default: as in the store, else 384).
+        compression: raw loads fastest; small is jpeg at a lower quality; video is the smallest,
+            with H.264 frames and lossy flow vectors (default: as in the store, else raw).
+        flow: Flow to store; missing images are rendered from the vectors on reading (default: both
+            if it is computed here, else images; with compression video, vectors if any).
+        flow_error: With compression video: largest error of a flow vector, in pixels of the stored
+            size (default: as in the store, else 0.25).
         for_: Take size and arrays from the recipe of this network, cached features included.
         stage: With for_: the stage (default: the last that train runs here).
         out: Path or URL to write (default: DATA/NAME.zarr, where train finds it).
+        remove: Remove a video from the store, which may be the SOURCE; or a list, * is any text.
         engine: Compute flow while packing: raft_large, raft_small, dis, or your own FILE.py.
         weights: RAFT weights: a file, which also selects its network, or a name such as C_T_V1.
         updates: RAFT iterations per frame pair (default: 20).
+        tolerance: Stop RAFT for a pair once an iteration moves its flow by less than this on
+            average, such as 0.1; updates is then the maximum.
         preset: DIS preset (default: medium).
         precision: Precision of the convolutions of RAFT (default: fp32).
         batch: RAFT batch size in frame pairs (default: by device).
@@ -232,12 +251,12 @@ def train(
     cluster: str | Path | None = None,
     quiet: bool = False,
 ) -> dict[str, Any]:
-    """Train a network with its published recipe or your own. Multi-GPU (DDP) with torchrun.
+    """Train a network with its built-in recipe or your own. Multi-GPU (DDP) with torchrun.
 
     Args:
         model: Network, such as dbsnet, your own FILE.py, or a2s-v2 for both its stages.
-        manifest: Manifest: a .json, .txt or .csv file, a folder, or a URL.
-        stage: Stage to run; or a list (default: the paper's; dbsnet without a GPU: cpu).
+        manifest: Manifest (.json, .txt, .csv), dataset, folder or store; a name, path or URL.
+        stage: Stage to run; or a list (default: the full recipe; without a GPU: cpu).
         recipe: Recipe file, as printed by `vsodpipe recipe`.
         set: Override a recipe key, such as optim.lr=1e-4; or a list.
         backbone_weights: Pretrained weights of the backbone: imagenet, a file, or none (random).
@@ -272,8 +291,12 @@ def run(
     engine: str | Path | None = None,
     weights: str | Path | None = None,
     updates: int | None = None,
+    tolerance: float | None = None,
     preset: Literal["ultrafast", "fast", "medium"] | None = None,
     precision: Literal["fp32", "tf32", "bf16", "fp16"] | None = None,
+    flow_batch: int | None = None,
+    compile: bool = False,
+    memory: float | None = None,
     max_side: int | None = None,
     out: str | Path | None = None,
     manifests: str | Path = "manifests",
@@ -284,23 +307,29 @@ def run(
     data: str | Path | None = None,
     quiet: bool = False,
 ) -> dict[str, Any]:
-    """Go from a download to a table: import, flow, train, test and compare networks.
+    """Go from a download to a table: import, flow, train, test and compare networks. Of a dataset
+    with only one split, about a fifth of the videos is held out for evaluation.
 
     Args:
-        name: Dataset, such as davis; or cars for your own cars_train and cars_test.
+        name: Dataset (davis; cars for cars_train and cars_test), store or manifest.
         source: Its downloaded folder or archive, unless it is imported.
         network: Network to train: a name, a2s-v2, or your FILE.py; or a list (default: dbsnet).
         with_: Add the training split of another imported dataset, such as duts; or a list.
         no_objects: Leave out the pretrained network objects and its download.
-        stage: Stage of every network; or a list (default: the paper's; on a CPU, cpu).
+        stage: Stage of every network; or a list (default: the full recipe; on a CPU, cpu).
         set: Change a recipe key of every network, such as epochs=2; or a list.
         backbone_weights: Backbone weights of every network: imagenet, a FILE, or none (random).
         task: For a2s-v2: c, d, o or t (default: o for videos, c for still images).
         engine: Flow engine (default: that of existing flow, else raft_large; dis on a CPU).
         weights: RAFT weights: a file, which also selects its network, or a name such as C_T_V1.
         updates: RAFT iterations per frame pair (default: 20).
+        tolerance: Stop RAFT for a pair once an iteration moves its flow by less than this on
+            average, such as 0.1; updates is then the maximum.
         preset: DIS preset (default: medium).
         precision: Precision of the convolutions of RAFT (default: fp32).
+        flow_batch: RAFT batch size in frame pairs (default: by device).
+        compile: Use torch.compile for RAFT: slow start, then faster.
+        memory: Limit of RAFT's peak memory, RAM or VRAM (default: what is free).
         max_side: Compute flow on frames downscaled to this longest side, in pixels.
         out: Folder for runs, table and report (default: runs/NAME).
         manifests: Folder for the manifest.
@@ -333,7 +362,7 @@ def test(
     Args:
         model: Network, such as dbsnet, or your own: FILE.py.
         checkpoint: Run folder or checkpoint file.
-        manifest: Manifest: a .json, .txt or .csv file, a folder, or a URL.
+        manifest: Manifest (.json, .txt, .csv), dataset, folder or store; a name, path or URL.
         dataset: Use only this dataset of the manifest; or a list.
         out: Folder for the saliency maps (default: maps in the run folder).
         crf: Refine the saliency maps with a dense CRF; they go to maps-NAME.
@@ -367,7 +396,7 @@ def eval(
     Args:
         folders: Folders or zip files of saliency maps: one per method, dataset or video. With
             truth: folders of flow.
-        manifest: Manifest with the ground truth; or a list. Needed for saliency maps.
+        manifest: Manifest, dataset or store with the masks; or a list. Needed for saliency maps.
         truth: Evaluate flow against this ground truth: .flo or KITTI PNG.
         protocol: Evaluation protocol (default: that of the dataset).
         frames: Frames to evaluate (default: as the protocol says).
@@ -400,7 +429,7 @@ def report(
 
     Args:
         places: Run folders, or folders of saliency maps as for eval.
-        manifest: Manifest with the ground truth; or a list (default: that of the run).
+        manifest: Manifest, dataset or store with the masks; or a list (default: the run's).
         out: HTML file to write.
         protocol: Evaluation protocol (default: that of the dataset).
         frames: Frames to evaluate (default: as the protocol says).
@@ -446,8 +475,12 @@ def predict(
     engine: str | Path | None = None,
     weights: str | Path | None = None,
     updates: int | None = None,
+    tolerance: float | None = None,
     preset: Literal["ultrafast", "fast", "medium"] | None = None,
     precision: Literal["fp32", "tf32", "bf16", "fp16"] | None = None,
+    flow_batch: int | None = None,
+    compile: bool = False,
+    memory: float | None = None,
     max_side: int | None = None,
     colour: str | Path | None = None,
     tail: Literal["backward", "repeat", "zero"] | None = None,
@@ -476,8 +509,13 @@ def predict(
         engine: Flow engine (default: as in training if known, else raft_large).
         weights: RAFT weights: a file, which also selects its network, or a name such as C_T_V1.
         updates: RAFT iterations per frame pair (default: 20).
+        tolerance: Stop RAFT for a pair once an iteration moves its flow by less than this on
+            average, such as 0.1; updates is then the maximum.
         preset: DIS preset (default: medium).
         precision: Precision of the convolutions of RAFT (default: fp32).
+        flow_batch: RAFT batch size in frame pairs (default: by device).
+        compile: Use torch.compile for RAFT: slow start, then faster.
+        memory: Limit of RAFT's peak memory, RAM or VRAM (default: what is free).
         max_side: Compute flow on frames downscaled to this longest side, in pixels.
         colour: Flow image normalisation: frame, video or radius:N (default: as in training).
         tail: Flow of the last frame (default: as in training).
@@ -522,6 +560,39 @@ def datasets(
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe datasets --json` prints. Raises VsodpipeError.
+    """
+
+def stats(
+    *names: str | Path | Iterable[str | Path],
+    sort: str | Path | None = None,
+    reverse: bool = False,
+    csv: str | Path | None = None,
+    preview: str | Path | None = None,
+    masks_as: Literal["white", "black", "objects", "alpha"] | None = None,
+    cluster: str | Path | None = None,
+    data: str | Path | None = None,
+    force: bool = False,
+    quiet: bool = False,
+) -> dict[str, Any]:
+    """Measure motion, image quality and masks, and find duplicates. Motion is in percent of the
+    diagonal for each frame. Results are kept, so only new videos are measured. To select frames
+    by these columns, use manifest --where.
+
+    Args:
+        names: Datasets, folders, stores or manifests.
+        sort: Sort the videos and list the worst frames by one of: motion, camera_motion,
+            object_motion, warp_error, brightness, sharpness, mask_area, mask_jump. The highest come
+            first; of brightness and sharpness, the lowest.
+        reverse: Sort the other way round.
+        csv: Write a row for each frame to this .csv file.
+        preview: Write the worst frames, or else the findings, as a sheet: .jpg or .png.
+        masks_as: What counts as foreground in the masks (default: detected).
+        cluster: Dask cluster: local:N for N processes, or the tcp:// address of a scheduler.
+        data: Data root (default: $VSODPIPE_DATA or ./datasets).
+        force: Measure all videos again.
+        quiet: Print warnings and errors only.
+
+    Returns what `vsodpipe stats --json` prints. Raises VsodpipeError.
     """
 
 def store(
@@ -632,7 +703,7 @@ def pseudo_labels(
 
     Args:
         checkpoint: Run folder or checkpoint of a2s.
-        manifest: Manifest: a .json, .txt or .csv file, a folder, or a URL.
+        manifest: Manifest (.json, .txt, .csv), dataset, folder or store; a name, path or URL.
         out: Output folder for the labels and their manifest.
         task: Label the training sets of this task: c, d, o or t.
         dataset: Use only this dataset of the manifest; or a list.

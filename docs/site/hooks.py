@@ -15,21 +15,21 @@ ROOT = DOCS.parent
 PACKAGE = tempfile.TemporaryDirectory()
 """Holds the import package as it will be installed: docstrings are read from files."""
 MENU = {
-    "Guides": (
-        *("get_started", "run", "predict", "flow", "videos", "your_data", "training", "dbsnet_cpu"),
-        *("cpu_stages", "own_network", "a2s", "evaluation", "clusters", "offline", "service"),
+    "Begin": ("tutorial", "concepts"),
+    "Data": ("datasets", "your_data", "flow", "manifests", "stores", "statistics"),
+    "Networks": (
+        *("training", "models", "cpu_stages", "own_network", "run"),
+        *("inference", "evaluation"),
     ),
-    "Reference": (
-        *("datasets", "data", "layouts", "stores", "models", "recipes", "testing", "protocols"),
-        *("python", "api/names", "api/modules", "http", "published_code"),
-        *("performance", "reliability", "licences"),
-    ),
-    "Developers": ("developers/README", "developers/tests", "developers/published_code"),
+    "Program and operate": ("python", "examples", "service", "clusters", "reliability"),
+    "Reference": ("results", "published_code", "api/names", "api/modules", "licences", "changelog"),
+    "Developers": ("architecture",),
 }
 """All pages in the order in which a newcomer needs them."""
 ELSEWHERE = {
     "README.md": "index.md",
     "examples/README.md": "examples.md",
+    "CHANGELOG.md": "changelog.md",
     "CONTRIBUTING.md": "developers/contributing.md",
     "benchmarks/README.md": "developers/benchmarks.md",
     "datasets/cards/README.md": "developers/add_dataset.md",
@@ -37,6 +37,22 @@ ELSEWHERE = {
     "models/networks/README.md": "developers/add_network.md",
 }
 """Markdown outside this folder -> its page."""
+MOVED = {
+    "a2s": "models",
+    "data": "manifests",
+    "dbsnet_cpu": "cpu_stages",
+    "get_started": "concepts",
+    "http": "service",
+    "layouts": "published_code",
+    "offline": "clusters",
+    "performance": "results",
+    "predict": "inference",
+    "protocols": "evaluation",
+    "recipes": "training",
+    "testing": "inference",
+    "videos": "stores",
+}
+"""Former page -> the page that its address leads to."""
 NAMES = {
     "pipeline/stream/dataset.py": "stream.dataset.VideoDataset",
     "pipeline/stream/video_loader.py": "stream.video_loader.VideoLoader",
@@ -72,9 +88,9 @@ def on_config(config: Any) -> Any:
         if not (package / source.name).is_symlink():
             (package / source.name).symlink_to(source)
     config.plugins["mkdocstrings"].config.handlers["python"]["paths"] = [PACKAGE.name]
-    added = [page.removesuffix(".md") for page in ELSEWHERE.values() if page != "index.md"]
+    added = [page.removesuffix(".md") for page in ELSEWHERE.values() if "developers/" in page]
     menu = {**MENU, "Developers": (*MENU["Developers"], *added)}
-    config.nav = [{"Start": "index.md"}]
+    config.nav = [{"Overview": "index.md"}]
     config.nav += [{title: [f"{page}.md" for page in pages]} for title, pages in menu.items()]
     return config
 
@@ -117,6 +133,13 @@ def on_page_markdown(markdown: str, page: Page, config: Any, files: Files) -> st
         return f"{before}[{text}]({relative}{anchor or ''})"
 
     return re.sub(r"(!?)\[([^\]]*)\]\(([^)#:\s]+)(#[^)]*)?\)", rewrite_link, markdown)
+
+
+def on_post_build(config: Any) -> None:
+    """Redirect the addresses of former pages."""
+    for former, page in MOVED.items():
+        redirect = f'<!doctype html><meta http-equiv="refresh" content="0; url={page}.html">'
+        Path(config.site_dir, f"{former}.html").write_text(redirect, encoding="utf-8")
 
 
 def get_module_name(file: str) -> str:

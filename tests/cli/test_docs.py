@@ -20,6 +20,7 @@ UsageError = typer.BadParameter.__mro__[1]  # of the click that typer brings alo
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
 FOLDERS = ("pipeline", "flows", "models", "datasets/cards", "examples", "benchmarks")
 INLINE = re.compile(r"`(vsodpipe [^`]+)`")
+QUOTED = re.compile(r"'[^']*'")
 END = re.compile(r"\s(?:[|>;#]|&&|2>)|\s{3,}")
 """End of a command in a code block: the next command, a comment, or a column of text."""
 
@@ -40,7 +41,9 @@ def commands(text: str) -> Iterator[list[str]]:
     """Yield the words after `vsodpipe` for every command in the code of a page."""
     for line in blocks(text):
         for found in re.finditer(r"(?:^|&& |\$\(which )vsodpipe\)? ", line):
-            yield shlex.split(END.split(line[found.end() :])[0])
+            rest = line[found.end() :]
+            end = END.search(QUOTED.sub(lambda quoted: "x" * len(quoted[0]), rest))
+            yield shlex.split(rest[: end.start()] if end else rest)
 
 
 def command(words: list[str]) -> click.Command:
@@ -152,7 +155,8 @@ def test_site_has_every_page_and_the_api(site: Path) -> None:
         name = name.replace("README.html", "index.html")
         assert (site / name).is_file()
         assert f'href="{name}"' in start, f"{name} is not in the menu"
-    assert (site / "result.webp").is_file() and "vsodpipe demo" in start
+    assert (site / "page.webp").is_file() and "vsodpipe demo" in start
+    assert "url=stores.html" in (site / "videos.html").read_text(encoding="utf-8")
     modules = (site / "api" / "modules.html").read_text(encoding="utf-8")
     for name in ("stream.loader", "store.reader.Store", "manifest.schema.Manifest"):
         assert f'id="vsodpipe.{name}"' in modules

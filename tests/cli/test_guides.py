@@ -19,10 +19,10 @@ from vsodpipe import models
 from vsodpipe.__main__ import main
 
 PAGES = (
-    *("get_started", "predict", "flow", "your_data", "training", "recipes", "own_network", "a2s"),
-    *("evaluation", "testing", "clusters", "offline", "service", "python"),
-    *("datasets", "data", "layouts", "stores", "models", "dbsnet_cpu", "videos"),
+    *("datasets", "your_data", "flow", "manifests", "stores", "statistics", "training", "models"),
+    *("cpu_stages", "own_network", "inference", "evaluation", "python", "published_code"),
 )
+"""Pages that begin where the README ends."""
 INSTALLS = ("pip", "python3")
 """Commands that `test_installation` runs."""
 
@@ -75,10 +75,18 @@ def reader(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return folder
 
 
-def test_the_readme_leads_to_an_overlay_a_network_and_a_report(reader: Path) -> None:
-    for file in ("my_video.vsod.mp4", "runs/first/checkpoints/last.pt", "runs/mine/maps"):
+def test_the_readme_leads_to_a_network_a_report_and_a_store(reader: Path) -> None:
+    for file in ("runs/first/checkpoints/last.pt", "runs/first/maps", "datasets/clips.zarr"):
         assert (reader / file).exists(), file
     assert "DAVIS_test" in (reader / "report.html").read_text(encoding="utf-8")
+
+
+def test_the_tutorial_leads_from_videos_to_a_report(tmp_path, monkeypatch) -> None:
+    guides.write_material(tmp_path)
+    read("docs/tutorial.md", tmp_path, monkeypatch)
+    report = (tmp_path / "report.html").read_text(encoding="utf-8")
+    assert "clips_val" in report and "optimistic" in report
+    assert (tmp_path / "sheet.jpg").is_file() and (tmp_path / "surf.vsod.mp4").is_file()
 
 
 @pytest.mark.parametrize("page", PAGES)

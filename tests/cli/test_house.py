@@ -289,6 +289,7 @@ def test_flag_list() -> None:
     found = {n: {o for p in c.params for o in p.opts if o[0] == "-"} for n, c in commands().items()}
     elsewhere = {name for name, flags in found.items() if "--server" in flags}
     jobs = {"run", "import", "flow", "manifest", "pack", "train", "test", "predict", "eval"}
+    jobs |= {"stats", "report"}
     assert elsewhere == jobs
     found = {name: flags - {"--server"} for name, flags in found.items()}
     common = {"--data", "--force", "--json", "--quiet", "-q"}
@@ -299,12 +300,12 @@ def test_flag_list() -> None:
         "flow": common
         | {"--engine", "--weights", "--updates", "--preset", "--tail", "--colour", "--out"}
         | {"--device", "--precision", "--batch", "--compile", "--memory", "--max-side"}
-        | {"--occlusion", "--color"}
+        | {"--occlusion", "--color", "--tolerance"}
         | {"--direction", "--gap", "--format", "--video", "--preview", "--dry-run", "--cluster"},
         "export": {"--layout", "--out", "--data", "--json", "--quiet", "-q"},
         "manifest": {"--check", "--quick", "--root"}
         | {"--name", "--split", "--video", "--sample", "--seed", "--weight"}
-        | {"--layout"}
+        | {"--layout", "--hold-out", "--where"}
         | {"--preview", "--masks-as"}
         | {"--out", "--data", "--json", "--quiet", "-q"},
         "pack": common
@@ -312,7 +313,9 @@ def test_flag_list() -> None:
         | {"--engine", "--weights", "--updates", "--preset", "--precision", "--max-side"}
         | {"--batch", "--compile", "--memory", "--occlusion"}
         | {"--masks", "--stride", "--fps", "--skip-bad"}
+        | {"--tolerance", "--remove", "--flow-error"}
         | {"--format", "--size", "--compression", "--flow", "--out", "--dry-run", "--cluster"},
+        "stats": common | {"--sort", "--reverse", "--csv", "--preview", "--masks-as", "--cluster"},
         "store": {"--preview"} | {"--check", "--data", "--json", "--quiet", "-q"},
         "unpack": {"--out", "--force", "--json", "--quiet", "-q"},
         "train": {"--manifest", "--stage", "--set", "--backbone-weights", "--init", "--run"}
@@ -334,6 +337,7 @@ def test_flag_list() -> None:
         | {"--network"}
         | {"--checkpoint", "--out", "--no-overlay", "--audio", "--fps", "--keep-flow", "--crf"}
         | {"--engine", "--weights", "--updates", "--preset", "--precision", "--max-side"}
+        | {"--tolerance", "--flow-batch", "--compile", "--memory"}
         | {"--colour", "--color", "--tail", "--batch", "--device"},
         "eval": {"--manifest", "--protocol", "--frames", "--resize", "--workers", "--format"}
         | {"--truth"}
@@ -349,6 +353,7 @@ def test_flag_list() -> None:
         | {"--network", "--with", "--no-objects", "--stage", "--set", "--task"}
         | {"--backbone-weights"}
         | {"--engine", "--weights", "--updates", "--preset", "--precision", "--max-side"}
+        | {"--tolerance", "--flow-batch", "--compile", "--memory"}
         | {"--out", "--manifests", "--dry-run", "--cluster", "--device"},
         "trace": {"--json"},
         "serve": {"--data", "--host", "--port", "--cluster", "--watch", "--jobs", "--engine"},

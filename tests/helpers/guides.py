@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from PIL import Image
 
 from helpers import backbone, write_video
 from vsodpipe import flows, models, synthetic
@@ -120,14 +121,18 @@ def write_material(folder: Path) -> None:
         write_clip(4, downloads / "lab" / split, f"frames/{video}", f"masks/{video}")
     write_clip(5, downloads / "DUTS", "DUTS-TR/DUTS-TR-Image", "DUTS-TR/DUTS-TR-Mask")
     write_clip(6, folder, "frames/dog", "painted/dog")
-    clip = synthetic.make_clip(1, FRAMES, size=(48, 64))
-    for name in ("my_video", "surf", "clips/one", "clips/two"):
+    for seed, name in enumerate(("surf", "clips/one", "clips/two"), 7):
+        clip = synthetic.make_clip(seed, FRAMES, size=(48, 64))
         video = folder / f"{name}.mp4"
         video.parent.mkdir(exist_ok=True)
         with closing(VideoWriter(video, (48, 64))) as writer:
             for frame in clip.img:
                 writer.write(frame)
             writer.finish()
+        masks = folder / "masks" / video.stem
+        masks.mkdir(parents=True)
+        for number, mask in enumerate(clip.gt):
+            Image.fromarray(mask > 0).save(masks / f"{number:05d}.png")
     frames = range(FRAMES)
     labels = {
         "images": [

@@ -165,7 +165,8 @@ def _detect_layout(root: Path, cards: Cards) -> tuple[LayoutReader, list[Dataset
         fits = locate.find_matching_cards(tree, root.name, cards.values())
         command = shell("vsodpipe", "import", *([fits[0]] if fits else ["--own", "NAME"]), root)
         raise DataError(
-            f"{root}: matches none of the layouts {', '.join(LAYOUTS)} (docs/layouts.md). Name "
+            f"{root}: matches none of the layouts {', '.join(LAYOUTS)} "
+            "(docs/published_code.md). Name "
             f"the parent folder of the datasets, or import it: {command}"
         )
     if len(best) > 1:
