@@ -229,7 +229,7 @@ def _describe_resizing(folder: Folder) -> list[str]:
     if store is None:
         return []
     sizes = {v.size for n, v in enumerate(folder.split.videos) if v.size != store.size(n)}
-    return [f"at the store's {width}x{height} px" for height, width in sorted(sizes)]
+    return [f"at the store's {height}x{width} px" for height, width in sorted(sizes)]
 
 
 def _find_newer_weights(folder: Folder, by_video: Mapping[str, Record]) -> Path | None:

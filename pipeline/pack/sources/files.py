@@ -350,7 +350,7 @@ def list_folder_files(folder: str) -> dict[str, Path]:
 
 
 def find_vectors(split: Split, root: str) -> VectorFolders:
-    """Find raw flow (u, v) written by `vsodpipe flow --format raw|flo|kitti`."""
+    """Find flow vectors written by `vsodpipe flow --format vectors|flo|kitti`."""
     remedy = flow_record.format_remedy(split.dataset, root, " --format vectors")
     if "://" in root:
         raise DataError(f"{split.dataset}: raw flow needs a local data root. Copy the dataset.")
