@@ -46,6 +46,7 @@ def test_videos_have_three_frames_and_one_mask(tmp_path: Path) -> None:
         assert mask.shape == (256, 448) and set(mask.ravel().tolist()) == {0, 255}
 
 
+@pytest.mark.slow
 def test_a_run_continues_with_any_number_of_processes(tmp_path: Path) -> None:
     assert render(tmp_path / "once", 3) == synthetic_dataset.SyntheticDataset(
         tmp_path / "once" / NAME, 3, 3

@@ -90,6 +90,7 @@ def test_pack_continues_after_a_lost_connection(
 
 
 @pytest.mark.parametrize("requests", slow_except([5], [2, 5, 8, 11]))
+@pytest.mark.slow
 def test_pack_with_force_continues_after_a_lost_connection(
     source: Source, tmp_path: Path, between: Proxy, monkeypatch: pytest.MonkeyPatch, requests: int
 ) -> None:

@@ -207,6 +207,7 @@ def test_kill_and_continue(root: Path, plugin: Path, quiet: Reporter, forks: Zyg
     assert flow_of(root) == plain
 
 
+@pytest.mark.slow
 def test_ctrl_c_leaves_nothing_running(root: Path, plugin: Path, forks: Zygote) -> None:
     job = start(forks, root, plugin)
     os.killpg(job, signal.SIGINT)

@@ -243,6 +243,7 @@ def test_metrics_and_health(server: Server) -> None:
     assert "libtorch" not in maps, "the server process has loaded torch"
 
 
+@pytest.mark.slow
 def test_a_killed_server_continues_its_jobs(tmp_path: Path) -> None:
     root = write_data(tmp_path / "datasets")
     log = tmp_path / "log"

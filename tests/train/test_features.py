@@ -194,6 +194,7 @@ def test_pack_takes_the_size_of_the_stage(vsodpipe, source):
     assert zarr.open_group(json.loads(out)["path"], mode="r")["img"].shape == (9, 64, 96, 3)
 
 
+@pytest.mark.slow
 def test_workers_of_a_cluster_compute_the_same(train, source, tmp_path, forks):
     words = ("train", "probe.py", "--manifest", source.file, *SMALL, "--cluster", "local:1")
     ended = forks.run(*words, cwd=tmp_path)
