@@ -30,6 +30,7 @@ def refused(result: tuple[int, str, str], *words: str) -> None:
         assert word in lines[0]
 
 
+@pytest.mark.slow
 def test_the_commands_of_the_readme(vsodpipe: Run, data_root: Path, tmp_path: Path) -> None:
     for name in ("TINY_train", "TINY_test"):
         assert vsodpipe("flow", name, "--engine", "dis")[0] == 0

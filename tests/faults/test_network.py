@@ -106,6 +106,7 @@ def test_pack_with_force_continues_after_a_lost_connection(
     assert have_same_files(copied(tmp_path / "copy"), Path(plain))
 
 
+@pytest.mark.slow
 def test_a_store_that_does_not_answer_gives_one_line(
     source: Source, tmp_path: Path, between: Proxy, monkeypatch: pytest.MonkeyPatch
 ) -> None:

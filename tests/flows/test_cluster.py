@@ -194,6 +194,7 @@ def gone(session: int) -> bool:
     return not alive(session)
 
 
+@pytest.mark.slow
 def test_kill_and_continue(root: Path, plugin: Path, quiet: Reporter, forks: Zygote) -> None:
     plain = expected(root, quiet)
     job = start(forks, root, plugin)

@@ -319,6 +319,7 @@ FramePredictor.finished = finished
 """
 
 
+@pytest.mark.slow
 def test_a_killed_run_continues_to_the_same_bytes(
     saved: Checkpoint,
     source: Source,

@@ -68,6 +68,7 @@ def test_results_are_at_urls(settings: Settings) -> None:
     assert client.get("/api/jobs/99/results").status_code == 404
 
 
+@pytest.mark.slow
 def test_a_local_video_is_sent_and_its_results_come_back(
     server: Server, vsodpipe: Run, tmp_path: Path, video_file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
