@@ -78,7 +78,7 @@ def encode_metadata_files(
 
 def _choose_codecs(codec: shards.Codec, about: schema.Attributes) -> dict[str, Any]:
     """Return the arguments of zarr for an array with this encoding."""
-    from zarr.codecs import BloscCname, BloscCodec, BloscShuffle
+    from zarr.codecs import BloscCodec
 
     from vsodpipe.store.jpeg_codec import JpegCodec
     from vsodpipe.store.video_codecs import BoundedFlowCodec, H264Codec
@@ -93,9 +93,9 @@ def _choose_codecs(codec: shards.Codec, about: schema.Attributes) -> dict[str, A
         assert about.flow_vectors.max_error is not None
         return {"serializer": BoundedFlowCodec(about.flow_vectors.max_error), "compressors": None}
     name, level, is_shuffled = shards.BLOSC_SETTINGS[codec]
-    shuffle = BloscShuffle.shuffle if is_shuffled else BloscShuffle.noshuffle
+    shuffle = "shuffle" if is_shuffled else "noshuffle"
     item_bytes = 2 if is_shuffled else 1
-    blosc = BloscCodec(cname=BloscCname(name), clevel=level, shuffle=shuffle, typesize=item_bytes)
+    blosc = BloscCodec(cname=name, clevel=level, shuffle=shuffle, typesize=item_bytes)
     return {"compressors": blosc}
 
 
