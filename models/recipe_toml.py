@@ -6,6 +6,7 @@ Unknown keys and wrong types raise UsageError with a suggestion.
 import ast
 import inspect
 import json
+import os
 import re
 import tomllib
 import types
@@ -14,7 +15,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import MISSING, asdict, fields, is_dataclass
 from typing import Any, Literal, TypeVar
 
-from vsodpipe.errors import UsageError, unknown
+from vsodpipe.errors import UsageError, names_of, unknown
 
 R = TypeVar("R")
 
@@ -66,6 +67,37 @@ def override(recipe: R, assignments: Iterable[str]) -> R:
             recipe, _nest_change(recipe, key.split("."), _parse_value(raw.strip()), key)
         )
     return recipe
+
+
+def list_assignments(settings: Any) -> list[str]:
+    """Return changes of a recipe as `override` takes them: texts, or a mapping of keys to values.
+
+    A mapping may be nested, as in `{"optim": {"lr": 1e-4}}`. Raises UsageError for anything else.
+    """
+    if not isinstance(settings, Mapping):
+        return names_of("settings", settings, '["optim.lr=1e-4"], or a dict')
+    assignments = []
+    for key, value in settings.items():
+        if not isinstance(key, str) or "=" in key:
+            raise UsageError(f"recipe key {key!r}: expected a name, such as 'optim.lr'.")
+        if isinstance(value, Mapping) and value:
+            assignments += list_assignments({f"{key}.{inner}": v for inner, v in value.items()})
+        else:
+            assignments.append(f"{key}={_format_value(_simplify_value(key, value))}")
+    return assignments
+
+
+def _simplify_value(key: str, value: Any) -> Any:
+    """Return a value in Python's own types, also if it is a path, an array or a tensor."""
+    if isinstance(value, os.PathLike):
+        return os.fspath(value)
+    if hasattr(value, "tolist"):
+        return value.tolist()
+    if isinstance(value, list | tuple):
+        return [_simplify_value(key, item) for item in value]
+    if not isinstance(value, str | int | float | None) and value != {}:
+        raise UsageError(f"recipe key {key}: expected a number, text or list, got {value!r}.")
+    return value
 
 
 def to_toml(recipe: Any, *, explain: bool = False) -> str:

@@ -1,15 +1,32 @@
 """Checking the arguments of VideoDataset and VideoLoader. Invalid ones raise UsageError."""
 
 import logging
+from collections.abc import Sequence
+from contextlib import suppress
+from numbers import Integral
+from typing import Any
 
 import numpy as np
 import torch
 
-from vsodpipe.errors import UsageError, check_whole
+from vsodpipe.errors import UsageError, check_whole, names_of, unknown
 from vsodpipe.models.recipe import is_size
+from vsodpipe.pack import settings as pack_settings
+from vsodpipe.pack.settings import Size
 from vsodpipe.stream import selection
+from vsodpipe.stream.selection import FlowForm
 
 log = logging.getLogger(__name__)
+
+ADD_NORMALIZE = "Add torchvision.transforms.v2.Normalize to transform, or remove normalize_flow."
+_FORM_OF_WORD: dict[str, FlowForm] = {
+    "images": "picture",
+    "vectors": "vectors",
+    "both": "picture",
+    "picture": "picture",
+    "raw": "vectors",
+}
+"""The words of `pack --flow`, and the form of the key `flow` for each."""
 
 
 def check_flag(name: str, value: object) -> None:
@@ -25,16 +42,61 @@ def check_clips(frames_per_clip: int | None, step_between_clips: int, frame_step
     check_whole("frame_step", frame_step, 1)
 
 
-def check_output(size: object, transform: object, flow: object, dtype: object) -> None:
-    """Check the arguments that decide the shape and type of a sample's tensors."""
-    if size is not None and not is_size(size):
-        raise UsageError(f"size: expected (height, width) in pixels, got {size!r}.")
+def parse_size(size: Any) -> Size | int | None:
+    """Return a size in any form that `pack` takes as (height, width), a short side, or None.
+
+    None is the original size.
+    """
+    if is_size(size):
+        return int(size[0]), int(size[1])
+    with suppress(UsageError):
+        if isinstance(size, (str, Integral)):
+            return pack_settings.parse_size(str(size))
+    raise UsageError(
+        "size: expected (height, width) in pixels, N for a square, or one of 'HEIGHTxWIDTH', "
+        f"'short:N', '480p' and 'native', got {size!r}."
+    )
+
+
+def parse_flow(flow: object) -> tuple[FlowForm, bool]:
+    """Return the form of the key `flow`, and whether there are vectors beside it."""
+    if not isinstance(flow, str) or flow not in _FORM_OF_WORD:
+        raise UsageError(f"flow: expected 'images', 'vectors' or 'both', got {flow!r}.")
+    return _FORM_OF_WORD[flow], flow == "both"
+
+
+def parse_tuple(as_tuple: object, keys: Sequence[str] | None) -> tuple[str, ...] | None:
+    """Return the names in `as_tuple`; those that are read have to be among `keys`, if given."""
+    if as_tuple is None:
+        return None
+    example = '("img", "flow", "gt")'
+    names = names_of("as_tuple", as_tuple, example)
+    if not names:
+        raise UsageError(f"as_tuple: expected at least one name, such as {example}.")
+    known = (*selection.TENSOR_KEYS, *selection.DESCRIBING_KEYS)
+    for name in names:
+        if name not in known:
+            raise unknown("name in as_tuple:", name, known)
+        if keys is not None and name in selection.KEYS:
+            if name not in names_of("keys", keys, example):
+                raise UsageError(f"as_tuple: {name} is not among keys. Add it, or remove keys.")
+    return tuple(names)
+
+
+def check_output(transform: object, dtype: object) -> None:
+    """Check the arguments that change a sample's tensors."""
     if transform is not None and not callable(transform):
         raise UsageError(f"transform: expected a function, got {transform!r}.")
-    if not isinstance(flow, str) or flow not in selection.FLOW_FORMS:
-        raise UsageError(f"flow: expected 'picture' or 'vectors', got {flow!r}.")
     if not isinstance(dtype, torch.dtype) or dtype not in (torch.float32, torch.uint8):
         raise UsageError(f"dtype: expected torch.float32 or torch.uint8, got {dtype}.")
+
+
+def check_flow_normalisation(transform: object, has_flow_images: bool) -> None:
+    """Check that `normalize_flow=True` has something to do."""
+    if not has_flow_images:
+        raise UsageError("normalize_flow: these samples have no flow images. Remove it.")
+    if transform is None:
+        raise UsageError(f"normalize_flow: there is no transform. {ADD_NORMALIZE}")
 
 
 def check_flow_images(frame_step: int, compose_flow: bool | None) -> None:

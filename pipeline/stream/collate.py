@@ -5,7 +5,7 @@ exactly these samples, it gets the original batch.
 """
 
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, Self
 
 from torch import Tensor
 from torch.utils.data import default_collate
@@ -55,6 +55,24 @@ class BatchSample(Fields):
         )
 
 
+class TupleSample(tuple[Any, ...]):
+    """Some values of a sample as a tuple. It is collated through the sample, so without a copy."""
+
+    fields: Fields
+    names: Sequence[str]
+
+    @classmethod
+    def pick(cls, fields: Fields, names: Sequence[str]) -> Self:
+        """Return the values of `fields` with these `names`."""
+        sample = cls(fields[name] for name in names)
+        sample.fields = fields
+        sample.names = names
+        return sample
+
+    def __reduce__(self) -> Any:
+        return tuple, (tuple(self),)
+
+
 def split_batch(batch: Batch) -> list[BatchSample]:
     """Return the samples of a batch, as views."""
     return [BatchSample(batch, place) for place in range(len(batch["video"]))]
@@ -81,5 +99,16 @@ def collate(samples: Sequence[Fields], *, collate_fn_map: Any = None) -> Batch:
     return Fields({k: row if k == "size" else default_collate(row) for k, row in rows.items()})
 
 
+def collate_tuples(samples: Sequence[TupleSample], *, collate_fn_map: Any = None) -> Any:
+    """Return tuples as one tuple of batched values."""
+    names = samples[0].names
+    # a ConcatDataset may mix them with other tuples
+    if not all(isinstance(sample, TupleSample) and sample.names == names for sample in samples):
+        return default_collate([tuple(sample) for sample in samples])
+    batch = collate([sample.fields for sample in samples])
+    return tuple(batch[name] for name in names)
+
+
+default_collate_fn_map[TupleSample] = collate_tuples
 default_collate_fn_map[BatchSample] = collate
 default_collate_fn_map[Fields] = collate

@@ -11,7 +11,7 @@ Shapes: B samples of a batch, T frames of a clip, H W rows and columns.
 
 import hashlib
 import operator
-from collections.abc import Container, Iterable, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
 from typing import Any, Literal, Self
@@ -22,13 +22,15 @@ from numpy.typing import NDArray
 from torch.utils.data import Dataset
 
 from vsodpipe import models
-from vsodpipe.errors import counted, few, unknown
+from vsodpipe.errors import UsageError, counted, few, unknown
 from vsodpipe.models.recipe import Data, Stage, override
+from vsodpipe.models.recipe_toml import list_assignments
+from vsodpipe.pack.settings import PackSettings
 from vsodpipe.store.reader import Store
-from vsodpipe.stream import arguments, selection, sources
+from vsodpipe.stream import arguments, packed, selection, sources
 from vsodpipe.stream import order as stream_order
 from vsodpipe.stream.batch import BatchBuilder
-from vsodpipe.stream.collate import Batch, BatchSample, Fields, split_batch
+from vsodpipe.stream.collate import Batch, Fields, TupleSample, split_batch
 from vsodpipe.stream.prefetch import create_shard_window
 from vsodpipe.stream.random_state import keep_random_state
 from vsodpipe.stream.readers import Reader, is_zero_flow
@@ -45,7 +47,7 @@ class SampleIndex(int):
     """The sample, if a thread has read it already."""
 
 
-class VideoDataset(Dataset[dict[str, Any]]):
+class VideoDataset(Dataset[Any]):
     """Frames or clips of one or several datasets, with flow and masks.
 
     A sample is a dict of tensors: `img`, `flow`, `depth` and `thermal` (T, 3, H, W) in 0..1, `gt`
@@ -63,16 +65,18 @@ class VideoDataset(Dataset[dict[str, Any]]):
             a dataset without masks; clips that would pass the end of the video are shifted back.
         step_between_clips: Start a clip only at every n-th of these frames.
         frame_step: Distance between the frames of a clip, reduced for short videos.
-        size: Height and width of the samples; by default, they are not resized.
+        size: The size of the samples, as `pack` takes it: (height, width), 384 for a square,
+            "256x448", "short:256", "480p", or "native". By default, they are not resized.
         keys: What to read, such as ("img", "gt"); by default everything that all datasets have, and
             `gt` if one has it.
-        flow: "picture" for the colour image, or "vectors" for (T, 2, H, W), (u, v) in pixels, which
-            need a store.
+        flow: "images" for the colour image, "vectors" for (T, 2, H, W), (u, v) in pixels, or "both"
+            for the image, and the vectors as `flow_vectors`. Vectors need a store.
         videos: Names of the videos to use. Hold out whole videos with it: `random_split` would put
             neighbouring frames into both parts.
         transform: A transform of `torchvision.transforms.v2`, or a function, that takes and returns
             a dict of uint8 tensors. Flow has the type `vsodpipe.Flow`. uint8 results become
-            `dtype`. If it picks frames of a clip, `valid` follows.
+            `dtype`. If it picks frames of a clip, `valid` follows. Colour transforms and
+            `v2.Normalize` change only `img`; see `normalize_flow`.
         dtype: torch.float32, or torch.uint8 for images in 0..255.
         turn_flow: Whether flips and rotations in `transform` adapt the colours of flow images to
             the new directions. By default they do not, and a warning says so.
@@ -82,6 +86,13 @@ class VideoDataset(Dataset[dict[str, Any]]):
         weighted: Whether the weights of a manifest apply to a mixture of training datasets. Each
             sample of a dataset with weight 3 then has three indices. The indices for a fraction,
             as in 0.5, give random samples of that dataset.
+        normalize_flow: Whether `v2.Normalize` in `transform` normalises flow images like the
+            frames. By default they stay in 0..1, and a warning says so. Vectors never change.
+        as_tuple: Give each sample as a tuple of these keys, such as ("img", "flow", "gt"), and not
+            as a dict. Only these are read, unless `keys` names more.
+
+    A dataset of image files is read from the store beside it if the samples are exactly the same,
+    as with `pack --size native`. If they are not, a warning says once how to read that store.
 
     Tensors are channels-last in memory: use `reshape`, not `view`. Data is read in whole batches,
     so it is fastest with a VideoLoader, or a DataLoader with `num_workers=0`. A subclass may
@@ -93,6 +104,7 @@ class VideoDataset(Dataset[dict[str, Any]]):
 
     transform: Transform | None
     _size: tuple[int, int] | None
+    """The size of all samples; None if it depends on the video."""
 
     def __init__(
         self,
@@ -102,26 +114,43 @@ class VideoDataset(Dataset[dict[str, Any]]):
         frames_per_clip: int | None = None,
         step_between_clips: int = 1,
         frame_step: int = 1,
-        size: tuple[int, int] | None = None,
+        size: tuple[int, int] | int | str | None = None,
         keys: Sequence[str] | None = None,
-        flow: Literal["picture", "vectors"] = "picture",
+        flow: Literal["images", "vectors", "both", "picture", "raw"] = "images",
         videos: Sequence[str] | None = None,
         transform: Transform | None = None,
         dtype: torch.dtype = torch.float32,
         turn_flow: bool | None = None,
         compose_flow: bool | None = None,
         weighted: bool = True,
+        normalize_flow: bool | None = None,
+        as_tuple: Sequence[str] | None = None,
     ) -> None:
         arguments.check_clips(frames_per_clip, step_between_clips, frame_step)
-        arguments.check_output(size, transform, flow, dtype)
+        arguments.check_output(transform, dtype)
+        wanted_size = None if size is None else arguments.parse_size(size)
+        form, adds_vectors = arguments.parse_flow(flow)
+        tuple_names = arguments.parse_tuple(as_tuple, keys)
         arguments.check_flag("turn_flow", False if turn_flow is None else turn_flow)
         arguments.check_flag("compose_flow", False if compose_flow is None else compose_flow)
+        arguments.check_flag("normalize_flow", False if normalize_flow is None else normalize_flow)
         arguments.check_flag("weighted", weighted)
+        if keys is None and tuple_names is not None:
+            keys = selection.list_read_keys(tuple_names)
         readers = sources.open_readers(source, split)
-        chosen_keys = selection.choose_keys(readers, keys, flow)
+        if (form == "vectors" or adds_vectors) and selection.may_read_flow(keys):
+            sources.check_current(readers, with_flow=False)
+            readers = [packed.choose_vectors(reader) for reader in readers]
+        chosen_keys = selection.choose_keys(readers, keys, "vectors" if adds_vectors else form)
+        adds_vectors = adds_vectors and "flow" in chosen_keys
+        if selection.VECTORS_KEY in (tuple_names or ()) and not adds_vectors:
+            raise UsageError(f"as_tuple: {selection.VECTORS_KEY} needs flow='both'. Add that.")
         sources.check_current(readers, with_flow="flow" in chosen_keys)
-        if "flow" in chosen_keys and flow == "picture" and (frames_per_clip or 1) > 1:
+        has_flow_images = "flow" in chosen_keys and form == "picture"
+        if has_flow_images and (frames_per_clip or 1) > 1:
             arguments.check_flow_images(frame_step, compose_flow)
+        if normalize_flow:
+            arguments.check_flow_normalisation(transform, has_flow_images)
         names = [reader.dataset for reader in readers]
         is_cached = any(isinstance(reader, Store) and reader.cache_bytes for reader in readers)
         data = Data(
@@ -129,7 +158,7 @@ class VideoDataset(Dataset[dict[str, Any]]):
             labels="gt" in chosen_keys,
             sample="frame" if frames_per_clip is None else "clip",
             clip=frames_per_clip or 1,
-            flow=flow,
+            flow=form,
             anchor_stride=dict.fromkeys(names, step_between_clips),
             window=None if is_cached else 0,
             uint8=dtype == torch.uint8,
@@ -140,11 +169,18 @@ class VideoDataset(Dataset[dict[str, Any]]):
             sources.read_weights(readers) if weighted and len(readers) > 1 else None,
             selection.exclude_videos(readers, videos),
             frame_step=frame_step,
-            turn_flow=turn_flow,
         )
         self.keys = chosen_keys
         self.transform = transform
-        self._size = None if size is None else (size[0], size[1])
+        self._runner = TransformRunner(
+            clips=frames_per_clip is not None, turn_flow=turn_flow, normalize_flow=normalize_flow
+        )
+        self._fastest_readers = tuple(packed.choose_fastest(r, chosen_keys) for r in readers)
+        self._adds_vectors = adds_vectors
+        self._tuple_names = tuple_names
+        self._size = None
+        if size is not None:
+            self._set_size(PackSettings(size=wanted_size))
         self._compose_flow = compose_flow is None or bool(compose_flow)
         self._table.warn_of_unused_videos()
 
@@ -156,7 +192,7 @@ class VideoDataset(Dataset[dict[str, Any]]):
         split: str | None = None,
         *,
         stage: str | None = None,
-        settings: Sequence[str] = (),
+        settings: Sequence[str] | Mapping[str, Any] = (),
         videos: Sequence[str] | None = None,
     ) -> Self:
         """Return the samples of `source` as `vsodpipe train` loads them for a network.
@@ -170,13 +206,13 @@ class VideoDataset(Dataset[dict[str, Any]]):
             source: The data, as for the constructor. All of it is used, whatever the recipe names.
             split: As for the constructor.
             stage: A stage of the recipe; by default the first.
-            settings: Changes of the recipe as for `--set`, such as ["data.size=[192,320]"].
+            settings: Changes of the recipe as for `--set`, such as {"data.size": (192, 320)}.
             videos: As for the constructor.
         """
         stages = models.stages(model)
         if stage is not None and stage not in stages:
             raise unknown("stage", stage, stages)
-        recipe = override(stages[stage or next(iter(stages))], settings)
+        recipe = override(stages[stage or next(iter(stages))], list_assignments(settings))
         recipe = replace(recipe, data=replace(recipe.data, features=False))
         data = recipe.data
         readers = sources.open_readers(source, split)
@@ -199,7 +235,6 @@ class VideoDataset(Dataset[dict[str, Any]]):
         held_out: Container[tuple[str, str]],
         *,
         frame_step: int | None = None,
-        turn_flow: bool | None = None,
     ) -> None:
         """Initialise the dataset, for all constructors. See `SampleTable` for the arguments."""
         data = stage.data
@@ -224,8 +259,23 @@ class VideoDataset(Dataset[dict[str, Any]]):
         self._length = stream_order.count_samples(self._table.counts, self._weights)
         self.shard_window = create_shard_window(readers, self.anchors, data)
         """The shards that are shuffled together; None if all samples are."""
-        self._builders: dict[bool, BatchBuilder] = {}
-        self._runner = TransformRunner(clips=data.sample != "frame", turn_flow=turn_flow)
+        self._fastest_readers = self.readers
+        """The same frames as `readers`, from a store where that gives the same samples."""
+        self._builders: dict[tuple[bool, bool], BatchBuilder] = {}
+        self._runner = TransformRunner(clips=data.sample != "frame")
+        self._adds_vectors = False
+        self._tuple_names: tuple[str, ...] | None = None
+        self._sizes: list[list[tuple[int, int]]] | None = None
+        """The size of the samples of each video of each reader, if one was asked for."""
+
+    def _set_size(self, settings: PackSettings) -> None:
+        """Give the samples of each video the size at which `pack` would store it."""
+        self._sizes = [
+            [settings.choose_size(reader.size(video)) for video in range(len(reader.videos))]
+            for reader in self.readers
+        ]
+        distinct = {size for sizes in self._sizes for size in sizes}
+        self._size = distinct.pop() if len(distinct) == 1 else None
 
     def __repr__(self) -> str:
         data = self._stage.data
@@ -244,7 +294,7 @@ class VideoDataset(Dataset[dict[str, Any]]):
         """Return the number of samples per epoch."""
         return self._length
 
-    def __getitem__(self, index: int) -> dict[str, Any]:
+    def __getitem__(self, index: int) -> Any:
         if isinstance(index, SampleIndex) and index.read_ahead is not None:
             batches = index.read_ahead
             index.read_ahead = None  # the caller may change it in place
@@ -277,14 +327,14 @@ class VideoDataset(Dataset[dict[str, Any]]):
         They are one batch, or one batch each if their sizes differ. This method is thread-safe.
         """
         visits = [self._resolve_index(index) for index in indices]
-        sizes = [self._size or self._table.read_size(visit.anchor) for visit in visits]
+        sizes = [self._size or self._choose_size(visit.anchor) for visit in visits]
         if len(set(sizes)) == 1:
             return [self._read_batch(visits, sizes[0])]
         return [self._read_batch([visit], size) for visit, size in zip(visits, sizes, strict=True)]
 
     def finish(
         self, batches: Sequence[Batch], seeds: Iterable[Sequence[int]] | None = None
-    ) -> list[BatchSample]:
+    ) -> list[Any]:
         """Apply the transform to `batches`, the result of `read`, and return the samples.
 
         `seeds` has one seed per sample for the global generators of torch, numpy and Python. This
@@ -295,7 +345,10 @@ class VideoDataset(Dataset[dict[str, Any]]):
             with nullcontext() if seeds is None else keep_random_state():
                 run = self._runner.run
                 batches = [run(self.transform, batch, self.dtype, remaining) for batch in batches]
-        return [sample for batch in batches for sample in split_batch(batch)]
+        samples = [sample for batch in batches for sample in split_batch(batch)]
+        if self._tuple_names is None:
+            return samples
+        return [TupleSample.pick(sample, self._tuple_names) for sample in samples]
 
     def digest(self) -> str:
         """Return a hash of the frames in all samples, and of what else decides their order."""
@@ -334,12 +387,21 @@ class VideoDataset(Dataset[dict[str, Any]]):
         is_random = self._table.frame_step is None
         return Visit(anchor, (int(torch.randint(2**62, ())) if is_random else 0,))
 
+    def _choose_size(self, anchor: int) -> tuple[int, int]:
+        """Return the size of a sample where it depends on its video."""
+        if self._sizes is None:
+            return self._table.read_size(anchor)
+        number, video, _ = self.anchors[anchor]
+        return self._sizes[int(number)][int(video)]
+
     def _read_batch(self, visits: Sequence[Visit], size: tuple[int, int]) -> Batch:
         batch = self._make_batch(visits, size)
         names = batch.pop("key")
         # img is read even if it is not asked for
         tensors = {key: batch.pop(key) for key in self.keys}
         batch.pop("img", None)
+        if self._adds_vectors:
+            tensors[selection.VECTORS_KEY] = self._make_batch(visits, size, vectors=True)["flow"]
         sizes = batch.pop("size")
         return {
             **tensors,
@@ -349,17 +411,22 @@ class VideoDataset(Dataset[dict[str, Any]]):
             "size": sizes,
         }
 
-    def _make_batch(self, visits: Sequence[Visit], size: tuple[int, int] | None = None) -> Batch:
-        """Return the samples as one batch; see `BatchBuilder.build`."""
-        uint8 = self.transform is not None or self.dtype == torch.uint8
-        if uint8 not in self._builders:
+    def _make_batch(
+        self, visits: Sequence[Visit], size: tuple[int, int] | None = None, *, vectors: bool = False
+    ) -> Batch:
+        """Return the samples as one batch, or only their `vectors`; see `BatchBuilder.build`."""
+        uint8 = vectors or self.transform is not None or self.dtype == torch.uint8
+        if (uint8, vectors) not in self._builders:
             stage = self._stage
-            self._builders[uint8] = BatchBuilder(
-                self.readers,
-                replace(stage.data, uint8=uint8),
+            data = replace(stage.data, uint8=uint8)
+            if vectors:
+                data = replace(data, inputs=("flow",), labels=False, flow="vectors")
+            self._builders[uint8, vectors] = BatchBuilder(
+                self._fastest_readers,
+                data,
                 stage.augment,
                 record_flips=stage.relabel_from is not None,
                 compose_flow=self._compose_flow,
             )
         picks = [self._table.pick_frames(visit) for visit in visits]
-        return self._builders[uint8].build(picks, size)
+        return self._builders[uint8, vectors].build(picks, size)

@@ -1,16 +1,27 @@
 """Choosing the keys and videos of a VideoDataset from what its datasets have."""
 
 from collections.abc import Sequence
+from pathlib import Path
+from typing import Literal
 
+from vsodpipe import flows
+from vsodpipe.datasets import catalogue, flow_hints
 from vsodpipe.errors import DataError, UsageError, few, names_of, shell, unknown
 from vsodpipe.manifest.schema import require_flow
 from vsodpipe.store.reader import Store
+from vsodpipe.stream import packed
 from vsodpipe.stream.readers import FileReader, Reader, name_stored_array
 
 KEYS = ("img", "flow", "gt", "occlusion", "depth", "thermal")
 """The keys of a sample that are read from the data."""
-FLOW_FORMS = ("picture", "vectors")
-"""The values of the argument `flow`."""
+VECTORS_KEY = "flow_vectors"
+"""The key of the vectors in a sample that has flow in both forms."""
+TENSOR_KEYS = (*KEYS, VECTORS_KEY)
+"""The keys that a transform gets."""
+DESCRIBING_KEYS = ("valid", "video", "frame", "size")
+"""The keys that every sample has."""
+FlowForm = Literal["picture", "vectors"]
+"""The forms of flow, as recipes call them."""
 
 
 def choose_keys(
@@ -43,25 +54,50 @@ def choose_keys(
     return common
 
 
+def list_read_keys(names: Sequence[str]) -> list[str]:
+    """Return the keys to read for a tuple of `names`."""
+    keys = ("flow" if name == VECTORS_KEY else name for name in names)
+    return list(dict.fromkeys(key for key in keys if key in KEYS)) or ["img"]
+
+
+def may_read_flow(keys: Sequence[str] | None) -> bool:
+    """Return whether the argument `keys` allows flow."""
+    return keys is None or "flow" in names_of("keys", keys, '("img", "gt")')
+
+
 def _check_flow(reader: Reader, flow: str) -> None:
-    """Raise an error unless all frames have flow of the requested kind."""
+    """Raise an error unless all frames have flow of the requested form."""
     if isinstance(reader, FileReader):
+        if flow == "vectors":
+            raise UsageError(
+                f"flow vectors are read from a store, and {reader.dataset} has none with vectors. "
+                f"Use flow='images', or run: {_propose_packing(reader)}"
+            )
         require_flow(reader.split, reader.source.root)
-        forms = {"picture"}
     elif isinstance(reader, Store):
-        forms = {
-            form
-            for form in FLOW_FORMS
-            if reader.name_source(name_stored_array("flow", form)) in reader.arrays
-        }
-    else:
-        return
-    if flow not in forms:
-        raise UsageError(
-            f"flow={flow!r}: {reader.dataset} only has flow as {' and '.join(forms)}. Use "
-            f"flow={forms.pop()!r}, or a store packed with "
-            f"{shell('vsodpipe', 'pack', reader.dataset, '--flow', 'both')}"
-        )
+        if reader.name_source(name_stored_array("flow", flow)) not in reader.arrays:
+            wanted, stored = ("vectors", "images") if flow == "vectors" else ("images", "vectors")
+            raise UsageError(
+                f"{reader.url} has no flow {wanted}, only {stored}. Use flow={stored!r}, or pack "
+                "it again with --flow both."
+            )
+
+
+def _propose_packing(reader: FileReader) -> str:
+    """Return the command that gives the files of a dataset a store with flow vectors."""
+    root = Path(reader.source.root)
+    name = reader.split.original_name
+    words: list[object] = ["--flow", "both"]
+    if packed.locate_store(reader) is not None:
+        words.append("--force")
+    if not catalogue.is_dataset(root / name):
+        return shell("vsodpipe", "pack", reader.source.file, "--engine", "raft_large", *words)
+    videos = catalogue.find(name, root).videos
+    folders = flow_hints.VECTOR_FOLDERS
+    if not any(all(video.flow_beside(suffix).is_dir() for video in videos) for suffix in folders):
+        engine = (reader.split.flow or {}).get("engine", {}).get("engine")
+        words += ["--engine", engine if engine in flows.names() else "raft_large"]
+    return shell("vsodpipe", "pack", name, *words, *catalogue.data_option(root))
 
 
 def has_key(reader: Reader, key: str) -> bool:

@@ -19,6 +19,7 @@ from torchvision.transforms.v2.functional._utils import _register_kernel_interna
 
 from vsodpipe.errors import UsageError
 from vsodpipe.stream import flow_changes
+from vsodpipe.stream.selection import VECTORS_KEY
 from vsodpipe.stream.transforms import is_vectors
 
 
@@ -32,7 +33,8 @@ class Flow(AuxiliaryImage):
     Either a colour image, uint8 (..., 3, H, W), or vectors (u, v) in pixels, float32 (..., 2, H,
     W). Flips, resizing, crops, rotations and reflected padding also adapt the vectors. The colours
     of an image are adapted in a `VideoDataset` with `turn_flow=True`; otherwise they stay as they
-    are, as in published training code. Colour transforms have no effect.
+    are, as in published training code. Colour transforms have no effect, and `Normalize` only has
+    one on images in a `VideoDataset` with `normalize_flow=True`.
     """
 
 
@@ -41,7 +43,7 @@ def get_tensor_types(*, clips: bool) -> dict[str, type[tv_tensors.TVTensor]]:
     image_type = tv_tensors.Video if clips else tv_tensors.Image
     sides = dict.fromkeys(("depth", "thermal"), AuxiliaryImage)
     masks = dict.fromkeys(("gt", "occlusion"), tv_tensors.Mask)
-    return {"img": image_type, "flow": Flow, **masks, **sides}
+    return {"img": image_type, "flow": Flow, VECTORS_KEY: Flow, **masks, **sides}
 
 
 @dataclass
@@ -50,17 +52,23 @@ class TransformState:
 
     turn_colours: bool
     """Whether flips and rotations adapt the colours of flow images."""
+    normalize: bool = False
+    """Whether `Normalize` applies to flow images."""
     kept_colours: bool = False
     """Whether a flow image was flipped or rotated without a change of its colours."""
+    kept_range: bool = False
+    """Whether `Normalize` has left a flow image as it was."""
+    mean_and_std: tuple[Tensor, Tensor] | None = None
+    """What flow images have been normalised with so far, (3, 1, 1) each."""
 
 
 _state: ContextVar[TransformState | None] = ContextVar("transform_notes", default=None)
 
 
 @contextmanager
-def transform_context(*, turn_colours: bool) -> Iterator[TransformState]:
+def transform_context(*, turn_colours: bool, normalize: bool = False) -> Iterator[TransformState]:
     """Mark the block as the transform of a dataset's sample."""
-    notes = TransformState(turn_colours)
+    notes = TransformState(turn_colours, normalize)
     token = _state.set(notes)
     try:
         yield notes
@@ -83,13 +91,41 @@ def _rotate_flow(flow: Tensor, *, mirrored: bool = False, angle: float = 0.0) ->
     if not notes.turn_colours:
         notes.kept_colours = True
         return flow
-    levels = flow if flow.dtype == torch.uint8 else (flow * 255).round().clamp(0, 255).byte()
+    mean, std = _get_mean_and_std()
+    is_levels = flow.dtype == torch.uint8
+    levels = flow if is_levels else ((flow * std + mean) * 255).round().clamp(0, 255).byte()
     images = levels.reshape(-1, *flow.shape[-3:]).permute(0, 2, 3, 1).contiguous().numpy()
     colours = [
         flow_changes.rotate_colours(image, mirrored=mirrored, angle=angle) for image in images
     ]
     result = torch.from_numpy(np.stack(colours)).permute(0, 3, 1, 2).reshape(flow.shape)
-    return result if flow.dtype == torch.uint8 else result.to(flow.dtype) / 255
+    return result if is_levels else ((result.to(flow.dtype) / 255 - mean) / std).to(flow.dtype)
+
+
+def _get_mean_and_std() -> tuple[Tensor, Tensor]:
+    """Return what the float flow images of this transform are normalised with at this point."""
+    notes = _state.get()
+    return (notes and notes.mean_and_std) or (torch.zeros(3, 1, 1), torch.ones(3, 1, 1))
+
+
+def _normalize_flow(
+    value: Flow, mean: Sequence[float], std: Sequence[float], inplace: bool = False
+) -> Flow:
+    """Normalise a flow image like a frame in 0..1, if the dataset asks for that."""
+    notes = _state.get()
+    flow = value.as_subclass(Tensor)
+    if notes is None or is_vectors(flow):
+        return value
+    if not notes.normalize:
+        notes.kept_range = True
+        return value
+    earlier_mean, earlier_std = _get_mean_and_std()
+    shift, scale = (torch.as_tensor(numbers).view(-1, 1, 1) for numbers in (mean, std))
+    notes.mean_and_std = (earlier_mean + earlier_std * shift, earlier_std * scale)
+    if flow.dtype == torch.uint8:  # ToDtype only converts frames
+        flow = F.to_dtype_image(flow, torch.float32, scale=True)
+    normalized: Flow = tv_tensors.wrap(F.normalize_image(flow, mean, std), like=value)
+    return normalized
 
 
 def _mirror_vertically(flow: Tensor) -> Tensor:
@@ -159,7 +195,7 @@ def _register_kernel(name: str, adapt: Adapt) -> None:
     def kernel(value: AuxiliaryImage, *args: Any, **options: Any) -> AuxiliaryImage:
         original = value.as_subclass(Tensor)
         if is_vectors(original) and name in _NOT_FOR_VECTORS:
-            raise UsageError(f"transform {name}: cannot change flow vectors. Use flow='picture'.")
+            raise UsageError(f"transform {name}: cannot change flow vectors. Use flow='images'.")
         arguments = {**dict(zip(parameters, args, strict=False)), **options}
         if "fill" in parameters:
             is_constant = arguments.get("padding_mode", "constant") == "constant"
@@ -179,7 +215,10 @@ def _choose_fill(value: AuxiliaryImage) -> list[float] | None:
         return None  # zeros, which torchvision would blend twice at the border if they were given
     if not isinstance(value, Flow):
         return [0.0] * channels
-    return [255.0 if value.dtype == torch.uint8 else 1.0] * channels
+    if value.dtype == torch.uint8:
+        return [255.0] * channels
+    mean, std = _get_mean_and_std()
+    return ((1 - mean) / std).flatten().tolist()
 
 
 def _subsample_frames(value: tv_tensors.TVTensor, num_samples: int) -> Tensor:
@@ -192,6 +231,7 @@ def _subsample_frames(value: tv_tensors.TVTensor, num_samples: int) -> Tensor:
 
 for _name, _adapt in _ADAPTERS.items():
     _register_kernel(_name, _adapt)
+F.register_kernel(F.normalize, Flow)(_normalize_flow)
 F.register_kernel(F.uniform_temporal_subsample, AuxiliaryImage)(_subsample_frames)
 # The public function refuses torchvision's own types, and a subclass of Mask would not get the
 # values of fill={Mask: ...}. ValueError: torchvision has a kernel of its own.

@@ -14,10 +14,11 @@ import torch
 from torch import Tensor
 
 from vsodpipe.errors import DataError, UsageError
+from vsodpipe.stream.arguments import ADD_NORMALIZE
 from vsodpipe.stream.buffers import Buffers
 from vsodpipe.stream.collate import Batch
 from vsodpipe.stream.random_state import RandomState, keep_random_state, seed_generators
-from vsodpipe.stream.selection import KEYS
+from vsodpipe.stream.selection import TENSOR_KEYS
 from vsodpipe.stream.transforms import MASKS
 
 log = logging.getLogger(__name__)
@@ -46,10 +47,18 @@ class WarnOnce:
 class TransformRunner:
     """Runs transforms on samples, and keeps flow, masks and `valid` in step with the frames."""
 
-    def __init__(self, *, clips: bool, turn_flow: bool | None) -> None:
+    def __init__(
+        self, *, clips: bool, turn_flow: bool | None = None, normalize_flow: bool | None = None
+    ) -> None:
         self._clips = clips
         self._turn_flow = turn_flow
+        self._normalize_flow = normalize_flow
         self._buffers = Buffers()
+        self._warn_of_range = WarnOnce(
+            "transform: Normalize changes the frames, but flow images stay in 0..1. Pass "
+            "VideoDataset(normalize_flow=True) to normalise them alike, or normalize_flow=False to "
+            "keep them without this warning."
+        )
         self._warn_of_colours = WarnOnce(
             "transform: flips or rotates flow images, but their colours still show the old "
             "directions, as in published training code. Pass VideoDataset(turn_flow=True) to adapt "
@@ -69,11 +78,11 @@ class TransformRunner:
     ) -> Batch:
         """Return the batch with `transform` applied to each sample; uint8 becomes `dtype`."""
         count = len(batch["video"])
-        out: Batch = {key: value for key, value in batch.items() if key not in KEYS}
+        out: Batch = {key: value for key, value in batch.items() if key not in TENSOR_KEYS}
         for place in range(count):
             if seeds is not None:
                 seed_generators(next(seeds))
-            sample = {key: value[place] for key, value in batch.items() if key in KEYS}
+            sample = {key: value[place] for key, value in batch.items() if key in TENSOR_KEYS}
             transformed = self._run_on_sample(transform, sample, batch["valid"][place])
             for key, tensor in transformed.items():
                 if place == 0:
@@ -100,7 +109,7 @@ class TransformRunner:
         frames = _count_frames(result, channels)
         if frames is None:
             return {"valid": valid, **result}
-        if frames != len(valid) and channels.get("flow") == 2:
+        if frames != len(valid) and 2 in channels.values():
             self._warn_of_steps()
         if "valid" in result:
             return result
@@ -136,14 +145,20 @@ class TransformRunner:
         from vsodpipe.stream import tensor_types  # torchvision takes seconds to import
 
         types = tensor_types.get_tensor_types(clips=self._clips)
-        with tensor_types.transform_context(turn_colours=bool(self._turn_flow)) as notes:
+        with tensor_types.transform_context(
+            turn_colours=bool(self._turn_flow), normalize=bool(self._normalize_flow)
+        ) as notes:
             result = transform({key: types[key](value) for key, value in sample.items()})
         if notes.kept_colours and self._turn_flow is None:
             self._warn_of_colours()
+        if notes.kept_range and self._normalize_flow is None:
+            self._warn_of_range()
+        if self._normalize_flow and notes.mean_and_std is None:
+            raise UsageError(f"normalize_flow: no Normalize got the flow images. {ADD_NORMALIZE}")
         if not isinstance(result, dict):
             raise UsageError(
                 f"transform: expected it to return a dict, got {type(result).__name__}. "
-                "Return the modified input."
+                "Return the modified input; for tuples, pass VideoDataset(as_tuple=...)."
             )
         return {key: torch.as_tensor(value).as_subclass(Tensor) for key, value in result.items()}
 

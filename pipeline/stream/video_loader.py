@@ -13,7 +13,7 @@ from vsodpipe.errors import DataError, UsageError, check_whole
 from vsodpipe.stream import buffers
 from vsodpipe.stream import order as stream_order
 from vsodpipe.stream.arguments import check_flag
-from vsodpipe.stream.collate import Batch, Fields
+from vsodpipe.stream.collate import Batch, Fields, TupleSample
 from vsodpipe.stream.dataset import SampleIndex, VideoDataset
 from vsodpipe.stream.random_state import keep_random_state, seed_generators
 from vsodpipe.stream.sample_table import Visit
@@ -173,7 +173,7 @@ class VideoLoader:
         self._has_started = False
         self._is_epoch_set = True
 
-    def __iter__(self) -> Iterator[Batch]:
+    def __iter__(self) -> Iterator[Any]:
         """Yield the batches of the next epoch; after `load_state_dict`, the remaining ones."""
         self._check_ranks()
         self._warn_of_ranks()
@@ -262,8 +262,9 @@ class VideoLoader:
     def _collate(self, samples: list[Any], positions: range) -> Any:
         """Return the samples as a batch; those that only pad it are marked as not valid."""
         for position, sample in zip(positions, samples, strict=False):
-            if position >= len(self.dataset) and isinstance(sample, Fields) and "valid" in sample:
-                sample["valid"] = torch.zeros_like(sample["valid"])
+            fields = sample.fields if isinstance(sample, TupleSample) else sample
+            if position >= len(self.dataset) and isinstance(fields, Fields) and "valid" in fields:
+                fields["valid"] = torch.zeros_like(fields["valid"])
         return default_collate(samples)
 
     def state_dict(self) -> dict[str, Any]:

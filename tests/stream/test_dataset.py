@@ -173,7 +173,7 @@ def test_flow_moves_with_its_frame() -> None:
         found = change({"img": frame, "flow": vectors})["flow"]
         assert isinstance(found, Flow)
         torch.testing.assert_close(found.mean((1, 2)).as_subclass(torch.Tensor), torch.tensor(want))
-    with pytest.raises(UsageError, match="flow='picture'"):
+    with pytest.raises(UsageError, match="flow='images'"):
         v2.RandomAffine(10)({"img": frame, "flow": vectors})
     image = Flow(torch.zeros(3, 8, 8, dtype=torch.uint8))
     assert v2.Pad(2)(image)[0, 0, 0] == 255  # white is no motion
@@ -234,12 +234,12 @@ def bad(**options: Any) -> Callable[[Source], Any]:
         (lambda source: VideoDataset(3), "source: expected a manifest.*int"),
         (bad(keys=("img", "mask")), "key 'mask'.*Known"),
         (bad(keys=("img", "depth")), "has no depth.*Leave depth out of keys"),
-        (bad(flow="vectors"), "flow='vectors'.*vsodpipe pack TINY_train --flow both"),
+        (bad(flow="vectors"), "flow='images'.*vsodpipe pack TINY_train --flow both"),
         (bad(flow="rgb"), "flow: expected"),
         (bad(videos=["bal"]), "video 'bal'. Did you mean ball"),
         (bad(frames_per_clip=0), "frames_per_clip: expected an integer"),
-        (bad(size=384), "size: expected"),
-        (bad(size="64"), "size: expected"),
+        (bad(size=0), "size: expected"),
+        (bad(size="64x"), "size: expected"),
         (bad(size=(64.5, 96)), "size: expected"),
         (bad(keys=[]), "keys: expected at least one"),
         (bad(videos=[]), "videos: expected at least one name.*ball"),
