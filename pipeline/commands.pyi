@@ -1,6 +1,6 @@
 # Generated from the declarations of the commands by: python -m vsodpipe.cli.stub
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any, Literal
 
@@ -60,7 +60,7 @@ def flow(
     preview: str | Path | None = None,
     dry_run: bool = False,
     cluster: str | Path | None = None,
-    device: str | Path = "auto",
+    device: str | Iterable[str] = "auto",
     data: str | Path | None = None,
     force: bool = False,
     quiet: bool = False,
@@ -110,7 +110,7 @@ def manifest(
     sample: int | None = None,
     hold_out: float | None = None,
     seed: int | None = None,
-    weight: str | Path | Iterable[str | Path] | None = None,
+    weight: str | Path | Iterable[str | Path] | Mapping[str, float] | None = None,
     check: bool = False,
     quick: bool = False,
     root: str | Path | None = None,
@@ -151,7 +151,7 @@ def pack(
     name: str | Path | Iterable[str | Path],
     *more: str | Path | Iterable[str | Path],
     format: Literal["zarr", "hdf5"] = "zarr",
-    size: str | int | None = None,
+    size: tuple[int, int] | int | str | None = None,
     compression: Literal["raw", "lossless", "jpeg", "small", "video"] | None = None,
     flow: Literal["images", "vectors", "both"] | None = None,
     flow_error: float | None = None,
@@ -177,7 +177,7 @@ def pack(
     skip_bad: bool = False,
     dry_run: bool = False,
     cluster: str | Path | None = None,
-    device: str | Path = "auto",
+    device: str | Iterable[str] = "auto",
     data: str | Path | None = None,
     force: bool = False,
     quiet: bool = False,
@@ -233,7 +233,7 @@ def train(
     manifest: str | Path,
     stage: str | Path | Iterable[str | Path] | None = None,
     recipe: str | Path | None = None,
-    set: str | Path | Iterable[str | Path] | None = None,
+    set: str | Path | Iterable[str | Path] | Mapping[str, Any] | None = None,
     backbone_weights: str | Path | None = None,
     task: str | Path | None = None,
     init: str | Path | Iterable[str | Path] | None = None,
@@ -247,7 +247,7 @@ def train(
     workers: int | None = None,
     cache_dir: str | Path | None = None,
     cache_size: float = 16.0,
-    device: str | Path = "auto",
+    device: str | Iterable[str] = "auto",
     cluster: str | Path | None = None,
     quiet: bool = False,
 ) -> dict[str, Any]:
@@ -285,7 +285,7 @@ def run(
     with_: str | Path | Iterable[str | Path] | None = None,
     no_objects: bool = False,
     stage: str | Path | Iterable[str | Path] | None = None,
-    set: str | Path | Iterable[str | Path] | None = None,
+    set: str | Path | Iterable[str | Path] | Mapping[str, Any] | None = None,
     backbone_weights: str | Path | None = None,
     task: str | Path | None = None,
     engine: str | Path | None = None,
@@ -303,7 +303,7 @@ def run(
     dry_run: bool = False,
     force: bool = False,
     cluster: str | Path | None = None,
-    device: str | Path = "auto",
+    device: str | Iterable[str] = "auto",
     data: str | Path | None = None,
     quiet: bool = False,
 ) -> dict[str, Any]:
@@ -352,7 +352,7 @@ def test(
     out: str | Path | None = None,
     crf: Literal["dss", "a2s"] | None = None,
     batch: int = 0,
-    device: str | Path = "auto",
+    device: str | Iterable[str] = "auto",
     network: str | Path | Iterable[str | Path] | None = None,
     force: bool = False,
     quiet: bool = False,
@@ -463,10 +463,10 @@ def demo(*, out: str | Path = "vsodpipe-demo", quiet: bool = False) -> dict[str,
 
 def predict(
     *names: str | Path | Iterable[str | Path],
-    checkpoint: str | Path | Iterable[str | Path] | None = None,
+    checkpoint: str | Path | Iterable[str | Path] | Mapping[str, str | Path] | None = None,
     out: str | Path | None = None,
     no_overlay: bool = False,
-    write: str | Path = "maps,overlay",
+    write: str | Iterable[str] = "maps,overlay",
     audio: bool = False,
     fps: float | None = None,
     keep_flow: bool = False,
@@ -485,7 +485,7 @@ def predict(
     colour: str | Path | None = None,
     tail: Literal["backward", "repeat", "zero"] | None = None,
     batch: int = 0,
-    device: str | Path = "auto",
+    device: str | Iterable[str] = "auto",
     data: str | Path | None = None,
     force: bool = False,
     quiet: bool = False,
@@ -695,7 +695,7 @@ def pseudo_labels(
     dataset: str | Path | Iterable[str | Path] | None = None,
     crf: Literal["dss", "a2s"] = "a2s",
     batch: int = 0,
-    device: str | Path = "auto",
+    device: str | Iterable[str] = "auto",
     force: bool = False,
     quiet: bool = False,
 ) -> dict[str, Any]:

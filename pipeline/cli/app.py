@@ -35,8 +35,10 @@ GROUPS = {
 }
 """The commands as listed by --help."""
 
-json_receiver: ContextVar[Callable[[Any], None] | None] = ContextVar("json_receiver", default=None)
-"""If set, it gets the JSON values of a command's result instead of stdout."""
+outcome_receiver: ContextVar[Callable[[Outcome, Reporter], None] | None] = ContextVar(
+    "outcome_receiver", default=None
+)
+"""If set, it gets the outcome of a command, which is then not printed."""
 
 _HOME = re.compile(r"(?:^|(?<==))~[\w.-]*(?=/|$)")
 """`~` or `~user` at the start of an argument, or after its `=`."""
@@ -217,7 +219,7 @@ def command(
             else:
                 outcome = function(reporter=reporter, **options)
             if is_main_process():
-                _print_outcome(outcome, reporter, as_json=as_json)
+                print_outcome(outcome, reporter, as_json=as_json)
 
         signature = _build_signature(function)
         del run.__wrapped__  # typer would read the signature of the function itself
@@ -250,29 +252,23 @@ def _run_job(job: str, options: dict[str, Any], reporter: Reporter) -> Outcome:
     return run(options_class(**values), reporter)
 
 
-def _print_outcome(outcome: Outcome, reporter: Reporter, *, as_json: bool) -> None:
+def print_outcome(outcome: Outcome, reporter: Reporter, *, as_json: bool) -> None:
     """Print the result on stdout and its summary on stderr. Raises its fault, if any."""
+    if receive := outcome_receiver.get():
+        receive(outcome, reporter)
+        return
     if as_json and outcome.value is not None:
-        print_json(outcome.value)
+        typer.echo(format_json(outcome.value))
     else:
         for part in outcome.shown:
             if isinstance(part, str):
-                print_text(part)
+                typer.echo(escape_unprintable(part))
             else:
                 print_tables(part)
     outcome.print_summary(reporter)
     outcome.raise_fault()
 
 
-def print_text(text: str) -> None:
-    """Print text on stdout; control characters in file names are escaped."""
-    typer.echo(escape_unprintable(text))
-
-
-def print_json(value: dict[str, Any]) -> None:
-    """Print JSON on stdout, or pass its values to the `json_receiver`."""
-    text = redact(json.dumps(value, indent=1, default=str))
-    if receive := json_receiver.get():
-        receive(json.loads(text))
-    else:
-        typer.echo(text)
+def format_json(value: Any) -> str:
+    """Return the value of an outcome as JSON, without the secrets of its URLs."""
+    return redact(json.dumps(value, indent=1, default=str))

@@ -1,25 +1,26 @@
 """Commands as Python functions, built from their declarations; `vsodpipe.commands` has them."""
 
 import inspect
-import keyword
-import os
+import json
 import re
 import sys
 import textwrap
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
+from dataclasses import replace
 from importlib.machinery import ModuleSpec
-from numbers import Real
 from pathlib import Path
 from typing import Any
 
 import typer
 
-from vsodpipe.cli import help_page, main, parameters
-from vsodpipe.cli.app import json_receiver
-from vsodpipe.cli.choices import hide_old_words
-from vsodpipe.cli.parameters import REQUIRED, Parameter
+from vsodpipe.cli import main, parameters, python_calls, python_values
+from vsodpipe.cli.app import format_json, outcome_receiver
+from vsodpipe.cli.parameters import REQUIRED, Parameter, to_identifier
+from vsodpipe.cli.result import Result
 from vsodpipe.errors import Interrupted, UsageError, unknown, unwritable
+from vsodpipe.runtime.global_state import keep_global_state
+from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 
 DOCSTRING_WIDTH = 96
@@ -39,17 +40,12 @@ def build_functions() -> dict[str, Callable[..., Any]]:
     """Return a function for each command that has a result, by its Python name."""
     program = parameters.load_program()
     names = [n for n in program.list_commands(None) if "json" in parameters.list_parameters(n)]
-    return {_to_identifier(name): _build_function(name) for name in names}
-
-
-def _to_identifier(name: str) -> str:
-    """Return the Python name of a command or option: `pseudo_labels`, `import_`, `with_`."""
-    return f"{name}_" if keyword.iskeyword(name) else name.replace("-", "_")
+    return {to_identifier(name): _build_function(name) for name in names}
 
 
 def _build_function(command: str) -> Callable[..., Any]:
     declared = {
-        _to_identifier(json_name): parameter
+        to_identifier(json_name): parameter
         for json_name, parameter in parameters.list_parameters(command).items()
         if parameter.name not in _OUTPUT_PARAMETERS
     }
@@ -64,7 +60,7 @@ def _build_function(command: str) -> Callable[..., Any]:
             manual = f"help(vsodpipe.commands.{run_command.__name__})"
             raise UsageError(f"{reason}. See: {manual}") from None
 
-    run_command.__name__ = run_command.__qualname__ = _to_identifier(command)
+    run_command.__name__ = run_command.__qualname__ = to_identifier(command)
     run_command.__module__ = "vsodpipe.commands"
     run_command.__doc__ = _write_docstring(command, declared)
     run_command.__signature__ = _build_signature(declared)  # type: ignore[attr-defined]
@@ -82,7 +78,7 @@ def _bind_values(
         raise unknown("keyword", name, declared)
     remaining = []
     for argument in arguments:
-        items = _list_items(argument)
+        items = python_values.list_items(argument)
         if not items:  # such as a glob without matches, which must not mean all datasets
             raise UsageError("expected at least one name or path, got an empty list.")
         remaining += items
@@ -97,39 +93,30 @@ def _bind_values(
     if remaining:
         raise UsageError(f"unexpected argument {remaining[0]!r}. Pass options by keyword.")
     return {
-        name.removesuffix("_"): _convert_value(name, declared[name], value)
+        name.removesuffix("_"): python_values.convert_value(name, declared[name], value)
         for name, value in values.items()
         if value is not None
     }
-
-
-def _list_items(value: Any) -> list[Any]:
-    """Return the items of a list, tuple or generator; anything else is one item."""
-    is_several = isinstance(value, Iterable) and not isinstance(value, (str, bytes, Mapping))
-    return list(value) if is_several else [value]
-
-
-def _convert_value(name: str, parameter: Parameter, value: Any) -> bool | list[str]:
-    """Return whether a flag is set, or the words of another parameter. Raises UsageError."""
-    if parameter.is_flag:
-        if isinstance(value, bool):
-            return value
-    elif items := _list_items(value) if parameter.is_list else [value]:
-        if all(isinstance(i, (str, os.PathLike, Real)) and not isinstance(i, bool) for i in items):
-            return [os.fspath(i) if isinstance(i, os.PathLike) else str(i) for i in items]
-    elif parameter.name in ("assignments", "init"):  # elsewhere, none would select everything
-        return []
-    expected = _format_type(parameter, is_list=parameter.is_list)
-    raise UsageError(f"{name}: expected {expected}, got {value!r}. {parameter.help}")
 
 
 def _run(words: list[str]) -> Any:
     """Run a command line that has --json; return what it would print."""
     program = parameters.load_program()
     results: list[Any] = []
-    token = json_receiver.set(results.append)
+
+    def receive(outcome: Outcome, reporter: Reporter) -> None:
+        value = json.loads(format_json(outcome.value))
+        results.append(Result(value, outcome.shown) if isinstance(value, dict) else value)
+        replace(outcome, next=python_calls.translate_step(outcome.next)).print_summary(reporter)
+        outcome.raise_fault()
+
+    token = outcome_receiver.set(receive)
     try:
-        with _hide_main_script(), program.make_context("vsodpipe", words) as context:
+        with (
+            _hide_main_script(),
+            nullcontext() if words[0] == "doctor" else keep_global_state(),  # OpenCV may be broken
+            program.make_context("vsodpipe", words) as context,
+        ):
             program.invoke(context)
     except typer.Exit:  # an exit code that repeats the result, such as weights that do not load
         pass
@@ -140,7 +127,7 @@ def _run(words: list[str]) -> Any:
         error_class = type(unwritable("", error))
         raise error_class(f"{error.filename or 'a file'}: {error.strerror or error}.") from error
     finally:
-        json_receiver.reset(token)
+        outcome_receiver.reset(token)
     return results[-1] if results else None
 
 
@@ -172,7 +159,7 @@ def _build_signature(declared: Mapping[str, Parameter]) -> inspect.Signature:
         default = str(parameter.default) if is_path else parameter.default
         is_first = not entries and parameter.flag is None
         takes_list = parameter.is_list or (is_first and "more" in declared)
-        annotation = _format_type(parameter, is_list=takes_list)
+        annotation = python_values.format_type(parameter, is_list=takes_list)
         if default is None and not is_variadic:
             annotation += " | None"
         entry = inspect.Parameter(
@@ -184,16 +171,6 @@ def _build_signature(declared: Mapping[str, Parameter]) -> inspect.Signature:
             entry = entry.replace(kind=entry.POSITIONAL_OR_KEYWORD)
         entries.append(entry)
     return inspect.Signature(entries, return_annotation=_TypeText("dict[str, Any]"))
-
-
-def _format_type(parameter: Parameter, *, is_list: bool) -> str:
-    """Return the type of a parameter as source code; where a list fits, one value does too."""
-    parts = list(help_page.walk_type(parameter.annotation))
-    plain_types = (kind.__name__ for kind in (bool, int, float) if kind in parts)
-    text = next(plain_types, "str | int" if parameter.name == "size" else "str | Path")
-    if choices := hide_old_words(help_page.list_choices(parameter.annotation)):
-        text = f"Literal{choices}"
-    return f"{text} | Iterable[{text}]" if is_list else text
 
 
 def _write_docstring(command: str, declared: Mapping[str, Parameter]) -> str:
@@ -212,7 +189,7 @@ def _spell_as_keywords(text: str, declared: Mapping[str, Parameter]) -> str:
     """Replace the command's own flags in `text` with their keywords: max_side for --max-side."""
 
     def spell(match: re.Match[str]) -> str:
-        name = _to_identifier(match[1])
+        name = to_identifier(match[1])
         return name if name in declared else match[0]
 
     return _FLAG.sub(spell, text)

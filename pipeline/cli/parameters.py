@@ -4,6 +4,7 @@ Both translate a call to a command line, so they run the same commands as a shel
 """
 
 import inspect
+import keyword
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cache
@@ -59,6 +60,11 @@ def get_json_name(parameter: Any) -> str:
     """Return the name in JSON and Python of a parser's parameter: max_side for --max-side."""
     longs = [word for word in parameter.opts if word.startswith("--")]
     return str(longs[0][2:].replace("-", "_") if longs else parameter.name)
+
+
+def to_identifier(name: str) -> str:
+    """Return the Python name of a command or option: `pseudo_labels`, `import_`, `with_`."""
+    return f"{name}_" if keyword.iskeyword(name) else name.replace("-", "_")
 
 
 @cache

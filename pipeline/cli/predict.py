@@ -10,7 +10,6 @@ from vsodpipe.cli import app, choices, completion
 from vsodpipe.cli.engine import ENGINE_SECTION, add_engine_flags
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.runtime.tables import print_tables
 
 FlowNames = Annotated[
     list[str],
@@ -178,7 +177,6 @@ def doctor(as_json: app.JsonOption = False) -> None:
     from vsodpipe.doctor import check_environment, tabulate_findings
 
     findings = check_environment()
-    if as_json:
-        app.print_json({"findings": [asdict(finding) for finding in findings]})
-    else:
-        print_tables(tabulate_findings(findings))
+    value = {"findings": [asdict(finding) for finding in findings]}
+    outcome = Outcome(value, shown=(tabulate_findings(findings),))
+    app.print_outcome(outcome, Reporter(), as_json=as_json)

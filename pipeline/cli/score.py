@@ -9,6 +9,8 @@ from typer import Argument, Option
 
 from vsodpipe.cli import app, choices, completion
 from vsodpipe.errors import shell
+from vsodpipe.runtime.outcome import Outcome
+from vsodpipe.runtime.progress import Reporter
 
 if TYPE_CHECKING:
     from vsodpipe.models.identify import WeightsReport
@@ -52,21 +54,20 @@ def inspect(
     for network_file in network or []:
         own_file.register_networks(network_file)
     report = identify.identify_weights(file)
-    if as_json:
-        app.print_json(report.as_dict())
-    else:
-        _print_weights_report(report)
+    outcome = Outcome(report.as_dict(), shown=_describe_weights(report))
+    app.print_outcome(outcome, Reporter(), as_json=as_json)
     if not report.loads:
         raise typer.Exit(2)
 
 
-def _print_weights_report(report: "WeightsReport") -> None:
-    app.print_text(f"{report.file}: {report.network or 'unknown network'} ({report.origin})")
-    app.print_text(f"  {report.tensors} tensors, {report.parameters:,} parameters")
-    app.print_text(f"  SHA-256 {report.sha256}")
-    app.print_text(f"  loads: {_suggest_command(report)}" if report.loads else "  does not load:")
-    for problem in report.problems:
-        app.print_text(f"    {problem}")
+def _describe_weights(report: "WeightsReport") -> tuple[str, ...]:
+    return (
+        f"{report.file}: {report.network or 'unknown network'} ({report.origin})",
+        f"  {report.tensors} tensors, {report.parameters:,} parameters",
+        f"  SHA-256 {report.sha256}",
+        f"  loads: {_suggest_command(report)}" if report.loads else "  does not load:",
+        *(f"    {problem}" for problem in report.problems),
+    )
 
 
 def _suggest_command(report: "WeightsReport") -> str:
@@ -174,12 +175,12 @@ def trace(
     from vsodpipe.report import trace as tracing
 
     steps = tracing.trace_provenance(path)
-    if as_json:
-        is_current = not any(step.fault for step in steps)
-        app.print_json({"fits": is_current, "steps": [asdict(step) for step in steps]})
-        return
+    lines = []
     for step in steps:
         details = f": {step.about}" if step.about else ""
-        app.print_text(f"{step.what:9} {step.place}{details}")
+        lines.append(f"{step.what:9} {step.place}{details}")
         if step.fault:
-            app.print_text(f"{'':9} OUTDATED: {step.fault}")
+            lines.append(f"{'':9} OUTDATED: {step.fault}")
+    is_current = not any(step.fault for step in steps)
+    value = {"fits": is_current, "steps": [asdict(step) for step in steps]}
+    app.print_outcome(Outcome(value, shown=tuple(lines)), Reporter(), as_json=as_json)

@@ -17,7 +17,7 @@ FILE = Path(__file__).resolve().parents[1] / "commands.pyi"
 _HEAD = """\
 # Generated from the declarations of the commands by: python -m vsodpipe.cli.stub
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any, Literal
 

@@ -9,9 +9,10 @@ from typing import Annotated, Any
 import typer
 from typer import Option
 
-from vsodpipe.cli.app import DataOption, app, print_json
+from vsodpipe.cli.app import DataOption, app, print_outcome
 from vsodpipe.cli.parameters import get_json_name
 from vsodpipe.errors import UsageError, unknown
+from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.service.jobs.kinds import KINDS
 
@@ -111,7 +112,7 @@ def _wrap_with_server_option(function: Callable[..., None]) -> Callable[..., Non
             folder = Path(options["out"]) if "out" in options else None
             written = client.predict_remotely(connection, files, arguments, folder, reporter)
             if "json" in options:
-                print_json(written)
+                print_outcome(Outcome(written), reporter, as_json=True)
             return
         show = "json" in options or KINDS[kind].prints
         if not KINDS[kind].prints:  # these always return JSON

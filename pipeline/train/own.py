@@ -3,7 +3,7 @@
 import hashlib
 import math
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from numbers import Real
 from pathlib import Path
@@ -12,12 +12,14 @@ from typing import Any
 from torch import Tensor, nn
 
 from vsodpipe import models
-from vsodpipe.errors import Interrupted, UsageError, check_path, check_whole, names_of, shell
+from vsodpipe.errors import Interrupted, UsageError, check_path, check_whole, shell
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest import build, current, schema, subset
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models import contract, own_file, recipe
+from vsodpipe.models.recipe_toml import list_assignments
 from vsodpipe.resolve import names, stores
+from vsodpipe.runtime.global_state import keep_global_state
 from vsodpipe.runtime.progress import Reporter, is_main_process
 from vsodpipe.store.reader import Store
 from vsodpipe.store.view import StoreView
@@ -31,6 +33,7 @@ DEFAULT_SIZE = (384, 384)
 DataArgument = str | os.PathLike[str] | Store | VideoDataset
 
 
+@keep_global_state()
 def fit(
     network: type[nn.Module] | str | os.PathLike[str],
     source: DataArgument | Sequence[DataArgument],
@@ -44,7 +47,7 @@ def fit(
     lr: float = 1e-4,
     device: str = "auto",
     threads: int = 2,
-    settings: Sequence[str] = (),
+    settings: Sequence[str] | Mapping[str, Any] = (),
     quiet: bool = False,
 ) -> Path:
     """Train your own network on a manifest, store or VideoDataset; return the run folder.
@@ -54,7 +57,8 @@ def fit(
         maps = Predictor(run, network=TwoStream)("surf.mp4")
 
     Call it again with the same `run` to continue an interrupted training. Data that is more than
-    one name or path is listed in `manifests/fit-HASH.json`, for `test` and `report`.
+    one name or path is listed in `manifests/fit-HASH.json`, for `test` and `report`. Random
+    generators and thread counts are left as they were.
 
     Args:
         network: The class (not an instance) or its file, `my_network.py`. The argument names of
@@ -74,7 +78,7 @@ def fit(
         lr: Initial learning rate of the cosine schedule.
         device: auto, cpu, cuda, cuda:1, xpu or mps.
         threads: Data loading threads.
-        settings: Other recipe keys, such as `["augment.flip=0.5", "ema=0.99"]`.
+        settings: Other recipe keys, such as `{"augment.flip": 0.5}` or `["ema=0.99"]`.
         quiet: Print only warnings.
 
     Raises UsageError for an unsuitable network, and DataError for missing data.
@@ -83,7 +87,7 @@ def fit(
     check_whole("epochs", epochs, 1)
     check_whole("batch_size", batch_size, 1)
     check_whole("threads", threads, 0)
-    settings = names_of("settings", settings, '["augment.flip=0.5"]')
+    settings = list_assignments(settings)
     name = _register_network(network, loss)
     stage = models.stages(name)["train"]
     training_data = _list_data("source", source)

@@ -2,17 +2,26 @@
 
 import inspect
 import json
+import pickle
+import random
 import subprocess
 import sys
+from contextlib import nullcontext
 from pathlib import Path
 from types import SimpleNamespace
 
+import cv2
+import numpy as np
 import pytest
+import torch
+import yaml
 
 import vsodpipe as vp
-from vsodpipe.cli import parameters, stub
-from vsodpipe.errors import DataError, Interrupted, UsageError
+from vsodpipe.cli import parameters, python_calls, result, stub
+from vsodpipe.errors import DataError, Interrupted, UsageError, shell
+from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.runtime.tables import make_table
 
 COMMANDS = parameters.load_program().commands
 
@@ -56,15 +65,126 @@ def test_a_function_returns_what_json_prints(vsodpipe, data_root, capsys):
         (lambda c: c.flow("a", video=[]), "video: expected"),
         (lambda c: c.flow(), "Missing argument"),
         (lambda c: c.manifest([]), "empty list"),
-        (lambda c: c.pack("a", size=(64, 96)), "HEIGHTxWIDTH"),
+        (lambda c: c.pack("a", size=(64, 96, 3)), "HEIGHTxWIDTH"),
         (lambda c: c.pack("a", name="b"), "both by position and by keyword"),
         (lambda c: c.train("dbsnet", "a.json"), "Pass options by keyword"),
-        (lambda c: c.train("dbsnet", manifest="a.json", set={"epochs": 1}), "set: expected"),
+        (lambda c: c.train("dbsnet", manifest="a.json", set={"epochs": print}), "epochs: expected"),
+        (lambda c: c.flow("a", video={"b": 1}), "video: expected"),
     ],
 )
 def test_wrong_calls_are_usage_errors(call, message):
     with pytest.raises(UsageError, match=message):
         call(vp.commands)
+
+
+@pytest.fixture
+def received(monkeypatch):
+    """The options that jobs get, in place of their work."""
+    calls = []
+
+    def note(job, options, reporter):
+        calls.append(options)
+        return Outcome({})
+
+    monkeypatch.setattr("vsodpipe.cli.app._run_job", note)
+    return calls
+
+
+def test_python_values_become_the_words_of_the_shell(received):
+    vp.commands.pack("a", size=torch.Size([96, 160]), force=np.True_, device=torch.device("cpu"))
+    assert (received[0]["size"], received[0]["force"]) == ("96x160", True)
+    settings = {"epochs": np.int64(1), "optim": {"lr": np.float64(1e-5)}, "data.size": (8, 16)}
+    settings |= {"data.features": False, "pretrained": None, "data.datasets": ['a"b']}
+    vp.commands.train("dbsnet", manifest="a", set=settings)
+    assert received[1]["assignments"] == [
+        *("epochs=1", "optim.lr=1e-05", "data.size=[8, 16]", "data.features=false"),
+        *('pretrained="none"', 'data.datasets=["a\\"b"]'),
+    ]
+    vp.commands.manifest("a", weight={"a": 3})
+    assert received[2]["weight"] == ["a=3"]
+    vp.commands.predict("a", write=["maps", "tint"], checkpoint={"mine": Path("run")})
+    assert (received[3]["write"], received[3]["checkpoint"]) == ("maps,tint", ["mine=run"])
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        ("flow", "a b", "it's", "--engine", "dis", "--max-side", "480", "--force"),
+        ("manifest", "--where", "video != 'a' and motion > 1", "--hold-out=0.2", "--name", "1"),
+        ("train", "dbsnet", "--set", "data.datasets=[]", "--set", "epochs=1", "--manifest", "m"),
+        ("pack", "clips/*.mp4", "--for", "dbsnet"),
+    ],
+)
+def test_a_step_in_python_does_what_it_does_in_a_shell(vsodpipe, received, words):
+    assert vsodpipe(*words)[0] == 0
+    step = shell("vsodpipe", *words)
+    exec(python_calls.translate_step(f"{step} && {step}"), {"vp": vp})
+    assert len(received) == 3 and received[0] == received[1] == received[2]
+
+
+def test_the_next_step_is_a_call_unless_it_is_no_function(data_root, capsys):
+    vp.commands.manifest("TINY_train", data=data_root, out=data_root.parent / "manifests")
+    assert "Next: vp.commands.flow('TINY_train', data=" in capsys.readouterr().err
+    for step in ("", "play a.mp4", "vsodpipe serve", "vsodpipe flow --none", "vsodpipe flow 'a"):
+        assert python_calls.translate_step(step) == step
+
+
+def test_a_result_is_shown_as_tables_and_stays_a_dict():
+    table = make_table("<i>$a$", ["video"], ["J"])
+    for number in range(result.MAX_ROWS + 2):
+        table.add_row(f"<b>{number}", "[bold]0.5[/]")
+    value = {"videos": list(range(500)), "file": "<a>"}
+    shown = result.Result(value, [table, "<script>"])
+    html = shown._repr_html_()
+    assert html.count("<tr>") == result.MAX_ROWS + 1 and "and 2 more rows" in html
+    assert "&lt;b&gt;0</td>" in html and "<b>0.5</b>" in html
+    assert "<script>" not in html and "<i>" not in html
+    texts = []
+    result.Result(value)._repr_pretty_(SimpleNamespace(text=texts.append), False)
+    assert texts[0].split()[3:] == "videos a list of 500 items file <a>".split()
+    assert shown == value and repr(shown) == repr(value)
+    assert type(pickle.loads(pickle.dumps(shown))) is dict
+    assert yaml.safe_dump(shown) == yaml.dump(shown) == yaml.dump(value)
+
+
+@pytest.mark.parametrize("way", ["train", "fit", "failure"])
+def test_training_leaves_the_callers_state_alone(way, source, tmp_path, two_threads):
+    def read_state():
+        generators = (np.random.get_state()[1].tolist(), torch.get_rng_state().tolist())
+        return random.getstate(), *generators, torch.get_num_threads(), cv2.getNumThreads()
+
+    network = tmp_path / "net.py"
+    network.write_text(
+        "import random, cv2, numpy, torch\n"
+        f"class Net_{way}(torch.nn.Module):\n"
+        "    def __init__(self):\n"
+        "        super().__init__()\n"
+        "        self.head = torch.nn.Conv2d(3, 1, 1)\n"
+        "    def forward(self, img):\n"
+        "        random.seed(1), numpy.random.seed(1), cv2.setNumThreads(7)\n"
+        f"        return self.head(img){'.none' * (way == 'failure')}\n"
+    )
+    settings = {"epochs": 1, "data": {"size": (16, 24)}}
+    before = read_state()
+    if way == "fit":
+        vp.fit(network, source.file, run=tmp_path / "run", settings=settings, quiet=True)
+    else:
+        with pytest.raises(Exception, match="none") if way == "failure" else nullcontext():
+            vp.commands.train(network, manifest=source.file, run=tmp_path / "run", set=settings)
+    assert read_state() == before
+
+
+@pytest.mark.slow
+def test_torch_is_not_left_seeded_if_a_command_imports_it(tmp_path):
+    program = (
+        "import vsodpipe as vp\n"
+        "from vsodpipe.cli import app\n"
+        "app._run_job = lambda *_: app.Outcome({'seed': __import__('torch').manual_seed(5)})\n"
+        "vp.commands.flow('a')\n"
+        "print(__import__('torch').initial_seed() != 5)\n"
+    )
+    ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
+    assert ended.stdout == "True\n", ended.stderr
 
 
 def test_errors_of_the_work_keep_their_class_and_ctrl_c_stays_an_interrupt(tmp_path, monkeypatch):

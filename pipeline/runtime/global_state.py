@@ -1,0 +1,65 @@
+"""Keeping the random generators and thread counts of a program that calls vsodpipe."""
+
+import random
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+
+
+@contextmanager
+def keep_global_state() -> Iterator[None]:
+    """Restore generators, thread counts and the current GPU after the block, also if it fails.
+
+    It does not import torch, which takes seconds. If the block does, torch is left as after an
+    import.
+    """
+    import cv2  # too slow for --help
+    import numpy as np
+
+    with ExitStack() as stack:
+        stack.callback(random.setstate, random.getstate())
+        stack.callback(np.random.set_state, np.random.get_state(legacy=False))
+        stack.callback(_restore_opencv_threads, cv2.getNumThreads())
+        if "torch" in sys.modules:
+            stack.enter_context(_keep_torch_state())
+        else:
+            stack.callback(_reset_torch)
+        yield
+
+
+def _restore_opencv_threads(count: int) -> None:
+    import cv2
+
+    if cv2.getNumThreads() != count:  # setting it would also turn on threads that are off
+        cv2.setNumThreads(count)
+
+
+@contextmanager
+def _keep_torch_state() -> Iterator[None]:
+    import torch
+
+    with ExitStack() as stack:
+        stack.callback(torch.set_num_threads, torch.get_num_threads())
+        stack.callback(torch.set_rng_state, torch.get_rng_state())
+        for gpus in (torch.cuda, torch.xpu):
+            if gpus.is_initialized():
+                stack.callback(gpus.set_device, gpus.current_device())
+                stack.callback(gpus.set_rng_state_all, gpus.get_rng_state_all())
+            else:
+                # Reading their state would initialise the GPUs, after which no fork can use them.
+                # They have not drawn a number yet, so a seed is all of their state.
+                stack.callback(gpus.manual_seed_all, torch.initial_seed())
+        if torch.backends.mps.is_available():
+            stack.callback(torch.mps.set_rng_state, torch.mps.get_rng_state())
+        yield
+
+
+def _reset_torch() -> None:
+    """Give torch a random seed and all its threads, if it is imported."""
+    if "torch" in sys.modules:
+        import torch
+
+        from vsodpipe.runtime import devices
+
+        torch.seed()
+        devices.use_threads(devices.ONE_THREAD_PIXELS)
