@@ -1,6 +1,7 @@
 """Measure how well `vsodpipe stats` finds motion, copies and wrong masks, and its CPU time.
 
     python benchmarks/stats.py motion DAVIS ECSSD/images   moving objects against moving cameras
+    python benchmarks/stats.py findings DAVIS              "nothing moves", with small objects
     python benchmarks/stats.py copies DAVIS                copies, leaks and false matches
     python benchmarks/stats.py masks DAVIS                 the rank of a swapped mask
     python benchmarks/stats.py speed DAVIS                 against `pack --engine dis`
@@ -19,6 +20,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections import Counter
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -28,8 +30,9 @@ import numpy as np
 
 from vsodpipe.io import images
 from vsodpipe.manifest.schema import Frame, Split, Video
-from vsodpipe.stats import duplicates, measure
+from vsodpipe.stats import duplicates, findings, measure
 from vsodpipe.stats.readers import DatasetReader, FlowChoice
+from vsodpipe.stats.table import FrameTable
 
 
 @dataclass(frozen=True)
@@ -159,6 +162,40 @@ def run_motion(davis, arguments):
             print(f"  {scene}: {describe_range(still)}, area under the ROC curve {area:.3f}")
     lowest = sorted(videos, key=lambda name: videos[name][1])[:5]
     print("least object motion:", ", ".join(f"{n} {videos[n][1]:.2f}" for n in lowest))
+
+
+def film_scene(scene, pan, side, rng):
+    """Return 8 frames of a scene with sensor noise, in which a patch of `side` pixels moves."""
+    top, left = rng.integers(60, 120), rng.integers(100, 260)
+    patch = np.roll(scene, (90, 170), (0, 1))[top : top + side, left : left + side]
+    frames = []
+    for t in range(8):
+        world = scene.copy()
+        world[top : top + side, left + 4 * t : left + 4 * t + side] = patch
+        shift = np.array([[1, 0, -pan * t], [0, 1, -pan * t / 3]])
+        view = cv2.warpAffine(world, shift, (384, 216)) + rng.normal(0, 2, (216, 384, 1))
+        frames.append(view.clip(0, 255).astype(np.uint8))
+    return recode(frames, 23)
+
+
+def find_claim(frames):
+    """Return `still` or `camera` if `stats` says that of a video."""
+    columns = apply(measure.measure_video, frames)
+    columns["cut"] = np.zeros(len(frames), bool)
+    names = tuple(Frame(name=str(number), img="-") for number in range(len(frames)))
+    videos = [(None, Video(name="video", size=frames[0].shape[:2], frames=names))]
+    table = FrameTable(videos, np.array([0, len(frames)]), columns, None, (), 0)
+    kinds = [finding.kind for finding in findings.list_findings(table)]
+    return next((kind for kind in kinds if kind in ("still", "camera")), "no claim")
+
+
+def run_findings(davis, arguments):
+    """Count the claims about the first frame of each video, filmed with and without an object."""
+    scenes = [halve(davis.read_frames(name, slice(1)))[0] for name in davis.names]
+    for pan, side in itertools.product((0, 2.6), (0, 6, 16)):
+        rng = np.random.default_rng(0)
+        claims = Counter(find_claim(film_scene(scene, pan, side, rng)) for scene in scenes)
+        print(f"camera {pan} px a frame, object of {side} px: {dict(claims)}")
 
 
 def describe_range(values):
@@ -350,6 +387,7 @@ def run_scaling(davis, arguments):
 
 GOALS = {
     "motion": run_motion,
+    "findings": run_findings,
     "copies": run_copies,
     "masks": run_masks,
     "speed": run_speed,

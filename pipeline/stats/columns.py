@@ -22,3 +22,29 @@ COLUMNS = ("dataset", "video", "frame", "cut", *MEASURES, "duplicate", "duplicat
 """All columns, in order."""
 LOWEST_FIRST = ("brightness", "sharpness")
 """The measures whose low values are the ones that deserve a look."""
+UNITS = {
+    "motion": "% of diagonal",
+    "camera_motion": "% of diagonal",
+    "object_motion": "% of diagonal",
+    "warp_error": "grey levels",
+    "brightness": "grey levels",
+    "sharpness": "grey levels",
+    "mask_area": "of frame",
+    "mask_jump": "1 - IoU",
+}
+"""The unit of each measure."""
+DECIMALS = {
+    "motion": 2,
+    "camera_motion": 2,
+    "object_motion": 2,
+    "warp_error": 1,
+    "brightness": 0,
+    "sharpness": 1,
+    "mask_area": 3,
+    "mask_jump": 2,
+}
+"""The decimal places with which each measure is shown."""
+EVIDENCE = ("change_from_first", "change_beside_camera")
+"""Measures that only findings use: the largest local difference, in grey levels, from the first
+frame, and from the next frame after the camera's motion. They show objects of a few pixels, which
+the flow and `object_motion` miss."""

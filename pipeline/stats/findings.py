@@ -12,8 +12,12 @@ from vsodpipe.stats.table import FrameTable, format_ranges
 
 MIN_OBJECT_MOTION = 0.15
 """Median `object_motion` below which no object seems to move."""
-MIN_MOTION = 0.02
-"""Median `motion` below which the camera does not move either."""
+MIN_CAMERA_MOTION = 0.05
+"""Median `camera_motion` from which the camera moves; noise and objects explain less."""
+MAX_STILL_CHANGE = 8
+"""Grey levels by which any place of a still video differs from its first frame, at most."""
+MAX_CAMERA_CHANGE = 12
+"""The same from each frame to the next, after the camera's motion, if only the camera moves."""
 MIN_BRIGHTNESS = 20
 """`brightness` below which a frame is dark; black in video levels is 16."""
 MIN_RELATIVE_SHARPNESS = 0.4
@@ -75,10 +79,15 @@ def _list_copies(table: FrameTable) -> Iterator[VideoFinding]:
 def _examine_videos(table: FrameTable) -> Iterator[VideoFinding]:
     motion = table.compute_medians("motion")
     object_motion = table.compute_medians("object_motion")
+    # A median hides short events, and `object_motion` small objects. So every frame has to agree.
+    has_no_objects = object_motion < MIN_OBJECT_MOTION
+    is_still = table.compute_maxima("change_from_first") <= MAX_STILL_CHANGE
+    is_panned = table.compute_maxima("change_beside_camera") <= MAX_CAMERA_CHANGE
+    is_panned &= table.compute_medians("camera_motion") >= MIN_CAMERA_MOTION
     warp_error = table.compute_medians("warp_error")
     middles = ((table.offsets[:-1] + table.offsets[1:]) // 2).tolist()
-    for video in np.flatnonzero(object_motion < MIN_OBJECT_MOTION):
-        kind = "still" if motion[video] < MIN_MOTION else "camera"
+    for video in np.flatnonzero(has_no_objects & (is_still | is_panned)):
+        kind = "camera" if is_panned[video] else "still"
         text = f"motion {motion[video]:.2f}, object_motion {object_motion[video]:.2f}"
         yield VideoFinding(kind, middles[video], text)
     for video in np.flatnonzero(warp_error > MAX_WARP_ERROR):

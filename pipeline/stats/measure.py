@@ -16,10 +16,10 @@ from vsodpipe.flows import Flow, shots, warping
 from vsodpipe.flows.engines.dis import MIN_SIDE
 from vsodpipe.io import bars, images
 from vsodpipe.manifest.schema import Video
-from vsodpipe.stats.columns import MEASURES
+from vsodpipe.stats.columns import EVIDENCE, MEASURES
 from vsodpipe.stats.readers import DatasetReader
 
-VERSION = 1
+VERSION = 2
 """Changes whenever the same frames would give other values; kept results are then made again."""
 WORKING_PIXELS = 176 * 99
 """Pixels at which motion and masks are compared; the distances below are in these pixels."""
@@ -41,6 +41,8 @@ MIN_TEXTURED_SHARE = 0.002
 """Share of textured pixels below which a frame is flat, and has no motion that can be seen."""
 MIN_FIT_SHARE = 0.25
 """Share of textured pixels from which the camera is fitted to them alone."""
+MIN_SCENE_SHARE = 0.5
+"""Share of textured pixels below which an object on a plain ground may pass for the scene."""
 MIN_ERROR_RATIO = 1.3
 """Factor by which the flow of an object explains the next frame better than the camera's does."""
 MIN_ERROR_GAIN = 0.75
@@ -49,6 +51,9 @@ BORDER = 4
 """Margin that is unreliable: pixels enter and leave the frame, and a bar may leave an edge."""
 OBJECT_QUANTILE = 0.99
 """Quantile of the residual flow that is `object_motion`: an object counts from 1 % of the area."""
+ALIGNMENT_TOLERANCE = 0.15
+"""Share of the contrast in 3x3 pixels by which a frame may differ from the next one, warped by the
+camera's motion. It allows for a misalignment of about 0.3 pixels."""
 MIN_RELATIVE_UNION = 0.5
 """Share of a video's median mask area that the union of two masks counts as, at least. Else the
 last few pixels of an object that leaves the view would jump as much as a wrong mask."""
@@ -120,16 +125,20 @@ def measure_video(reader: DatasetReader, video: Video, advance: Callable[[], Non
     """
     view = SceneView(reader, video)
     count = len(video.frames)
-    columns = {name: np.full(count, np.nan, np.float32) for name in (*MEASURES, "union")}
+    columns = {name: np.full(count, np.nan, np.float32) for name in (*MEASURES, *EVIDENCE, "union")}
     thumbnails = np.empty((count, *shots.THUMBNAIL), np.uint8)
     dis = _create_dis()
     previous = None
+    first = None
     for number in range(count):
         detailed, grey = view.scale_image(reader.read_image(video, number, luma=True))
         thumbnails[number] = resize_array(grey, shots.THUMBNAIL)
         columns["brightness"][number] = cv2.mean(grey)[0]
         inner = detailed[2 * BORDER : -2 * BORDER, 2 * BORDER : -2 * BORDER]
         columns["sharpness"][number] = cv2.meanStdDev(cv2.Laplacian(inner, cv2.CV_16S))[1].item()
+        levels = cv2.GaussianBlur(detailed.astype(np.float32), (0, 0), 2 * SMOOTHING)
+        first = levels if first is None else first
+        columns["change_from_first"][number] = _measure_change(first, levels)
         mask = reader.read_mask(video, number)
         if mask is not None:
             mask = view.crop(mask)
@@ -158,6 +167,12 @@ def _create_dis() -> Any:
     return dis
 
 
+def _measure_change(first: NDArray[Any], second: NDArray[Any]) -> float:
+    """Return the largest difference of two frames, apart from a change of their exposure."""
+    gain = (cv2.mean(first)[0] + 1) / (cv2.mean(second)[0] + 1)
+    return float(cv2.norm(first, second * gain, cv2.NORM_INF))
+
+
 def _compare_frames(
     first: _ScaledFrame, second: _ScaledFrame, flow: Flow, view: SceneView
 ) -> dict[str, float]:
@@ -179,7 +194,7 @@ def _compare_frames(
 def _measure_motion(
     grey: Grey, following: Grey, targets: warping.Positions, errors: NDArray[Any], view: SceneView
 ) -> dict[str, float]:
-    """Return `motion`, `camera_motion` and `object_motion`; none if either frame is flat.
+    """Return the measures of motion; none if either frame is flat.
 
     `errors` are the differences from the `following` frame at the `targets`.
     """
@@ -208,7 +223,12 @@ def _measure_motion(
         cv2.boxFilter(own, cv2.CV_32F, (WINDOW, WINDOW)) for own in (camera_errors, errors)
     )
     is_reliable = has_texture & (camera_error > MIN_ERROR_RATIO * flow_error + MIN_ERROR_GAIN)
-    is_reliable &= warping.is_inside(by_camera, BORDER) & warping.is_inside(grid, BORDER)
+    is_inner = warping.is_inside(by_camera, BORDER) & warping.is_inside(grid, BORDER)
+    is_reliable &= is_inner
+    contrast = cv2.morphologyEx(grey, cv2.MORPH_GRADIENT, np.ones((3, 3), np.uint8))
+    excess = cv2.addWeighted(camera_errors, 1, contrast, -ALIGNMENT_TOLERANCE, 0)
+    change = cv2.minMaxLoc(excess, is_inner.view(np.uint8))[1]
+    values["change_beside_camera"] = change if textured_share >= MIN_SCENE_SHARE else math.inf
     residuals = measure_lengths(targets - by_camera) * is_reliable
     rank = int(OBJECT_QUANTILE * residuals.size)
     return {**values, "object_motion": float(np.partition(residuals.ravel(), rank)[rank])}

@@ -15,13 +15,16 @@ from vsodpipe.io.thumbnails import compare_thumbnails
 from vsodpipe.manifest.schema import Source, Video
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import duplicates
-from vsodpipe.stats.columns import MEASURES
+from vsodpipe.stats.columns import EVIDENCE, MEASURES
 from vsodpipe.stats.duplicates import Overlap
 from vsodpipe.stats.measure import Arrays
 from vsodpipe.stats.readers import DatasetReader, open_readers
 from vsodpipe.stats.results import VideoResults
 
-_OF_PAIRS = ("motion", "camera_motion", "object_motion", "warp_error", "mask_jump")
+_OF_PAIRS = (
+    *("motion", "camera_motion", "object_motion", "warp_error", "mask_jump"),
+    "change_beside_camera",
+)
 """The measures of a frame and the next, which mean nothing across a cut."""
 
 
@@ -80,8 +83,21 @@ class FrameTable:
         names = [r.split.dataset if column == "dataset" else v.name for r, v in self.videos]
         return [names[video] for video in self.video_of_row.tolist()]
 
+    def compute_maxima(self, column: str) -> NDArray[Any]:
+        """Return the largest defined value of each video; NaN if it has none."""
+        return np.asarray(np.fmax.reduceat(self.columns[column], self.offsets[:-1]))
+
     def compute_medians(self, column: str) -> NDArray[Any]:
         """Return the median of the defined values of each video; NaN if it has none."""
+        if column not in self._medians:
+            self._medians[column] = self._find_medians(column)
+        return self._medians[column]
+
+    @cached_property
+    def _medians(self) -> dict[str, NDArray[Any]]:
+        return {}
+
+    def _find_medians(self, column: str) -> NDArray[Any]:
         values = self.columns[column].astype(np.float64)
         ordered = values[np.lexsort((values, self.video_of_row))]  # NaN is last in each video
         starts = self.offsets[:-1]
@@ -115,7 +131,9 @@ def compute_table(
 def assemble_table(results: VideoResults, arrays: Sequence[Arrays]) -> FrameTable:
     """Return the table of the videos of `results`, given the `arrays` of each."""
     offsets = np.cumsum([0, *(len(video.frames) for _, video in results.videos)])
-    columns = {name: np.concatenate([own[name] for own in arrays]) for name in MEASURES}
+    columns = {
+        name: np.concatenate([own[name] for own in arrays]) for name in (*MEASURES, *EVIDENCE)
+    }
     columns["cut"] = np.zeros(offsets[-1], bool)
     for start, (_, video), own in zip(offsets, results.videos, arrays, strict=False):
         cuts = _detect_cuts(own["thumbnails"]) if video.cuts is None else video.cuts
