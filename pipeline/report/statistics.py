@@ -36,4 +36,5 @@ def describe_videos(
     except DataError as error:  # metrics need only the masks
         return None, [f"The statistics of the videos are not shown: {error}"]
     value = summary.summarise_table(table, findings.list_findings(table))
-    return {key: value[key] for key in ("flow", "columns", "videos", "findings")}, []
+    keys = ("flow", "columns", "distributions", "videos", "findings")
+    return {key: value[key] for key in keys}, []

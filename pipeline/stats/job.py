@@ -73,7 +73,8 @@ def run(options: StatsOptions, reporter: Reporter) -> Outcome:
         value["preview"] = str(options.preview)
         lines.append(f"wrote {options.preview}")
     texts = outputs.format_findings(value["findings"], with_dataset=len(value["flow"]) > 1)
-    shown = (*outputs.tabulate_videos(value["videos"]), *ranking, *texts)
+    distributions = outputs.tabulate_distributions(value["distributions"])
+    shown = (*outputs.tabulate_videos(value["videos"]), distributions, *ranking, *texts)
     return Outcome(value, tuple(lines), shown=shown)
 
 

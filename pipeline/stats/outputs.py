@@ -1,6 +1,8 @@
 """Showing a table of frames: in the terminal, as CSV, and as a contact sheet."""
 
 import math
+import shutil
+import sys
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import groupby
 from pathlib import Path
@@ -16,7 +18,8 @@ from vsodpipe.io.text import escape_csv
 from vsodpipe.manifest import preview
 from vsodpipe.runtime.progress import escape_unprintable
 from vsodpipe.runtime.tables import make_table
-from vsodpipe.stats.columns import COLUMNS, FLAGS, MEASURES, TEXTS
+from vsodpipe.stats.columns import COLUMNS, DECIMALS, FLAGS, MEASURES, TEXTS
+from vsodpipe.stats.distributions import BINS, QUANTILES, Bars
 from vsodpipe.stats.measure import resize_array
 from vsodpipe.stats.table import FrameTable
 
@@ -24,17 +27,8 @@ MAX_LISTED_FINDINGS = 25
 """Findings of one kind that the terminal shows."""
 PREVIEW_HEIGHT = 160
 """Height of a frame on the contact sheet, in pixels."""
-_HEADINGS = {
-    "motion": ("motion", 2),
-    "camera_motion": ("camera", 2),
-    "object_motion": ("object", 2),
-    "warp_error": ("warp\nerror", 1),
-    "brightness": ("bright", 0),
-    "sharpness": ("sharp", 0),
-    "mask_area": ("mask\narea", 3),
-    "mask_jump": ("mask\njump", 2),
-}
-"""The heading of each measure in the terminal, and its decimal places."""
+WIDE_TERMINAL = 120
+"""Characters per line from which the names of all measures fit side by side."""
 
 Summary = Mapping[str, Any]
 
@@ -46,12 +40,32 @@ def tabulate_videos(videos: Sequence[Summary]) -> Iterator[Table]:
         by_dataset.setdefault(video["dataset"], []).append(video)
     for dataset, rows in by_dataset.items():
         names = [name for name in MEASURES if any(row[name] is not None for row in rows)]
-        headings = ["frames", *(_HEADINGS[name][0] for name in names)]
-        table = make_table(f"{dataset}: the medians of each video", ["video"], headings)
+        headings = ["frames", *map(_format_heading, names)]
+        title = f"{dataset}: the medians of each video (video.NAME in --where)"
+        table = make_table(title, ["video"], headings)
         for row in rows:
             numbers = (_format_value(name, row[name]) for name in names)
             table.add_row(_escape_name(row["video"]), str(row["frames"]), *numbers)
         yield table
+
+
+def tabulate_distributions(distributions: Mapping[str, Summary]) -> Table:
+    """Return a row for each measure of the frames: its unit, quantiles and histogram."""
+    quantiles = [f"p{percent}" for percent in QUANTILES]
+    table = make_table("The distribution over all frames", ["column", "unit"], quantiles)
+    table.add_column("histogram", min_width=BINS // 2, width=None if _is_wide() else BINS // 2)
+    outliers = []
+    for name in (name for name in MEASURES if name in distributions):
+        about = distributions[name]
+        low, high = (_format_value(name, end) for end in about["range"])
+        numbers = (_format_value(name, about[quantile]) for quantile in quantiles)
+        table.add_row(name, about["unit"], *numbers, Bars(about["counts"], f"{low} to {high}"))
+        if about["range"][1] < about["p100"]:
+            outliers.append(f"{high} for {name}")
+    ends = f", or to {', '.join(outliers)}, with the rest in the last bar" if outliers else ""
+    table.caption = f"Histograms go from p0 to p100{ends}."
+    table.caption_justify = "left"
+    return table
 
 
 def tabulate_frames(frames: Sequence[Summary], column: str) -> Table:
@@ -66,7 +80,7 @@ def tabulate_frames(frames: Sequence[Summary], column: str) -> Table:
 def format_findings(findings: Sequence[Summary], *, with_dataset: bool) -> Iterator[str]:
     """Yield the findings as lines of text, under a title for each kind."""
     if not findings:
-        yield "Nothing deserves a look: no copies, still videos, cuts, bad frames or jumping masks."
+        yield "No copies, still videos, cuts, bad frames or jumping masks were found."
     for title, group in groupby(findings, lambda finding: finding["title"]):
         members = list(group)
         yield f"{title}:"
@@ -123,8 +137,17 @@ def _draw_frame(table: FrameTable, number: int, frame: int) -> contact_sheet.Cel
     return preview.overlay_mask(image, resize_array(mask.view(np.uint8), size) > 0)
 
 
+def _is_wide() -> bool:
+    return not sys.stdout.isatty() or shutil.get_terminal_size().columns >= WIDE_TERMINAL
+
+
+def _format_heading(name: str) -> str:
+    """Return the name of a measure, on two lines if the terminal is narrow."""
+    return name if _is_wide() else name.replace("_", "_\n").replace("ness", "\nness")
+
+
 def _format_value(name: str, value: float | None) -> str:
-    return "" if value is None else f"{value:.{_HEADINGS[name][1]}f}"
+    return "" if value is None else f"{value:.{DECIMALS[name]}f}"
 
 
 def _escape_name(name: str) -> str:

@@ -8,7 +8,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.stats import findings
-from vsodpipe.stats.columns import FLAGS, MEASURES
+from vsodpipe.stats.columns import DECIMALS, FLAGS, MEASURES, UNITS
+from vsodpipe.stats.distributions import QUANTILES, Histogram
 from vsodpipe.stats.duplicates import Overlap
 from vsodpipe.stats.table import FrameTable
 
@@ -28,6 +29,7 @@ def summarise_table(table: FrameTable, noted: Sequence[findings.VideoFinding]) -
         "reused": len(table.videos) - table.measured,
         "flow": table.describe_flow(),
         "columns": {**MEASURES, **FLAGS},
+        "distributions": _describe_distributions(table),
         "videos": _summarise_videos(table),
         "findings": [
             {
@@ -47,9 +49,33 @@ def round_value(value: float) -> float | None:
     return None if math.isnan(value) else round(float(value), DIGITS)
 
 
+def list_operands(table: FrameTable) -> dict[str, NDArray[Any]]:
+    """Return the values of `motion`, `video.motion` and so on, unless none of them is defined."""
+    names = [name for name in MEASURES if not np.isnan(table.columns[name]).all()]
+    medians = {f"video.{name}": table.compute_medians(name) for name in names}
+    return {**{name: table.columns[name].astype(np.float64) for name in names}, **medians}
+
+
+def _describe_distributions(table: FrameTable) -> dict[str, Any]:
+    """Return unit, quantiles and histogram of all that `--where` can compare with a number."""
+    distributions = {}
+    for operand, values in list_operands(table).items():
+        column = operand.removeprefix("video.")
+        histogram = Histogram.of(values)
+        quantiles = zip(QUANTILES, np.nanpercentile(values, QUANTILES), strict=True)
+        distributions[operand] = {
+            "unit": UNITS[column],
+            "decimals": DECIMALS[column],
+            **{f"p{percent}": round_value(value) for percent, value in quantiles},
+            "range": [round_value(histogram.low), round_value(histogram.high)],
+            "counts": histogram.count(),
+        }
+    return distributions
+
+
 def _summarise_videos(table: FrameTable) -> list[dict[str, Any]]:
     medians = {name: table.compute_medians(name) for name in MEASURES}
-    largest_jumps = np.fmax.reduceat(table.columns["mask_jump"], table.offsets[:-1])
+    largest_jumps = table.compute_maxima("mask_jump")
     summaries = []
     for number, (reader, video) in enumerate(table.videos):
         rows = table.get_rows(number)

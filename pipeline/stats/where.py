@@ -11,7 +11,7 @@ import ast
 import operator
 import re
 import warnings
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import reduce
 from itertools import pairwise
@@ -98,6 +98,16 @@ class TermResult:
     """The rows in which one of its columns is undefined."""
     thresholds: dict[str, float]
     """The values of its quantiles, such as `p10 of motion`."""
+
+
+@dataclass(frozen=True)
+class Range:
+    """The values of one measure that a term allows; None for a side without a limit."""
+
+    operand: str
+    """The measure, such as `motion` or `video.motion`."""
+    low: float | None = None
+    high: float | None = None
 
 
 def parse_expression(text: str) -> Expression:
@@ -212,6 +222,39 @@ def evaluate_terms(expression: Expression, table: FrameTable) -> Iterator[TermRe
         yield TermResult(text, rows, evaluator.undefined, evaluator.thresholds)
 
 
+def enclose_term(text: str, condition: _Condition) -> str:
+    """Return the text of a term in a form that `and` can join with others."""
+    is_choice = isinstance(condition, _Combination) and condition.kind == "or"
+    return f"({text})" if is_choice else text
+
+
+def find_range(condition: _Condition, thresholds: Mapping[str, float]) -> Range | None:
+    """Return the range of a term such as `1 < motion <= p90`; None if it is anything else.
+
+    `thresholds` are those of its `TermResult`.
+    """
+    if not isinstance(condition, _Combination) or condition.kind != "and":
+        return None
+    operands = set()
+    limits: dict[str, float] = {}
+    for part in condition.parts:
+        if not isinstance(part, _Comparison) or part.compare in (operator.eq, operator.ne):
+            return None
+        column, limit = (part.left, part.right) if part.left.is_column else (part.right, part.left)
+        is_above = (part.compare in (operator.gt, operator.ge)) == part.left.is_column
+        side = "low" if is_above else "high"
+        if column.value not in MEASURES or limit.is_column or side in limits:
+            return None
+        operands.add(str(column))
+        is_quantile = limit.kind == "quantile"
+        limits[side] = thresholds[_name_quantile(limit, column)] if is_quantile else limit.value
+    return Range(operands.pop(), **limits) if len(operands) == 1 else None
+
+
+def _name_quantile(quantile: _Operand, column: _Operand) -> str:
+    return f"p{quantile.value:g} of {column}"
+
+
 class _Evaluator:
     """Evaluates a condition, and notes its thresholds and undefined values on the way."""
 
@@ -248,7 +291,7 @@ class _Evaluator:
             return operand.value
         if operand.kind == "quantile":
             threshold = float(np.nanpercentile(self._read_column(opposite), operand.value))
-            self.thresholds[f"p{operand.value:g} of {opposite}"] = threshold
+            self.thresholds[_name_quantile(operand, opposite)] = threshold
             return threshold
         values = self._read_column(operand)
         return values[self._table.video_of_row] if operand.kind == "median" else values

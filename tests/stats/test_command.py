@@ -104,6 +104,38 @@ def test_findings_name_each_video_and_its_frames(clips, vsodpipe):
         assert text in out
 
 
+@pytest.mark.parametrize("pan", [0, 2])
+@pytest.mark.parametrize("moving", [range(FRAMES), range(5, 7)])
+def test_a_small_object_is_not_taken_for_stillness(stats, tmp_path, pan, moving):
+    frames = render(1, pan=pan)[0]
+    for t in moving:
+        frames[t, 40:44, 30 + 5 * t : 34 + 5 * t] = (255, 0, 0) if t % 2 else (255, 255, 255)
+    write(tmp_path / "datasets/clips/ball", frames)
+    value = stats("clips")
+    assert value["videos"][0]["object_motion"] < 0.15 and value["findings"] == []
+
+
+def test_an_object_on_a_plain_ground_is_not_taken_for_the_camera(stats, tmp_path):
+    frames = np.full((FRAMES, HEIGHT, WIDTH, 3), 128, np.uint8)
+    for t in range(FRAMES):
+        frames[t, 18:78, 20 + 2 * t : 80 + 2 * t] = make_texture(1, 60, 60)
+    write(tmp_path / "datasets/clips/box", frames)
+    assert stats("clips")["findings"] == []
+
+
+def test_distributions_have_the_names_and_quantiles_of_where(clips, stats, vsodpipe):
+    value = stats("clips")
+    motion = value["distributions"]["motion"]
+    assert sum(motion["counts"]) == 49 - 6 - 3 - 1, "all but last frames, black ones and a cut"
+    assert sum(value["distributions"]["video.mask_area"]["counts"]) == 2
+    assert vsodpipe("manifest", "clips", "--where", "motion > p10", "--name", "a")[0] == 0
+    (threshold,) = read_split("manifests/a.json").selections[0].thresholds.values()
+    assert motion["p10"] == pytest.approx(threshold, abs=1e-4)
+    out = vsodpipe("stats", "clips")[1]
+    assert re.search(r"video +frames +motion +camera_motion +object_motion +warp_error", out)
+    assert re.search(r"object_motion +% of diagonal( +[\d.]+){5} +[▁-█]", out)
+
+
 def test_csv_leaves_the_undefined_empty_and_names_text(clips, stats, tmp_path):
     stats("clips", "--csv", "frames.csv")
     with open(tmp_path / "frames.csv", newline="") as file:

@@ -97,3 +97,18 @@ def test_anything_else_is_refused(table, text, message):
 def test_a_column_without_any_value_is_an_error(table):
     with pytest.raises(DataError, match="needs masks"):
         evaluate("not mask_jump > 0.5", table)
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("1 < motion <= 3", where.Range("motion", 1, 3)),
+        ("2 >= video.motion", where.Range("video.motion", None, 2)),
+        ("motion > p50", where.Range("motion", 2.5, None)),
+        *((text, None) for text in ("motion == 1", "motion > object_motion", "frame > 1")),
+        *((text, None) for text in ("not motion > 1", "duplicate", "motion > 1 < object_motion")),
+    ],
+)
+def test_a_term_tells_its_range(table, text, expected):
+    ((_, condition),) = where.parse_expression(text).terms
+    assert where.find_range(condition, evaluate(text, table)[0].thresholds) == expected

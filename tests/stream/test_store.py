@@ -149,7 +149,9 @@ def test_memory_is_kept_for_whole_batches_only(source: Source) -> None:
         for number in range(1, 6):
             kept = found.batch([(0, 0, n) for n in range(number)])
             del kept
-        shapes = {shape[:1] + shape[2:4] for shape, _ in found._builders[True, False]._buffers._held}
+        shapes = {
+            shape[:1] + shape[2:4] for shape, _ in found._builders[True, False]._buffers._held
+        }
         assert shapes == {(number, *size) for number in range(1, 6)}, (
             "expected memory for whole batches only"
         )
