@@ -66,6 +66,14 @@ class VideoResults:
         """Number of frames that `complete` has to read."""
         return sum(len(self.videos[number][1].frames) for number in self.missing)
 
+    def compute_fingerprint(self) -> str:
+        """Return a hash of the names, the cuts and the content of all videos."""
+        names = [
+            (reader.split.dataset, video.name, video.cuts, [frame.name for frame in video.frames])
+            for reader, video in self.videos
+        ]
+        return hashlib.sha256(ascii((names, self._inputs)).encode()).hexdigest()[:16]
+
     def complete(self, reporter: Reporter, cluster: str | None = None) -> list[Arrays]:
         """Return the arrays of every video. Raises DataError for data that cannot be read."""
         if self.missing:

@@ -1,31 +1,32 @@
 // The videos of `vsodpipe stats --json` as a sortable table, and what deserves a look.
-// Used by the report and by the service's page: renderStats(element, stats).
+// Used by the report and by the service's page: renderStats(element, stats, onpick).
+// With onpick(video, frame), rows, plots and findings can be clicked; frame is a position or a name.
+// It returns highlight(name of a video), and mark({countKept, isKept, getSide}) for a selection.
 "use strict";
 
 globalThis.renderStats = (() => {
   const SVG = new DOMParser().parseFromString("<svg>", "text/html").body.firstChild.namespaceURI;
-  const PLOT_WIDTH = 120;
+  const PLOT_WIDTH = 96;
   const PLOT_HEIGHT = 26;
   const MIN_PLOT_TOP = 0.5; // percent of the diagonal; below it, noise would look like motion
   const ROWS_PER_PAGE = 50;
+  const MORE_ROWS = 200;
   const MAX_FINDINGS = 25; // of one kind
-  const NUMBERS = [
-    { key: "frames", title: "frames", digits: 0 },
-    { key: "motion", title: "motion", digits: 2 },
-    { key: "camera_motion", title: "camera", digits: 2 },
-    { key: "object_motion", title: "object", digits: 2 },
-    { key: "warp_error", title: "warp error", digits: 1 },
-    { key: "brightness", title: "brightness", digits: 0 },
-    { key: "sharpness", title: "sharpness", digits: 1 },
-    { key: "mask_area", title: "mask area", digits: 3 },
-    { key: "max_mask_jump", title: "max mask jump", digits: 2, help: "mask_jump" },
-  ];
 
   function make(tag, className, ...children) {
     const element = document.createElement(tag);
     if (className) element.className = className;
     element.append(...children);
     return element;
+  }
+
+  function makeButton(onclick, ...children) {
+    return Object.assign(make("button", "", ...children), { type: "button", onclick });
+  }
+
+  // A long name may break after its underscores.
+  function breakName(name) {
+    return name.split(/(?<=_)/).flatMap((part) => [part, make("wbr")]);
   }
 
   function makeSvg(tag, attributes) {
@@ -47,7 +48,18 @@ globalThis.renderStats = (() => {
       .join("");
   }
 
-  function plotMotion(video) {
+  // One band for each column of pixels whose frame is not selected.
+  function traceRemoved(video, isKept) {
+    const columns = Array.from({ length: PLOT_WIDTH }, (_, x) => x);
+    const isRemoved = (x) => !isKept(video, findFrame(video, (x + 0.5) / PLOT_WIDTH));
+    return columns.filter(isRemoved).map((x) => `M${x} 0h1v${PLOT_HEIGHT}h-1z`).join("");
+  }
+
+  function findFrame(video, share) {
+    return Math.round(Math.max(0, Math.min(1, share)) * (video.frames - 1));
+  }
+
+  function plotMotion(video, marks) {
     const values = Object.values(video.series).flat().filter((value) => value !== null);
     if (!values.length) return "";
     const top = Math.max(MIN_PLOT_TOP, ...values);
@@ -55,26 +67,47 @@ globalThis.renderStats = (() => {
     const plot = makeSvg("svg", { width: PLOT_WIDTH, height: PLOT_HEIGHT, role: "img" });
     plot.append(makeSvg("title", {}));
     plot.firstChild.textContent = label;
+    if (marks.countKept(video) % video.frames) {
+      plot.append(makeSvg("path", { class: "stats-removed", d: traceRemoved(video, marks.isKept) }));
+    }
     for (const [name, series] of Object.entries(video.series)) {
       plot.append(makeSvg("path", { class: `stats-${name}`, d: tracePath(series, top) }));
     }
     return plot;
   }
 
-  function listColumns(stats) {
+  function listColumns(stats, marks, onpick) {
     const has = (key) => stats.videos.some((video) => video[key] !== null);
     const text = (key) => ({ key, title: key, show: (video) => video[key] });
     const columns = Object.keys(stats.flow).length > 1 ? [text("dataset")] : [];
-    columns.push(text("video"));
-    if (has("motion")) columns.push({ title: "over time", show: plotMotion });
-    for (const number of NUMBERS.filter(({ key }) => has(key))) {
-      const show = (video) => video[number.key]?.toFixed(number.digits) ?? "";
-      columns.push({ ...number, show, isNumber: true });
+    // the row takes the click
+    const showName = ({ video }) => (onpick ? makeButton(null, make("bdi", "", video)) : video);
+    columns.push({ ...text("video"), show: showName });
+    if (marks.getSide) {
+      const show = (video) => {
+        const side = marks.getSide(video);
+        return make("span", `stats-side stats-${side.replace(" ", "-")}`, side);
+      };
+      columns.push({ key: "split", title: "split", show, read: marks.getSide });
     }
+    if (has("motion")) columns.push({ title: "over time", show: (video) => plotMotion(video, marks) });
+    const showFrames = (video) => {
+      const kept = marks.countKept(video);
+      return kept < video.frames ? `${kept} of ${video.frames}` : String(kept);
+    };
+    columns.push({ key: "frames", title: "frames", show: showFrames, isNumber: true });
+    const number = (key, measure, title) => {
+      const { unit, decimals } = stats.distributions[measure];
+      const show = (video) => video[key]?.toFixed(decimals) ?? "";
+      return { key, title, show, isNumber: true, help: `${stats.columns[measure]} (${unit})` };
+    };
+    const measures = Object.keys(stats.columns).filter((name) => name in stats.distributions);
+    columns.push(...measures.map((name) => number(name, name, name)));
+    if (has("max_mask_jump")) columns.push(number("max_mask_jump", "mask_jump", "largest jump"));
     if (has("duplicate_of")) {
       const show = ({ duplicate, duplicate_of: name }) =>
         name === null ? "" : `${name} (${Math.max(1, Math.round(100 * duplicate))} %)`;
-      columns.push({ key: "duplicate_of", title: "duplicate of", show, help: "duplicate" });
+      columns.push({ key: "duplicate_of", title: "duplicate_of", show, help: stats.columns.duplicate });
     }
     return columns;
   }
@@ -82,26 +115,51 @@ globalThis.renderStats = (() => {
   // Undefined values come last in either direction.
   function sortVideos(videos, column, sign) {
     const collator = new Intl.Collator(undefined, { numeric: true });
+    const read = column.read ?? ((video) => video[column.key]);
     return [...videos].sort((first, second) => {
-      const [a, b] = [first[column.key], second[column.key]];
+      const [a, b] = [read(first), read(second)];
       if (a === null || b === null) return (a === null) - (b === null);
       return sign * (column.isNumber ? a - b : collator.compare(a, b));
     });
   }
 
-  function renderTable(stats) {
-    const columns = listColumns(stats);
+  function createTable(stats, onpick) {
+    const head = make("thead");
     const body = make("tbody");
-    const more = make("button", "stats-more");
-    more.type = "button";
+    const more = makeButton(() => {
+      limit += MORE_ROWS;
+      fillBody();
+    });
+    more.className = "stats-more";
+    let marks = { countKept: (video) => video.frames };
+    let columns = [];
     let videos = stats.videos;
+    let order = {}; // the key of the sorted column, and its direction
     let limit = ROWS_PER_PAGE;
+    let current = null;
 
+    function makeRow(video) {
+      const makeCell = (column) => make("td", column.isNumber ? "stats-number" : "", column.show(video));
+      const row = make("tr", marks.countKept(video) ? "" : "stats-dropped", ...columns.map(makeCell));
+      row.dataset.video = video.video;
+      if (!onpick) return row;
+      row.onclick = ({ target, clientX }) => {
+        const box = target.closest("svg")?.getBoundingClientRect();
+        onpick(video, box ? findFrame(video, (clientX - box.left) / box.width) : 0);
+      };
+      return row;
+    }
+
+    function highlight(name) {
+      current = name;
+      for (const row of body.rows) row.classList.toggle("stats-current", row.dataset.video === name);
+    }
+
+    // The videos that stay come first.
     function fillBody() {
-      const makeCell = (column, video) =>
-        make("td", column.isNumber ? "stats-number" : "", column.show(video));
-      const makeRow = (video) => make("tr", "", ...columns.map((c) => makeCell(c, video)));
-      body.replaceChildren(...videos.slice(0, limit).map(makeRow));
+      const listed = videos.filter(marks.countKept).concat(videos.filter((video) => !marks.countKept(video)));
+      body.replaceChildren(...listed.slice(0, limit).map(makeRow));
+      highlight(current);
       more.hidden = limit >= videos.length;
       more.textContent = `Show more of the ${videos.length} videos`;
     }
@@ -109,32 +167,29 @@ globalThis.renderStats = (() => {
     function makeHeading(column) {
       const heading = make("th", column.isNumber ? "stats-number" : "");
       heading.scope = "col";
-      heading.title = stats.columns[column.help ?? column.key] ?? "";
-      if (!column.key) {
-        heading.append(column.title);
-        return heading;
-      }
-      const button = make("button", "", column.title);
-      button.type = "button";
-      button.onclick = () => {
-        const current = heading.getAttribute("aria-sort");
-        const isDescending = current ? current === "ascending" : column.isNumber;
+      heading.title = column.help ?? "";
+      if (column.key && column.key === order.key) heading.setAttribute("aria-sort", order.direction);
+      const sort = () => {
+        const isDescending = order.key === column.key ? order.direction === "ascending" : column.isNumber;
+        order = { key: column.key, direction: isDescending ? "descending" : "ascending" };
         for (const cell of heading.parentNode.children) cell.removeAttribute("aria-sort");
-        heading.setAttribute("aria-sort", isDescending ? "descending" : "ascending");
+        heading.setAttribute("aria-sort", order.direction);
         videos = sortVideos(stats.videos, column, isDescending ? -1 : 1);
         fillBody();
       };
-      heading.append(button);
+      heading.append(column.key ? makeButton(sort, ...breakName(column.title)) : column.title);
       return heading;
     }
 
-    more.onclick = () => {
-      limit *= 4;
+    function mark(newMarks) {
+      marks = newMarks;
+      columns = listColumns(stats, marks, onpick);
+      head.replaceChildren(make("tr", "", ...columns.map(makeHeading)));
       fillBody();
-    };
-    fillBody();
-    const head = make("thead", "", make("tr", "", ...columns.map(makeHeading)));
-    return [make("div", "stats-scroll", make("table", "", head, body)), more];
+    }
+
+    mark(marks);
+    return { element: make("div", "stats-scroll", make("table", "", head, body), more), mark, highlight };
   }
 
   function renderLegend(stats) {
@@ -151,14 +206,15 @@ globalThis.renderStats = (() => {
     return legend;
   }
 
-  function renderFindings(stats) {
+  function renderFindings(stats, onpick) {
     const hasSeveral = Object.keys(stats.flow).length > 1;
     const titles = new Set(stats.findings.map((finding) => finding.title));
     return [...titles].map((title) => {
       const findings = stats.findings.filter((finding) => finding.title === title);
-      const items = findings.slice(0, MAX_FINDINGS).map(({ dataset, video, text }) => {
-        const name = hasSeveral ? `${dataset}/${video}` : video;
-        return make("li", "", make("b", "", name), `: ${text}`);
+      const items = findings.slice(0, MAX_FINDINGS).map((finding) => {
+        const name = make("b", "", hasSeveral ? `${finding.dataset}/${finding.video}` : finding.video);
+        const link = onpick ? makeButton(() => onpick(finding, finding.frame), name) : name;
+        return make("li", "", link, `: ${finding.text}`);
       });
       const rest = findings.length - MAX_FINDINGS;
       if (rest > 0) items.push(make("li", "", `and ${rest} more`));
@@ -169,8 +225,11 @@ globalThis.renderStats = (() => {
     });
   }
 
-  return (element, stats) => {
+  return (element, stats, onpick = null) => {
+    const { element: table, mark, highlight } = createTable(stats, onpick);
     element.classList.add("stats");
-    element.replaceChildren(renderLegend(stats), ...renderTable(stats), ...renderFindings(stats));
+    element.classList.toggle("stats-clickable", Boolean(onpick));
+    element.replaceChildren(renderLegend(stats), table, ...renderFindings(stats, onpick));
+    return { mark, highlight };
   };
 })();

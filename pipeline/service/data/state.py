@@ -17,12 +17,15 @@ from vsodpipe.io.text import read_toml
 from vsodpipe.report.runs import read_curves
 from vsodpipe.resolve import names
 from vsodpipe.runtime.hints import has_gpu
-from vsodpipe.service.data import stores
+from vsodpipe.service.data import selection, stores
 from vsodpipe.service.data.inventory import Inventory, build_url, list_video_folders
+from vsodpipe.service.data.manifests import describe_manifests
 from vsodpipe.service.data.runs import describe_runs, find_maps, list_result_folders
 from vsodpipe.service.server.settings import Settings
 from vsodpipe.store.reader import Store
 
+DEFAULT_NETWORK = "dbsnet"
+"""The network that the page proposes."""
 _KEYS = ("img", "gt", "flow")
 
 
@@ -74,6 +77,11 @@ def create_routes(settings: Settings) -> list[BaseRoute]:
         headers = {"cache-control": "private, max-age=3600"} if "v" in request.query_params else {}
         return Response(content, headers=headers, media_type=media_type)
 
+    def list_manifests(request: Request) -> JSONResponse:
+        """List the manifests of a dataset, newest first: videos and expressions by split."""
+        name = request.path_params["dataset"]
+        return JSONResponse({"manifests": describe_manifests(inventory, settings.manifests, name)})
+
     def list_runs(request: Request) -> JSONResponse:
         """List runs: model, stages, checkpoints, scores and URLs of reports."""
         return JSONResponse({"runs": describe_runs(inventory, settings.runs)})
@@ -87,26 +95,38 @@ def create_routes(settings: Settings) -> list[BaseRoute]:
         return JSONResponse({"stages": stages or []})
 
     def describe_machine(request: Request) -> JSONResponse:
-        """List the networks with their stages, and the flow engine that suits this machine."""
+        """List the networks with their stages, and the engine and size that suit this machine."""
         engine = "raft_large" if has_gpu() or settings.cluster else "dis"
-        networks = {name: _list_stages(name) for name in models.names()}
-        return JSONResponse({"has_gpu": has_gpu(), "engine": engine, "networks": networks})
+        networks = {name: list(_read_recipe(name)) for name in models.names()}
+        defaults = {"engine": engine, "network": DEFAULT_NETWORK, "size": _read_training_size()}
+        return JSONResponse({"has_gpu": has_gpu(), **defaults, "networks": networks})
 
     return [
         Route("/api/data", list_datasets, methods=["GET"]),
         Route("/api/data/{dataset}", list_videos, methods=["GET"]),
         Route("/api/data/{dataset}/frames", list_frames, methods=["GET"]),
         Route("/api/data/{dataset}/image", get_image, methods=["GET"]),
+        Route("/api/data/{dataset}/manifests", list_manifests, methods=["GET"]),
+        *selection.create_routes(settings, inventory),
         Route("/api/runs", list_runs, methods=["GET"]),
         Route("/api/curves/{run:path}", get_curves, methods=["GET"]),
         Route("/api/machine", describe_machine, methods=["GET"]),
     ]
 
 
-def _list_stages(network: str) -> list[str]:
+def _read_recipe(network: str) -> dict[str, Any]:
     """Return the stages in a network's recipe file; none for a plug-in, which needs torch."""
     file = Path(str(resources.files("vsodpipe.models") / "networks" / f"{network}.toml"))
-    return list(read_toml(file)) if file.is_file() else []
+    return read_toml(file) if file.is_file() else {}
+
+
+def _read_training_size() -> list[int]:
+    """Return the (height, width) at which the default network trains on this machine."""
+    stages = _read_recipe(DEFAULT_NETWORK)
+    stage = stages["finetune" if has_gpu() else "cpu"]
+    while "size" not in stage.get("data", {}):
+        stage = stages[stage["like"]]
+    return list(stage["data"]["size"])
 
 
 def _open_dataset(inventory: Inventory, request: Request) -> tuple[str, Store | Path]:

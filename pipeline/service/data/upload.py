@@ -89,6 +89,10 @@ class Uploads:
                 upload = await self._finish_upload(request, upload["id"])
         return JSONResponse(upload, 201)
 
+    async def list_unfinished(self, request: Request) -> Response:
+        """List the videos and masks for `pack` whose upload has begun and not ended."""
+        return JSONResponse({"uploads": await run_in_threadpool(self._find_unfinished)})
+
     async def get_upload(self, request: Request) -> Response:
         """Return the state of an upload, also in the header Upload-Offset."""
         upload = await run_in_threadpool(self._read_state, request.path_params["id"])
@@ -151,6 +155,13 @@ class Uploads:
             except (OSError, ValueError, DataError):  # just being deleted
                 continue
         return uploads
+
+    def _find_unfinished(self) -> list[dict[str, Any]]:
+        uploads = []
+        for folder in sorted(self._folder.glob("*")):
+            with suppress(OSError, ValueError, DataError, HTTPException):  # just being deleted
+                uploads.append(self._read_state(folder.name))
+        return [upload for upload in uploads if upload.get("sources")]
 
     def _create_upload(self, about: UploadRequest) -> dict[str, Any]:
         upload_id = secrets.token_hex(16)
@@ -236,6 +247,7 @@ def create_routes(settings: Settings) -> list[BaseRoute]:
     uploads = Uploads(settings)
     return [
         Route("/api/uploads", uploads.start_upload, methods=["POST"]),
+        Route("/api/uploads", uploads.list_unfinished, methods=["GET"]),
         Route("/api/uploads/{id}", uploads.get_upload, methods=["GET"]),
         Route("/api/uploads/{id}", uploads.append_bytes, methods=["PATCH"]),
         Route("/api/uploads/{id}", uploads.delete_upload, methods=["DELETE"]),

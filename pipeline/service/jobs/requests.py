@@ -210,7 +210,8 @@ def _list_locks(kind: str, values: dict[str, Any], data: Path) -> dict[str, bool
         names = [name for value in named for name in ([value] if isinstance(value, str) else value)]
         for name in names or (["*"] if options else []):
             locks |= dict.fromkeys(_find_dataset_groups(name, data), is_exclusive)
-    if kind == "manifest" and "name" in values:
+    if kind == "manifest" and "name" in values:  # it only reads them, so it waits for no training
+        locks = dict.fromkeys(locks, False)
         locks[_get_dataset_group(values["name"])] = True
     uses_engine_only = kind in ("flow", "pack") and "for" not in values
     is_dis = uses_engine_only and values.get("engine") == "dis"  # which needs no device to itself

@@ -1,10 +1,10 @@
 // The main view: one dataset on its way from videos to a report, one step at a time.
 import { at, counted, h, redraw, setChoices } from "./dom.js";
 import { STEPS, findProject, isOpen, linkStep, state } from "./state.js";
-import { drawDataset } from "./step_dataset.js";
+import { drawDataset, startDataset } from "./step_dataset.js";
 import { drawPrepare, findPreparation, startPrepare } from "./step_prepare.js";
 import { drawTrain, listOwnRuns, startTrain } from "./step_train.js";
-import { drawVideos, startVideos } from "./step_videos.js";
+import { countUnsent, drawVideos, startVideos } from "./step_videos.js";
 
 const TITLES = { videos: "Videos", prepare: "Prepare", dataset: "Dataset", train: "Train" };
 const DRAW = { videos: drawVideos, prepare: drawPrepare, dataset: drawDataset, train: drawTrain };
@@ -14,13 +14,16 @@ const summariseSteps = (project) => {
   const { dataset, sources } = project;
   const videos = sources?.videos.length ?? dataset?.videos ?? 0;
   const isPreparing = findPreparation(project).some(isOpen);
-  const isPrepared = dataset?.stores.length > 0 && dataset.manifests.length > 0 && !isPreparing;
+  const unsent = countUnsent(project.name);
+  const unpacked = dataset?.stores.length ? Math.max(0, videos - dataset.videos) : 0;
+  const isPrepared = dataset?.stores.length > 0 && dataset.manifests.length > 0 && !isPreparing && !unsent && !unpacked;
+  const toPrepare = isPreparing ? "in progress" : unpacked ? `${counted(unpacked, "new video")} to add` : "flow, store and split";
   const runs = listOwnRuns(project);
   const engine = dataset?.flow[0]?.engine;
   return {
-    videos: videos || dataset ? [true, videos ? counted(videos, "video") : "still images"] : [false, "drop videos and masks"],
-    prepare: [isPrepared, isPrepared ? `${engine ? `${engine} flow` : "no flow"}, store` : isPreparing ? "in progress" : "flow, store and split"],
-    dataset: [isPrepared, dataset?.frames ? counted(dataset.frames, "frame") : "look at it, stream it"],
+    videos: unsent ? [false, `sending ${counted(unsent, "file")}`] : videos || dataset ? [true, videos ? counted(videos, "video") : "still images"] : [false, "drop videos and masks"],
+    prepare: [isPrepared, isPrepared ? `${engine ? `${engine} flow` : "no flow"}, store` : toPrepare],
+    dataset: [isPrepared, dataset?.frames ? counted(dataset.frames, "frame") : "look, select, stream"],
     train: [runs.some((run) => run.reports.length), runs.length ? counted(runs.length, "run") : "train, evaluate, report"],
   };
 };
@@ -46,5 +49,6 @@ export const startPipeline = () => {
   });
   startVideos();
   startPrepare();
+  startDataset();
   startTrain();
 };

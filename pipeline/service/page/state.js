@@ -10,12 +10,14 @@ export const state = {
   olderJobs: null, // where the next page of jobs starts
   datasets: [],
   sources: [], // uploaded videos and masks, by dataset
+  uploads: [], // those that have begun and not ended
   runs: [],
   kinds: {}, // the JSON Schema of each command
   machine: {}, // its networks, and whether it has a GPU
 };
 
-// "change": draw again; "job" and "progress": of the job in `detail`; "deleted": its number.
+// "change": draw again; "job" and "progress": of the job in `detail`; "deleted": its number;
+// "video": the name of the one in the viewer.
 const bus = new EventTarget();
 export const on = (kind, listener) => bus.addEventListener(kind, (event) => listener(event.detail));
 export const emit = (kind, detail) => bus.dispatchEvent(new CustomEvent(kind, { detail }));
@@ -46,10 +48,12 @@ export const findProject = (name) => ({
 // ---- data ----
 
 let latestRefresh = 0;
+let latestAnswer = 0;
 export const refresh = async () => {
   const request = ++latestRefresh;
-  const answers = await Promise.all(["data", "sources", "runs"].map((path) => ask(`/api/${path}`)));
-  if (request !== latestRefresh) return;
+  const answers = await Promise.all(["data", "sources", "uploads", "runs"].map((path) => ask(`/api/${path}`)));
+  if (request < latestAnswer) return;
+  latestAnswer = request;
   Object.assign(state, ...answers);
   emit("change");
 };

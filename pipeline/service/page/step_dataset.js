@@ -1,11 +1,16 @@
-// Step 3: look at a dataset, see its statistics, and stream it from elsewhere.
+// Step 3: look at a dataset, select from it by its statistics, and stream it from elsewhere.
 import { ask, at, bytes, count, counted, createButton, createCopyButton, createFault, getFileName, h, redraw } from "./dom.js";
+import { drawFilter, hideFilter, showFilter, startFilter } from "./filter.js";
 import { createJobCard } from "./jobs.js";
-import { linkStep, listJobs, state, submitJobs } from "./state.js";
-import { clearViewer, showVideo } from "./viewer.js";
+import { findManifests } from "./manifests.js";
+import { complain, emit, isOpen, linkStep, listJobs, on, state, submitJobs } from "./state.js";
+import { clearViewer, openViewer, setFrameNotes, showVideo } from "./viewer.js";
+
+const SIDES = { train: "train", val: "held out", test: "test" };
 
 let viewerVersion = null; // what the viewer was loaded for
-let statisticsJob = null; // the job whose table is shown
+// What the statistics were loaded for, and then `stats` and their `table`, or a `fault`.
+let statistics = {};
 
 const describeFlow = ({ flow, videos }) => {
   const forms = flow.map((each) => each.form);
@@ -48,33 +53,102 @@ const createStreaming = (store) => {
     state.machine.token && h("p", { class: "note" }, "First set ", h("code", {}, `VSODPIPE_SERVER=${location.origin}`), " and ", h("code", {}, "VSODPIPE_TOKEN"), "."));
 };
 
-const showStatistics = async (job) => {
-  statisticsJob = job.id;
-  const place = h("div");
-  at("statistics").replaceChildren(h("h2", {}, "Statistics"), place);
-  try {
-    renderStats(place, job.summary ?? JSON.parse(await ask(`/api/jobs/${job.id}/output`))); // a job has no large summary
-  } catch (fault) {
-    place.replaceChildren(createFault(fault.message));
-  }
+const nameVideo = (dataset, video) => JSON.stringify([dataset, video]);
+
+// Tell the table and the viewer which frames stay, and on which side of the split each video is.
+const markVideos = () => {
+  const { stats, table, selection, manifest, places } = statistics;
+  const bits = atob(selection?.bits ?? "");
+  const sides = new Map(manifest?.splits.flatMap(({ origin, split, videos }) => videos.map((video) => [nameVideo(origin, video), SIDES[split] ?? "train"])));
+  const locate = ({ dataset, video }) => places.get(nameVideo(dataset, video));
+  const marks = {
+    countKept: (video) => selection?.kept[locate(video).number] ?? video.frames,
+    isKept: (video, frame) => {
+      const row = locate(video).firstRow + frame;
+      return !selection || Boolean(bits.charCodeAt(row >> 3) & (0x80 >> (row & 7)));
+    },
+    getSide: manifest && (({ dataset, video }) => sides.get(nameVideo(dataset, video)) ?? "left out"),
+  };
+  table.mark(marks);
+  setFrameNotes((place, frame) => {
+    const video = stats.videos[locate(place)?.number];
+    return video ? [marks.getSide?.(video) === SIDES.val && SIDES.val, !marks.isKept(video, frame) && "not selected"].filter(Boolean) : [];
+  });
 };
 
-const drawStatistics = ({ name }) => {
-  const job = listJobs().find((each) => each.kind === "stats" && String(each.arguments.names) === name);
-  if (job?.state === "done") return job.id === statisticsJob || showStatistics(job);
-  statisticsJob = null;
-  const compute = () => submitJobs(["stats", { names: [name] }]).catch((fault) => at("statistics").append(createFault(fault.message)));
-  redraw(at("statistics"), h("h2", {}, "Statistics"), job && createJobCard(job),
-    job?.ended !== null && h("p", { class: "soft" }, "Motion, masks and duplicates of each video. ",
-      createButton("Compute statistics", `statistics-${name}`, compute)));
+const showStatistics = (name, stats) => {
+  const places = new Map();
+  let firstRow = 0;
+  for (const [number, { dataset, video, frames }] of stats.videos.entries()) {
+    places.set(nameVideo(dataset, video), { number, firstRow });
+    firstRow += frames;
+  }
+  const onpick = async ({ video }, frame) => {
+    await showVideo(video, frame);
+    at("viewer").scrollIntoView({ block: "nearest" });
+  };
+  Object.assign(statistics, { stats, places, table: renderStats(at("statistics"), stats, onpick), selection: null, manifest: null });
+  showFilter(name, stats, (selection) => {
+    statistics.selection = selection;
+    markVideos();
+  });
+};
+
+const hideStatistics = () => {
+  Object.assign(statistics, { stats: null, table: null });
+  at("statistics").replaceChildren();
+  setFrameNotes(() => []);
+  hideFilter();
+};
+
+const loadStatistics = async (name) => {
+  const { version } = statistics;
+  const answer = await ask(`/api/data/${encodeURIComponent(name)}/statistics`).catch((fault) => fault);
+  if (version !== statistics.version) return;
+  Object.assign(statistics, { isLoading: false, fault: answer instanceof Error && answer.message });
+  if (!answer.version) hideStatistics();
+  else if (answer.version !== statistics.stats?.version) showStatistics(name, answer);
+  emit("change");
+};
+
+const drawStatistics = (dataset) => {
+  const { name, manifests, ...contents } = dataset;
+  const jobs = listJobs().filter((job) => job.kind === "stats" && String(job.arguments.names) === name);
+  const version = JSON.stringify([name, contents, jobs.find((job) => job.state === "done")?.id]);
+  if (name !== statistics.name) hideStatistics();
+  if (version !== statistics.version) {
+    Object.assign(statistics, { name, version, isLoading: true, fault: null });
+    loadStatistics(name);
+  }
+  const { stats, isLoading, fault } = statistics;
+  at("videos").hidden = !stats;
+  if (stats) {
+    drawFilter(dataset);
+    const { manifest } = findManifests(dataset);
+    if (manifest !== statistics.manifest) {
+      statistics.manifest = manifest;
+      markVideos();
+    }
+    return redraw(at("measuring"));
+  }
+  const [job] = jobs;
+  const compute = () => submitJobs(["stats", { names: [name] }]).catch(complain);
+  const offer = () => h("p", { class: "soft" }, "Measure motion, masks and duplicates, to select videos and frames by them. ",
+    createButton("Compute statistics", `statistics-${name}`, compute));
+  redraw(at("measuring"), fault && createFault(fault), job && !(isLoading && job.state === "done") && createJobCard(job),
+    !(job && isOpen(job)) && (isLoading ? h("p", { class: "soft", role: "status" }, "Loading the statistics…") : offer()));
 };
 
 export const drawDataset = ({ name, dataset }) => {
   const isReadable = Boolean(dataset) && !dataset.problem;
-  const version = JSON.stringify([dataset, state.runs.map((run) => run.maps)]);
-  if (version !== viewerVersion) isReadable ? showVideo(name) : clearViewer();
+  const version = JSON.stringify([{ ...dataset, manifests: null }, state.runs.map((run) => run.maps)]);
+  if (version !== viewerVersion) isReadable ? openViewer(name) : clearViewer();
   viewerVersion = version;
-  at("statistics").hidden = !isReadable;
+  at("listing").hidden = !isReadable;
+  if (!isReadable) {
+    hideStatistics();
+    statistics = {};
+  }
   if (!dataset) {
     const hint = name ? "This dataset is not prepared yet. " : "Choose a dataset above, or ";
     return redraw(at("about"), h("p", { class: "soft" }, hint, h("a", { href: linkStep(name ? "prepare" : "videos", name) }, name ? "Prepare it" : "drop videos"), "."));
@@ -82,4 +156,9 @@ export const drawDataset = ({ name, dataset }) => {
   if (!isReadable) return redraw(at("about"), createFault(dataset.problem));
   redraw(at("about"), dataset.stores.length && createStreaming(dataset.stores[0]), createFacts(dataset));
   drawStatistics(dataset);
+};
+
+export const startDataset = () => {
+  startFilter();
+  on("video", (video) => statistics.table?.highlight(video));
 };

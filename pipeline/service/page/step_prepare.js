@@ -1,23 +1,29 @@
 // Step 2: compute the flow, pack a store and split it, with one button.
-import { ask, at, attempt, bytes, counted, duration, h, redraw, setChoices } from "./dom.js";
+import { ask, at, attempt, bytes, counted, createButton, createFault, duration, h, redraw, setChoices } from "./dom.js";
 import { createJobCard } from "./jobs.js";
-import { cancelJob, emit, findProject, isOpen, linkStep, listJobs, readAddress, state, submitJobs } from "./state.js";
+import { offerShares } from "./manifests.js";
+import { cancelJob, complain, emit, findProject, isOpen, linkStep, listJobs, readAddress, refresh, state, submitJobs } from "./state.js";
+import { countUnsent, listUploadFaults } from "./step_videos.js";
 
 const ENGINES = { dis: "DIS: fast on a CPU", raft_small: "RAFT-small", raft_large: "RAFT-large: for a GPU" };
 const COMPRESSIONS = { raw: "None: loads fastest", lossless: "Lossless", jpeg: "JPEG", small: "JPEG, smaller", video: "Video: smallest" };
 const TITLES = { flow: "Compute the flow", pack: "Pack the store", manifest: "Write the manifest", stats: "Measure the videos" };
-const SPLIT = /_(train|val|test)$/;
+const SIZES = [
+  ["384", "384 × 384"], ["256", "256 × 256"], ["512", "512 × 512"],
+  ["short:384", "384 on the short side"], ["480p", "480p"], ["native", "Original size"],
+];
+const POLL_MS = 3000; // while another page uploads
 const ESTIMATE_DELAY_MS = 300;
 
 const estimates = new Map(); // request -> the number of its job, or why it was refused
 let estimateTimer = 0;
+let pollTimer = 0;
 let isFirstDraw = true;
 
 // What the dataset already has is kept, so it cannot be chosen.
-const listFixedFields = ({ name, dataset, sources }) => {
+const listFixedFields = ({ dataset }) => {
   const hasStore = dataset?.stores.length > 0;
-  const videos = Math.max(sources?.videos.length ?? 0, dataset?.videos ?? 0);
-  return { engine: hasStore || dataset?.flow.length > 0, size: hasStore, compression: hasStore, "hold-out": videos < 2 || SPLIT.test(name) };
+  return { engine: hasStore || dataset?.flow.length > 0, size: hasStore, compression: hasStore };
 };
 
 // The arguments of `pack`; null for a store without new videos.
@@ -38,14 +44,14 @@ const planJobs = async (project) => {
   }
   const pack = buildPackArguments(project);
   if (pack) jobs.push(["pack", pack]);
-  const holdOut = !at("hold-out").disabled && Number(at("hold-out").value);
+  const holdOut = Number(at("hold-out").value);
   return [...jobs, ["manifest", { names: [name], ...(holdOut ? { hold_out: holdOut } : {}) }], ["stats", { names: [name] }]];
 };
 
 // The jobs of the dataset's latest preparation, in their order.
 export const findPreparation = ({ name }) => {
   const isOwn = ({ kind, arguments: values }) =>
-    kind in TITLES && !values.dry_run && (values.out === `${name}.zarr` || [values.name, ...(values.names ?? [])].includes(name));
+    kind in TITLES && !values.dry_run && !(kind === "manifest" && values.name) && (values.out === `${name}.zarr` || [values.name, ...(values.names ?? [])].includes(name));
   const order = Object.keys(TITLES);
   const jobs = [];
   for (const job of name ? listJobs().filter(isOwn) : []) {
@@ -92,8 +98,24 @@ const showSettings = ({ dataset }) => {
   const existing = dataset?.flow[0]?.engine ?? (store && "none");
   setChoices(at("engine"), label(existing ? [existing] : engine.examples, ENGINES), isFirstDraw || at("engine").disabled ? state.machine.engine : undefined);
   setChoices(at("compression"), label(compression.examples, COMPRESSIONS), store?.compression);
-  at("size").querySelector("[data-stored]")?.remove();
-  if (store) at("size").append(h("option", { selected: true, "data-stored": true }, store.size ? `${store.size[1]} × ${store.size[0]}` : "Several sizes"));
+  const [height, width] = store?.size ?? state.machine.size;
+  const stored = [["", store?.size ? `${width} × ${height}` : "Several sizes"]];
+  setChoices(at("size"), store ? stored : [[`${height}x${width}`, `${width} × ${height}, as in training`], ...SIZES]);
+};
+
+// Say which files have not arrived; return whether any still may.
+const drawUploads = ({ name }) => {
+  const unsent = countUnsent(name);
+  const unfinished = unsent ? [] : state.uploads.filter((upload) => upload.sources === name);
+  const discard = (upload) => ask(`/api/uploads/${upload.id}`, { method: "DELETE" }).then(refresh).catch(complain);
+  redraw(at("unsent"), unsent && h("p", { class: "warning" }, `Still sending ${counted(unsent, "file")}. Prepare is possible after the upload.`),
+    ...unfinished.map((upload) => h("p", { class: "warning" },
+      `The upload of ${upload.name} is at ${bytes(upload.offset)} of ${bytes(upload.bytes)}. Wait for it, drop the file again, or `,
+      createButton("go on without it", `discard-${upload.id}`, () => discard(upload), { class: "link" }), ".")),
+    ...listUploadFaults(name).map((fault) => createFault(`Not uploaded: ${fault}`)));
+  clearTimeout(pollTimer);
+  if (unfinished.length) pollTimer = setTimeout(() => refresh().catch(complain), POLL_MS);
+  return unsent > 0 || unfinished.length > 0;
 };
 
 const describeResult = ({ kind, summary, message }) =>
@@ -105,8 +127,13 @@ export const drawPrepare = (project) => {
   for (const [id, isFixed] of Object.entries(listFixedFields(project))) at(id).disabled = isFixed;
   const jobs = findPreparation(project);
   const isRunning = jobs.some(isOpen);
-  at("prepare").querySelector("button").disabled = isRunning || !(project.sources?.videos.length || project.dataset);
-  if (!isRunning) redraw(at("estimate"), ...describeEstimate(project));
+  const { name, dataset, sources } = project;
+  // a still image counts as a video
+  offerShares(at("hold-out"), name, Math.max(sources?.videos.length ?? 0, dataset?.videos || dataset?.frames || 0));
+  const isUploading = drawUploads(project);
+  at("prepare").querySelector("button.main").disabled = isRunning || isUploading || !(sources?.videos.length || dataset);
+  if (isUploading) clearTimeout(estimateTimer);
+  if (!isRunning) redraw(at("estimate"), ...(isUploading ? ["The estimate follows the upload."] : describeEstimate(project)));
   const isDone = project.dataset && jobs.length > 0 && jobs.every((job) => job.state === "done" || job.kind === "stats");
   redraw(at("preparation"), ...jobs.map((job) => createJobCard({ ...job, message: describeResult(job) }, TITLES[job.kind])),
     isDone && h("a", { class: "button main", href: linkStep("dataset", project.name), "data-key": "next" }, "Next: look at the dataset"),
@@ -121,6 +148,10 @@ export const startPrepare = () => {
   form.addEventListener("change", () => emit("change"));
   form.addEventListener("submit", (event) => {
     event.preventDefault();
-    attempt(form.querySelector(".fault[role=alert]"), async () => submitJobs(...await planJobs(findProject(readAddress().name))));
+    attempt(form.querySelector(":scope > .fault"), async () => {
+      await refresh(); // another page may have begun an upload
+      const project = findProject(readAddress().name);
+      if (!drawUploads(project)) await submitJobs(...await planJobs(project));
+    });
   });
 };

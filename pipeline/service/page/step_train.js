@@ -1,7 +1,9 @@
 // Step 4: train a network, watch its curves, evaluate it, and open the report.
 import { createChart } from "./chart.js";
 import { ask, at, attempt, createButton, createFault, getFileName, h, name, redraw, setChoices, table, when } from "./dom.js";
+import { findUnsavedExpression } from "./filter.js";
 import { createJobCard } from "./jobs.js";
+import { chooseManifest, describeManifest, findExpression, findManifests } from "./manifests.js";
 import { complain, emit, isOpen, listJobs, on, readAddress, refresh, state, submitJobs } from "./state.js";
 
 const CURVES_MS = 1500; // between two updates of the curves of a running training
@@ -10,7 +12,6 @@ const STAGES = { cpu: "cpu: minutes on a CPU", debug: "debug: a trial" };
 const MINOR_METRIC = / (rec|dec)$/; // recall and decay are left to the report
 
 let shownDataset = null;
-let proposedManifest = null;
 let chosenRun = null; // the name of the run that the user picked or started
 let curves = { run: null, version: null, stages: [] };
 let curvesTimer = 0;
@@ -112,18 +113,23 @@ const drawRuns = () => {
 
 const drawForm = ({ dataset }) => {
   const { networks, has_gpu: hasGpu } = state.machine;
-  const manifests = [...new Set(state.datasets.flatMap((each) => each.manifests))].map(getFileName);
-  const own = dataset?.manifests.map(getFileName)[0]; // NAME-split.json comes before NAME.json
-  setChoices(at("manifest"), manifests.map((each) => [each, each]), own === proposedManifest ? undefined : own);
-  proposedManifest = own;
+  const { list, manifest, isPending } = dataset ? findManifests(dataset) : {};
+  const manifests = list?.map((each) => each.name) ?? [...new Set(state.datasets.flatMap((each) => each.manifests))].map(getFileName);
+  setChoices(at("manifest"), manifests.map((each) => [each, each]), manifest?.name);
+  const where = dataset && findExpression(manifest, dataset.name);
+  at("train-data").textContent = isPending ? "Waiting for the manifest…" : manifest ? `${describeManifest(manifest)}.${where ? ` Selected by: ${where}` : ""}` : "";
+  const unsaved = dataset && !isPending && findUnsavedExpression(dataset.name, manifest);
   const stages = networks[at("network").value];
   setChoices(at("stage"), [["", "default for this machine"], ...stages.map((stage) => [stage, STAGES[stage] ?? stage])]);
   at("epochs").disabled = !at("stage").value; // of which stage would they be?
-  at("train").querySelector("button").disabled = !manifests.length;
+  at("train").querySelector("button").disabled = !manifests.length || isPending;
   const isSlow = !hasGpu && !(at("stage").value ? /^(cpu|debug)/.test(at("stage").value) : stages.includes("cpu"));
-  at("train-note").textContent = !manifests.length ? "There is no manifest yet. Prepare a dataset first."
-    : dataset && !dataset.masks && at("manifest").value === own ? "This dataset has no masks, which most networks need."
-      : isSlow ? "This server has no GPU, so this recipe may take days." : "";
+  at("train-note").textContent = [
+    !manifests.length && !isPending && "There is no manifest yet. Prepare a dataset first.",
+    unsaved && `The selection ${unsaved} is not in this manifest. Save it in the step Dataset.`,
+    dataset && !dataset.masks && "This dataset has no masks, which most networks need.",
+    isSlow && "This server has no GPU, so this recipe may take days.",
+  ].filter(Boolean).join(" ");
 };
 
 export const drawTrain = (project) => {
@@ -145,7 +151,8 @@ const startTraining = async () => {
   let run = stem;
   for (let number = 2; taken.has(run); number++) run = `${stem}-${number}`;
   // Recipes name public datasets. Only the stage for a CPU takes any, and a setting would replace it.
-  const isOwnData = state.datasets.some((dataset) => !dataset.is_official && dataset.manifests.map(getFileName).includes(manifest));
+  const isListed = (dataset) => dataset.name === shownDataset || dataset.manifests.map(getFileName).includes(manifest);
+  const isOwnData = state.datasets.some((dataset) => !dataset.is_official && isListed(dataset));
   const isCpuDefault = !stage && !state.machine.has_gpu && state.machine.networks[model].includes("cpu");
   const set = [isOwnData && !isCpuDefault && "data.datasets=[]", stage && at("epochs").value && `epochs=${at("epochs").value}`].filter(Boolean);
   await submitJobs(["train", { model, manifest, run: `runs/${run}`, ...(stage && { stage: [stage] }), ...(set.length && { set }) }]);
@@ -155,7 +162,8 @@ const startTraining = async () => {
 
 export const startTrain = () => {
   const form = at("train");
-  setChoices(at("network"), Object.keys(state.machine.networks).map((network) => [network, network]), "dbsnet");
+  setChoices(at("network"), Object.keys(state.machine.networks).map((network) => [network, network]), state.machine.network);
+  at("manifest").addEventListener("change", ({ target }) => readAddress().name && chooseManifest(target.value));
   form.addEventListener("change", () => emit("change"));
   form.addEventListener("submit", (event) => {
     event.preventDefault();

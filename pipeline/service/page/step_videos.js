@@ -1,12 +1,16 @@
 // Step 1: upload videos and masks, and see which belong together.
 import { ask, at, bytes, count, counted, createButton, createFault, h, name, redraw, table } from "./dom.js";
-import { complain, findProject, linkStep, readAddress, refresh, state } from "./state.js";
+import { complain, emit, findProject, linkStep, readAddress, refresh, state } from "./state.js";
 import { createArchive, listChosenFiles, sendFile } from "./upload.js";
 
 const IMAGE = /\.(png|jpe?g|jfif|bmp|webp|p[pg]m|tiff?)$/i;
 const HIDDEN = /(^|\/)(\.|__MACOSX\/)/;
 let uploads = Promise.resolve(); // files are sent one after the other
-let unsent = 0;
+const unsent = []; // the dataset of each file that waits or is being sent
+const faults = new Map(); // by dataset: why files of the latest drop were not taken
+
+export const countUnsent = (dataset) => unsent.filter((each) => each === dataset).length;
+export const listUploadFaults = (dataset) => faults.get(dataset) ?? [];
 
 const proposeName = () => {
   const names = [...state.datasets, ...state.sources].map((each) => each.name);
@@ -25,10 +29,12 @@ const sendSource = async (file, dataset) => {
   try {
     await sendFile(file, { sources: dataset }, bar, bar.nextSibling);
   } catch (fault) {
-    at("source-faults").append(createFault(fault.message));
+    faults.get(dataset).push(fault.message);
   }
-  at("sending").hidden = --unsent === 0;
-  await refresh().catch(complain);
+  await refresh().catch(complain); // first, so that Prepare knows of this file
+  unsent.shift();
+  at("sending").hidden = !unsent.length;
+  emit("change");
 };
 
 // Add files, {path, file} each, to the dataset in the address or to a new one.
@@ -46,8 +52,9 @@ export const addSources = (files) => {
   const masks = visible.filter(({ path }) => IMAGE.test(path));
   const queue = visible.filter(({ path }) => !IMAGE.test(path)).map(({ file }) => file);
   if (masks.length) queue.push(createArchive("masks.tar", masks));
-  if (!unsent) at("source-faults").replaceChildren();
-  unsent += queue.length;
+  if (!countUnsent(dataset)) faults.set(dataset, []);
+  unsent.push(...queue.map(() => dataset));
+  emit("change");
   for (const file of queue) uploads = uploads.then(() => sendSource(file, dataset));
 };
 
@@ -85,13 +92,15 @@ export const drawVideos = (project) => {
   const remark = !dataset ? "No videos yet."
     : acceptsVideos(project) ? `Its store has ${counted(dataset.videos, "video")}. Those that you drop are added to it.`
       : "This dataset is on the server as image files. Videos that you drop make a new dataset.";
-  const canGoOn = (sources?.videos.length || dataset) && !unsent;
+  const canGoOn = (sources?.videos.length || dataset) && !countUnsent(project.name);
+  redraw(at("source-faults"), ...listUploadFaults(project.name).map(createFault));
   redraw(at("sources"),
     ...(sources ? listSources(sources) : [h("p", { class: "soft" }, remark)]),
     canGoOn && h("a", { class: "button main", href: linkStep("prepare", project.name), "data-key": "next" }, "Next: prepare"));
 };
 
 export const startVideos = () => {
+  addEventListener("beforeunload", (event) => unsent.length && event.preventDefault());
   for (const input of [at("source-files"), at("source-folder")]) {
     input.addEventListener("change", () => {
       if (input.files.length) addSources(listChosenFiles(input.files));

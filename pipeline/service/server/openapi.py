@@ -20,6 +20,8 @@ _QUERIES = {
     "/api/jobs": {"state": "string", "limit": "integer", "before": "integer"},
     "/api/data/{dataset}/frames": {"video": "string"},
     "/api/data/{dataset}/image": {"video": "string", "frame": "integer", "key": "string"},
+    "/api/data/{dataset}/selection": {"where": "string", "version": "string"},
+    "/api/data/{dataset}/overlay": {"video": "string", "frame": "string"},
     "/api/events": {"job": "integer"},
 }
 """Query parameters of GET requests."""

@@ -1,0 +1,56 @@
+// The manifests of the dataset in the address, and the one that the steps Dataset and Train show.
+import { ask, counted, setChoices } from "./dom.js";
+import { complain, emit, isOpen, listJobs } from "./state.js";
+
+const SHARES = [["0.1", "10 %"], ["0.2", "20 %"], ["0.3", "30 %"], ["", "None"]];
+const DEFAULT_SHARE = "0.2";
+const HELD_OUT = /_(val|test)$/i;
+
+let known = { dataset: null, version: null, list: [], chosen: null, isLoading: false };
+
+export const listManifestJobs = (dataset) =>
+  listJobs().filter(({ kind, arguments: values }) => kind === "manifest" && (values.names?.includes(dataset) ?? true));
+
+const identify = (manifest) => `${manifest?.name} ${manifest?.modified}`;
+
+const loadManifests = async (mine) => {
+  const { version } = mine;
+  const { manifests } = await ask(`/api/data/${encodeURIComponent(mine.dataset)}/manifests`);
+  if (mine !== known || version !== mine.version) return;
+  // one that was just written takes over
+  const isStillChosen = identify(manifests[0]) === identify(mine.list[0]) && manifests.some(({ name }) => name === mine.chosen);
+  Object.assign(mine, { list: manifests, chosen: isStillChosen ? mine.chosen : manifests[0]?.name, isLoading: false });
+  emit("change");
+};
+
+// Return the manifests of a dataset, newest first, the chosen one, and whether that may still change.
+export const findManifests = (dataset) => {
+  if (dataset.name !== known.dataset) known = { dataset: dataset.name, version: null, list: [], chosen: null };
+  const jobs = listManifestJobs(dataset.name);
+  const version = JSON.stringify([dataset.manifests, jobs.filter((job) => job.state === "done").map((job) => job.id)]);
+  if (version !== known.version) loadManifests(Object.assign(known, { version, isLoading: true })).catch(complain);
+  const manifest = known.list.find(({ name }) => name === known.chosen);
+  return { list: known.list, manifest, identity: identify(manifest), isPending: known.isLoading || jobs.some(isOpen) };
+};
+
+export const chooseManifest = (name) => {
+  known.chosen = name;
+  emit("change");
+};
+
+// The expression with which a manifest selects from a dataset; empty unless there is exactly one.
+export const findExpression = (manifest, dataset) => {
+  const where = manifest?.splits.find(({ origin }) => origin === dataset)?.where ?? [];
+  return where.length === 1 ? where[0] : "";
+};
+
+export const describeManifest = ({ splits }) => splits.map(({ dataset, split, videos, frames }) =>
+  `${dataset}: ${counted(videos.length, "video")}, ${counted(frames, "frame")}${split === "val" ? ", held out" : ""}`).join(". ");
+
+// Offer the shares for validation, or say why a dataset with so many videos cannot be split.
+export const offerShares = (select, dataset, videos) => {
+  const reason = HELD_OUT.test(dataset) ? "this is no training data" : videos < 2 ? "needs two videos" : "";
+  if (select.options.length && !select.disabled) select.dataset.share = select.value;
+  setChoices(select, reason ? [["", `None: ${reason}`]] : SHARES, select.dataset.share ?? DEFAULT_SHARE);
+  select.disabled = Boolean(reason);
+};
