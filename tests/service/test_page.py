@@ -22,9 +22,10 @@ pytest.importorskip("starlette", reason="the extra serve is not installed")
 from helpers.browser import chromium, expect
 from helpers.serving import Server, Stuck, serving
 from helpers.videos import write_file
-from vsodpipe import synthetic
+from vsodpipe import VideoDataset, synthetic
 from vsodpipe.io.files import write_bytes
 from vsodpipe.io.images import encode_png
+from vsodpipe.manifest.schema import read_manifest
 
 pytestmark = pytest.mark.checkout
 
@@ -117,6 +118,11 @@ def test_datasets_and_runs_are_listed(page: Any) -> None:
     open_step(page, "Prepare")
     expect(page.get_by_label("Flow engine")).to_have_value("dis")
     expect(page.get_by_label("Flow engine")).to_be_disabled()
+    share = page.get_by_label("Videos for validation")
+    expect(share).to_have_value("0.2")
+    expect(share).to_be_enabled()
+    page.evaluate("location.hash = '#prepare/TINY_test'")
+    expect(share).to_have_text("None: this is no training data")
     open_step(page, "Train")
     run, model, stages, _, scores, report = cells(page, "runs", 0)
     assert (run, model, stages, report) == ("mine", HOSTILE, "debug", "report.html")
@@ -196,6 +202,105 @@ def test_from_videos_to_a_report_by_clicks(page: Any, server: Server, tmp_path: 
     expect(page.locator("#run .scores")).to_contain_text("J&F")
     page.get_by_role("link", name="Jobs").click()
     assert str(server.log.parent) not in page.locator("#past").inner_text()
+
+
+def test_from_an_upload_over_a_dragged_selection_to_training(page, server, tmp_path) -> None:
+    names = ["dark", *(f"clip{seed}" for seed in range(1, 5))]
+    for seed, name in enumerate(names):
+        clip = synthetic.make_clip(seed + 10, 8, size=(64, 96))
+        frames = clip.img // (8 if name == "dark" else 1)
+        frames[3] //= 8 if name == "clip1" else 1
+        write_file(tmp_path / f"{name}.mp4", frames)
+        for number, mask in enumerate(clip.gt):
+            file = tmp_path / "masks" / name / f"{number:05d}.png"
+            write_bytes(file, encode_png((mask > 0) * np.uint8(255)))
+    held = []
+    page.route("**/api/uploads/*", lambda route: held.append(route), times=1)
+    page.get_by_label("Name of the new dataset").fill("lab")
+    with page.expect_request("**/api/uploads/*"):
+        drop_files(page, "#source-drop", sorted(tmp_path.glob("*.mp4")))
+    page.get_by_label("Choose a folder of masks").set_input_files(tmp_path / "masks")
+    open_step(page, "Prepare")
+    prepare = page.get_by_role("button", name="Prepare")
+    expect(page.locator("#unsent")).to_contain_text("Still sending 6 files")
+    expect(prepare).to_be_disabled()
+    onlooker = page.context.new_page()
+    onlooker.goto(page.url)
+    expect(onlooker.locator("#unsent")).to_contain_text("The upload of clip1.mp4 is at 0 B")
+    onlooker.close()
+    held[0].continue_()
+    expect(page.get_by_label("Frame size")).to_have_value(re.compile("256x448|384x640"))
+    page.get_by_label("Frame size").select_option("native")
+    prepare.click(timeout=JOB_MS)
+    page.get_by_role("link", name="Next: look").click(timeout=JOB_MS)
+
+    kept = page.locator("#kept")
+    expect(kept).to_have_text("5 of 5 videos stay 40 of 40 frames stay", timeout=JOB_MS)
+    where = page.get_by_label("Keep the frames where")
+    where.fill("brigtness > 1")
+    expect(page.locator("#where-fault")).to_contain_text("Did you mean brightness?")
+    expect(page.get_by_role("button", name="Save")).to_be_disabled()
+    where.fill("frame > 0 or video == 'clip2'")
+    expect(kept).to_contain_text("36 of 40 frames")
+    page.get_by_role("radio", name="frames").check()
+    for start in (0.9, 0.25):  # the second range replaces the first
+        box = page.locator("[data-operand=brightness] svg").bounding_box()
+        page.mouse.move(box["x"] + start * box["width"], box["y"] + 10)
+        page.mouse.down()
+        page.mouse.move(box["x"] + box["width"] + 5, box["y"] + 10, steps=3)
+        page.mouse.up()
+    expect(kept).to_have_text("4 of 5 videos stay 28 of 40 frames stay")
+    expect(where).to_have_value(re.compile(r"^\(frame .*'\) and brightness >= [\d.]+$"))
+
+    row = page.locator("#statistics tr[data-video=clip1]")
+    expect(row).to_contain_text("6 of 8")
+    plot = row.locator("svg")
+    plot.click(position={"x": plot.bounding_box()["width"] * 3 / 7, "y": 10})
+    expect(page.locator("#viewer output")).to_have_text("frame 00003, 4 of 8")
+    expect(page.get_by_role("combobox", name="Video")).to_have_value("clip1")
+    expect(page.locator("#viewer .notes")).to_contain_text("not selected")
+    page.get_by_label("Mask over frame").check()
+    frame = page.locator("#viewer img").first
+    expect(frame).to_have_attribute("src", re.compile(r"overlay\?video=clip1&frame=00003"))
+    expect(frame).to_have_js_property("complete", True)
+    expect(frame).to_have_js_property("naturalWidth", 96)
+    for width in (390, 1280):
+        page.set_viewport_size({"width": width, "height": 800})
+        check_layout(page, width)
+
+    open_step(page, "Train")
+    expect(page.locator("#train-note")).to_contain_text("is not in this manifest")
+    open_step(page, "Dataset")
+    page.get_by_label("For validation", exact=True).select_option("0.3")
+    page.get_by_role("button", name="Save").click()
+    expect(page.locator("#saved")).to_contain_text("--hold-out=0.3")
+    expect(page.get_by_role("link", name="Train on it")).to_be_visible(timeout=JOB_MS)
+    expect(page.locator("#statistics tr[data-video=dark]")).to_contain_text("left out")
+    sides = dict(cells(page, "statistics", number)[:2] for number in range(5))
+    assert set(sides.values()) == {"train", "held out", "left out"}
+    rejected = {("clip1", 0), ("clip1", 3), ("clip3", 0), ("clip4", 0)}
+    training = [name for name in names if sides[name] == "train"]
+    shown = {(name, number) for name in training for number in range(8)} - rejected
+
+    page.get_by_role("link", name="Train on it").click()
+    expect(page.get_by_label("Manifest")).to_have_value("lab-selection.json")
+    expect(page.locator("#train-data")).to_contain_text(f"{len(shown)} frames. lab_val")
+    page.get_by_label("Recipe").select_option("debug")
+    page.get_by_role("button", name="Train").click()
+    expect(page.get_by_role("button", name="Evaluate")).to_be_visible(timeout=JOB_MS)
+    run = server.log.parent / "runs" / "dbsnet-lab-selection"
+    assert list_trained_frames(run) == shown
+
+
+def list_trained_frames(run: Path) -> set[tuple[str, int]]:
+    """Return the frames of all samples of a run, from the manifest that it has recorded."""
+    record = json.loads((run / "run.json").read_text(encoding="utf-8"))
+    source = read_manifest(record["manifest"])
+    assert source.sha256() == record["manifest_sha256"]
+    samples = VideoDataset.from_recipe("dbsnet", source.file, "train", stage="debug")
+    assert samples.videos == [f"lab_train/{v}" for v in record["trained_on"]["debug"]["lab_train"]]
+    (reader,) = samples.readers
+    return {(reader.videos[v], int(reader.frames(v)[frame])) for _, v, frame in samples.anchors}
 
 
 def write_clip(file: Path, seed: int = 0, masks: Path | None = None) -> Path:

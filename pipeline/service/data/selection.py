@@ -5,8 +5,14 @@ the tables of the latest datasets in memory, so that an expression is evaluated 
 """
 
 import base64
+import hashlib
+import os
 import threading
+import time
+from contextlib import suppress
 from dataclasses import asdict, dataclass
+from itertools import chain
+from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -15,6 +21,7 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 from starlette.routing import BaseRoute, Route
 
+from vsodpipe.datasets import card
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.io import images
 from vsodpipe.manifest import preview
@@ -22,7 +29,7 @@ from vsodpipe.manifest.schema import Video
 from vsodpipe.resolve import names
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.service.data.inventory import Inventory
-from vsodpipe.service.data.stores import JPEG_QUALITY
+from vsodpipe.service.data.stores import JPEG_QUALITY, locate_metadata
 from vsodpipe.service.server.settings import Settings
 from vsodpipe.stats import findings, summary, where
 from vsodpipe.stats.distributions import Histogram
@@ -32,6 +39,8 @@ from vsodpipe.stats.table import FrameTable, assemble_table
 
 OPEN_DATASETS = 3
 """Datasets whose tables stay in memory; one of 10,000 videos takes a few hundred MB."""
+CLOCK_TICK_NS = 2 * 10**9
+"""The coarsest resolution of the times of files."""
 
 
 @dataclass(frozen=True)
@@ -45,13 +54,47 @@ class _Statistics:
     summary: dict[str, Any]
 
 
+class _Dataset:
+    """The videos of a dataset at one time, and their statistics once they are measured."""
+
+    def __init__(self, name: str, stamp: str | None, readers: list[DatasetReader]) -> None:
+        self.name = name
+        self.stamp = stamp
+        self.statistics: _Statistics | None = None
+        self._readers = readers
+        own = [reader for reader in readers if reader.split.dataset == name]
+        self._videos = {v.name: (reader, v) for reader in own for v in reader.split.videos}
+        self._loading = threading.Lock()
+
+    def find_frame(self, video: str, frame: str) -> tuple[DatasetReader, Video, int]:
+        """Return the reader of a frame, its video, and its position; a still image has no video."""
+        if (video or frame) in self._videos:
+            reader, entry = self._videos[video or frame]
+            frames = [each.name for each in entry.frames]
+            if frame in frames:
+                return reader, entry, frames.index(frame)
+        raise HTTPException(404, f"{self.name}: no such frame.")
+
+    def load_statistics(self) -> _Statistics | None:
+        """Return the statistics; None if some videos are not measured."""
+        with self._loading:
+            if self.statistics is None and not (results := VideoResults(self._readers)).missing:
+                table = assemble_table(results, results.complete(Reporter(quiet=True)))
+                operands = summary.list_operands(table)
+                histograms = {operand: Histogram.of(values) for operand, values in operands.items()}
+                value = summary.summarise_table(table, findings.list_findings(table))
+                version = results.compute_fingerprint()
+                self.statistics = _Statistics(version, table, histograms, value)
+            return self.statistics
+
+
 def create_routes(settings: Settings, inventory: Inventory) -> list[BaseRoute]:
     """Return the routes. Starlette runs these functions in threads, as they read the disk."""
     datasets = _OpenDatasets(settings, inventory)
 
     def get_statistics(request: Request) -> JSONResponse:
         """Return what `stats --json` prints, and its `version`, null until `stats` has run."""
-        statistics = datasets.load_statistics(request.path_params["dataset"])
+        statistics = datasets.open_dataset(request.path_params["dataset"]).load_statistics()
         if statistics is None:
             return JSONResponse({"version": None})
         return JSONResponse({**statistics.summary, "version": statistics.version})
@@ -69,10 +112,9 @@ def create_routes(settings: Settings, inventory: Inventory) -> list[BaseRoute]:
         name = request.path_params["dataset"]
         place = (request.query_params.get("video", ""), request.query_params.get("frame", ""))
         try:
-            content = _render_overlay(*datasets.find_frame(name, *place))
+            content = _render_overlay(datasets.get_latest(name), *place)
         except (VsodpipeError, HTTPException):  # it may have changed since it was opened
-            datasets.open_readers(name)
-            content = _render_overlay(*datasets.find_frame(name, *place))
+            content = _render_overlay(datasets.open_dataset(name), *place)
         return Response(content, media_type="image/jpeg", headers={"cache-control": "no-cache"})
 
     return [
@@ -83,67 +125,62 @@ def create_routes(settings: Settings, inventory: Inventory) -> list[BaseRoute]:
 
 
 class _OpenDatasets:
-    """The videos and the statistics of the datasets that were opened last; thread-safe."""
+    """The datasets that were opened last; thread-safe."""
 
     def __init__(self, settings: Settings, inventory: Inventory) -> None:
         self._settings = settings
         self._inventory = inventory
-        self._videos: dict[str, dict[str, tuple[DatasetReader, Video]]] = {}
-        self._statistics: dict[str, _Statistics] = {}
-        self._loading = threading.Lock()
-        """Two pages that ask for one table wait for the same work."""
+        self._datasets: dict[str, _Dataset] = {}
+        self._opening = threading.Lock()
+        """Requests for one dataset wait for the same work."""
 
-    def open_readers(self, name: str) -> list[DatasetReader]:
-        """Open a dataset as it is now, as the commands would."""
-        if self._inventory.locate_dataset(name) is None:
+    def get_latest(self, name: str) -> _Dataset:
+        """Return a dataset as it was opened last."""
+        return self._datasets.get(name) or self.open_dataset(name)
+
+    def open_dataset(self, name: str) -> _Dataset:
+        """Return a dataset as it is now. It is only read again if one of its files has changed."""
+        path = self._inventory.locate_dataset(name)
+        if path is None:
             raise HTTPException(404, f"{name}: no such dataset.")
-        readers = open_readers(names.open_source(name, data=self._settings.data))
-        own = [reader for reader in readers if reader.split.dataset == name]
-        videos = {video.name: (reader, video) for reader in own for video in reader.split.videos}
-        self._videos = _add_latest(self._videos, name, videos)
-        return readers
-
-    def find_frame(self, name: str, video: str, frame: str) -> tuple[DatasetReader, Video, int]:
-        """Return the reader of a frame, its video, and its position; a still image has no video."""
-        reader, entry = self._videos.get(name, {}).get(video or frame, (None, None))
-        frames = [] if entry is None else [each.name for each in entry.frames]
-        if reader is None or entry is None or frame not in frames:
-            raise HTTPException(404, f"{name}: no such frame.")
-        return reader, entry, frames.index(frame)
-
-    def load_statistics(self, name: str) -> _Statistics | None:
-        """Return the statistics of a dataset as it is now; None if some videos are not measured."""
-        with self._loading:
-            results = VideoResults(self.open_readers(name))
-            if results.missing:
-                return None
-            version = results.compute_fingerprint()
-            statistics = self._statistics.get(name)
-            if statistics is None or statistics.version != version:
-                table = assemble_table(results, results.complete(Reporter(quiet=True)))
-                operands = summary.list_operands(table)
-                histograms = {operand: Histogram.of(values) for operand, values in operands.items()}
-                value = summary.summarise_table(table, findings.list_findings(table))
-                statistics = _Statistics(version, table, histograms, value)
-            self._statistics = _add_latest(self._statistics, name, statistics)
-            return statistics
+        with self._opening:
+            own = locate_metadata(path) if names.is_store(path) else path
+            stamp = _stamp_files(own, self._settings.data / card.PRIVATE_FOLDER)
+            dataset = self._datasets.get(name)
+            if dataset is None or stamp is None or dataset.stamp != stamp:
+                readers = open_readers(names.open_source(name, data=self._settings.data))
+                dataset = _Dataset(name, stamp, readers)
+            others = [(key, entry) for key, entry in self._datasets.items() if key != name]
+            self._datasets = dict([*others, (name, dataset)][-OPEN_DATASETS:])
+            return dataset
 
     def get_statistics(self, name: str, version: str | None) -> _Statistics:
         """Return the statistics that a page shows; without a `version`, the current ones."""
-        statistics = self._statistics.get(name)
+        statistics = self.get_latest(name).statistics
         if statistics is None or statistics.version != version:
-            statistics = self.load_statistics(name)
+            statistics = self.open_dataset(name).load_statistics()
         if statistics is None:
             raise HTTPException(409, f"{name}: not all videos are measured. Run a stats job.")
         if version not in (None, statistics.version):
-            raise HTTPException(409, f"{name}: has changed. Load its statistics again.")
+            raise HTTPException(409, f"{name}: has changed. Reload the page.")
         return statistics
 
 
-def _add_latest(entries: dict[str, Any], name: str, value: Any) -> dict[str, Any]:
-    """Return a new dict, as other threads read the old one, that ends with `name`."""
-    others = [(key, entry) for key, entry in entries.items() if key != name]
-    return dict([*others, (name, value)][-OPEN_DATASETS:])
+def _stamp_files(*paths: Path) -> str | None:
+    """Return a hash of the names, sizes and times of all files at or below `paths`.
+
+    It is None while a file is so recent that another change could keep its time.
+    """
+    digest = hashlib.sha256()
+    newest_ns = 0
+    walks = (os.walk(path, followlinks=True) for path in paths)
+    below = (os.path.join(top, name) for top, _, files in chain(*walks) for name in files)
+    for file in chain(map(str, filter(Path.is_file, paths)), below):
+        with suppress(OSError):  # a broken link, which opening the dataset reports
+            status = os.stat(file)
+            newest_ns = max(newest_ns, status.st_mtime_ns)
+            digest.update(ascii((file, status.st_ino, status.st_size, status.st_mtime_ns)).encode())
+    return digest.hexdigest() if abs(time.time_ns() - newest_ns) > CLOCK_TICK_NS else None
 
 
 def _describe_selection(statistics: _Statistics, expression: where.Expression) -> dict[str, Any]:
@@ -177,7 +214,8 @@ def _describe_selection(statistics: _Statistics, expression: where.Expression) -
     }
 
 
-def _render_overlay(reader: DatasetReader, video: Video, frame: int) -> bytes:
+def _render_overlay(dataset: _Dataset, video_name: str, frame_name: str) -> bytes:
+    reader, video, frame = dataset.find_frame(video_name, frame_name)
     image = reader.read_image(video, frame)
     mask = reader.read_mask(video, frame)
     shown = image if mask is None else preview.overlay_mask(image, mask)

@@ -57,7 +57,8 @@ def create_routes(settings: Settings) -> list[BaseRoute]:
             rows = _describe_stored_frames(dataset, name, number)
             size = dataset.size(number)
         else:
-            rows = [_describe_frame(frame, settings.data) for frame in _read_frames(dataset, video)]
+            frames = _read_frames(dataset, video, inventory)
+            rows = [_describe_frame(frame, settings.data) for frame in frames]
         maps = find_maps(settings, name, video, [str(row["name"]) for row in rows])
         return JSONResponse({"name": video, "size": size, "frames": rows, "maps": maps})
 
@@ -173,8 +174,12 @@ def _list_folder_videos(folder: Path, inventory: Inventory) -> list[dict[str, An
     return [{"name": name, "frames": frames, "masks": masks} for name, frames, masks in counts]
 
 
-def _read_frames(folder: Path, name: str) -> Sequence[catalogue.FrameFiles]:
+def _read_frames(folder: Path, name: str, inventory: Inventory) -> Sequence[catalogue.FrameFiles]:
     """Return the frames of the video `name`; all still images count as one video without a name."""
+    # listing thousands of videos takes a second, and the viewer asks for one after the other
+    layout, known = inventory.read_cached(folder, _list_video_names) or (None, ())
+    if layout is not None and name in known:
+        return catalogue.read_video(folder, layout, name).frames
     if catalogue.is_of_pictures(folder, folder.name):
         if not name:
             return [still.frames[0] for still in catalogue.pictures_of(folder)]
@@ -186,6 +191,11 @@ def _read_frames(folder: Path, name: str) -> Sequence[catalogue.FrameFiles]:
             if video.name == name:
                 return video.frames
     raise HTTPException(404, f"{folder.name}: no video {name}.")
+
+
+def _list_video_names(folder: Path) -> tuple[catalogue.VideoLayout | None, set[str]]:
+    layout = None if catalogue.is_of_pictures(folder, folder.name) else catalogue.layout_of(folder)
+    return layout, set(catalogue.video_names(folder, layout) if layout else ())
 
 
 def _describe_frame(frame: catalogue.FrameFiles, root: Path) -> dict[str, str | None]:
