@@ -107,7 +107,8 @@ def _run(words: list[str]) -> Any:
     def receive(outcome: Outcome, reporter: Reporter) -> None:
         value = json.loads(format_json(outcome.value))
         results.append(Result(value, outcome.shown) if isinstance(value, dict) else value)
-        replace(outcome, next=python_calls.translate_step(outcome.next)).print_summary(reporter)
+        *lines, next_step = map(python_calls.translate_step, (*outcome.lines, outcome.next))
+        replace(outcome, lines=tuple(lines), next=next_step).print_summary(reporter)
         outcome.raise_fault()
 
     token = outcome_receiver.set(receive)

@@ -9,18 +9,24 @@ from typing import Any
 from vsodpipe.cli import help_page, main, parameters
 from vsodpipe.cli.parameters import Parameter, to_identifier
 
+_COMMANDS = re.compile(r"(?P<lead>|.*?: )(?P<commands>vsodpipe .*)")
 _WINDOWS_WORD = re.compile(r'(?:"(?:\\"|[^"])*"|[^\s"])+')
 
 
 def translate_step(step: str) -> str:
-    """Return commands that `&&` joins as Python statements; any other text stays as it is."""
-    if not step.startswith("vsodpipe "):
+    """Return a step with its commands as Python statements; any other text stays as it is.
+
+    The commands are all of `step`, or follow a colon to its end. `&&` may join several.
+    """
+    match = _COMMANDS.fullmatch(step)
+    if match is None:
         return step
     try:
-        parts = groupby(_split_words(step), lambda word: word == "&&")
-        return "; ".join(_format_call(*words) for is_joint, words in parts if not is_joint)
+        parts = groupby(_split_words(match["commands"]), lambda word: word == "&&")
+        calls = [_format_call(*words) for is_joint, words in parts if not is_joint]
     except (ValueError, main.ParserError):  # a sentence, or a command that is no function
         return step
+    return match["lead"] + "; ".join(calls)
 
 
 def _split_words(line: str) -> list[str]:
@@ -40,7 +46,7 @@ def _format_call(program: str, name: str = "", *words: str) -> str:
         raise ValueError(f"{program} {name} is no function")
     values, rest, order = command.make_parser(command.context_class(command)).parse_args([*words])
     declared = parameters.list_parameters(name)
-    arguments = []
+    arguments: list[str] = []
     keywords = []
     for given in dict.fromkeys(order):
         json_name = parameters.get_json_name(given)

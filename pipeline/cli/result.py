@@ -18,6 +18,8 @@ from vsodpipe.runtime.tables import make_table
 
 MAX_ROWS = 60
 """Rows of a table that are shown; the dict has all."""
+LAST_ROWS = 5
+"""Those of them that are from its end, where a total is."""
 MAX_VALUE_LENGTH = 200
 """Characters of one value in a summary."""
 _TEXT_WIDTH = 1000
@@ -57,12 +59,7 @@ class Result(dict[str, Any]):
             yield _tabulate_keys(self)
             return
         for part in self._shown:
-            if isinstance(part, str):
-                yield escape_unprintable(part)
-                continue
-            yield _shorten_table(part)
-            if part.row_count > MAX_ROWS:
-                yield f"and {counted(part.row_count - MAX_ROWS, 'more row')}"
+            yield escape_unprintable(part) if isinstance(part, str) else _shorten_table(part)
         yield f"This is a dict with the keys {few(list(self), 20)}."
 
 
@@ -92,7 +89,9 @@ def _shorten_table(table: Table) -> Table:
     short = copy(table)
     short.columns = [column.copy() for column in table.columns]  # without their cells
     short.rows = []
-    for cells in _list_rows(table)[:MAX_ROWS]:
+    rows = _list_rows(table)
+    gap = (f"({counted(len(rows) - MAX_ROWS, 'more row')})",)
+    for cells in (*rows[: MAX_ROWS - LAST_ROWS], gap, *rows[-LAST_ROWS:]):
         short.add_row(*cells)
     return short
 

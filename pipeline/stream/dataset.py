@@ -105,6 +105,7 @@ class VideoDataset(Dataset[Any]):
     transform: Transform | None
     _size: tuple[int, int] | None
     """The size of all samples; None if it depends on the video."""
+    _tuple_names: tuple[str, ...] | None
 
     def __init__(
         self,
@@ -264,7 +265,7 @@ class VideoDataset(Dataset[Any]):
         self._builders: dict[tuple[bool, bool], BatchBuilder] = {}
         self._runner = TransformRunner(clips=data.sample != "frame")
         self._adds_vectors = False
-        self._tuple_names: tuple[str, ...] | None = None
+        self._tuple_names = None
         self._sizes: list[list[tuple[int, int]]] | None = None
         """The size of the samples of each video of each reader, if one was asked for."""
 

@@ -125,6 +125,7 @@ def test_a_step_in_python_does_what_it_does_in_a_shell(vsodpipe, received, words
 def test_the_next_step_is_a_call_unless_it_is_no_function(data_root, capsys):
     vp.commands.manifest("TINY_train", data=data_root, out=data_root.parent / "manifests")
     assert "Next: vp.commands.flow('TINY_train', data=" in capsys.readouterr().err
+    assert python_calls.translate_step("Then: vsodpipe report a") == "Then: vp.commands.report('a')"
     for step in ("", "play a.mp4", "vsodpipe serve", "vsodpipe flow --none", "vsodpipe flow 'a"):
         assert python_calls.translate_step(step) == step
 
@@ -136,7 +137,8 @@ def test_a_result_is_shown_as_tables_and_stays_a_dict():
     value = {"videos": list(range(500)), "file": "<a>"}
     shown = result.Result(value, [table, "<script>"])
     html = shown._repr_html_()
-    assert html.count("<tr>") == result.MAX_ROWS + 1 and "and 2 more rows" in html
+    assert html.count("<tr>") == result.MAX_ROWS + 2 and "(2 more rows)" in html
+    assert f"&lt;b&gt;{result.MAX_ROWS + 1}</td>" in html, "the last row may be a total"
     assert "&lt;b&gt;0</td>" in html and "<b>0.5</b>" in html
     assert "<script>" not in html and "<i>" not in html
     texts = []
@@ -147,7 +149,9 @@ def test_a_result_is_shown_as_tables_and_stays_a_dict():
     assert yaml.safe_dump(shown) == yaml.dump(shown) == yaml.dump(value)
 
 
-@pytest.mark.parametrize("way", ["train", "fit", "failure"])
+@pytest.mark.parametrize(
+    "way", ["train", *(pytest.param(way, marks=pytest.mark.slow) for way in ("fit", "failure"))]
+)
 def test_training_leaves_the_callers_state_alone(way, source, tmp_path, two_threads):
     def read_state():
         generators = (np.random.get_state()[1].tolist(), torch.get_rng_state().tolist())

@@ -95,6 +95,7 @@ def test_arguments_that_cannot_work_are_refused(root, options, message):
 
 
 @pytest.mark.parametrize("size", [(24, 40), 32, "24x40", "short:24", "native"])
+@pytest.mark.slow
 def test_a_size_means_the_same_as_in_pack(root, size):
     vp.commands.pack(NAME, size=size, out="a.zarr", quiet=True)
     shape = vp.VideoDataset("a.zarr")[0]["img"].shape
@@ -102,6 +103,7 @@ def test_a_size_means_the_same_as_in_pack(root, size):
     assert vp.VideoDataset("a.zarr", size=size)[0]["img"].shape == shape
 
 
+@pytest.mark.slow
 def test_the_advice_for_vectors_leads_to_them_by_the_same_name(root, vsodpipe):
     vp.commands.pack(NAME, size=32, quiet=True)
     with pytest.raises(UsageError, match="run: vsodpipe pack") as refusal:
@@ -146,6 +148,7 @@ def test_another_store_is_named_once(root, caplog, options, reason):
 
 
 @pytest.mark.parametrize("change", ["mask", "video"])
+@pytest.mark.slow
 def test_an_outdated_store_is_not_read(root, caplog, change):
     vp.commands.pack(NAME, size="native", engine="dis", flow="both", quiet=True)
     if change == "mask":
