@@ -15,7 +15,7 @@ ROOT = DOCS.parent
 PACKAGE = tempfile.TemporaryDirectory()
 """Holds the import package as it will be installed: docstrings are read from files."""
 MENU = {
-    "Begin": ("tutorial", "concepts"),
+    "Begin": ("tutorial", "own_script", "concepts"),
     "Data": ("datasets", "your_data", "flow", "manifests", "stores", "statistics"),
     "Networks": (
         *("training", "models", "cpu_stages", "own_network", "run"),

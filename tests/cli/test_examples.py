@@ -113,4 +113,6 @@ def test_the_quickstart_notebook_goes_from_videos_to_metrics(tmp_path, monkeypat
             Path(first.split()[1]).write_text("".join(rest), encoding="utf-8")
         else:
             exec("".join(cell["source"]), names)
-    assert names["metrics"]["jf"] > 0.3 and (tmp_path / "report.html").is_file()
+    (method,) = names["result"]["methods"].values()
+    assert method["datasets"]["clips_val"]["total"]["jf"] > 0.3
+    assert (tmp_path / "report.html").is_file()

@@ -17,6 +17,7 @@ import pytest
 from helpers import ROOT, guides
 from vsodpipe import models
 from vsodpipe.__main__ import main
+from vsodpipe.manifest.schema import read_manifest
 
 PAGES = (
     *("datasets", "your_data", "flow", "manifests", "stores", "statistics", "training", "models"),
@@ -87,6 +88,14 @@ def test_the_tutorial_leads_from_videos_to_a_report(tmp_path, monkeypatch) -> No
     report = (tmp_path / "report.html").read_text(encoding="utf-8")
     assert "clips_val" in report and "optimistic" in report
     assert (tmp_path / "sheet.jpg").is_file() and (tmp_path / "surf.vsod.mp4").is_file()
+
+
+@pytest.mark.slow
+def test_the_page_on_your_own_script_runs_without_a_warning(tmp_path, monkeypatch, caplog) -> None:
+    guides.write_material(tmp_path)
+    read("docs/own_script.md", tmp_path, monkeypatch)
+    assert read_manifest(tmp_path / "manifests/split.json").store is not None
+    assert caplog.messages == []
 
 
 @pytest.mark.parametrize("page", PAGES)
