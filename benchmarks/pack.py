@@ -78,8 +78,8 @@ def write_tiny_videos(folder: Path, count: int) -> None:
     folder.mkdir()
     with av.open(str(folder / "0.mp4"), "w") as container:
         stream = container.add_stream("libx264", rate=24)
-        stream.height = 48
-        stream.width = 64
+        stream.codec_context.height = 48
+        stream.codec_context.width = 64
         texture = np.random.default_rng(0).integers(0, 255, (48, 64, 3), np.uint8)
         for shift in range(4):
             frame = av.VideoFrame.from_ndarray(np.roll(texture, shift, 1), "rgb24")

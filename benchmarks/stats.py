@@ -107,7 +107,7 @@ def recode(frames, crf):
     with av.open(buffer, "w", format="mp4") as container:
         options = {"crf": str(crf), "preset": "superfast", "threads": "1"}
         stream = container.add_stream("libx264", rate=24, options=options)
-        stream.height, stream.width = frames[0].shape[:2]
+        stream.codec_context.height, stream.codec_context.width = frames[0].shape[:2]
         for frame in frames:
             container.mux(stream.encode(av.VideoFrame.from_ndarray(frame, "rgb24")))
         container.mux(stream.encode())

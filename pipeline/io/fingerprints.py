@@ -113,7 +113,11 @@ def _open_cache() -> sqlite3.Connection:
     home = locate_cache()
     home.mkdir(parents=True, exist_ok=True)
     database = sqlite3.connect(home / "digests.sqlite", timeout=10)
-    database.execute("CREATE TABLE IF NOT EXISTS folders (path TEXT PRIMARY KEY, files TEXT)")
+    try:
+        database.execute("CREATE TABLE IF NOT EXISTS folders (path TEXT PRIMARY KEY, files TEXT)")
+    except sqlite3.Error:
+        database.close()
+        raise
     return database
 
 

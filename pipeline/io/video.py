@@ -182,7 +182,8 @@ def pixel(path: str | Path) -> Fraction:
         return Fraction(1)
     with open_stream(path) as (_, stream):
         shape = stream.sample_aspect_ratio or Fraction(1)
-        is_rotated = shape != 1 and size(path) != (stream.height, stream.width)
+        context = stream.codec_context
+        is_rotated = shape != 1 and size(path) != (context.height, context.width)
         return 1 / shape if is_rotated else shape
 
 
@@ -253,7 +254,7 @@ def decode(path: Location, warn: Warn | None, limit: int | None = None) -> Itera
     with open_stream(path) as (container, stream):
         _check_limit(path, _estimate_length(container, stream), limit)
         is_broadcast = container.format.name in _BROADCAST_FORMATS
-        stream.thread_type = "AUTO"
+        stream.codec_context.thread_type = "AUTO"
         stream.codec_context.options = {"max_pixels": str(images.MAX_PIXELS)}
         for packet in _demux_packets(container, stream):
             end = max(end, _get_packet_end(packet, stream))

@@ -247,7 +247,7 @@ def _decode_from(location: Location, point: SeekPoint | None) -> video.NumberedF
     """Yield numbered frames from `point` on, or from the start if seeking misses its frame."""
     if point is not None:
         with video.open_stream(location) as (container, stream):
-            stream.thread_type = "AUTO"
+            stream.codec_context.thread_type = "AUTO"
             first = None
             frames: Iterator[VideoFrame] = iter(())
             with suppress(av.FFmpegError):  # not every container can seek

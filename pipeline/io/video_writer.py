@@ -171,9 +171,9 @@ class VideoWriter:
         self._container.metadata["comment"] = comment
         # Any: the stubs also allow an audio stream here
         stream: Any = self._container.add_stream(name, rate=self._rate, options=options)
-        stream.height, stream.width = size
-        stream.pix_fmt = self._pixel_format
         context = stream.codec_context
+        context.height, context.width = size
+        context.pix_fmt = self._pixel_format
         context.time_base = self._time_base
         context.sample_aspect_ratio = pixel
         # players disagree on untagged video

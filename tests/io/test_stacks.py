@@ -54,7 +54,7 @@ def test_grey_videos_of_16_bits_are_read_as_images_are(
     frames[0] //= 8
     with av.open(str(tmp_path / name), "w") as out:
         stream = out.add_stream(codec, rate=10, width=48, height=32)
-        stream.pix_fmt = f"gray16{form}"
+        stream.codec_context.pix_fmt = f"gray16{form}"
         for frame in frames:
             deep = av.VideoFrame.from_ndarray(frame.astype(np.uint16) << 4, f"gray16{form}")
             out.mux(stream.encode(deep))

@@ -49,7 +49,7 @@ def write(
     """Write a video; `times` are in milliseconds; `tags` are set on the codec."""
     with av.open(str(file), "w", options=container or {}) as out:
         stream: Any = out.add_stream(codec, rate=25, options=options or {})
-        stream.pix_fmt = form
+        stream.codec_context.pix_fmt = form
         audio: Any = out.add_stream("aac", rate=48000, layout="mono") if sound else None
         for name, value in (tags or {}).items():
             setattr(stream.codec_context, name, value)
@@ -58,7 +58,7 @@ def write(
         full = (tags or {}).get("color_range", 1)
         for number, picture in enumerate(pictures):
             if not number:
-                stream.height, stream.width = picture.shape[:2]
+                stream.codec_context.height, stream.codec_context.width = picture.shape[:2]
             frame = av.VideoFrame.from_ndarray(picture, format="rgb24")
             if form not in ("rgba", "rgb24", "bgr24"):
                 frame = frame.reformat(format=form, dst_colorspace=matrix, dst_color_range=full)

@@ -96,7 +96,11 @@ def test_films_with_wide_pixels_keep_their_shape(tmp_path: Path, form: str) -> N
     """Those of camcorders and DVDs; players stretch them."""
     with av.open(str(tmp_path / "dvd.mp4"), "w") as out:
         stream: Any = out.add_stream("mpeg4", rate=10)
-        stream.height, stream.width, stream.pix_fmt = 32, 48, "yuv420p"
+        stream.codec_context.height, stream.codec_context.width, stream.codec_context.pix_fmt = (
+            32,
+            48,
+            "yuv420p",
+        )
         stream.codec_context.sample_aspect_ratio = Fraction(4, 3)
         out.mux([*stream.encode(av.VideoFrame(48, 32, "yuv420p")), *stream.encode()])
     source = video_source.open_video(VideoFiles("dvd", tmp_path, file=tmp_path / "dvd.mp4"))
@@ -107,7 +111,11 @@ def test_films_with_wide_pixels_keep_their_shape(tmp_path: Path, form: str) -> N
     with av.open(str(export.path)) as container:
         stream = container.streams.video[0]
         pictures, bar = (2, 36) if form == "overlay" else (1, 0)
-        shape = stream.width * (stream.sample_aspect_ratio or 1) / (stream.height - bar)
+        shape = (
+            stream.codec_context.width
+            * (stream.sample_aspect_ratio or 1)
+            / (stream.codec_context.height - bar)
+        )
         assert shape == pytest.approx(pictures * 64 / 32, rel=0.02)
 
 

@@ -94,7 +94,10 @@ def write_film(
     clip = synthetic.make_clip(5, len(times), size=size)
     with av.open(str(file), "w") as container:
         stream = container.add_stream("libx264", rate=25, options={"crf": "1"})
-        stream.height, stream.width, stream.pix_fmt = *size, "yuv420p"
+        stream.codec_context.height, stream.codec_context.width, stream.codec_context.pix_fmt = (
+            *size,
+            "yuv420p",
+        )
         stream.codec_context.time_base = Fraction(1, 1000)
         heard = container.add_stream(sound, rate=44100) if sound else None
         for image, time in zip(clip.img, times, strict=True):

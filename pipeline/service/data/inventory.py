@@ -266,5 +266,5 @@ def read_dataset_names(file: Path) -> list[str]:
 
     They are found by regex, as parsing a large manifest takes seconds.
     """
-    with open(file, "rb") as opened, mmap.mmap(opened.fileno(), 0, prot=mmap.PROT_READ) as data:
+    with open(file, "rb") as opened, mmap.mmap(opened.fileno(), 0, access=mmap.ACCESS_READ) as data:
         return [str(json.loads(match)) for match in _DATASET.findall(data)]
