@@ -1,7 +1,7 @@
 """Torch devices (`auto`, `cpu`, `cuda:1`, `mps`), their precision, and torch's threads."""
 
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from typing import Any
@@ -74,6 +74,23 @@ def copy_to_device(tensor: torch.Tensor, device: torch.device | str) -> torch.Te
     if device.type != "cuda":  # on other devices, an asynchronous copy may read freed memory
         return tensor.to(device)
     return tensor.pin_memory().to(device, non_blocking=True)
+
+
+def start_copy_to_host(tensor: torch.Tensor) -> Callable[[], torch.Tensor]:
+    """Queue a copy of `tensor` to the host; return a function that waits for it, and returns it.
+
+    On CUDA, that function does not wait for work that is queued later, as `tensor.cpu()` would.
+    """
+    if not tensor.is_cuda:
+        return tensor.cpu
+    copy = tensor.to("cpu", non_blocking=True)  # into pinned memory
+    event = torch.cuda.current_stream(tensor.device).record_event()
+
+    def wait_for_copy() -> torch.Tensor:
+        event.synchronize()
+        return copy
+
+    return wait_for_copy
 
 
 def is_out_of_memory(error: BaseException) -> bool:

@@ -39,6 +39,7 @@ from vsodpipe.train import (
     stores,
     validate,
 )
+from vsodpipe.train.gradients import GradientWatch
 from vsodpipe.train.run_folder import Job, Position
 from vsodpipe.train.splits import StageData
 from vsodpipe.train.stage_run import StageRun
@@ -221,7 +222,8 @@ def _run_stage(run: StageRun, start: Position, state: TrainState) -> None:
         catch_stop_signals(run.reporter.say) as stop,
     ):
         log = StepLog(run, state, events, counter, Throughput(stage.batch, state.device))
-        trainer = _StageTrainer(run, state, log, stop, previews, first_step=done)
+        gradients = GradientWatch(state.network)
+        trainer = _StageTrainer(run, state, log, gradients, stop, previews, first_step=done)
         for epoch in range(start.epoch, stage.epochs):
             trainer.run_epoch(start if epoch == start.epoch else Position(start.stage, epoch))
             if are_leaks_deferred and epoch == start.epoch:
@@ -235,6 +237,7 @@ class _StageTrainer:
     run: StageRun
     state: TrainState
     log: StepLog
+    gradients: GradientWatch
     stop: Stop
     previews: list[tuple[str, Sample]]
     """Samples whose predictions are logged as images after each epoch, with their names."""
@@ -277,7 +280,9 @@ class _StageTrainer:
         if stage_step == self.first_step:
             detect_probabilities(job.model, state, batch, self.run.reporter.say)
             agree_on_micro_batches(job, state, batch, position)
-        loss = train_step(job, state, batch, position)
+        read_loss = devices.start_copy_to_host(train_step(job, state, batch, position))
+        if warning := self.gradients.check_step(is_last=stage_step + 1 == steps * stage.epochs):
+            self.run.reporter.warn(f"stage {stage.name}: {warning}")
         self.log.log_pending()  # the previous step, while the GPU computes this one
         if state.accumulate != accumulate_before:
             self.run.reporter.warn(micro_batches.describe_fallback(state, len(batch["key"])))
@@ -285,7 +290,7 @@ class _StageTrainer:
         measurements = {"lr": lr, **self.log.throughput.measure_step()}
         if state.accumulate != stage.accumulate:
             measurements["accumulate"] = state.accumulate
-        self.log.pending = PendingStep(position, batch, loss, measurements)
+        self.log.pending = PendingStep(position, batch, read_loss, measurements)
 
     def _save_if_needed(self, position: Position) -> None:
         """Save after the step at `position` if a signal asks to stop, or SAVE_SECONDS are over."""

@@ -178,5 +178,6 @@ def _set_up_precision(
     if kind == "fp16" and device.type != "cuda":
         raise UsageError("precision fp16 needs CUDA. Use --set precision=bf16 or fp32.")
     dtype = {"bf16": torch.bfloat16, "fp16": torch.float16}.get(kind)
-    autocast = torch.autocast(device.type, dtype) if dtype else nullcontext()
+    # With its cache, torch 2.9 gives no gradient to a weight that was first used under no_grad.
+    autocast = torch.autocast(device.type, dtype, cache_enabled=False) if dtype else nullcontext()
     return autocast, torch.amp.GradScaler(device.type, enabled=kind == "fp16")

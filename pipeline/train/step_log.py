@@ -2,6 +2,7 @@
 
 import json
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import IO, Any
 
@@ -23,7 +24,8 @@ class PendingStep:
     position: Position
     batch: Sample
     """Must stay alive while it is copied to the GPU."""
-    loss: Tensor
+    read_loss: Callable[[], Tensor]
+    """Waits for this step, but not for the next one."""
     measurements: dict[str, float]
     """Learning rate, time and memory."""
 
@@ -47,7 +49,7 @@ class StepLog:
         self.pending = None
         run = self.run
         position = step.position
-        (loss,) = run.job.ranks.all_reduce_mean([float(step.loss)])
+        (loss,) = run.job.ranks.all_reduce_mean([float(step.read_loss())])
         divergence.check_loss(run.job, self.state, step.batch, position, loss)
         row = {"loss": loss, **step.measurements}
         self.write_event(position.epoch, position.step, row)

@@ -1,0 +1,38 @@
+"""Finding parameters that should learn, but get no gradient."""
+
+from torch import nn
+
+from vsodpipe.errors import counted, few
+
+WATCHED_STEPS = 3
+"""Steps after which a parameter must have had a gradient; a branch may be skipped in some."""
+
+
+class GradientWatch:
+    """Watches the trainable parameters of `network` in the first steps of a stage.
+
+    It reads no values, so it never waits for a GPU.
+    """
+
+    def __init__(self, network: nn.Module) -> None:
+        self._idle = {
+            name: parameter
+            for name, parameter in network.named_parameters()
+            if parameter.requires_grad
+        }
+        self._total = len(self._idle)
+        self._steps = 0
+
+    def check_step(self, is_last: bool) -> str | None:
+        """Look at the gradients of a step; return a warning once, if parameters have had none."""
+        self._steps += 1
+        self._idle = {name: weight for name, weight in self._idle.items() if weight.grad is None}
+        if not self._idle or (self._steps < WATCHED_STEPS and not is_last):
+            return None
+        names = list(self._idle)
+        self._idle = {}
+        return (
+            f"{len(names)} of {counted(self._total, 'trainable parameter')} got no gradient in "
+            f"{counted(self._steps, 'step')}, and will not learn: {few(names, 3)}. Check that the "
+            "loss depends on them, or freeze them with --set optim.groups.MODULE.frozen=true."
+        )
