@@ -20,7 +20,7 @@ class EngineSpec:
     threads: int | None = None
     """Threads per engine; None for the default of its libraries."""
     sharing: int = 1
-    """Workers per machine, which share its memory."""
+    """Workers per machine, which share the memory of its CPU or GPUs."""
 
 
 # One engine per thread, since engines need not be thread-safe.
@@ -52,11 +52,23 @@ def _create_engine(spec: EngineSpec) -> tuple[flows.Engine, str | None]:
         cv2.setNumThreads(spec.threads)
     if "device" in settings:
         settings["device"] = choose_device(str(settings["device"]), spec.threads)
-    if spec.sharing > 1 and settings.get("device") == "cpu":
-        if "memory" in flows.options(spec.name):
+        sharers = _count_sharers(str(spec.options["device"]), settings["device"], spec.sharing)
+        if sharers > 1 and "memory" in flows.options(spec.name):
             # otherwise each would plan with all free memory
-            settings.setdefault("memory", _get_memory_budget() / spec.sharing)
-    return flows.create(spec.name, **settings), settings.get("device")
+            settings.setdefault("memory", _get_memory_budget(settings["device"]) / sharers)
+    engine = flows.create(spec.name, **settings)
+    engine.say = cluster.warn_client  # such as of a smaller plan for want of memory
+    return engine, settings.get("device")
+
+
+def _count_sharers(requested: str, device: str, workers: int) -> int:
+    """Return how many of the `workers` of this machine compute on `device`, that of this one."""
+    import torch
+
+    kind, _, number = device.partition(":")
+    if kind != "cuda" or not number or requested == device:
+        return workers
+    return len(range(int(number), workers, torch.cuda.device_count()))
 
 
 def require_engine(spec: EngineSpec, fingerprint: Mapping[str, object]) -> flows.Engine:
@@ -88,8 +100,8 @@ def choose_device(name: str, threads: int | None) -> str:
     return f"cuda:{number % torch.cuda.device_count()}"
 
 
-def _get_memory_budget() -> float:
-    """Return the memory in GiB that a single engine on this machine would use."""
+def _get_memory_budget(device: str) -> float:
+    """Return the memory in GiB that a single engine on `device` would use."""
     from vsodpipe.flows.engines.raft.memory import get_memory_budget  # imports torch
 
-    return get_memory_budget("cpu", None) / 2**30
+    return get_memory_budget(device, None) / 2**30

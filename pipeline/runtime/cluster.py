@@ -27,6 +27,8 @@ from vsodpipe.runtime.signals import ignore_interrupt
 if TYPE_CHECKING:
     from dask.distributed import Client
 
+log = logging.getLogger(__name__)
+
 T = TypeVar("T")
 R = TypeVar("R")
 Advance = Callable[[], None]
@@ -173,7 +175,7 @@ def _translate_cluster_errors(client: Client, cluster: str) -> Iterator[None]:
 
 
 def _subscribe_to_reports(client: Client, advance: Advance | None, watch: ClusterWatch) -> str:
-    """Return a new topic on which tasks report their progress and their device."""
+    """Return a new topic on which tasks report their progress, their device and warnings."""
     topic = f"vsodpipe-{secrets.token_hex(8)}"
     counts: dict[int, int] = {}
 
@@ -181,6 +183,8 @@ def _subscribe_to_reports(client: Client, advance: Advance | None, watch: Cluste
         report = event[1]
         if "device" in report:
             watch.note_device(report["address"], report["device"])
+        elif "warning" in report:
+            log.warning("worker %s: %s", report["address"], report["warning"])
         elif advance is not None:
             number = report["task"]
             for _ in range(report["count"] - counts.get(number, 0)):  # a second try starts from 0
@@ -230,6 +234,18 @@ def report_device(device: str) -> None:
         _running_task.reported = topic, device
         worker = get_worker()
         worker.log_event(topic, {"address": worker.address, "device": device})
+
+
+def warn_client(message: str) -> None:
+    """Log a warning where the user sees it: from a task on a worker, in its client."""
+    topic = getattr(_running_task, "topic", None)
+    if topic is None:
+        log.warning("%s", message)
+        return
+    from dask.distributed import get_worker
+
+    worker = get_worker()
+    worker.log_event(topic, {"address": worker.address, "warning": message})
 
 
 def get_worker_number() -> int | None:

@@ -7,10 +7,12 @@ import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
+from types import SimpleNamespace
 
 import dask.distributed
 import numpy as np
 import pytest
+import torch
 
 from helpers import files_below, write_video
 from helpers.zygote import Zygote
@@ -21,7 +23,7 @@ from vsodpipe.flows import job as flow_job
 from vsodpipe.flows import workers
 from vsodpipe.flows.job import EngineSpec, FlowOptions
 from vsodpipe.io.files import remove, write_bytes
-from vsodpipe.runtime import cluster, locks
+from vsodpipe.runtime import cluster, devices, locks
 from vsodpipe.runtime.progress import Reporter
 
 Run = Callable[..., tuple[int, str, str]]
@@ -246,10 +248,10 @@ def test_workers_of_one_machine_share_its_memory(monkeypatch: pytest.MonkeyPatch
 
     def create(name: str, **options: object) -> object:
         chosen[name] = options
-        return object()
+        return SimpleNamespace()
 
     monkeypatch.setattr(flows, "create", create)
-    monkeypatch.setattr(workers, "_get_memory_budget", lambda: 12.0)
+    monkeypatch.setattr(workers, "_get_memory_budget", lambda device: 12.0)
     assert cluster.divide_cores("tcp://host:1") == (None, 1)
     cores, count = cluster.divide_cores("local:4")
     assert cores is not None and cores >= 1 and count == 4
@@ -257,4 +259,13 @@ def test_workers_of_one_machine_share_its_memory(monkeypatch: pytest.MonkeyPatch
     assert chosen["raft_small"] == {"device": "cpu", "memory": 3.0}
     workers.get_engine(EngineSpec("raft_small", {"device": "cpu", "memory": 1.0}, None, 4))
     assert chosen["raft_small"] == {"device": "cpu", "memory": 1.0}
+    monkeypatch.setattr(devices, "count_devices", lambda kind: 2)
+    monkeypatch.setattr(torch.cuda, "device_count", lambda: 2)
+    shares = [("cuda", 0, 6.0), ("cuda", 1, None), ("cuda:1", 1, 4.0), ("mps", 2, 4.0)]
+    for device, number, memory in shares:  # of three workers on two GPUs
+        workers._thread_state.__dict__.clear()
+        monkeypatch.setattr(cluster, "get_worker_number", lambda number=number: number)
+        engine = workers.get_engine(EngineSpec("raft_small", {"device": device}, None, 3))
+        assert chosen["raft_small"].get("memory") == memory
+    assert engine.say is cluster.warn_client
     workers._thread_state.__dict__.clear()

@@ -1,16 +1,18 @@
 """RAFT on a simulated GPU without data: all on one device, and no waiting between copies."""
 
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 import torch
 from torch import Tensor, nn
 from torch._subclasses import FakeTensorMode
+from torch.utils._python_dispatch import TorchDispatchMode
 from torchvision.models import optical_flow
 
 from helpers.fake_gpu import GPU, watched
 from vsodpipe.flows.engines.raft import refinement, stream
-from vsodpipe.flows.engines.raft.volume import KINDS
+from vsodpipe.flows.engines.raft.volume import KINDS, create_volume
 from vsodpipe.runtime.devices import convolution_precision
 
 
@@ -87,3 +89,19 @@ def test_convolutions_have_the_precision_of_the_engine(own: str | None, precisio
     finally:
         backends.fp32_precision, conv.fp32_precision = before, default
         backends.cudnn.rnn.fp32_precision = rnn_default
+
+
+def test_reversing_a_volume_takes_a_gpu_one_product_per_level():
+    class Count(TorchDispatchMode):
+        operations = 0
+
+        def __torch_dispatch__(self, func, types, args=(), kwargs=None):
+            self.operations += not func.is_view
+            return func(*args, **(kwargs or {}))
+
+    sizes = [(60 >> level) * (107 >> level) for level in range(4)]  # of 480p
+    frame = SimpleNamespace(levels=[torch.empty(n, 256, device="meta") for n in sizes])
+    volume = create_volume("full", 4, (60, 107), 4, 4, frame.levels[0])
+    with Count() as count:
+        volume.reverse([(frame, frame)] * 4)
+    assert count.operations == 4 * 4

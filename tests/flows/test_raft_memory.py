@@ -15,7 +15,8 @@ from helpers.raft_clips import assert_same_flow, made_clip, network
 from helpers.slow import slow_except
 from vsodpipe import flows
 from vsodpipe.errors import UsageError, VsodpipeError
-from vsodpipe.flows.engines.raft import free_memory, stream
+from vsodpipe.flows.engines.raft import compile as raft_compile
+from vsodpipe.flows.engines.raft import free_memory, refinement, stream
 from vsodpipe.flows.engines.raft import memory as raft_memory
 from vsodpipe.flows.engines.raft import plan as raft_plan
 from vsodpipe.flows.engines.raft import volume as raft_volume
@@ -206,8 +207,14 @@ def test_uses_less_memory_step_by_step_after_a_failure(
     engine.say = said.append
     assert_same_flow(list(engine.clip(clip, "both")), expected)
     assert made == raft_memory.list_fallbacks(4) and len(said) == 4
-    list(engine.clip(clip, "both"))  # the next clip of this size starts with the reduced plan
-    assert len(made) == 6 and len(said) == 5
+    made.clear()
+    list(engine.clip(clip, "both"))
+    assert made == raft_memory.list_fallbacks(4)[-2:], "the next clip fails only once"
+    monkeypatch.undo()
+    for _ in range(4):  # the shortage is over
+        list(engine.clip(clip[:2]))
+    plan = engine.plan(16, 24)
+    assert (plan.batch, plan.volume) == (4, "full")
 
 
 def test_flow_before_the_failure_is_not_repeated(
@@ -313,11 +320,51 @@ def test_memory_errors_of_the_frame_source_are_passed_on(
 def test_compiled_updates_give_the_same_flow(make: Callable[..., Any]) -> None:
     if shutil.which("c++") is None and shutil.which("g++") is None:
         pytest.skip("no C++ compiler")
-    clip = made_clip(6, 3, 16, 24)
+    clip = made_clip(6, 4, 16, 24)
     expected = list(make(updates=2).clip(clip))
-    engine = make(updates=2, compile=True)
+    engine = make(updates=2, batch=2, compile=True)
     assert_same_flow(list(engine.clip(clip)), expected)
     assert engine.fingerprint == make(updates=2).fingerprint
+
+
+@pytest.mark.slow
+def test_a_frame_size_is_compiled_for_one_pair_and_for_all_batches(make, monkeypatch):
+    graphs = []
+    real = torch.compile
+
+    def count(graph, _):
+        graphs.append(graph)
+        return graph.forward
+
+    monkeypatch.setattr(torch, "compile", lambda *a, mode=None, **k: real(*a, backend=count, **k))
+    torch._dynamo.reset()
+    engine = make(updates=2, batch=4, compile=True)
+    for frames in (6, 3, 4):  # batches of 4 and 1, of 2, of 3
+        clip = made_clip(6, frames, 16, 24)
+        assert_same_flow(list(engine.clip(clip)), list(make(updates=2).clip(clip)))
+    assert len(graphs) == 2
+    answers = iter([[0, 0, 0, 0], [0, 3, 0, 0], [3, 0, 0], [0, 3], [3]])
+    monkeypatch.setattr(refinement, "_poll_stops", lambda _: next(answers))
+    list(make(updates=5, batch=4, tolerance=0.1, compile=True).clip(made_clip(6, 5, 16, 24)))
+    assert len(graphs) <= 4, "nor when pairs leave a batch one by one"
+
+
+def test_cuda_graphs_are_used_in_the_main_thread_only(monkeypatch):
+    modes = []
+
+    def compile_(function, mode=None, **_):
+        return lambda *_: modes.append(mode) or ()
+
+    class OnGpu(list):
+        is_cuda = True
+
+    monkeypatch.setattr(torch, "compile", compile_)
+    step = raft_compile.compile_strictly(None)
+    step(OnGpu())
+    thread = threading.Thread(target=step, args=(OnGpu(),))
+    thread.start()
+    thread.join()
+    assert modes == ["reduce-overhead", None]
 
 
 def test_failed_compilation_is_reported(

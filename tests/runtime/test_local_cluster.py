@@ -1,6 +1,7 @@
 """The workers of a local cluster: where they listen, and how they allocate memory."""
 
 import platform
+import re
 
 import psutil
 import pytest
@@ -11,6 +12,11 @@ from vsodpipe.runtime import cluster
 def listening(process):
     connections = process.net_connections("tcp")
     return {each.laddr for each in connections if each.status == psutil.CONN_LISTEN}
+
+
+def test_warnings_of_workers_reach_the_client(caplog):
+    list(cluster.map_unordered(cluster.warn_client, ["less memory"], "local:1"))
+    assert re.search(r"worker tcp://127.0.0.1:\d+: less memory", caplog.text)
 
 
 def test_a_local_cluster_listens_on_loopback_only():

@@ -1,5 +1,6 @@
 """torch.compile without silent fallbacks: a failed compilation is an error."""
 
+import threading
 from collections.abc import Callable
 from typing import Any
 
@@ -9,28 +10,32 @@ from torch._inductor.exc import CppCompileError, InvalidCxxCompiler
 
 from vsodpipe.errors import VsodpipeError
 
-_MAX_COMPILED_SIZES = 256
-"""Frame sizes that a process may compile; torch's default of 8 is too low for a dataset."""
+_MAX_COMPILATIONS = 512
+"""Compilations that a process may make; torch's default of 8 is too low for a dataset."""
 
 
 def compile_strictly(function: Callable[..., tuple[torch.Tensor, ...]]) -> Callable[..., Any]:
-    """Return `function` compiled for each input size, with CUDA graphs on a GPU.
+    """Return `function` compiled for each frame size: once for single pairs, once for batches.
 
-    A call raises VsodpipeError if the compilation fails.
+    Its arguments are batches, or lists of them. On a GPU, the main thread uses CUDA graphs; torch
+    does not support them in other threads before 2.16. A call raises VsodpipeError if the
+    compilation fails.
     """
     # without fullgraph, torch silently falls back to uncompiled code
-    for_cpu = torch.compile(function, fullgraph=True, dynamic=False)
-    for_cuda = torch.compile(function, fullgraph=True, dynamic=False, mode="reduce-overhead")
+    without_graphs = torch.compile(function, fullgraph=True, dynamic=False)
+    with_graphs = torch.compile(function, fullgraph=True, dynamic=False, mode="reduce-overhead")
 
     def call_compiled(first: torch.Tensor, *rest: Any) -> tuple[torch.Tensor, ...]:
+        if len(first) > 1:  # torch always specialises on 1
+            _mark_batch_size_dynamic([first, *rest])
         try:
             # the older name of recompile_limit, for torch 2.6
-            with torch._dynamo.config.patch(cache_size_limit=_MAX_COMPILED_SIZES):
-                if not first.is_cuda:
-                    return tuple(for_cpu(first, *rest))
+            with torch._dynamo.config.patch(cache_size_limit=_MAX_COMPILATIONS):
+                if not first.is_cuda or threading.current_thread() is not threading.main_thread():
+                    return tuple(without_graphs(first, *rest))
                 # the next run of a CUDA graph overwrites these outputs
                 torch.compiler.cudagraph_mark_step_begin()
-                return tuple(result.clone() for result in for_cuda(first, *rest))
+                return tuple(result.clone() for result in with_graphs(first, *rest))
         except (TorchDynamoException, CppCompileError, InvalidCxxCompiler) as error:
             reason = next((line for line in str(error).splitlines() if line.strip()), "")
             raise VsodpipeError(
@@ -39,3 +44,12 @@ def compile_strictly(function: Callable[..., tuple[torch.Tensor, ...]]) -> Calla
             ) from error
 
     return call_compiled
+
+
+def _mark_batch_size_dynamic(batches: list[Any]) -> None:
+    """Let one compilation serve all batch sizes, which the last batch and `tolerance` vary."""
+    for batch in batches:
+        if isinstance(batch, list):
+            _mark_batch_size_dynamic(batch)
+        else:
+            torch._dynamo.maybe_mark_dynamic(batch, 0)

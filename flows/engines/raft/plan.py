@@ -80,7 +80,14 @@ class MemoryPlanner:
         return threads if self._prefers_threads and batch >= threads else 1
 
     def start_plan(self, size: Size, gap: int) -> MemoryPlan:
-        """Return the plan for a clip; print a message if it is smaller than requested."""
+        """Return the plan for a clip; print a message if it is smaller than requested.
+
+        After memory has run out, each clip tries one step more again: the shortage may be over.
+        """
+        if remaining := self._remaining.pop(size, None):
+            steps = list_fallbacks(self._choose_batch_size(size, gap))
+            if len(remaining) + 1 < len(steps):
+                self._remaining[size] = steps[-len(remaining) - 1 :]
         plan = self.choose_plan(size, gap)
         preferred = self._choose_batch_size(size, gap)
         if (plan.batch, plan.volume) != (preferred, "full"):

@@ -83,6 +83,9 @@ class _StoredVolume:
 
     def reverse(self, pairs: Sequence[tuple[Features, Features]]) -> None:
         """See `CorrelationVolume`."""
+        if self._levels[0].device.type != "cpu":  # where each block would be a kernel launch
+            self.fill([(target, source) for source, target in pairs])
+            return
         for number, (source, target) in enumerate(pairs):
             _transpose_in_place(self._levels[0][number])
             for level, features in zip(self._levels[1:], source.levels[1:], strict=True):
