@@ -5,12 +5,22 @@ import hashlib
 import itertools
 import logging
 import os
+import secrets
+import sys
+import threading
 import time
 from collections.abc import Callable
+from concurrent.futures import Future, wait
 from functools import cache
+from http.client import HTTPResponse, IncompleteRead
 from pathlib import Path
 from typing import Any, TypeVar
 from urllib.error import HTTPError
+from urllib.parse import urlsplit
+from urllib.request import urlopen
+
+from rich import progress
+from rich.console import Console
 
 T = TypeVar("T")
 
@@ -24,6 +34,10 @@ ATTEMPTS = 4
 """Attempts for a server that is busy, or drops the connection."""
 TIMEOUT_ATTEMPTS = 3
 """Attempts for a server that does not answer in time."""
+SILENCE_SECONDS = 10.0
+"""Longest wait for an answer, and then for its next bytes; a whole download may take any time."""
+_PIECE_BYTES = 2**16
+"""Bytes that a download reads at once."""
 
 _TRANSIENT_STATUSES = {
     408: "request timeout",
@@ -69,6 +83,53 @@ def _compute_sha256_cached(file: Path, *_identity: int) -> str:
         return hashlib.file_digest(stream, "sha256").hexdigest()
 
 
+def download_file(url: str, file: Path, sha256_prefix: str) -> None:
+    """Download `url` to `file`, which appears complete or not at all.
+
+    Raises DownloadError for a wrong checksum, and the errors of urllib, also for a stall.
+    """
+    partial = file.with_name(f"{file.name}.{secrets.token_hex(8)}.partial")
+    bar = progress.Progress(console=Console(stderr=True), disable=not sys.stderr.isatty())
+    digest = hashlib.sha256()
+    try:
+        with _open_url(url) as answer, partial.open("wb") as stream, bar:
+            task = bar.add_task(file.name, total=answer.length)
+            while piece := answer.read(_PIECE_BYTES):
+                stream.write(piece)
+                digest.update(piece)
+                bar.advance(task, len(piece))
+            if answer.length:  # what is left of Content-Length
+                raise IncompleteRead(b"", answer.length)
+        if not digest.hexdigest().startswith(sha256_prefix):
+            address = urlsplit(url)
+            cause = f"{address.scheme}://{address.netloc} sends a file with a wrong SHA-256"
+            raise DownloadError(cause, "Check your proxy.", attempts=2, pause=0.0)
+        os.replace(partial, file)
+    finally:
+        partial.unlink(missing_ok=True)
+
+
+def _open_url(url: str) -> HTTPResponse:
+    """Return the answer to a request. Raises TimeoutError after `SILENCE_SECONDS` without one.
+
+    It waits for a thread, because the timeout of urlopen applies to each address separately.
+    """
+    answer: Future[HTTPResponse] = Future()
+
+    def connect() -> None:
+        try:
+            answer.set_result(urlopen(url, timeout=SILENCE_SECONDS))
+        except Exception as error:
+            if isinstance(error, HTTPError):  # it holds the connection
+                error.close()
+            answer.set_exception(error)
+
+    threading.Thread(target=connect, daemon=True).start()
+    if not wait([answer], SILENCE_SECONDS).done:
+        raise TimeoutError(f"no answer within {SILENCE_SECONDS:g} seconds")
+    return answer.result()
+
+
 def retry_download(download: Callable[[int], T], endpoint: str, folder: Path, variable: str) -> T:
     """Return `download(attempt)`, with attempts counted from 0; transient errors are retried.
 
@@ -107,6 +168,12 @@ def diagnose_failure(error: Exception, endpoint: str, folder: Path, variable: st
     if _has_errno([cause for cause in causes if getattr(cause, "filename", "")], _NOT_WRITABLE):
         remedy = f"Set {variable} to a folder that you can write to."
         return DownloadError(f"the cache {folder} cannot be written: {reason}", remedy)
+    if "SSLCertVerificationError" in kinds or "CERTIFICATE_VERIFY_FAILED" in reason:
+        remedy = (
+            "Check the clock of this machine. Behind a proxy with a certificate of its own, set "
+            "SSL_CERT_FILE and REQUESTS_CA_BUNDLE to the file of that certificate."
+        )
+        return DownloadError(f"the certificate of {endpoint} is not trusted: {reason}", remedy)
     status = find_http_status(error)
     if status in _TRANSIENT_STATUSES:
         cause = f"{endpoint} answered HTTP {status}, {_TRANSIENT_STATUSES[status]}"

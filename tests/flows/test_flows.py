@@ -23,6 +23,7 @@ from vsodpipe import flows
 from vsodpipe.errors import DataError, UsageError, VsodpipeError, WeightsError
 from vsodpipe.flows import engines
 from vsodpipe.flows.engines.raft import weights as raft_weights
+from vsodpipe.runtime import downloads
 
 RAFT = ("raft_large", "raft_small")
 Clip = list[NDArray[np.uint8]]
@@ -452,8 +453,7 @@ def hub(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         raise URLError("no network")
 
     monkeypatch.setenv("TORCH_HOME", str(tmp_path))
-    monkeypatch.setattr(raft_weights, "urlopen", unreachable)
-    monkeypatch.setattr(torch.hub, "download_url_to_file", unreachable)
+    monkeypatch.setattr(downloads, "urlopen", unreachable)
     return tmp_path / "hub" / "checkpoints"
 
 
@@ -476,8 +476,8 @@ def test_failed_raft_download_names_the_alternatives(name: str, file: str, hub: 
 
 def test_raft_download_has_a_timeout(hub: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     over = threading.Event()
-    monkeypatch.setattr(raft_weights, "urlopen", lambda *_, **__: over.wait(30))
-    monkeypatch.setattr(raft_weights, "CONNECT_TIMEOUT", 0.05)
+    monkeypatch.setattr(downloads, "urlopen", lambda *_, **__: over.wait(30))
+    monkeypatch.setattr(downloads, "SILENCE_SECONDS", 0.05)
     with pytest.raises(WeightsError, match="no answer within 0.05 seconds"):
         flows.create("raft_small")
     assert not over.is_set()
@@ -493,7 +493,7 @@ def test_raft_weights_are_downloaded_once(
     own = flows.create("raft_small", weights=weights["raft_small"])
     digest = str(own.fingerprint["weights_sha256"])
 
-    def download(url: str, file: str, prefix: str, progress: bool) -> None:
+    def download(url: str, file: Path, prefix: str) -> None:
         assert url.endswith("raft_small_C_T_V1-ad48884c.pth") and digest.startswith(prefix)
         Path(file).write_bytes(weights["raft_small"].read_bytes())
 
@@ -502,8 +502,7 @@ def test_raft_weights_are_downloaded_once(
         raft_weights, "_get_hash_prefix", lambda record: digest[:8] if "V1" in record.url else "-"
     )
     with monkeypatch.context() as online:
-        online.setattr(raft_weights, "urlopen", lambda *_, **__: open(weights["raft_small"], "rb"))
-        online.setattr(torch.hub, "download_url_to_file", download)
+        online.setattr(downloads, "download_file", download)
         first = flows.create("raft_small", weights="C_T_V1")
     again = flows.create("raft_small", weights="C_T_V1")
     by_path = flows.create("raft_small", weights=weights["raft_small"])

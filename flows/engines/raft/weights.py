@@ -6,16 +6,12 @@ Both have the same tensors and differ only in their keys.
 """
 
 import hashlib
-import sys
-import threading
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from typing import Any
-from urllib.error import HTTPError
 from urllib.parse import urlsplit
-from urllib.request import urlopen
 
 import torch
 from torchvision.models import optical_flow
@@ -34,8 +30,6 @@ DEFAULT_WEIGHTS = {
     "raft_small": optical_flow.Raft_Small_Weights.C_T_V2,
 }
 
-CONNECT_TIMEOUT = 10.0
-"""Seconds to wait for a download to start."""
 
 Weights = str | Path | Mapping[str, torch.Tensor]
 
@@ -189,16 +183,7 @@ def download_pretrained(record: Any) -> Path:
 
     def try_download(_: int) -> None:
         file.parent.mkdir(parents=True, exist_ok=True)
-        _wait_for_answer(record.url)
-        try:
-            torch.hub.download_url_to_file(
-                record.url, str(file), _get_hash_prefix(record), progress=sys.stderr.isatty()
-            )
-        except RuntimeError as error:  # also for a file that ends early
-            if "invalid hash" not in str(error):
-                raise
-            cause = f"{endpoint} sends a file with a wrong SHA-256"
-            raise DownloadError(cause, "Check your proxy.", attempts=2, pause=0.0) from error
+        downloads.download_file(record.url, file, _get_hash_prefix(record))
 
     try:
         downloads.retry_download(try_download, endpoint, file.parent, "TORCH_HOME")
@@ -210,29 +195,6 @@ def download_pretrained(record: Any) -> Path:
         )
         raise DownloadError(f"{fault}, and {error}", error.remedy) from error
     return file
-
-
-def _wait_for_answer(url: str) -> None:
-    """Raise an error if `url` does not answer within `CONNECT_TIMEOUT` seconds.
-
-    Runs in a thread, because the timeout of urlopen applies to each address separately.
-    """
-    failure: list[Exception] = [TimeoutError(f"no answer within {CONNECT_TIMEOUT:g} seconds")]
-
-    def connect() -> None:
-        try:
-            urlopen(url, timeout=CONNECT_TIMEOUT).close()
-            failure.clear()
-        except Exception as error:
-            if isinstance(error, HTTPError):  # it holds the connection
-                error.close()
-            failure[0] = error
-
-    thread = threading.Thread(target=connect, daemon=True)
-    thread.start()
-    thread.join(CONNECT_TIMEOUT)
-    if failure:
-        raise failure[0]
 
 
 def build_network(name: str, state: dict[str, torch.Tensor], source: str) -> optical_flow.RAFT:
