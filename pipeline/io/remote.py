@@ -38,6 +38,7 @@ _VERSION_KEYS = ("ETag", "etag", "generation", "LastModified", "last_modified", 
 _CHAIN = re.compile(r"(\w+|(zip|tar)://.*?)::|.*::\w+://")
 """A URL that fsspec is to read as several, such as `simplecache::s3://bucket/key`."""
 _LOOPBACK = re.compile(r"https?://([^/]*@)?(localhost|127(\.\d+){3}|\[::1\])([:/]|$)")
+_AZURE_SCHEMES = ("az://", "abfs://", "abfss://")
 _COPY_BYTES = 2**22
 """Bytes that a download holds in memory."""
 
@@ -133,6 +134,7 @@ def _create_filesystem(url: str) -> tuple[Any, str]:
         options = get_storage_options(url)
         if is_web_url(url):
             options["get_client"] = partial(remote_http.create_session, not _LOOPBACK.match(url))
+            options["encoded"] = True
         if "::" not in url or _CHAIN.match(url):
             system, path = fsspec.core.url_to_fs(url, **options)
             return system, path
@@ -304,9 +306,12 @@ def create_file(url: str, data: bytes) -> bool:
 
 def move_file(url: str, target: str) -> None:
     """Replace the file `target` with the file `url` of the same file system."""
-    system, path = open_filesystem(url)
-    copy = partial(system.cp_file, path, open_filesystem(target)[1])
-    retry(partial(_put_into_folder, system, target, copy), url)
+    if url.startswith(_AZURE_SCHEMES):  # whose copy returns before it has finished
+        write_file(target, read_file(url))
+    else:
+        system, path = open_filesystem(url)
+        copy = partial(system.cp_file, path, open_filesystem(target)[1])
+        retry(partial(_put_into_folder, system, target, copy), url)
     _remove_file(url)
 
 

@@ -4,6 +4,7 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
+from urllib.parse import quote
 
 from fsspec.asyn import sync
 
@@ -13,6 +14,8 @@ SILENCE_SECONDS = 60
 """Longest wait for the next bytes of an answer; a whole download may take any time."""
 
 _CONTENT_RANGE = re.compile(r"bytes (\d+)-(\d+)/(\d+|\*)")
+_ILLEGAL = re.compile(r"%(?![0-9A-Fa-f]{2})|[^A-Za-z0-9%._~!$&'()*+,;=:@/?\[\]-]+")
+"""What the path and the query of a URL must not contain."""
 
 
 @dataclass(frozen=True)
@@ -26,12 +29,41 @@ class HttpAnswer:
 
 
 async def create_session(use_proxy: bool, **options: Any) -> Any:
-    """Return an aiohttp session; with `use_proxy`, one that obeys HTTPS_PROXY and the like."""
+    """Return an aiohttp session; with `use_proxy`, one that obeys HTTPS_PROXY and the like.
+
+    It sends URLs as they are given, also those of redirects: a signature covers the escaped text.
+    """
     import aiohttp
 
+    class EscapedRequest(aiohttp.ClientRequest):
+        def __init__(self, method: str, url: Any, **arguments: Any) -> None:
+            super().__init__(method, _escape_illegal(url), **arguments)
+
     timeout = aiohttp.ClientTimeout(sock_connect=CONNECT_SECONDS, sock_read=SILENCE_SECONDS)
-    defaults: dict[str, Any] = {"timeout": timeout, "trust_env": use_proxy}
+    defaults: dict[str, Any] = {
+        "timeout": timeout,
+        "trust_env": use_proxy,
+        "requote_redirect_url": False,
+        "request_class": EscapedRequest,
+    }
     return aiohttp.ClientSession(**(defaults | options))
+
+
+def _escape_illegal(url: Any) -> Any:
+    """Return a `yarl.URL` with only that changed which cannot be sent, such as a blank."""
+    from yarl import URL
+
+    normalised = URL(str(url))  # with the host in ASCII, and `..` resolved
+    has_dots = not {".", ".."}.isdisjoint(url.raw_path.split("/"))
+    path = normalised.raw_path if has_dots else url.raw_path
+    path, query = (
+        _ILLEGAL.sub(lambda match: quote(match[0], errors="surrogateescape"), part)
+        for part in (path, url.raw_query_string)
+    )
+    authority = normalised.raw_authority
+    return URL.build(
+        scheme=url.scheme, authority=authority, path=path, query_string=query, encoded=True
+    )
 
 
 def request_headers(system: Any, url: str) -> HttpAnswer:

@@ -22,6 +22,8 @@ _BUSY_STATUSES = (408, 425, 429)
 _MISSING_ERRORS = (FileNotFoundError, IsADirectoryError, NotADirectoryError)
 _CREDENTIAL_ERRORS = ("NoCredentialsError", "PartialCredentialsError", "ProfileNotFound")
 """Exceptions of botocore, which need not be installed."""
+_STATUS_ATTRIBUTES = ("status", "status_code", "code")
+"""Where the exceptions of aiohttp, of Azure and of gcsfs have the HTTP status."""
 
 
 def retry(request: Callable[[], T], url: str, action: Action = "read") -> T:
@@ -74,9 +76,16 @@ def _get_s3_code(error: BaseException) -> str | None:
 
 
 def _get_status(error: BaseException) -> int | None:
-    """Return the HTTP status of an error of aiohttp, which fsspec may have wrapped."""
-    status = getattr(error, "status", None) or getattr(error.__cause__, "status", None)
-    return status if isinstance(status, int) else None
+    """Return the HTTP status of an error, which fsspec may have wrapped."""
+    for source in (error, error.__cause__):
+        for attribute in _STATUS_ATTRIBUTES:
+            status = getattr(source, attribute, None)
+            if isinstance(status, int) and 400 <= status < 600:
+                return status
+            if hasattr(source, attribute):  # aiohttp warns if its `code` is read
+                break
+    # gcsfs has only the text
+    return 403 if isinstance(error, OSError) and str(error).startswith("Forbidden") else None
 
 
 def _diagnose_lasting_error(error: Exception, url: str, action: Action) -> VsodpipeError | None:
@@ -119,6 +128,6 @@ def _propose_access(error: Exception, url: str) -> str:
 def _describe(error: Exception) -> str:
     """Return the reason for a failed request, on one line."""
     if status := _get_status(error):
-        return f"HTTP {status} {getattr(error, 'message', '')}".strip()
+        return " ".join(f"HTTP {status} {getattr(error, 'message', '')}".split())
     reason = str(getattr(error, "strerror", None) or error)
     return " ".join(reason.split()).rstrip(".") or type(error).__name__

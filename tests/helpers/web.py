@@ -28,6 +28,8 @@ class WebServer:
     url: str = ""
     requests: list[tuple[str, str | None]] = field(default_factory=list)
     """Path and range of each GET."""
+    redirects: dict[str, str] = field(default_factory=dict)
+    """The Location for a path."""
 
 
 class _Handler(BaseHTTPRequestHandler):
@@ -42,6 +44,9 @@ class _Handler(BaseHTTPRequestHandler):
         path = site.folder / unquote(urlsplit(self.path).path).strip("/")
         self.close_connection = fault in (DROP, SHORT) or not site.lengths
         if fault == DROP:
+            return
+        if self.path in site.redirects:
+            self._send(302, {"Location": site.redirects[self.path].encode().decode("latin-1")}, b"")
             return
         if isinstance(fault, int) or not path.exists():
             self._send(fault if isinstance(fault, int) else 404, {}, b"")

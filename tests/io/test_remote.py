@@ -161,3 +161,63 @@ def test_listed_urls_keep_host_and_user(monkeypatch):
     assert list(remote_listing.list_folder("ftp://ada@host/clips")) == [
         "ftp://ada@host/clips/a.mp4"
     ]
+
+
+SIGNED = "/Surf%20%281%29.mp4?response-content-type=video%2Fmp4&Signature=a~b%2B_"
+
+
+@pytest.mark.parametrize(
+    ("given", "sent"),
+    [
+        (SIGNED, SIGNED),
+        ("/Surf (1).mp4?a=b c", "/Surf%20(1).mp4?a=b%20c"),
+        ("/100%/熊.mp4", "/100%25/%E7%86%8A.mp4"),
+        ("/x/../a.bin", "/a.bin"),
+    ],
+)
+@pytest.mark.parametrize("is_redirected", [False, True])
+def test_a_url_is_sent_as_given_as_far_as_it_is_legal(site, given, sent, is_redirected):
+    (site.folder / "100%").mkdir()
+    for name in ("Surf (1).mp4", "100%/熊.mp4"):
+        (site.folder / name).write_bytes(DATA)
+    site.redirects["/go"] = given
+    for read in READS[1:]:
+        assert read(site.url + ("/go" if is_redirected else given))
+    assert {path for path, _ in site.requests} - {"/go"} == {sent}
+
+
+def make_error(kind=Exception, text="no", **attributes):
+    return type("LibraryError", (kind,), attributes)(text)
+
+
+@pytest.mark.parametrize(
+    ("error", "kind", "attempts"),
+    [
+        (make_error(OSError, "Forbidden: b/bucket/o"), RefusedError, 1),  # gcsfs
+        (make_error(code=401), RefusedError, 1),  # its HttpError
+        (make_error(code=429), RemoteError, remote_retry.ATTEMPTS),
+        (make_error(status_code=403), RefusedError, 1),  # Azure
+        (make_error(status_code=404), MissingFileError, 1),
+        (make_error(status_code=None), RemoteError, remote_retry.ATTEMPTS),
+    ],
+)
+def test_refusals_of_other_clouds_are_not_repeated(error, kind, attempts, monkeypatch):
+    monkeypatch.setattr(remote_retry, "FIRST_WAIT", 0)
+    calls = []
+
+    def request():
+        calls.append(1)
+        raise error
+
+    with pytest.raises(kind) as caught:
+        remote_retry.retry(request, "gs://bucket/a")
+    assert type(caught.value) is kind and len(calls) == attempts
+
+
+def test_a_move_on_azure_does_not_rely_on_its_copy(monkeypatch):
+    system = fsspec.filesystem("memory")
+    monkeypatch.setattr(remote, "open_filesystem", lambda url: (system, url.removeprefix("az:/")))
+    monkeypatch.setattr(type(system), "cp_file", lambda *_: None)  # still pending
+    system.pipe_file("/c/staged", DATA)
+    remote.move_file("az://c/staged", "az://c/final")
+    assert system.cat("/c", recursive=True) == {"/c/final": DATA}
