@@ -6,7 +6,7 @@ journals.
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import groupby
 from pathlib import Path
@@ -20,8 +20,9 @@ from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.colour import longest_motion
 from vsodpipe.flows.engines.resized import unwrap_engine
 from vsodpipe.flows.flow_options import FlowOptions
-from vsodpipe.flows.formats import OCCLUSION, Entry, FlowWriter
+from vsodpipe.flows.formats import OCCLUSION, SIXTEEN_BIT_FORMATS, Entry, FlowWriter
 from vsodpipe.flows.journal import Checkpoint, Journal
+from vsodpipe.flows.motion_limit import MotionLimiter
 from vsodpipe.flows.video import (
     FlowTask,
     Output,
@@ -101,7 +102,7 @@ def compute_video_flow(
     kept. `advance` is called per entry of the first direction. Decoding, colouring and writing run
     in separate threads. Under colour rule `video`, the flow waits in a temporary file (8 bytes per
     pixel) until the largest motion is known. Raises DataError for corrupt frames, videos too short
-    for the tail rule and motion outside the range of a format; VsodpipeError if some are missing.
+    for the tail rule and NaN in 16-bit flow; VsodpipeError if some are missing.
     A DataError deletes the unfinished folders; after others, the next call continues.
     """
     with ExitStack() as stack:
@@ -137,6 +138,8 @@ def _fill_outputs(
     motions: dict[int, float] = {}
     damage: list[str] = []
     changes: list[Change] = []
+    limiter = MotionLimiter(video.name)
+    has_16_bits = any(folder.output.form in SIXTEEN_BIT_FORMATS for folder in opened)
     length = 0
 
     def check_frame_count(frames: int) -> None:
@@ -153,9 +156,10 @@ def _fill_outputs(
         number = frame - (options.gap if result.way == "backward" and options.tail == "none" else 0)
         where = f"video {video.name}, frame {name}"
         entry = Entry(number, name, result.flow, motion, where, result.reverse)
+        limited = replace(entry, flow=limiter.limit(entry.flow)) if has_16_bits else entry
         for folder in opened:
             if folder.needs(result):
-                folder.writer.put(entry)
+                folder.writer.put(limited if folder.output.form in SIXTEEN_BIT_FORMATS else entry)
 
     if first_pair:
         say(f"video {video.name}: continuing after {first_pair} frames of an interrupted run")
@@ -185,6 +189,7 @@ def _fill_outputs(
                         advance()
     expected = count_entries(length, options)
     _finish_outputs(opened, expected, "".join(damage))
+    limiter.warn("save it with --format flo")
     resumed = expected - len(motions)
     if options.tail == "zero":  # not a measured motion
         first, last = flow_pairs.get_frame_range(length, ways[0], options.gap, "none")

@@ -136,7 +136,12 @@ def to_steps(flow: Flow, where: str) -> NDArray[np.int16]:
     steps = np.rint(np.multiply(flow, STEPS, dtype=np.float32))
     low = float(steps.min())
     high = float(steps.max())
-    if not (low >= -_KITTI_ZERO and high < _KITTI_ZERO):  # also true for NaN
+    if not np.isfinite([low, high]).all():
+        raise DataError(
+            f"{where}: expected motion within ±512 px, got NaN or infinity. Compute that flow "
+            "again, with another engine or --precision."
+        )
+    if low < -_KITTI_ZERO or high >= _KITTI_ZERO:
         raise DataError(
             f"{where}: expected motion within ±512 px, the range of 16-bit flow, got "
             f"{low / STEPS:.0f} to {high / STEPS:.0f} px. Save it as .flo."

@@ -35,6 +35,8 @@ FLOW_FORMATS = {
     "raw": FlowFormat("_RAW", "", "zarr int16, 1/64 px"),
 }
 """The formats of flow."""
+SIXTEEN_BIT_FORMATS = ("kitti", "raw")
+"""Those that hold motion up to 512 px only."""
 OCCLUSION = "occlusion"
 OUTPUT_FORMATS = {
     **FLOW_FORMATS,

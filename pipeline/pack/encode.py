@@ -14,6 +14,7 @@ from numpy.typing import NDArray
 
 from vsodpipe.flows import Image
 from vsodpipe.flows.files import to_steps
+from vsodpipe.flows.motion_limit import MotionLimiter
 from vsodpipe.pack.rows import LazyRow, ReadContext, Row, RowReader
 from vsodpipe.pack.settings import PackSettings, Size
 from vsodpipe.runtime.background import map_ahead, read_ahead, run_behind
@@ -59,13 +60,14 @@ def encode_segments(
     if context.settings.compression == "video":
         h264.check_encoder(size)
     rows: list[EncodedRow] = []
+    limiters = [MotionLimiter(segment.video) for segment in segments]
     with (
         closing(_decode_frames(segments)) as frames,
         read_ahead(frames, DECODED_AHEAD) as decoded,
         ThreadPoolExecutor(ENCODER_THREADS) as pool,
         run_behind(ENCODER_THREADS, WAITING_GROUPS) as submit,
     ):
-        tasks = _plan_frames(segments, context, size, decoded)
+        tasks = _plan_frames(segments, limiters, context, size, decoded)
         with closing(map_ahead(call, tasks, pool, WAITING_FRAMES)) as finished:
             for _, members in groupby(finished, attrgetter("group")):
                 group = []
@@ -75,6 +77,8 @@ def encode_segments(
                     advance()
                 if any(frame.waiting for frame in group):
                     submit(partial(_encode_group, group))
+    for limiter in limiters:
+        limiter.warn("pack it at a smaller --size, or with --flow images")
     return rows
 
 
@@ -85,18 +89,22 @@ def _decode_frames(segments: Iterable[Segment]) -> Generator[Image, None, None]:
 
 
 def _plan_frames(
-    segments: Iterable[Segment], context: ReadContext, size: Size, decoded: Iterator[Image]
+    segments: Iterable[Segment],
+    limiters: Sequence[MotionLimiter],
+    context: ReadContext,
+    size: Size,
+    decoded: Iterator[Image],
 ) -> Iterator[Callable[[], _Frame]]:
     """Yield for each frame the function that reads and encodes it."""
     for number, segment in enumerate(segments):
         columns = [reader.read_rows(context, size, decoded) for reader in segment.readers]
         for position, parts in enumerate(zip(*columns, strict=True)):
             frame = _Frame((number, position // h264.GROUP_FRAMES))
-            yield partial(_encode_frame, parts, context.settings, segment.video, frame)
+            yield partial(_encode_frame, parts, context.settings, limiters[number], frame)
 
 
 def _encode_frame(
-    parts: Iterable[LazyRow], settings: PackSettings, video: str, frame: _Frame
+    parts: Iterable[LazyRow], settings: PackSettings, limiter: MotionLimiter, frame: _Frame
 ) -> _Frame:
     for read_part in parts:
         for array, cell in read_part().items():
@@ -105,15 +113,18 @@ def _encode_frame(
             elif settings.choose_codec(array) == "h264":
                 frame.waiting[array] = cell
             else:
-                chunk = _encode_pixels(cell.value, array, settings, video)
+                chunk = _encode_pixels(cell.value, array, settings, limiter)
                 frame.encoded[array] = chunk, cell.source_crc
     return frame
 
 
-def _encode_pixels(pixels: NDArray[Any], array: str, settings: PackSettings, video: str) -> bytes:
+def _encode_pixels(
+    pixels: NDArray[Any], array: str, settings: PackSettings, limiter: MotionLimiter
+) -> bytes:
     if array != "flow":
         return shards.encode(pixels, settings.choose_codec(array))
-    steps = to_steps(pixels, video)  # also refuses motion that no store can hold
+    pixels = limiter.limit(pixels)
+    steps = to_steps(pixels, f"video {limiter.video}")  # also refuses NaN
     if settings.flow_error is None:
         return shards.encode(steps.transpose(2, 0, 1), settings.choose_codec(array))
     return bounded_flow.encode_flow(pixels.transpose(2, 0, 1), settings.flow_error)

@@ -11,7 +11,7 @@ from typing import Generic, NamedTuple
 from vsodpipe.errors import UsageError
 from vsodpipe.pack.settings import MAX_STORE_FRAMES, PackSettings, Size
 from vsodpipe.pack.source import V
-from vsodpipe.store import schema, zarr_format
+from vsodpipe.store import h264, schema, zarr_format
 
 MAX_SHARD_FRAMES = 256
 """Maximum frames per shard of decoded videos, whose flow is computed at the native size."""
@@ -53,6 +53,8 @@ def read_capacities(groups: Iterable[schema.SizeGroup]) -> dict[Size, int]:
 def choose_capacity(settings: PackSettings, arrays: tuple[str, ...], size: Size) -> int:
     """Return the frames per shard of a new group of frames that are stored at `size`."""
     frames = schema.shard_frames(arrays, size)
+    if settings.compression == "video":  # each shard begins a new group of frames
+        frames = max(frames, h264.GROUP_FRAMES)
     return min(MAX_SHARD_FRAMES, frames) if settings.source == "videos" else frames
 
 

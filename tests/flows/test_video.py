@@ -297,12 +297,27 @@ def test_frames_without_motion_are_counted(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("form", ["kitti", "raw"])
-def test_motion_beyond_16_bits_is_named(tmp_path: Path, form: str) -> None:
+def test_motion_that_is_no_number_is_named(tmp_path: Path, form: str) -> None:
     video, given = made_video(tmp_path), [smooth_flow(t) for t in range(4)]
-    given[2][3, 4, 1] = -600
-    with pytest.raises(DataError, match=r"video a, frame f005.*±512 px.*-600 to .*\.flo"):
-        run(video, FlowOptions("none", formats=(form, "jpg")), Given(given))
+    given[2][3, 4, 1] = np.nan
+    with pytest.raises(DataError, match=r"video a, frame f005.*NaN"):
+        run(video, FlowOptions("none", formats=(form,)), Given(given))
     assert {p.name for p in (tmp_path / "S/a").iterdir()} == {"RGB"}
+
+
+@pytest.mark.parametrize("form", ["kitti", "raw"])
+def test_motion_beyond_16_bits_is_shortened_and_counted(tmp_path, form, caplog):
+    video, given = made_video(tmp_path), [smooth_flow(t) for t in range(4)]
+    given[2][3, 4] = 512, -1024
+    run(video, FlowOptions("none", formats=(form, "flo")), Given(given))
+    assert "video a: shortened 1 flow vector in 1 frame to 512 px" in caplog.text
+    if form == "kitti":
+        stored = read_kitti(tmp_path / "S/a/FLOW_KITTI/f005.png")[0]
+    else:
+        stored = flow_raw.open_raw_flow(tmp_path / "S/a/FLOW_RAW")[1][2].transpose(1, 2, 0) / 64
+    np.testing.assert_array_equal(read_flo(tmp_path / "S/a/FLOW_FLO/f005.flo"), given[2])
+    given[2][3, 4] = 256, -512
+    np.testing.assert_allclose(stored, given[2], atol=1 / 64)
 
 
 def test_raw_flow_in_several_shards(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

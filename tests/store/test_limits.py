@@ -1,0 +1,38 @@
+"""Large frames and large motion in stores."""
+
+import numpy as np
+import pytest
+
+from helpers.videos import render_shot, write_file
+from vsodpipe.pack.layout import choose_capacity
+from vsodpipe.pack.settings import PackSettings
+from vsodpipe.store.reader import Store
+
+WILD_ENGINE = """
+import numpy as np
+
+def flow(frame, following):
+    vectors = np.ones((*frame.shape[:2], 2), np.float32)
+    vectors[5, 5] = 1024, -256
+    return vectors
+"""
+
+
+@pytest.mark.parametrize("compression", ["raw", "video"])
+def test_a_wild_vector_is_shortened_and_counted(vsodpipe, tmp_path, caplog, compression):
+    write_file(tmp_path / "clips" / "a.mp4", render_shot(0, 3))
+    (tmp_path / "wild.py").write_text(WILD_ENGINE)
+    options = ("--size", "native", "--compression", compression, "--out", "a.zarr")
+    code, _, err = vsodpipe("pack", "clips", "--engine", "wild.py", *options)
+    assert code == 0, err
+    assert "video a: shortened 3 flow vectors in 3 frames to 512 px" in caplog.text
+    flow = Store("a.zarr").read(0, 0, "flow") / 64
+    np.testing.assert_allclose(flow[:, 5, 5], (512, -128), atol=0.3)
+    np.testing.assert_allclose(flow[:, 20, 20], (1, 1), atol=0.3)
+
+
+@pytest.mark.parametrize(("compression", "frames"), [("video", 8), ("raw", 2)])
+def test_a_shard_of_video_holds_a_whole_group_at_4k(compression, frames):
+    size = (2160, 3840)
+    settings = PackSettings(size, compression=compression)
+    assert choose_capacity(settings, ("img", "flow"), size) == frames
