@@ -1,50 +1,89 @@
 """The zarr codec `imagecodecs_jpeg`: one JPEG per chunk.
 
 It lets zarr itself read our stores, through this package's entry point `zarr.codecs`. Our own
-reader does not use it.
+reader does not use it. The name belongs to the package imagecodecs, so the arrays of others have it
+too: where imagecodecs is installed, the entry point is its codec, and not the one defined here.
 """
 
+from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Self
+from importlib import import_module
+from typing import TYPE_CHECKING, Any, Self
 
 import numpy as np
+import simplejpeg
+from zarr.abc.buffer import Buffer, NDBuffer
 from zarr.abc.codec import ArrayBytesCodec
-from zarr.core.array_spec import ArraySpec
-from zarr.core.buffer import Buffer, NDBuffer
 
 from vsodpipe.store import shards
 
+if TYPE_CHECKING:
+    from zarr.core.array_spec import ArraySpec
+
 JPEG = "imagecodecs_jpeg"
+
+_ENCODER_OPTIONS = ("subsampling", "optimize", "smoothing", "iccprofile")
+"""Options of imagecodecs that make no difference to decoding."""
+_REMEDY = "Install the package that defines this codec: pip install imagecodecs"
 
 
 @dataclass(frozen=True)
 class JpegCodec(ArrayBytesCodec):
-    """JPEG codec for uint8 RGB frames, (1, H, W, 3)."""
+    """Reads chunks that are a grey or RGB JPEG of 8 bits; writes only the frames of a store."""
 
-    level: int = shards.JPEG_SETTINGS["jpeg"][0]
+    level: int | None = shards.JPEG_SETTINGS["jpeg"][0]
+    other_options: tuple[tuple[str, Any], ...] = ()
+    """The rest of an array's configuration."""
     is_fixed_size = False
 
     @classmethod
-    def from_dict(cls, data: dict[str, Any]) -> Self:
-        return cls(**data.get("configuration", {}))
+    def from_dict(cls, data: Mapping[str, Any]) -> Self:
+        options = dict(data.get("configuration", {}))
+        return cls(options.pop("level", None), tuple(options.items()))
 
     def to_dict(self) -> dict[str, Any]:
-        return {"name": JPEG, "configuration": {"level": self.level}}
+        level = {} if self.level is None else {"level": self.level}
+        return {"name": JPEG, "configuration": level | dict(self.other_options)}
 
-    def compute_encoded_size(self, input_byte_length: int, chunk_spec: ArraySpec) -> int:
+    def compute_encoded_size(self, input_byte_length: int, chunk_spec: "ArraySpec") -> int:
         """Raise NotImplementedError: the size depends on the image."""
         raise NotImplementedError
 
-    async def _decode_single(self, chunk: Buffer, spec: ArraySpec) -> NDBuffer:
-        out = np.empty(spec.shape, np.uint8)
-        shards.decode_into(chunk.to_bytes(), "jpeg", out[0])
-        return spec.prototype.nd_buffer.from_numpy_array(out)
+    async def _decode_single(self, chunk: Buffer, spec: "ArraySpec") -> NDBuffer:
+        for name, value in self.other_options:
+            if name not in _ENCODER_OPTIONS and value is not None:
+                raise ValueError(f"{JPEG}: vsodpipe cannot read with the option {name}. {_REMEDY}")
+        data = chunk.to_bytes()
+        height, width, colour_space, _ = simplejpeg.decode_jpeg_header(data)
+        channels = 1 if colour_space == "Gray" else 3
+        is_uint8 = spec.dtype.to_native_dtype() == np.uint8
+        if not is_uint8 or height * width * channels != np.prod(spec.shape):
+            raise ValueError(
+                f"{JPEG}: a {colour_space} image of {width}x{height} does not fill a chunk of "
+                f"{spec.dtype.to_native_dtype()} {spec.shape}. {_REMEDY}"
+            )
+        image = simplejpeg.decode_jpeg(data, "GRAY" if channels == 1 else "RGB")
+        return spec.prototype.nd_buffer.from_numpy_array(image.reshape(spec.shape))
 
-    async def _encode_single(self, chunk: NDBuffer, spec: ArraySpec) -> Buffer:
+    async def _encode_single(self, chunk: NDBuffer, spec: "ArraySpec") -> Buffer:
         codec = next(
             (c for c, (level, _) in shards.JPEG_SETTINGS.items() if level == self.level), None
         )
-        if codec is None:
-            raise ValueError(f"imagecodecs_jpeg: level {self.level} is read-only")
+        is_frame = len(spec.shape) == 4 and (spec.shape[0], spec.shape[3]) == (1, 3)
+        if codec is None or self.other_options or not is_frame:
+            raise ValueError(f"{JPEG}: vsodpipe only writes the frames of its stores. {_REMEDY}")
         data = shards.encode(np.asarray(chunk.as_numpy_array())[0], codec)
         return spec.prototype.buffer.from_bytes(data)
+
+
+def choose_codec_class() -> type[ArrayBytesCodec]:
+    """Return the JPEG codec of imagecodecs if that is installed and has one, else ours."""
+    try:
+        codec: type[ArrayBytesCodec] = import_module("imagecodecs.zarr").Jpeg
+    except (ImportError, AttributeError):
+        return JpegCodec
+    return codec
+
+
+REGISTERED_CODEC = choose_codec_class()
+"""What the entry point gives to zarr."""

@@ -23,7 +23,7 @@ Codec = Literal[
     "raw", "lz4hc", "lz4hc-shuffle", "zstd", "jpeg", "jpeg-small", "h264", "bounded-flow", "zlib"
 ]
 """Encoding of a frame; only HDF5 stores use `zlib`."""
-BLOSC_SETTINGS: dict[Codec, tuple[str, int, bool]] = {
+BLOSC_SETTINGS: dict[Codec, tuple[Literal["lz4hc", "zstd"], int, bool]] = {
     "lz4hc": ("lz4hc", 3, False),
     "lz4hc-shuffle": ("lz4hc", 3, True),
     "zstd": ("zstd", 5, False),

@@ -5,16 +5,18 @@ reader does not use them.
 """
 
 from dataclasses import dataclass
-from typing import Any, Self
+from typing import TYPE_CHECKING, Any, Self
 
 import numpy as np
+from zarr.abc.buffer import Buffer, NDBuffer
 from zarr.abc.codec import ArrayBytesCodec
-from zarr.core.array_spec import ArraySpec
-from zarr.core.buffer import Buffer, NDBuffer
 from zarr.registry import register_codec
 
 from vsodpipe.flows.files import STEPS
 from vsodpipe.store import bounded_flow, h264
+
+if TYPE_CHECKING:
+    from zarr.core.array_spec import ArraySpec
 
 H264 = "vsodpipe.h264"
 BOUNDED_FLOW = "vsodpipe.bounded_flow"
@@ -33,16 +35,16 @@ class H264Codec(ArrayBytesCodec):
     def to_dict(self) -> dict[str, Any]:
         return {"name": H264, "configuration": {}}
 
-    def compute_encoded_size(self, input_byte_length: int, chunk_spec: ArraySpec) -> int:
+    def compute_encoded_size(self, input_byte_length: int, chunk_spec: "ArraySpec") -> int:
         """Raise NotImplementedError: the size depends on the images."""
         raise NotImplementedError
 
-    async def _decode_single(self, chunk: Buffer, spec: ArraySpec) -> NDBuffer:
+    async def _decode_single(self, chunk: Buffer, spec: "ArraySpec") -> NDBuffer:
         out = np.empty(spec.shape, np.uint8)
         h264.decode_image(chunk.to_bytes(), out[0])
         return spec.prototype.nd_buffer.from_numpy_array(out)
 
-    async def _encode_single(self, chunk: NDBuffer, spec: ArraySpec) -> Buffer:
+    async def _encode_single(self, chunk: NDBuffer, spec: "ArraySpec") -> Buffer:
         (data,) = h264.encode_group(list(chunk.as_numpy_array()))
         return spec.prototype.buffer.from_bytes(data)
 
@@ -61,16 +63,16 @@ class BoundedFlowCodec(ArrayBytesCodec):
     def to_dict(self) -> dict[str, Any]:
         return {"name": BOUNDED_FLOW, "configuration": {"max_error": self.max_error}}
 
-    def compute_encoded_size(self, input_byte_length: int, chunk_spec: ArraySpec) -> int:
+    def compute_encoded_size(self, input_byte_length: int, chunk_spec: "ArraySpec") -> int:
         """Raise NotImplementedError: the size depends on the flow."""
         raise NotImplementedError
 
-    async def _decode_single(self, chunk: Buffer, spec: ArraySpec) -> NDBuffer:
+    async def _decode_single(self, chunk: Buffer, spec: "ArraySpec") -> NDBuffer:
         out = np.empty(spec.shape, np.int16)
         bounded_flow.decode_flow(chunk.to_bytes(), out[0])
         return spec.prototype.nd_buffer.from_numpy_array(out)
 
-    async def _encode_single(self, chunk: NDBuffer, spec: ArraySpec) -> Buffer:
+    async def _encode_single(self, chunk: NDBuffer, spec: "ArraySpec") -> Buffer:
         (steps,) = chunk.as_numpy_array()
         data = bounded_flow.encode_flow(steps / np.float32(STEPS), self.max_error)
         return spec.prototype.buffer.from_bytes(data)

@@ -1,10 +1,13 @@
 """The format of stores: other tools can read it, and other files are refused in one line."""
 
 import json
+import sys
 from collections.abc import Callable
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
+import cv2
 import numpy as np
 import pytest
 import zarr
@@ -52,6 +55,34 @@ def test_the_codec_writes_what_it_reads(tmp_path: Path) -> None:
     )
     assert np.abs(np.asarray(made[:]).astype(int) - frame).max() <= 2
     assert isinstance(zarr.open_array(tmp_path / "a.zarr", mode="r")[:], np.ndarray)
+
+
+def write_foreign_jpeg(folder, image, **configuration):
+    """Write an array as imagecodecs does: one chunk, without an axis for frames."""
+    zarr.registry.register_codec(jpeg_codec.JPEG, jpeg_codec.REGISTERED_CODEC)
+    zarr.create_array(folder, data=image, chunks=image.shape, compressors=None)
+    about = json.loads((folder / "zarr.json").read_text())
+    about["codecs"] = [{"name": jpeg_codec.JPEG, "configuration": configuration}]
+    (folder / "zarr.json").write_text(json.dumps(about))
+    (folder / f"c{'/0' * image.ndim}").write_bytes(cv2.imencode(".jpg", image)[1].tobytes())
+    return zarr.open_array(folder)
+
+
+@pytest.mark.parametrize("shape", [(16, 24), (16, 24, 3)])
+def test_jpeg_arrays_of_others_are_read(tmp_path, shape):
+    image = np.full(shape, 100, np.uint8)
+    array = write_foreign_jpeg(tmp_path / "a", image, level=80, subsampling="444")
+    np.testing.assert_array_equal(array[:], image)
+
+
+def test_imagecodecs_keeps_its_codec(tmp_path, monkeypatch):
+    monkeypatch.setitem(sys.modules, "imagecodecs.zarr", SimpleNamespace(Jpeg=object))
+    assert jpeg_codec.choose_codec_class() is object
+    monkeypatch.setitem(sys.modules, "imagecodecs.zarr", None)
+    assert jpeg_codec.choose_codec_class() is jpeg_codec.JpegCodec
+    array = write_foreign_jpeg(tmp_path / "a", np.zeros((8, 8), np.uint8), colorspace_data="YCbCr")
+    with pytest.raises(ValueError, match="colorspace_data.*pip install imagecodecs"):
+        array[:]
 
 
 def test_xarray_names_dimensions_and_scales_flow(source: Source, tmp_path: Path) -> None:

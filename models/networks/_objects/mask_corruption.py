@@ -153,7 +153,7 @@ def _sample_integer(low: int, high: int) -> int:
 
 
 def _sample_beta(a: float, b: float) -> float:
-    first, second = (torch._standard_gamma(torch.tensor(float(value))) for value in (a, b))
+    first, second = (torch.distributions.Gamma(float(value), 1.0).sample() for value in (a, b))
     return float(first / (first + second))
 
 
