@@ -20,7 +20,7 @@ import shlex
 from collections.abc import Iterable, Sequence
 from difflib import get_close_matches
 from numbers import Integral
-from pathlib import Path
+from pathlib import Path, PurePath
 from typing import Any
 from urllib.parse import unquote
 
@@ -86,6 +86,11 @@ class Interrupted(VsodpipeError):
 
 _SYSTEM_ERRNOS = (errno.ENOSPC, errno.EDQUOT, errno.EIO, errno.EMFILE)
 """Write errors that the system causes, not a wrong path."""
+_IN_USE_WINERRORS = (5, 32)
+"""ERROR_ACCESS_DENIED and ERROR_SHARING_VIOLATION."""
+IS_WINDOWS = os.name == "nt"
+_PLAIN_WINDOWS_WORD = re.compile(r"[\w+=:./-]+")
+"""What cmd.exe and PowerShell pass on without quotes."""
 
 
 def unwritable(path: object, error: OSError) -> VsodpipeError:
@@ -99,8 +104,18 @@ def unwritable(path: object, error: OSError) -> VsodpipeError:
         return VsodpipeError(f"{message} Fix this and run again.")
     if error.errno == errno.ENAMETOOLONG:  # results are named after their input
         return DataError(f"{message} Give the input a shorter name.")
+    if is_in_use(error):
+        return DataError(
+            f"{message} Close the programs that have it open, or check the permissions, and run "
+            "again."
+        )
     remedy = "Choose" if in_the_way else "Check the permissions, or choose"
     return DataError(f"{message} {remedy} another folder.")
+
+
+def is_in_use(error: OSError) -> bool:
+    """Return whether `error` is one that Windows gives for a file that a program has open."""
+    return getattr(error, "winerror", None) in _IN_USE_WINERRORS
 
 
 def unknown(kind: str, name: object, known: Iterable[str]) -> UsageError:
@@ -167,10 +182,18 @@ def shell(*words: object) -> str:
 
     Every command in a message or record is written with this function, which redacts its URLs.
     """
-    texts = (redact(str(word)) for word in words)
-    return " ".join(
-        shlex.quote(text) if text.isprintable() else _escape_word(text) for text in texts
-    )
+    texts = [redact(word.as_posix() if isinstance(word, PurePath) else str(word)) for word in words]
+    quote = _quote_for_windows if IS_WINDOWS else shlex.quote
+    return " ".join(quote(text) if text.isprintable() else _escape_word(text) for text in texts)
+
+
+def _quote_for_windows(word: str) -> str:
+    """Quote a word in double quotes, as cmd.exe keeps single ones. `shlex.split` reads it, too."""
+    if _PLAIN_WINDOWS_WORD.fullmatch(word):
+        return word
+    # backslashes only escape if a quote follows them
+    escaped = re.sub(r'(\\+)(?="|\Z)', r"\1\1", word).replace('"', '\\"')
+    return f'"{escaped}"'
 
 
 def _escape_word(word: str) -> str:

@@ -16,7 +16,7 @@ import typer
 from typer import Argument, Option
 from typer.core import TyperGroup
 
-from vsodpipe import __version__
+from vsodpipe import __version__, errors
 from vsodpipe.cli import choices, completion, help_page
 from vsodpipe.errors import UsageError
 from vsodpipe.redaction import redact
@@ -40,8 +40,10 @@ outcome_receiver: ContextVar[Callable[[Outcome, Reporter], None] | None] = Conte
 )
 """If set, it gets the outcome of a command, which is then not printed."""
 
-_HOME = re.compile(r"(?:^|(?<==))~[\w.-]*(?=/|$)")
+_HOME = re.compile(r"(?:^|(?<==))~[\w.-]*(?=[/\\]|$)")
 """`~` or `~user` at the start of an argument, or after its `=`."""
+_EXPRESSIONS = {"assignments", "where"}
+"""The parameters of --set and --where, in which a backslash separates no folders."""
 
 
 class _CommandGroup(TyperGroup):
@@ -82,7 +84,19 @@ class _StrictCommand(help_page.Command):
         for option in single_options:
             if len(set(values.get(option.name, ()))) > 1 and not ctx.resilient_parsing:
                 ctx.fail(f"{option.opts[0]} takes one value, but got several. Give it once.")
-        return super().parse_args(ctx, args)
+        rest = super().parse_args(ctx, args)
+        if errors.IS_WINDOWS:
+            for name in ctx.params.keys() - _EXPRESSIONS:
+                ctx.params[name] = _use_slashes(ctx.params[name])
+        return rest
+
+
+def _use_slashes(value: Any) -> Any:
+    """Return an argument with `/` between the parts of a path, as in URLs and manifests."""
+    if isinstance(value, list | tuple):
+        return type(value)(map(_use_slashes, value))
+    is_path = type(value) is str and not value.startswith("\\\\?\\")  # which allows no slashes
+    return value.replace("\\", "/") if is_path else value
 
 
 class _Application(typer.Typer):

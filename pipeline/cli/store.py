@@ -155,7 +155,7 @@ MAX_LISTED_FAULTS = 10
 
 @app.command(
     job="pack.job:run",
-    epilog="Example: vsodpipe pack 'clips/*.mp4' --engine dis --out clips.zarr",
+    epilog='Example: vsodpipe pack "clips/*.mp4" --engine dis --out clips.zarr',
 )
 @add_engine_flags()
 def pack(
@@ -203,11 +203,15 @@ def store(
     from vsodpipe.datasets import catalogue
     from vsodpipe.pack import inspect as store_inspect
     from vsodpipe.pack.check import check_store
+    from vsodpipe.pack.interrupted import open_after_finishing
     from vsodpipe.store import reader
 
     if preview is not None:
         check_suffix("--preview", preview, store_inspect.SUFFIXES)
-    opened = reader.Store(url)
+    if check:
+        opened = open_after_finishing(lambda: reader.Store(url), reporter.say)
+    else:
+        opened = reader.Store(url)
     about = store_inspect.describe(opened)
     for line in store_inspect.format_description(about):
         reporter.say(line)

@@ -57,7 +57,7 @@ def read_record(file: Path | str) -> Record | None:
     """Return the record in `file`, a path or URL; None if there is no file. Raises DataError."""
     if isinstance(file, Path) and not file.is_file():
         return None
-    folder = str(file).rpartition("/")[0]
+    folder = os.path.dirname(file)
     return parse_record(read_json(file, f"Delete {folder}."), str(file), f"Delete {folder}.")
 
 

@@ -3,17 +3,20 @@
 import json
 import os
 import shutil
+import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.errors import DataError, unwritable
+from vsodpipe.errors import DataError, is_in_use, unwritable
 from vsodpipe.io import remote
 from vsodpipe.runtime import locks
 
 MAX_JSON_BYTES = 2**26
 """Size limit of JSON files in bytes; manifests have their own."""
+BUSY_SECONDS = 5.0
+"""Longest wait for another program to close a file that Windows cannot replace while it is open."""
 
 
 def read_bytes(path: str | Path, limit: int | None = None) -> bytes:
@@ -57,7 +60,7 @@ def write_bytes(path: Path, data: bytes) -> None:
             # FileNotFoundError: another process has just renamed the partial file
             with suppress(FileNotFoundError), locks.hold_lock(partial):
                 partial.write_bytes(data)
-                os.replace(partial, path)
+                replace_file(partial, path)
                 return
 
 
@@ -78,7 +81,22 @@ def move_into_place(partial: Path, path: Path) -> None:
     """Replace `path` with `partial`, a finished file or folder."""
     if partial.is_dir():  # a rename cannot replace a folder that is not empty
         remove_atomically(path)
-    os.replace(partial, path)
+    replace_file(partial, path)
+
+
+def replace_file(source: Path, target: Path) -> None:
+    """Do what `os.replace` does; on Windows, wait while a reader or a virus scanner is in the way.
+
+    Raises OSError.
+    """
+    deadline = time.monotonic() + BUSY_SECONDS
+    while True:
+        try:
+            return os.replace(source, target)
+        except PermissionError as error:
+            if not is_in_use(error) or time.monotonic() > deadline:
+                raise
+        time.sleep(0.02)
 
 
 @contextmanager
@@ -160,7 +178,7 @@ def remove_atomically(path: Path) -> None:
     aside = path.with_name(f".{path.name}.old")
     remove(aside)
     with suppress(FileNotFoundError):
-        os.replace(path, aside)
+        replace_file(path, aside)
     remove(aside)
 
 

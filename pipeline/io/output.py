@@ -104,7 +104,7 @@ class OutputFolder:
         """Replace the file `target` with the file `name`."""
         if folder := self._local_folder:
             (folder / target).parent.mkdir(parents=True, exist_ok=True)
-            os.replace(folder / name, folder / target)
+            files.replace_file(folder / name, folder / target)
         else:
             remote.move_file(remote.join_url(self.url, name), remote.join_url(self.url, target))
 

@@ -200,7 +200,7 @@ def row_files(manifest: schema.Manifest, out: Path) -> dict[str, Path]:
 
 
 def _format_rows(split: schema.Split, root: Path | str) -> Iterator[str]:
-    prefix = os.path.join(root, "")
+    prefix = os.path.join(root, "").replace(os.sep, "/")
     rows = [(f.img, f.gt, f.flow) for video in split.videos for f in video.frames]
     has_blanks = " " in prefix or any(" " in path for row in rows for path in row if path)
     for row in rows:

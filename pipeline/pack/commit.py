@@ -6,7 +6,6 @@ job finishes the moves.
 """
 
 import json
-import os
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -15,8 +14,7 @@ from typing import Any
 import numpy as np
 
 from vsodpipe.errors import VsodpipeError
-from vsodpipe.io.files import is_leftover
-from vsodpipe.pack import journal as journal_files
+from vsodpipe.io.files import is_leftover, replace_file
 from vsodpipe.pack import metadata
 from vsodpipe.pack.features import outgrown_features
 from vsodpipe.pack.journal import Note, PackJournal
@@ -25,7 +23,7 @@ from vsodpipe.pack.source import Provenance
 from vsodpipe.pack.stored import SOURCES, StoredState
 from vsodpipe.store import features, hdf5_format, schema, zarr_format
 from vsodpipe.store.reader import Store
-from vsodpipe.store.zarr_format import ROOT
+from vsodpipe.store.zarr_format import COMMIT, ROOT, STAGED
 
 HDF5_FILE = "store.h5"
 """Name of an HDF5 store while it lies beside the shards that it is assembled from."""
@@ -61,7 +59,7 @@ def commit_store(commit: Commit) -> None:
     if layout.settings.container == "hdf5":
         folder = Path(output.url)
         hdf5_format.assemble(folder / HDF5_FILE, attributes, tables, folder)
-        os.replace(folder / HDF5_FILE, stored.url)
+        replace_file(folder / HDF5_FILE, Path(stored.url))
         journal.discard()
         return
     files = dict(zarr_format.encode_metadata_files(attributes, tables))
@@ -82,20 +80,20 @@ def commit_store(commit: Commit) -> None:
         if shard.key not in stored.shards and stored.is_occupied(shard):
             staged += shard.name_files(layout.arrays)
     obsolete = [name for name in existing if name not in kept and _is_own_file(name)]
-    output.write(journal_files.COMMIT, json.dumps({"keep": staged, "delete": obsolete}).encode())
+    output.write(COMMIT, json.dumps({"keep": staged, "delete": obsolete}).encode())
     finish_commit(journal)
 
 
 def finish_commit(journal: PackJournal) -> None:
     """Move the staged files into place and delete the journal, if it says that all are staged."""
     output = journal.output
-    data = output.read(journal_files.COMMIT)
+    data = output.read(COMMIT)
     if data is None:
         return
     plan = json.loads(data)
     staged = set(journal.staging.list_files()) & set(plan["keep"])
     for names in (staged - {ROOT}, staged & {ROOT}):
-        output.move_many((f"{journal_files.STAGED}/{name}", name) for name in sorted(names))
+        output.move_many((f"{STAGED}/{name}", name) for name in sorted(names))
     output.remove([name for name in plan["delete"] if _is_own_file(name)])
     journal.discard()
 

@@ -13,7 +13,13 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe.errors import DataError, UsageError, unwritable
-from vsodpipe.io.files import get_partial_path, is_leftover, lock_partial_folder, remove
+from vsodpipe.io.files import (
+    get_partial_path,
+    is_leftover,
+    lock_partial_folder,
+    remove,
+    replace_file,
+)
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.pack.journal import is_journal_file
 from vsodpipe.pack.settings import Container
@@ -93,7 +99,7 @@ def hold_destination(
             with _hold_draft(path, say) as draft:
                 if not os.path.lexists(path):
                     yield Destination(name, str(draft), OutputFolder(str(draft)))
-                    os.replace(draft, path)
+                    replace_file(draft, path)
                     return
                 remove(draft)
         if not path.is_dir():

@@ -4,6 +4,7 @@ It is `NAME.zarr` in the data root. If that holds something else, such as anothe
 videos, it stays, and the stage's store is `NAME.HEIGHTxWIDTH.zarr` beside it.
 """
 
+import os
 from pathlib import Path
 
 from vsodpipe.errors import DataError
@@ -28,7 +29,7 @@ def select_training_splits(splits: tuple[Split, ...]) -> tuple[Split, ...]:
 
 def locate_stores(source: Source) -> str:
     """Return the folder or URL of the stores of a manifest: its root, or where its store lies."""
-    return source.root if source.store is None else source.store[0].rpartition("/")[0]
+    return source.root if source.store is None else os.path.dirname(source.store[0])
 
 
 def open_root_store(

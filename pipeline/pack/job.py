@@ -1,5 +1,6 @@
 """`vsodpipe pack`: from its options to the stores that it writes, and the command that follows."""
 
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -10,6 +11,7 @@ from vsodpipe.manifest.schema import MANIFEST_SUFFIXES, Split
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack import manifest, summary
 from vsodpipe.pack.estimate import estimate_pack
+from vsodpipe.pack.interrupted import open_after_finishing
 from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.request import plan_requests
 from vsodpipe.pack.settings import PackSettings
@@ -26,7 +28,8 @@ def run(options: PackOptions, reporter: Reporter) -> Outcome:
     stage = _choose_stage(options)
     if stage is not None:
         reporter.say(f"packing for stage {stage.name} of {options.network}")
-    requests = plan_requests(options, stage, reporter)
+    plan = partial(plan_requests, options, stage, reporter)
+    requests = plan() if options.dry_run else open_after_finishing(plan, reporter.say)
     lines = []
     values = {}
     command = ""

@@ -19,14 +19,12 @@ from typing import Any
 from vsodpipe.io.files import is_leftover, remove
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.pack.claim import OWNER
-from vsodpipe.store.zarr_format import ROOT
+from vsodpipe.store.zarr_format import ROOT, STAGED
 
 FOLDER = ".pack"
 DAMAGED = f"{FOLDER}/damaged.json"
 ORDER = f"{FOLDER}/order.json"
 NOTES = f"{FOLDER}/notes"
-STAGED = f"{FOLDER}/staged"
-COMMIT = f"{FOLDER}/commit.json"
 _EARLIER_JOURNAL = (".plan", ".done/")
 """What earlier versions kept while they packed a dataset's files. That work is done again."""
 

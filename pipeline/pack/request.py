@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import fields, replace
 from functools import partial
-from pathlib import Path, PurePosixPath
+from pathlib import Path, PurePath, PurePosixPath
 from typing import Any, Literal
 
 from vsodpipe import flows
@@ -285,7 +285,7 @@ def _name_store(options: PackOptions, videos: Sequence[ListedVideo], is_dataset:
     if not options.more and not any(sign in options.name for sign in "*?["):
         name = redact(options.name).rstrip("/")
         return naming.clean_name(Path(name if "://" in name else os.path.abspath(name)).stem)
-    folders = [PurePosixPath(redact(source.url)).parent.parts for source in videos]
+    folders = [PurePath(redact(source.url)).parent.parts for source in videos]
     shared = os.path.commonprefix([min(folders), max(folders)])
     return naming.clean_name(shared[-1] if len(shared) > 1 else "videos")
 

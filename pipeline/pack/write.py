@@ -24,6 +24,7 @@ from vsodpipe.pack.stored import StoredState
 from vsodpipe.pack.tasks import TaskPlanner, split_tasks
 from vsodpipe.runtime.cluster import Cluster
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store.zarr_format import COMMIT
 
 MAX_SHARDS_PER_TASK = 4
 """Maximum shards that one task writes. A worker uploads one while it computes the next."""
@@ -104,7 +105,7 @@ class _StoreUpdate(Generic[V]):
         self._reporter = reporter
         self._journal = PackJournal(place.output)
         self._files = self._journal.list_files()
-        if journal_files.COMMIT in self._files:
+        if COMMIT in self._files:
             commit.finish_commit(PackJournal(claim.claim_store(place.output)))
             self._files = self._journal.list_files()
         self._attributes = place.read_attributes(self._files)

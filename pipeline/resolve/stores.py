@@ -1,10 +1,10 @@
 """Stores as datasets: those of the data root, their manifests, and the store of a manifest."""
 
 import hashlib
+import logging
 import os
 import re
 from collections.abc import Collection, Iterator
-from contextlib import suppress
 from pathlib import Path
 
 from vsodpipe.datasets import card, catalogue, folders
@@ -16,6 +16,9 @@ from vsodpipe.manifest import schema
 from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video
 from vsodpipe.store import filesystem, view
 from vsodpipe.store.reader import CACHE_BYTES, Store
+from vsodpipe.store.zarr_format import UnfinishedUpdateError
+
+log = logging.getLogger(__name__)
 
 _STAGE_STORE = re.compile(r".+\.\d+x\d+(\.decoded)?")
 """The name of a store that a training has packed for the size of its stage."""
@@ -35,8 +38,13 @@ def open_stores(root: Path, only: Collection[str] = ()) -> dict[str, Store]:
         aliases = map(make_name_key, (name, catalogue.group_in(cards, name)[0]))
         if name in stores or (keys and keys.isdisjoint(aliases)):
             continue
-        if (store := _open_dataset(name, path)) is not None:
-            stores[name] = store
+        try:
+            if (store := _open_dataset(name, path)) is not None:
+                stores[name] = store
+        except UnfinishedUpdateError as error:
+            if keys:
+                raise
+            log.warning("left out: %s", error)
     return {name: stores[name] for name in sorted(stores, key=images.natural_key)}
 
 
@@ -52,12 +60,16 @@ def _open_dataset(name: str, path: Path) -> Store | None:
     """Open a store of the data root under `name`; None if it is no dataset of its own."""
     if _STAGE_STORE.fullmatch(name) or catalogue.is_dataset(path.with_name(name)):
         return None
-    with suppress(DataError):  # commands that name its path report this
+    try:
         store = Store(str(path))
-        if not catalogue.is_dataset(path.with_name(store.dataset)):
-            store.dataset = name
-            return store
-    return None
+    except UnfinishedUpdateError:
+        raise
+    except DataError:  # commands that name its path report this
+        return None
+    if catalogue.is_dataset(path.with_name(store.dataset)):
+        return None
+    store.dataset = name
+    return store
 
 
 def open_named_store(url: str, root: Path) -> Store:

@@ -59,6 +59,8 @@ def open_container(
     url: str, container: Container, cache: Path | None, cache_bytes: int
 ) -> tuple[Files, schema.Parts]:
     """Return the files and the metadata of a store. Raises DataError if it is not a valid one."""
+    if container == "zarr":
+        zarr_format.check_update_finished(url)
     files = (ZipFiles if container == "zip" else Files)(url, cache, cache_bytes)
     load = hdf5_format.load if container == "hdf5" else zarr_format.load
     return files, load(files)

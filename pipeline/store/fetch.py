@@ -8,7 +8,6 @@ import logging
 import os
 import shutil
 import tempfile
-import threading
 import weakref
 from collections.abc import Sequence
 from contextlib import suppress
@@ -46,24 +45,17 @@ class _OpenFile:
     def __init__(self, path: str | Path) -> None:
         self.descriptor = -1  # for __del__, if opening fails
         self.descriptor = os.open(path, os.O_RDONLY | getattr(os, "O_BINARY", 0))
-        self._lock = threading.Lock()
-        self._process = os.getpid()
 
     def __del__(self) -> None:
         if self.descriptor >= 0:
             os.close(self.descriptor)
-
-    @property
-    def is_usable(self) -> bool:
-        """False after a fork if reads seek, as the position is shared with the parent."""
-        return hasattr(os, "preadv") or self._process == os.getpid()
 
     def read_at(self, views: Sequence[memoryview], start: int) -> int:
         """Read from byte `start` into `views`, and return the number of bytes, possibly fewer."""
         if hasattr(os, "preadv"):
             return os.preadv(self.descriptor, views[:_IOV_MAX], start)
         # Windows has no reads at a position
-        with self._lock, open(self.descriptor, "rb", buffering=0, closefd=False) as file:
+        with open(self.descriptor, "rb", buffering=0, closefd=False) as file:
             file.seek(start)
             return file.readinto(views[0]) or 0
 
@@ -163,13 +155,15 @@ class Files:
     def _open_file(self, name: str) -> _OpenFile:
         """Return an open file.
 
-        Local files stay open: opening and closing them all the time would make threads wait.
+        Local files stay open: opening and closing them all the time would make threads wait. Not so
+        on Windows, where an open file cannot be replaced, and threads would share its position.
         """
         file = self._opened.get(name)
-        if file is not None and file.is_usable:
+        if file is not None:
             return file
         file = self._open_new_file(name)
-        if self.cache is None:  # cached files are opened each time, to update their last use
+        # cached files are opened each time, to update their last use
+        if self.cache is None and hasattr(os, "preadv"):
             while len(self._opened) >= MAX_OPEN_FILES:
                 self._opened.pop(next(iter(self._opened.copy()), ""), None)  # the oldest one
             self._opened[name] = file

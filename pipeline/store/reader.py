@@ -331,6 +331,8 @@ class Store:
                     self._check_fingerprint()
                 elif not self._files.is_local and isinstance(error, shards.CorruptError):
                     self._check_fingerprint()
+                elif self.container == "zarr" and self._files.is_local:
+                    zarr_format.check_update_finished(self._files.location)
                 raise
             latest = self._files.read_identity(self._root)
             if latest == identity:
@@ -345,6 +347,8 @@ class Store:
         """Raise DataError unless the store at the URL still has the content that was opened."""
         try:
             _, parts = containers.open_container(self._files.location, self.container, None, 0)
+        except zarr_format.UnfinishedUpdateError:
+            raise
         except DataError as error:
             raise DataError(
                 f"{self.url}: was removed or damaged while it was open. {error}"

@@ -5,22 +5,52 @@ other programs. Opening takes one request for zarr.json and then all tables in p
 """
 
 import json
+import os
 import warnings
+from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal
 
 import numpy as np
 
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, RemoteError, shell
+from vsodpipe.io import remote
 from vsodpipe.io.files import summarise_error
 from vsodpipe.store import schema, shards
 from vsodpipe.store.fetch import Files
 
 if TYPE_CHECKING:
-    from zarr.core.buffer import Buffer
+    from zarr.abc.buffer import Buffer
 
 ROOT = "zarr.json"
 """The file with the attributes of a store."""
+COMMIT = ".pack/commit.json"
+"""Exists while the last step of an update moves files into place; see `pack.journal`."""
+STAGED = ".pack/staged"
+"""The folder of the files that this step has yet to move. The root is the last of them."""
+
+
+class UnfinishedUpdateError(DataError):
+    """Some files of the store at `url` are from before an update, and some from after it."""
+
+    def __init__(self, url: str) -> None:
+        remedy = f", or only finish the update: {shell('vsodpipe', 'store', url, '--check')}"
+        super().__init__(
+            f"{url}: an update was interrupted in its last step, or is in it right now. Run that "
+            f"vsodpipe pack command again{'.' if remote.is_web_url(url) else remedy}"
+        )
+        self.url = url
+
+    def __reduce__(self) -> tuple[type["UnfinishedUpdateError"], tuple[str]]:
+        return type(self), (self.url,)
+
+
+def check_update_finished(url: str) -> None:
+    """Raise UnfinishedUpdateError if the last step of an update has begun, but not ended."""
+    with suppress(RemoteError):  # a server may refuse what it does not have
+        exists = remote.is_file if "://" in url else os.path.isfile
+        if all(exists(remote.join_url(url, name)) for name in (COMMIT, f"{STAGED}/{ROOT}")):
+            raise UnfinishedUpdateError(url)
 
 
 def name_shard_file(array: str, number: int) -> str:
@@ -93,7 +123,7 @@ def _choose_codecs(codec: shards.Codec, about: schema.Attributes) -> dict[str, A
         assert about.flow_vectors.max_error is not None
         return {"serializer": BoundedFlowCodec(about.flow_vectors.max_error), "compressors": None}
     name, level, is_shuffled = shards.BLOSC_SETTINGS[codec]
-    shuffle = "shuffle" if is_shuffled else "noshuffle"
+    shuffle: Literal["shuffle", "noshuffle"] = "shuffle" if is_shuffled else "noshuffle"
     item_bytes = 2 if is_shuffled else 1
     blosc = BloscCodec(cname=name, clevel=level, shuffle=shuffle, typesize=item_bytes)
     return {"compressors": blosc}

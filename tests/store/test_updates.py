@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import shlex
 import shutil
 from pathlib import Path
 
@@ -225,6 +226,36 @@ def test_a_store_stays_readable_until_it_is_replaced(project, monkeypatch):
     project.create(*words[:2])
     assert not project.frames_read
     project.assert_fresh(*words[:2])
+
+
+@pytest.mark.parametrize("remedy", ["again", "check"])
+def test_readers_name_an_interrupted_update_and_how_to_finish_it(project, monkeypatch, remedy):
+    project.create()
+    opened = Store(project.url)
+    project.add("a", 5, seed=0)  # as many frames, so that old and new files would fit together
+    with monkeypatch.context() as patch:
+        interrupt_after(patch, "move", 1, f"staged/{FIRST_SHARD}")
+        project.pack(code=130)
+    for read in (lambda: Store(project.url), lambda: opened.read(0, 0, "img")):
+        with pytest.raises(DataError, match="an update was interrupted") as caught:
+            read()
+        assert "corrupt" not in str(caught.value)
+    if remedy == "check":
+        command = shlex.split(str(caught.value).rpartition(": vsodpipe ")[2])
+        code, _, err = project.vsodpipe(*command)
+        assert code == 0 and "finished its interrupted update" in err
+    else:
+        project.pack()
+    project.assert_fresh()
+
+
+def test_an_interrupted_removal_is_finished_by_the_same_command(project, monkeypatch):
+    project.create()
+    with monkeypatch.context() as patch:
+        interrupt_after(patch, "move", 2)
+        project.run(project.url, "--remove", "a", code=130)
+    project.vsodpipe("pack", project.url, "--remove", "a")
+    assert Store(project.url).videos == ["b"]
 
 
 def test_shards_of_an_abandoned_plan_do_not_enter_the_store(project, monkeypatch):

@@ -17,7 +17,7 @@ from vsodpipe.datasets.catalogue import make_store_error
 from vsodpipe.errors import UsageError, shell
 from vsodpipe.io import derived
 from vsodpipe.io.derived import Record
-from vsodpipe.io.files import read_bytes, replace_atomically
+from vsodpipe.io.files import link_or_copy, read_bytes, replace_atomically
 from vsodpipe.manifest import current
 from vsodpipe.manifest.build import write_files
 from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video, read_manifest
@@ -165,7 +165,7 @@ def _write_video(source: Source, video: Video, labels: Path, folder: Path, name:
             if (relative := getattr(frame, key)) is not None:
                 file = Path(source.path(relative)).resolve()
                 paths[key] = f"{video.name}/{kind}/{frame.name}{file.suffix}"
-                _create_parent(folder / paths[key]).symlink_to(file)
+                link_or_copy(file, _create_parent(folder / paths[key]))
         frames.append(Frame(name=frame.name, **{k: f"{name}/{v}" for k, v in paths.items()}))
     return video.model_copy(update={"frames": tuple(frames), "contents": None})
 

@@ -1,0 +1,28 @@
+"""Finishing the last step of an update that was interrupted, before a command opens its store."""
+
+from collections.abc import Callable
+from typing import TypeVar
+
+from vsodpipe.io import remote
+from vsodpipe.pack import claim, commit, destination
+from vsodpipe.pack.journal import PackJournal
+from vsodpipe.store.zarr_format import COMMIT, UnfinishedUpdateError
+
+T = TypeVar("T")
+
+
+def open_after_finishing(open_stores: Callable[[], T], say: Callable[[str], None]) -> T:
+    """Return `open_stores()`, after finishing each unfinished update that makes it fail."""
+    finished = set()
+    while True:
+        try:
+            return open_stores()
+        except UnfinishedUpdateError as error:
+            if error.url in finished or remote.is_web_url(error.url):
+                raise
+            url = error.url
+        with destination.hold_destination(url, "zarr", say) as place:
+            if place.output.read(COMMIT) is not None:  # else its own job has finished it meanwhile
+                commit.finish_commit(PackJournal(claim.claim_store(place.output)))
+                say(f"{url}: finished its interrupted update.")
+        finished.add(url)
