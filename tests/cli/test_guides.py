@@ -7,7 +7,6 @@ that their commands and options exist.
 import os
 import shlex
 import shutil
-import subprocess
 import sys
 from contextlib import redirect_stdout
 from pathlib import Path
@@ -25,7 +24,7 @@ PAGES = (
 )
 """Pages that begin where the README ends."""
 INSTALLS = ("pip", "python3")
-"""Commands that `test_installation` runs."""
+"""Commands that `.ci/run` takes from the README, and runs."""
 
 
 def read(page: str, folder: Path, patch: pytest.MonkeyPatch) -> None:
@@ -103,23 +102,3 @@ def test_a_guide(page: str, reader: Path, tmp_path: Path, monkeypatch: pytest.Mo
     folder = tmp_path / "reader"
     shutil.copytree(reader, folder, symlinks=True)
     read(f"docs/{page}.md", folder, monkeypatch)
-
-
-def read_installations() -> list[str]:
-    """Return the README's commands that install the project: for the demo, and for the tests."""
-    blocks = guides.blocks((ROOT / "README.md").read_text(encoding="utf-8"))
-    return [block.text for block in blocks if block.text.startswith("python3 -m venv")]
-
-
-def test_ci_runs_the_test_command_of_the_readme() -> None:
-    _, tests = read_installations()
-    assert tests in (ROOT / ".ci" / "run").read_text(encoding="utf-8").splitlines()[-2]
-
-
-@pytest.mark.slow
-def test_installation(tmp_path: Path) -> None:
-    """The first command of the README works in a new clone. It downloads gigabytes."""
-    subprocess.run(["git", "clone", "-q", ROOT, tmp_path / "clone"], check=True)
-    first, _ = read_installations()
-    subprocess.run(["bash", "-e", "-c", first], cwd=tmp_path / "clone", check=True)
-    assert (tmp_path / "clone" / "vsodpipe-demo" / "demo.png").is_file()

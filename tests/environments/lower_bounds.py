@@ -1,0 +1,14 @@
+"""Print the lower bounds of what users install, as constraints for pip: `torch==2.6`."""
+
+import re
+import tomllib
+from pathlib import Path
+
+EXTRAS = ("remote", "serve")
+
+if __name__ == "__main__":
+    text = (Path(__file__).parents[2] / "pyproject.toml").read_text(encoding="utf-8")
+    project = tomllib.loads(text)["project"]
+    extras = [line for extra in EXTRAS for line in project["optional-dependencies"][extra]]
+    for line in (*project["dependencies"], *extras):
+        print(re.sub(r"\[.*\]", "", line).replace(">=", "=="))
