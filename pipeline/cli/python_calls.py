@@ -1,6 +1,5 @@
 """A proposed command line as calls of `vsodpipe.commands`."""
 
-import os
 import re
 import shlex
 from itertools import groupby
@@ -10,7 +9,6 @@ from vsodpipe.cli import help_page, main, parameters
 from vsodpipe.cli.parameters import Parameter, to_identifier
 
 _COMMANDS = re.compile(r"(?P<lead>|.*?: )(?P<commands>vsodpipe .*)")
-_WINDOWS_WORD = re.compile(r'(?:"(?:\\"|[^"])*"|[^\s"])+')
 
 
 def translate_step(step: str) -> str:
@@ -31,9 +29,6 @@ def translate_step(step: str) -> str:
 
 def _split_words(line: str) -> list[str]:
     """Undo `errors.shell`. Raises ValueError for a line that has escape sequences."""
-    if os.name == "nt":
-        words = _WINDOWS_WORD.findall(line)
-        return [re.sub(r'\\(")|"', r"\1", word) for word in words]
     if " $'" in line:
         raise ValueError("only a shell expands $'...'")
     return shlex.split(line)

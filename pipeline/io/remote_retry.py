@@ -77,13 +77,14 @@ def _get_s3_code(error: BaseException) -> str | None:
 
 def _get_status(error: BaseException) -> int | None:
     """Return the HTTP status of an error, which fsspec may have wrapped."""
-    for source in (error, error.__cause__):
-        for attribute in _STATUS_ATTRIBUTES:
-            status = getattr(source, attribute, None)
-            if isinstance(status, int) and 400 <= status < 600:
-                return status
-            if hasattr(source, attribute):  # aiohttp warns if its `code` is read
-                break
+    status = getattr(error.__cause__, "status", None)
+    for attribute in _STATUS_ATTRIBUTES:
+        # not those of the cause: aiohttp gives a short body the `code` 400
+        if hasattr(error, attribute):
+            status = getattr(error, attribute) or status
+            break
+    if isinstance(status, int) and status >= 100:
+        return status
     # gcsfs has only the text
     return 403 if isinstance(error, OSError) and str(error).startswith("Forbidden") else None
 

@@ -93,7 +93,9 @@ def _acquire_sqlite_lock(path: Path, wait: bool) -> Release | None:
     with ExitStack() as stack:
         try:
             identity = file.stat()
-            database = sqlite3.connect(file, 0, isolation_level=None, check_same_thread=False)
+            database = sqlite3.connect(
+                file, timeout=0, isolation_level=None, check_same_thread=False
+            )
             stack.callback(database.close)
             database.execute("PRAGMA journal_mode = OFF")
             database.execute("BEGIN EXCLUSIVE")

@@ -1,7 +1,8 @@
 """zarr stores: writing their metadata and tables with zarr, and loading them without it.
 
 The attributes of the root say all that the reader has to know; the rest of the metadata is for
-other programs. Opening takes one request for zarr.json and then all tables in parallel.
+other programs. Opening looks for an unfinished update, reads zarr.json, and then all tables in
+parallel.
 """
 
 import json
@@ -34,10 +35,12 @@ class UnfinishedUpdateError(DataError):
     """Some files of the store at `url` are from before an update, and some from after it."""
 
     def __init__(self, url: str) -> None:
-        remedy = f", or only finish the update: {shell('vsodpipe', 'store', url, '--check')}"
+        finish = f", or only finish the update: {shell('vsodpipe', 'store', url, '--check')}"
+        remedy = "Run that vsodpipe pack command again" + (
+            "." if remote.is_web_url(url) else finish
+        )
         super().__init__(
-            f"{url}: an update was interrupted in its last step, or is in it right now. Run that "
-            f"vsodpipe pack command again{'.' if remote.is_web_url(url) else remedy}"
+            f"{url}: an update was interrupted in its last step, or is in it right now. {remedy}"
         )
         self.url = url
 

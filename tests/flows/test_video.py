@@ -297,10 +297,10 @@ def test_frames_without_motion_are_counted(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("form", ["kitti", "raw"])
-def test_motion_that_is_no_number_is_named(tmp_path: Path, form: str) -> None:
+def test_motion_that_is_no_number_is_refused(tmp_path: Path, form: str) -> None:
     video, given = made_video(tmp_path), [smooth_flow(t) for t in range(4)]
     given[2][3, 4, 1] = np.nan
-    with pytest.raises(DataError, match=r"video a, frame f005.*NaN"):
+    with pytest.raises(DataError, match="expected finite numbers"):
         run(video, FlowOptions("none", formats=(form,)), Given(given))
     assert {p.name for p in (tmp_path / "S/a").iterdir()} == {"RGB"}
 

@@ -31,7 +31,8 @@ def write_file(path, frames, rate=24, codec="libx264", **options):
     with av.open(str(path), "w") as container:
         stream = container.add_stream(codec, rate=Fraction(rate))
         stream.codec_context.height, stream.codec_context.width = frames[0].shape[:2]
-        stream.codec_context.options = {"g": "8", "bf": "2", "crf": "10", "threads": "1", **options}
+        quality = {} if codec == "mpeg4" else {"crf": "10"}
+        stream.codec_context.options = {"g": "8", "bf": "2", **quality, "threads": "1", **options}
         for frame in frames:
             container.mux(stream.encode(av.VideoFrame.from_ndarray(frame, "rgb24")))
         container.mux(stream.encode())

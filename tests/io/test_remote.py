@@ -220,4 +220,4 @@ def test_a_move_on_azure_does_not_rely_on_its_copy(monkeypatch):
     monkeypatch.setattr(type(system), "cp_file", lambda *_: None)  # still pending
     system.pipe_file("/c/staged", DATA)
     remote.move_file("az://c/staged", "az://c/final")
-    assert system.cat("/c", recursive=True) == {"/c/final": DATA}
+    assert system.find("/c") == ["/c/final"] and system.cat_file("/c/final") == DATA

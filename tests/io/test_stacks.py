@@ -140,7 +140,8 @@ def test_pages_of_microscopes(tmp_path: Path, about: str, is_video: bool) -> Non
 def test_mp3_audio_can_be_copied(tmp_path: Path) -> None:
     with av.open(str(tmp_path / "a.mkv"), "w") as file:
         picture = file.add_stream("mpeg4", rate=10)
-        picture.height, picture.width, picture.pix_fmt = 32, 48, "yuv420p"
+        context = picture.codec_context
+        context.height, context.width, context.pix_fmt = 32, 48, "yuv420p"
         sound = file.add_stream("libmp3lame", rate=44100, layout="mono")
         for frame in FRAMES:
             file.mux(picture.encode(av.VideoFrame.from_ndarray(frame, "rgb24")))
@@ -159,7 +160,8 @@ def test_audio_starts_with_the_video_that_is_shown(tmp_path: Path) -> None:
     with av.open(str(tmp_path / "a.mkv"), "w") as file:
         for side, times in ((16, [0]), (32, range(4, 9))):
             picture = file.add_stream("mpeg4", rate=10)
-            picture.height, picture.width, picture.pix_fmt = side, side, "yuv420p"
+            context = picture.codec_context
+            context.height, context.width, context.pix_fmt = side, side, "yuv420p"
             for time in times:
                 frame = av.VideoFrame(side, side, "yuv420p")
                 frame.pts, frame.time_base = time, Fraction(1, 10)

@@ -169,7 +169,8 @@ def test_complete_videos_are_read_completely(tmp_path: Path, name: str, sound: f
 @pytest.mark.parametrize("name", ["a.mp4", "a.mkv", "a.flv", "a.avi"])
 def test_cut_off_videos_are_refused(tmp_path: Path, name: str) -> None:
     codec = "mpeg4" if name == "a.avi" else "libx264"
-    file = write(tmp_path / name, moving(50), codec, container={"movflags": "+faststart"})
+    flags = {"movflags": "+faststart"} if name == "a.mp4" else {}
+    file = write(tmp_path / name, moving(50), codec, container=flags)
     file.write_bytes(file.read_bytes()[: int(file.stat().st_size * 0.8)])
     with pytest.raises(DataError, match=r"expected 5\d frames, only \d\d could be read.*ffmpeg -i"):
         list(video.frames(file, warn=video.ignore))

@@ -259,7 +259,8 @@ def test_checkpoints_side_by_side(
     both = [maps_of(folder) for folder in folders]
     assert any((both[0][name] != both[1][name]).any() for name in both[0])
     with av.open(str(tmp_path / "clip.vsod.mp4")) as made:
-        size = (made.streams.video[0].height, made.streams.video[0].width)
+        context = made.streams.video[0].codec_context
+        size = (context.height, context.width)
     assert size == overlay.make_grid(["frame", "flow", "plainnet", "refs"], (48, 64)).size
 
     # alone, each gives the same maps

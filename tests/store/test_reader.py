@@ -145,7 +145,7 @@ def test_http_fetches_what_it_needs(packed: Path) -> None:
     local = reader.Store(str(packed))
     with serve_folder(packed.parent) as (url, asked):
         opened = reader.Store(f"{url}/t.zarr")
-        assert len(asked) == 6 + len(opened.arrays), "expected 9 requests for img, gt and flow"
+        assert len(asked) == 7 + len(opened.arrays), "the journal, the root and the tables"
         asked.clear()
         np.testing.assert_array_equal(read_batch(opened), read_batch(local))
         assert all(wanted for _, wanted in asked)

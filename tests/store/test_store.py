@@ -80,7 +80,7 @@ def test_imagecodecs_keeps_its_codec(tmp_path, monkeypatch):
     assert jpeg_codec.choose_codec_class() is object
     monkeypatch.setitem(sys.modules, "imagecodecs.zarr", None)
     assert jpeg_codec.choose_codec_class() is jpeg_codec.JpegCodec
-    array = write_foreign_jpeg(tmp_path / "a", np.zeros((8, 8), np.uint8), colorspace_data="YCbCr")
+    array = write_foreign_jpeg(tmp_path / "a", np.ones((8, 8), np.uint8), colorspace_data="YCbCr")
     with pytest.raises(ValueError, match="colorspace_data.*pip install imagecodecs"):
         array[:]
 

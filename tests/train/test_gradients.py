@@ -27,7 +27,10 @@ class Net(nn.Module):
 
 
 @pytest.mark.parametrize("steps", [1, 5])
-def test_a_training_names_parameters_without_a_gradient_once(vsodpipe, source, tmp_path, steps):
+def test_a_training_names_parameters_without_a_gradient_once(
+    vsodpipe, source, tmp_path, steps, monkeypatch
+):
+    monkeypatch.setattr(models, "_registered", {})
     (tmp_path / "net.py").write_text(NETWORK)
     keys = ["epochs=1", f"steps_per_epoch={steps}", "batch=2", "data.size=[32,32]"]
     train = ("train", "net.py", "--manifest", source.file, *(f"--set={key}" for key in keys))

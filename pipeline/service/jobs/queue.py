@@ -7,6 +7,7 @@ running, done, failed or cancelled. Identical requests share one job until it ha
 import json
 import sqlite3
 import time
+import weakref
 from pathlib import Path
 from typing import Any
 
@@ -31,7 +32,9 @@ class Queue:
 
     def __init__(self, file: Path) -> None:
         """Open the queue in `file`. Raises VsodpipeError if that fails."""
-        self._db = sqlite3.connect(file, isolation_level=None)
+        self._db = sqlite3.connect(file, isolation_level=None, check_same_thread=False)
+        # also the queue of an application that never starts; any thread may collect it
+        weakref.finalize(self, self._db.close)
         self._db.row_factory = sqlite3.Row
         try:
             # WAL: safe against crashes, and submissions do not wait for the disk
