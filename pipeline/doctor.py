@@ -29,7 +29,7 @@ IMPORT_NAMES = {"opencv-python-headless": "cv2", "pillow": "PIL"}
 EXTRAS = {
     "plots": (("matplotlib",), "eval --curves"),
     "detections": (("supervision",), "vsodpipe.detections in Python"),
-    "remote": (("aiohttp", "s3fs"), "manifests and stores at https:// and s3://"),
+    "remote": (("aiohttp", "s3fs", "yarl"), "manifests and stores at https:// and s3://"),
     "serve": (("httptools", "starlette", "uvicorn", "uvloop"), "serve"),
     "tensorboard": (("tensorboard",), "train --log tensorboard"),
     "wandb": (("wandb",), "train --log wandb"),

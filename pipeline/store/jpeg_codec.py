@@ -52,7 +52,7 @@ class JpegCodec(ArrayBytesCodec):
     async def _decode_single(self, chunk: Buffer, spec: "ArraySpec") -> NDBuffer:
         for name, value in self.other_options:
             if name not in _ENCODER_OPTIONS and value is not None:
-                raise ValueError(f"{JPEG}: vsodpipe cannot read with the option {name}. {_REMEDY}")
+                raise ValueError(f"{JPEG}: the option {name} is not supported. {_REMEDY}")
         data = chunk.to_bytes()
         height, width, colour_space, _ = simplejpeg.decode_jpeg_header(data)
         channels = 1 if colour_space == "Gray" else 3

@@ -72,6 +72,7 @@ class _Net(nn.Module):
         return self.head(img)
 
 
+@pytest.mark.slow
 def test_public_objects_say_what_they_hold(source: Source) -> None:
     clips = vp.VideoDataset(source.file, "test", frames_per_clip=2, keys=["img"], size=(16, 24))
     text = "<VideoDataset TINY_test: 5 clips of 2 frames from 1 video, with img at 16x24>"

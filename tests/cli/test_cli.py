@@ -54,6 +54,7 @@ def test_the_commands_of_the_readme(vsodpipe: Run, data_root: Path, tmp_path: Pa
     assert code == 0 and "is finished" in err
 
 
+@pytest.mark.slow
 def test_a_real_data_set(vsodpipe: Run, davis: Path, tmp_path: Path) -> None:
     code, out, err = vsodpipe("import", "davis", davis, "--json")
     assert code == 0
@@ -275,6 +276,7 @@ def test_the_network_of_the_demo_beats_trivial_methods(vsodpipe: Run) -> None:
         assert ours["mae"] < 0.5 * row["mae"]
 
 
+@pytest.mark.slow
 def test_demo(vsodpipe: Run, made: Path, tmp_path: Path) -> None:
     """The test above checks its scores."""
     result = json.loads((made / "printed.json").read_text())

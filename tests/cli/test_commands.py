@@ -203,6 +203,7 @@ def test_errors_of_the_work_keep_their_class_and_ctrl_c_stays_an_interrupt(tmp_p
         vp.commands.flow("a")
 
 
+@pytest.mark.slow
 def test_worker_processes_do_not_run_the_callers_script_again(tmp_path):
     (tmp_path / "script.py").write_text(
         "import multiprocessing, os, vsodpipe as vp\n"

@@ -98,6 +98,7 @@ def test_completion_depends_on_earlier_words(source: Source) -> None:
     assert offered("test", "dbsnet", "--manifest", str(source.file), "--dataset", "") == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "typed", [("flow", ""), ("train", "a2s", "--stage", ""), ("eval", "--protocol", "")]
 )
@@ -114,6 +115,7 @@ def test_completion_imports_nothing_heavy(typed: tuple[str, ...], data_root: Pat
     assert words and heavy == "[]" and done.stderr == ""
 
 
+@pytest.mark.slow
 def test_in_bash(data_root: Path, tmp_path: Path) -> None:
     """Install the script and complete a word with it."""
     code = (

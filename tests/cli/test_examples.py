@@ -51,6 +51,7 @@ def test_every_program_is_listed() -> None:
     assert all(f"({name}.py)" in table for name in files)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", PROGRAMS)
 def test_a_program_runs(
     name: str,

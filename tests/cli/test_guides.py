@@ -75,12 +75,14 @@ def reader(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return folder
 
 
+@pytest.mark.slow
 def test_the_readme_leads_to_a_network_a_report_and_a_store(reader: Path) -> None:
     for file in ("runs/first/checkpoints/last.pt", "runs/first/maps", "datasets/clips.zarr"):
         assert (reader / file).exists(), file
     assert "DAVIS_test" in (reader / "report.html").read_text(encoding="utf-8")
 
 
+@pytest.mark.slow
 def test_the_tutorial_leads_from_videos_to_a_report(tmp_path, monkeypatch) -> None:
     guides.write_material(tmp_path)
     read("docs/tutorial.md", tmp_path, monkeypatch)
@@ -97,6 +99,7 @@ def test_the_page_on_your_own_script_runs_without_a_warning(tmp_path, monkeypatc
     assert caplog.messages == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("page", PAGES)
 def test_a_guide(page: str, reader: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     folder = tmp_path / "reader"

@@ -90,6 +90,7 @@ def network(tmp_path_factory):
     return file
 
 
+@pytest.mark.slow
 def test_a_held_out_store_is_trained_beside_a_folder(succeed, with_flow, network):
     succeed("pack", "TINY_train", "--size", "32")
     shutil.rmtree(with_flow / "TINY_train")
@@ -146,6 +147,7 @@ def test_the_manifest_of_one_split_keeps_the_others(succeed, with_flow):
     assert "no longer contains TINY_train" in succeed("manifest", "TINY_test")
 
 
+@pytest.mark.slow
 def test_copies_for_speed_and_foreign_files_are_no_datasets(succeed, with_flow):
     succeed("pack", "TINY_train", "--size", "16", "--out", "datasets/small.zarr")
     shutil.copytree(with_flow / "small.zarr", with_flow / "lab_train.16x16.zarr")

@@ -29,6 +29,7 @@ def content(folder: Path) -> dict[str, bytes]:
     return {str(path.relative_to(folder)): path.read_bytes() for path in files}
 
 
+@pytest.mark.slow
 def test_videos_have_three_frames_and_one_mask(tmp_path: Path) -> None:
     told = ["synthetic", NAME, "--videos", "2", "--processes", "1", "--data", str(tmp_path)]
     done = CliRunner().invoke(app, [*told, "--json"])
@@ -57,6 +58,7 @@ def test_a_run_continues_with_any_number_of_processes(tmp_path: Path) -> None:
     assert render(tmp_path / "twice", 3).drawn == 0
 
 
+@pytest.mark.slow
 def test_an_interrupted_run_leaves_complete_videos(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -83,6 +85,7 @@ def test_an_interrupted_run_leaves_complete_videos(
     assert len(catalogue.find(NAME, tmp_path).videos) == 3
 
 
+@pytest.mark.slow
 def test_another_seed_is_never_mixed_with_existing_clips(tmp_path: Path) -> None:
     render(tmp_path, 2)
     before = content(tmp_path / NAME)
@@ -101,6 +104,7 @@ def test_other_datasets_are_left_alone(tmp_path: Path) -> None:
         synthetic_dataset.render_dataset("DAVIS_train", 1, tmp_path, Reporter(quiet=True))
 
 
+@pytest.mark.slow
 def test_objects_of_still_images_move_through_the_clips(data_root: Path) -> None:
     quiet = Reporter(quiet=True)
     synthetic_dataset.render_dataset(NAME, 2, data_root, quiet, images="TINY_train")

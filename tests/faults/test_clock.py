@@ -74,6 +74,7 @@ def score(run: Path, source: Source, quiet: Reporter) -> None:
     assert saved_scores.save(found) == [run / "scores.json"]
 
 
+@pytest.mark.slow
 def test_a_map_that_changes_while_it_is_scored(
     mapped: Path, source: Source, quiet: Reporter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -92,6 +93,7 @@ def test_a_map_that_changes_while_it_is_scored(
     assert mae(mapped, source, quiet) == mae(mapped, source, quiet, saved=False)
 
 
+@pytest.mark.slow
 def test_new_maps_are_not_shown_with_old_scores_of_the_future(
     mapped: Path, saved: checkpoint.Checkpoint, source: Source, quiet: Reporter
 ) -> None:

@@ -71,12 +71,14 @@ def error_of(ended: Ended) -> str:
     return lines[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", slow_except(KILLED, COMMANDS))
 def test_a_killed_command_continues(zygote: Zygote, world: World, name: str) -> None:
     done = kill_often(zygote, world, name, kills=2, seed=1)
     assert done.kills >= 2 and done.faults == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", SOME)
 def test_a_full_disk(zygote: Zygote, world: World, name: str) -> None:
     full = world.folder.parent / f"full-{name}"
@@ -107,6 +109,7 @@ def test_a_full_disk(zygote: Zygote, world: World, name: str) -> None:
     assert differences(found, tree(world.folder)) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "number"), REFUSED)
 def test_a_disk_that_becomes_read_only(
     zygote: Zygote, world: World, results: dict[str, Tree], name: str, number: int
@@ -155,6 +158,7 @@ PAIRS = slow_except(
 )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "end"), PAIRS)
 def test_two_commands_at_once(
     zygote: Zygote, world: World, results: dict[str, Tree], name: str, end: str
@@ -183,6 +187,7 @@ def test_two_commands_at_once(
     assert differences(tree(world.folder), plain) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("times", slow_except([2], [1, 2]))
 @pytest.mark.parametrize("name", SOME)
 def test_ctrl_c(
@@ -204,6 +209,7 @@ def test_ctrl_c(
     assert differences(tree(world.folder), plain) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "file", "words"),
     [
@@ -235,6 +241,7 @@ def test_a_file_that_vanishes_under_the_job(
     assert differences(tree(world.folder), plain) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "words"),
     [
@@ -262,6 +269,7 @@ def test_a_file_that_changes_after_it_was_read(
     assert zygote.run(*COMMANDS[name].argv).code == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", SOME)
 def test_a_clock_that_jumps(
     zygote: Zygote, world: World, results: dict[str, Tree], name: str

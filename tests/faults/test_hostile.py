@@ -90,6 +90,7 @@ def void(value: object) -> None:
 # ---- every parser, with cut and mixed-up files ----
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", TARGETS)
 def test_mutated_files_are_accepted_or_refused(name: str, tmp_path: Path) -> None:
     seeds, parse = TARGETS[name].make(tmp_path)
@@ -177,6 +178,7 @@ def test_a_picture_is_never_postscript(tmp_path: Path) -> None:
         refused(lambda read=read: read(file), "not an image")
 
 
+@pytest.mark.slow
 def test_text_in_a_picture_that_unpacks_to_a_huge_size(tmp_path: Path) -> None:
     file = tmp_path / "x.png"
     text = b"a\0\0" + zlib.compress(bytes(2**26), 9)
@@ -202,6 +204,7 @@ def test_videos_that_claim_a_huge_size(tmp_path: Path) -> None:
 # ---- text: nesting, size, aliases ----
 
 
+@pytest.mark.slow
 def test_endless_nesting(tmp_path: Path) -> None:
     deep = b'{"a":' * NEST
     (tmp_path / "cards").mkdir()
@@ -240,6 +243,7 @@ def test_malformed_events_are_skipped(tmp_path: Path) -> None:
     assert (tmp_path / "events.jsonl").read_text() == json.dumps(good) + "\n"
 
 
+@pytest.mark.slow
 def test_a_run_with_malformed_values(tmp_path: Path) -> None:
     (tmp_path / "checkpoints").mkdir()
     (tmp_path / "checkpoints/last.pt").write_bytes(b"")
@@ -395,6 +399,7 @@ def hdf5(tmp_path_factory: pytest.TempPathFactory) -> bytes:
     return seeds[0]
 
 
+@pytest.mark.slow
 def test_hdf5_that_points_elsewhere_or_claims_terabytes(tmp_path: Path, hdf5: bytes) -> None:
     file, other = tmp_path / "y.h5", tmp_path / "other.h5"
 
@@ -424,6 +429,7 @@ def test_hdf5_that_points_elsewhere_or_claims_terabytes(tmp_path: Path, hdf5: by
         damage(change)
 
 
+@pytest.mark.slow
 def test_hdf5_that_crashes_the_library(
     tmp_path: Path, hdf5: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -561,6 +567,7 @@ def test_rows_of_one_part(tmp_path: Path) -> None:
     refused(lambda: open_source(tmp_path / "rows.txt", start=tmp_path))
 
 
+@pytest.mark.slow
 def test_a_recipe_that_asks_for_a_network_of_terabytes(
     saved: checkpoint.Checkpoint, tmp_path: Path
 ) -> None:
@@ -591,6 +598,7 @@ EVIL = "\x1b]0;x\x07\x1b[2J\x9b31m\u202eb|<b>"
 """A name that would set the terminal's title, clear the screen and reverse the text."""
 
 
+@pytest.mark.slow
 def test_every_command_escapes_names(
     vsodpipe: Callable[..., tuple[int, str, str]], tmp_path: Path
 ) -> None:

@@ -49,6 +49,7 @@ def copied(target: Path) -> Path:
     return target
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("what", slow_except(["truncate"], ["truncate", "drop", "delay", "refuse"]))
 def test_a_store_survives_a_bad_network(
     source: Source, tmp_path: Path, between: Proxy, what: str
@@ -70,6 +71,7 @@ def test_a_store_survives_a_bad_network(
     assert have_same_files(copied(tmp_path / "copy"), Path(plain))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("requests", slow_except([20], [4, 9, 16, 20, 30]))
 def test_pack_continues_after_a_lost_connection(
     source: Source, tmp_path: Path, between: Proxy, monkeypatch: pytest.MonkeyPatch, requests: int

@@ -98,6 +98,7 @@ with LocalCluster(n_workers=1, threads_per_worker=1, **started) as cluster:
 """
 
 
+@pytest.mark.slow
 def test_a_scheduler_that_dies() -> None:
     """The job ends with one line and does not wait forever."""
     started = subprocess.Popen([sys.executable, "-c", SCHEDULER], stdout=subprocess.PIPE, text=True)
@@ -132,6 +133,7 @@ if __name__ == "__main__":
 """
 
 
+@pytest.mark.slow
 def test_the_workers_of_a_killed_command_end(tmp_path: Path) -> None:
     """Only the command is killed, as when memory runs out; its workers notice."""
     file = tmp_path / "scores.py"

@@ -92,6 +92,7 @@ def expected(root: Path, quiet: Reporter) -> dict[str, bytes]:
     return found
 
 
+@pytest.mark.slow
 def test_a_killed_worker_is_replaced_and_nothing_is_lost_or_counted_twice(
     root: Path, plugin: Path, quiet: Reporter, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -128,6 +129,7 @@ def test_another_engine_on_the_workers_is_noticed(root: Path, quiet: Reporter) -
     assert not (root / "S/a/FLOW").exists()
 
 
+@pytest.mark.slow
 def test_an_existing_scheduler_and_a_damaged_frame(
     root: Path, vsodpipe: Run, quiet: Reporter
 ) -> None:

@@ -44,6 +44,7 @@ def test_the_table_is_within_2_levels_of_the_formula(smooth: float, radius: floa
         np.testing.assert_array_equal(known, flow_to_picture(flow, radius))
 
 
+@pytest.mark.slow
 def test_the_whole_disc_is_within_2_levels_of_the_formula() -> None:
     """All motions in steps of a thousandth of the radius, including both signs of zero."""
     axis = np.arange(-1000, 1001, dtype=np.float32)

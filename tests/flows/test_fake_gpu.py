@@ -16,6 +16,7 @@ from vsodpipe.flows.engines.raft.volume import KINDS, create_volume
 from vsodpipe.runtime.devices import convolution_precision
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "dtype", "kind"),
     [

@@ -379,6 +379,7 @@ def test_dis_preset_changes_the_fingerprint() -> None:
 # RAFT: options and weights (its flow is in test_raft.py)
 
 
+@pytest.mark.slow
 def test_raft_fingerprint_covers_weights_and_options(
     weights: dict[str, Path], tmp_path: Path
 ) -> None:
@@ -484,6 +485,7 @@ def test_raft_download_has_a_timeout(hub: Path, monkeypatch: pytest.MonkeyPatch)
     over.set()
 
 
+@pytest.mark.slow
 def test_raft_weights_are_downloaded_once(
     hub: Path,
     weights: dict[str, Path],

@@ -312,6 +312,7 @@ def test_an_estimate_writes_nothing_and_is_about_right(root: Path, quiet: Report
     assert line == "2 videos, 5 frames: 0 to compute, 2 videos are already done"
 
 
+@pytest.mark.slow
 def test_an_estimate_needs_no_download(
     root: Path, quiet: Reporter, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -65,6 +65,7 @@ def plain(made: optical_flow.RAFT, source: Any, target: Any, updates: int) -> fl
     return whole[top : top + height, left : left + width]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "size"),
     slow_except([("raft_large", SIZES[1]), ("raft_small", SIZES[2])], product(NAMES, SIZES)),
@@ -88,6 +89,7 @@ def test_equals_torchvision(
     assert_same_flow([way for _, way in found], backward)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("batch", "gap"), [(2, 1), (3, 2), (8, 4)])
 def test_whole_clips_at_any_batch_and_gap(
     batch: int,
@@ -106,6 +108,7 @@ def test_whole_clips_at_any_batch_and_gap(
     assert_same_flow(list(engine.clip(clip, "backward", gap)), [way for _, way in expected])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("batch", "gap"), [(None, 1), (3, 2)])
 def test_one_pair_per_thread(
     make: Callable[..., flows.Engine], batch: int | None, gap: int, two_threads: None
@@ -144,6 +147,7 @@ def test_default_batch_is_one_in_one_thread(make: Callable[..., flows.Engine]) -
     assert make().plan(480, 854).batch == make(batch=1).plan(480, 854).batch == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("batch", [2, 8])
 def test_batch_changes_nothing(make: Callable[..., flows.Engine], batch: int, device: str) -> None:
     clip = made_clip(2, 4, 130, 138)
@@ -164,6 +168,7 @@ def _noted(inner: Callable[..., Any], name: str, calls: list[str]) -> Callable[.
     return noted
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("batch", [1, 2])
 @pytest.mark.parametrize(("direction", "encoded"), [("forward", 9), ("backward", 9), ("both", 10)])
 def test_nothing_is_computed_twice(
@@ -183,6 +188,7 @@ def test_nothing_is_computed_twice(
     assert calls.count("_upsample_flow") == 4 // batch * (2 if direction == "both" else 1)
 
 
+@pytest.mark.slow
 def test_threads_share_the_features_and_contexts(
     make: Callable[..., flows.Engine], monkeypatch: pytest.MonkeyPatch, two_threads: None
 ) -> None:
@@ -217,6 +223,7 @@ def test_threads_read_ahead_within_limits(
     assert count == max(0, length - gap) and read == length
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("batch", [1, 3])
 def test_clips_are_not_held_in_memory(
     make: Callable[..., flows.Engine], batch: int, monkeypatch: pytest.MonkeyPatch
@@ -235,6 +242,7 @@ def test_clips_are_not_held_in_memory(
         assert sum(frame() is not None for frame in alive) <= batch + 1
 
 
+@pytest.mark.slow
 def test_gradient_mode_of_the_caller_is_kept(make: Callable[..., flows.Engine]) -> None:
     for _ in make(updates=1).clip(made_clip(5, 3, 16, 16)):
         assert not torch.is_inference_mode_enabled() and torch.is_grad_enabled()
@@ -251,6 +259,7 @@ def test_transpose_in_place(n: int) -> None:
 # Precision
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("precision", ["bf16", "fp16"])
 def test_lower_precision_is_close_and_recorded(
     make: Callable[..., flows.Engine], precision: str, device: str
@@ -321,6 +330,7 @@ def princeton_state(published: dict[str, Any], size: str) -> State:
     return state
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("size", "case"),
     slow_except([("large", 0), ("small", 1)], product(("large", "small"), (0, 1))),
@@ -341,6 +351,7 @@ def test_equals_princeton(size: str, case: int, published: dict[str, Any], devic
         np.testing.assert_allclose(found[-len(expected) :, way], expected, rtol=0, atol=1e-3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", ["large", "small"])
 def test_checkpoints_of_both_sizes_are_distinguished(
     size: str, published: dict[str, Any], tmp_path: Path
@@ -374,6 +385,7 @@ def test_unexpected_keys_are_named(published: dict[str, Any]) -> None:
         flows.create("raft_small", weights={"encoder.weight": torch.zeros(1)})
 
 
+@pytest.mark.slow
 def test_state_dict_is_fingerprinted_by_content(states: dict[str, State]) -> None:
     state = states["raft_small"]
     engine, again = (flows.create("raft_small", weights=dict(state)) for _ in range(2))

@@ -45,6 +45,7 @@ def plan_only(monkeypatch: pytest.MonkeyPatch, options: list[tuple[int, str]]) -
 # Kinds of correlation
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "atol"), [("on demand", 1e-3), ("half", 8e-3)])
 @pytest.mark.parametrize("name", slow_except(["raft_small"], ["raft_large", "raft_small"]))
 def test_kinds_of_correlation_agree(
@@ -62,6 +63,7 @@ def test_kinds_of_correlation_agree(
     assert kind == "on demand" or not np.array_equal(found, expected)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("least", "times"), [(2**30, 0), (1, 7)])
 def test_large_frames_return_free_memory(
     least: int, times: int, monkeypatch: pytest.MonkeyPatch
@@ -107,6 +109,7 @@ def test_half_precision_volume_holds_large_products() -> None:
 # The plan
 
 
+@pytest.mark.slow
 def test_plan_shrinks_with_the_memory(make: Callable[..., Any]) -> None:
     found = []
     for memory in (20, 9, 4, 3, 1.9, 1.2):
@@ -128,6 +131,7 @@ def test_4k_is_within_8_gib(name: str) -> None:
     assert raft_memory.estimate_peak_bytes(name, 2160, 3840, 2, "on demand", gap=3) > bytes_needed
 
 
+@pytest.mark.slow
 def test_too_large_frames_are_refused_with_a_remedy(make: Callable[..., Any]) -> None:
     engine = make(memory=0.1)
     with pytest.raises(VsodpipeError, match="4096x2160.*GiB.*--max-side") as caught:
@@ -144,6 +148,7 @@ def test_wrong_memory_is_refused(make: Callable[..., Any], memory: Any) -> None:
         make(memory=memory)
 
 
+@pytest.mark.slow
 def test_plan_is_reported_once_per_size(
     make: Callable[..., Any],
 ) -> None:
@@ -185,6 +190,7 @@ def test_memory_limits_of_containers_are_used(monkeypatch: pytest.MonkeyPatch) -
 # Running out of memory despite the plan
 
 
+@pytest.mark.slow
 def test_uses_less_memory_step_by_step_after_a_failure(
     make: Callable[..., Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -217,6 +223,7 @@ def test_uses_less_memory_step_by_step_after_a_failure(
     assert (plan.batch, plan.volume) == (4, "full")
 
 
+@pytest.mark.slow
 def test_flow_before_the_failure_is_not_repeated(
     make: Callable[..., Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -237,6 +244,7 @@ def test_flow_before_the_failure_is_not_repeated(
     assert calls == 4  # 4 pairs, 3 that fail, then 2 and 1
 
 
+@pytest.mark.slow
 def test_failure_at_the_smallest_step_is_one_clear_error(
     make: Callable[..., Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -259,6 +267,7 @@ def test_other_failures_are_not_hidden(
         list(make().clip(made_clip(5, 3, 16, 16)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("failures", slow_except([1], [1, 3]))
 def test_memory_that_runs_out_in_threads(
     make: Callable[..., Any],
@@ -349,6 +358,7 @@ def test_a_frame_size_is_compiled_for_one_pair_and_for_all_batches(make, monkeyp
     assert len(graphs) <= 4, "nor when pairs leave a batch one by one"
 
 
+@pytest.mark.slow
 def test_cuda_graphs_are_used_in_the_main_thread_only(monkeypatch):
     modes = []
 

@@ -75,6 +75,7 @@ def test_a_volume_looks_up_any_of_its_pairs(kind):
     torch.testing.assert_close(volume.lookup(centres[1:], 1), volume.lookup(centres)[1:])
 
 
+@pytest.mark.slow
 def test_flow_is_that_of_as_many_fixed_iterations_in_any_batch(state, polls):
     noise = 255 * np.random.default_rng(0).integers(0, 2, (128, 128, 3), np.uint8)
     clip = [noise, noise, 0 * noise, 0 * noise]
@@ -95,6 +96,7 @@ def test_flow_is_that_of_as_many_fixed_iterations_in_any_batch(state, polls):
     assert_same_flow([forward for forward, _ in batched.clip(clip, "both")], expected)
 
 
+@pytest.mark.slow
 def test_only_a_given_tolerance_is_in_the_fingerprint(state):
     plain = flows.create("raft_small", weights=state).fingerprint
     assert set(plain) == {"engine", "weights", "weights_sha256", "updates", "precision"}
@@ -108,6 +110,7 @@ def test_a_tolerance_is_a_positive_number(tolerance):
         flows.create("raft_small", tolerance=tolerance)
 
 
+@pytest.mark.slow
 def test_flow_announces_its_duration_and_counts_iterations(state, tmp_path, monkeypatch, capsys):
     torch.save(state, tmp_path / "small.pth")
     write_file(tmp_path / "a.mp4", made_clip(0, 3, 48, 64))

@@ -75,6 +75,7 @@ def check_result(root: Path, options, seed=0):
     assert not list(root.rglob(".*"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("tail", ["backward", "repeat", "zero", "none"])
 @pytest.mark.parametrize(("direction", "gap"), [("forward", 1), ("backward", 2), ("both", 4)])
 def test_every_format_direction_gap_and_tail_continues(tmp_path, direction, gap, tail):
@@ -91,6 +92,7 @@ def test_every_format_direction_gap_and_tail_continues(tmp_path, direction, gap,
     check_result(root, options)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("colour", ["frame", "video", "radius:3"])
 def test_interruptions_in_a_row(tmp_path, colour):
     root = write_frames(tmp_path / "broken")
@@ -103,6 +105,7 @@ def test_interruptions_in_a_row(tmp_path, colour):
     check_result(root, options)
 
 
+@pytest.mark.slow
 def test_a_kill_around_every_checkpoint(tmp_path, monkeypatch):
     """Copies of the folder stand for kills, which may also leave the folders at different pairs."""
     root = write_frames(tmp_path / "running")
@@ -130,6 +133,7 @@ def test_a_kill_around_every_checkpoint(tmp_path, monkeypatch):
     assert pairs == [11, 11, 8, 8, 5, 5, 2, 2]
 
 
+@pytest.mark.slow
 def test_complete_folders_only_need_their_names(tmp_path, monkeypatch):
     root = write_frames(tmp_path / "broken")
 
@@ -162,6 +166,7 @@ def test_other_work_is_not_reused(tmp_path, change):
     check_result(root, options, seed)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damage", [None, lambda data: data[:9], lambda data: bytes(len(data))])
 @pytest.mark.parametrize(
     "name", [".FLOW.partial/001.jpg", ".FLOW_RAW.partial/flow.zarr/flow/c/0/0/0/0"]

@@ -121,6 +121,7 @@ def test_every_direction_gap_and_tail(tmp_path: Path, gap: int, tail: str, count
             assert done.entries == len(wanted)
 
 
+@pytest.mark.slow
 def test_both_directions_in_all_formats_are_computed_once(tmp_path: Path) -> None:
     video, engine = made_video(tmp_path), Levels()
     options = FlowOptions(formats=("raw", "kitti", "jpg", "flo"), direction="both")
@@ -320,6 +321,7 @@ def test_motion_beyond_16_bits_is_shortened_and_counted(tmp_path, form, caplog):
     np.testing.assert_allclose(stored, given[2], atol=1 / 64)
 
 
+@pytest.mark.slow
 def test_raw_flow_in_several_shards(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(flow_raw, "SHARD_BYTES", 2 * 16 * 24 * 4)
     for tail, count in (("none", 4), ("zero", 5)):

@@ -134,6 +134,7 @@ def test_a_web_folder_is_listed_whole_in_spite_of_faults(site, tmp_path):
     check_globs(f"{site.url}/raw")
 
 
+@pytest.mark.slow
 @with_bucket
 def test_a_bucket_with_odd_names_and_empty_folders(s3_server):
     output = OutputFolder("s3://bucket/raw")

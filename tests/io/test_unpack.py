@@ -178,6 +178,7 @@ def test_the_command_prints_one_line(vsodpipe: Run, tmp_path: Path) -> None:
     assert err.startswith("error: ") and "unpack it yourself" in err
 
 
+@pytest.mark.slow
 @settings(max_examples=200, deadline=None)
 @given(st.text(min_size=1, max_size=60))
 def test_no_name_can_lead_outside(name: str) -> None:

@@ -113,6 +113,7 @@ def test_cut_and_garbled_bytes(tmp_path: Path, start: int, stop: int, middle: by
     read_or_refused(tmp_path, data[:start] + middle + data[stop:])
 
 
+@pytest.mark.slow
 @shared
 @given(data=st.binary(max_size=300))
 def test_any_bytes_as_rows(tmp_path: Path, data: bytes) -> None:

@@ -364,6 +364,7 @@ def test_still_images_need_no_flow(
     assert "TINY_train has no flow yet" in vsodpipe("manifest", "TINY_train")[2]
 
 
+@pytest.mark.slow
 def test_raw_flow_is_flow_and_leads_to_a_store(
     vsodpipe: Callable[..., tuple[int, str, str]], data_root: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

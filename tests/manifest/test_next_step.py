@@ -41,6 +41,7 @@ def write_clips(folder, *names):
         write_video(folder / name, seed, 3, (32, 32))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "options",
     [

@@ -59,6 +59,7 @@ def files(of: Manifest, root: str) -> list[tuple[str, str, str, str]]:
     ]
 
 
+@pytest.mark.slow
 @given(manifests(), st.integers(1, 6), st.integers(0, 99), st.randoms())
 def test_a_sample_depends_on_seed_and_names_only(whole, count, seed, random) -> None:  # type: ignore[no-untyped-def]
     most = min(len(split.videos) for split in whole.datasets)
@@ -103,6 +104,7 @@ def join(parts: list[Source], name: str) -> tuple[Manifest, str]:
     return joined.manifest, joined.root
 
 
+@pytest.mark.slow
 @given(manifests("A"), manifests("B"), st.sampled_from(["/data", "/data/x", "/work/y z"]))
 def test_a_join_has_the_rows_of_both(one: Manifest, two: Manifest, root: str) -> None:
     joined, base = join([Source(one, "a", "/data"), Source(two, "b", root)], "mix")
@@ -114,6 +116,7 @@ def test_a_join_has_the_rows_of_both(one: Manifest, two: Manifest, root: str) ->
         join([Source(one, "a", "/data"), Source(one, "c", root)], "mix")
 
 
+@pytest.mark.slow
 @given(manifests())
 def test_split_then_join_gives_the_whole(whole: Manifest) -> None:
     parts = [manifest_subset.select_split(whole, split.split or "") for split in whole.datasets]

@@ -67,6 +67,7 @@ def statistics(x: Tensor) -> NDArray[np.float64]:
 # ---- the network
 
 
+@pytest.mark.slow
 def test_keys_and_sizes_are_the_published_ones(
     network: nn.Module, expected: dict[str, NDArray[Any]]
 ) -> None:
@@ -123,6 +124,7 @@ def test_corners_decide_the_side() -> None:
     assert a2s.choose_foreground_sign(p).flatten().tolist() == [1, 1, -1, -1, -1]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("there")
 def test_training_sees_a_second_view_at_another_size() -> None:
     net = models.create("a2s", width=2)
@@ -318,6 +320,7 @@ def test_the_recipes_are_the_published_ones() -> None:
     assert (late.lr, late.from_epoch) == (0.01, 2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["a2s", "cornet", "midnet"])
 def test_the_loop_trains_all_three(
     name: str, vsodpipe: Run, source: Source, tmp_path: Path
@@ -379,6 +382,7 @@ def test_another_file_than_moco_gives_one_line(change: str, tmp_path: Path) -> N
 # ---- published files
 
 
+@pytest.mark.slow
 def test_a_cleaned_file_loads(tmp_path: Path) -> None:
     """Unused weights may be missing, and keys may start with `model.` or `module.model.`"""
     net = models.load("a2s").build(models.stages("a2s")["debug"].network)

@@ -31,6 +31,7 @@ def same(a: nn.Module, b: nn.Module) -> bool:
     return all(torch.equal(x, y) for x, y in zip(a.parameters(), b.parameters(), strict=True))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("wrapper", "prefix"),
     [([], ""), (["state_dict"], "module."), (["net", "state_dict"], "_orig_mod.module.")],
@@ -47,6 +48,7 @@ def test_wrappers_and_prefixes_are_removed(
     assert (report.tensors, report.problems) == (len(state), ())
 
 
+@pytest.mark.slow
 def test_exported_weights_have_the_published_keys(
     published: tuple[nn.Module, dict[str, Tensor]], tmp_path: Path
 ) -> None:
@@ -58,6 +60,7 @@ def test_exported_weights_have_the_published_keys(
     assert same(checkpoint.load_published("dbsnet", tmp_path / "x.pth", **OPTIONS)[0], network)
 
 
+@pytest.mark.slow
 def test_mismatches_are_listed_and_nothing_is_loaded(
     published: tuple[nn.Module, dict[str, Tensor]],
 ) -> None:
@@ -83,6 +86,7 @@ def test_endless_wrappers_and_other_contents(tmp_path: Path) -> None:
         identify.identify_weights(tmp_path / "x.pt")
 
 
+@pytest.mark.slow
 def test_our_checkpoints_contain_recipe_and_versions(tmp_path: Path) -> None:
     stage = models.stages("dbsnet")["debug"]
     stage = recipe.override(stage, ["network.dim=8", "network.heads=2"])

@@ -61,6 +61,7 @@ def statistics(x: Tensor) -> list[float]:
     return [float(v) for v in (y.mean(), y.std(), y.min(), y.max())]
 
 
+@pytest.mark.slow
 def test_keys_and_sizes_are_the_published_ones(
     network: nn.Module, expected: dict[str, NDArray[Any]]
 ) -> None:

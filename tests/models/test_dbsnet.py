@@ -242,6 +242,7 @@ def test_clips_of_a_batch_are_independent(t: int) -> None:
     assert gap(net(img, flow)["saliency"], torch.cat(alone)) < 1e-5
 
 
+@pytest.mark.slow
 @torch.no_grad()
 @pytest.mark.parametrize(("t", "h", "w"), [(1, 64, 64), (2, 64, 128), (5, 96, 160)])
 def test_outputs_are_float32_at_input_size(t: int, h: int, w: int) -> None:
@@ -291,6 +292,7 @@ def test_every_parameter_gets_a_gradient(t: int, options: dict[str, bool]) -> No
         assert parameter.grad is not None and parameter.grad.isfinite().all(), key
 
 
+@pytest.mark.slow
 def test_memory_for_the_backward_pass_is_linear_in_the_frames() -> None:
     net = tiny(num_frames=9)
     own = {x.untyped_storage().data_ptr() for x in net.state_dict().values()}
@@ -330,6 +332,7 @@ def test_parameter_count(options: dict[str, Any], count: int) -> None:
     assert pools == [4, 4, 2, 2, 1, 1]
 
 
+@pytest.mark.slow
 @torch.no_grad()
 def test_saved_and_loaded_network_gives_the_same_maps(tmp_path: Path) -> None:
     net, other = tiny(), tiny()
@@ -366,6 +369,7 @@ def moving_square() -> tuple[Tensor, Tensor, Tensor]:
     return img, flow, gt
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("one_thread")
 def test_debug_variant_learns_a_batch_within_25_steps() -> None:
     """Section 3.7 reports J 0.97 after 80 steps at a third of this rate."""

@@ -71,6 +71,7 @@ def test_only_the_object_of_the_mask_moves_fast_after_pasting(monkeypatch, seed)
             assert one[mask].median() > 2 * one[~mask].quantile(0.99)
 
 
+@pytest.mark.slow
 def test_the_weights_choose_the_twin_that_moves():
     backbone.download()
     network = checkpoint.build(checkpoint.read(Path("dbsnet"), "dbsnet"))

@@ -170,6 +170,7 @@ def check_losses(logits: dict[str, Tensor], held: Numbers) -> None:
 # ---- parity
 
 
+@pytest.mark.slow
 def test_keys_and_sizes_are_the_published_ones(
     video: dpa.DPA, image: dpa_pretrain.DPAPretrain, expected: Numbers
 ) -> None:
@@ -182,6 +183,7 @@ def test_keys_and_sizes_are_the_published_ones(
     assert sum(p.numel() for p in image.parameters() if not p.requires_grad) == UNUSED
 
 
+@pytest.mark.slow
 def test_image_network_as_published(image: dpa_pretrain.DPAPretrain) -> None:
     held = load_reference("dpa_pretrain")
     inside = {
@@ -205,6 +207,7 @@ def test_image_network_as_published(image: dpa_pretrain.DPAPretrain) -> None:
     image.zero_grad()
 
 
+@pytest.mark.slow
 def test_video_network_as_published(video: dpa.DPA, expected: Numbers) -> None:
     inside = {
         "mid_rgb_TAM": "rgb.ifa",
@@ -225,6 +228,7 @@ def test_video_network_as_published(video: dpa.DPA, expected: Numbers) -> None:
     video.zero_grad()
 
 
+@pytest.mark.slow
 @torch.no_grad()
 @pytest.mark.usefixtures("there")
 def test_the_network_of_the_paper_has_the_same_weights(

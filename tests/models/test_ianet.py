@@ -73,6 +73,7 @@ def network(published: nn.Module, there: str) -> nn.Module:
     return published.to(there)
 
 
+@pytest.mark.slow
 def test_keys_and_sizes_are_the_published_ones(
     network: nn.Module, expected: dict[str, NDArray[Any]]
 ) -> None:
@@ -91,6 +92,7 @@ def test_odd_sizes_as_published(network: nn.Module, expected: dict[str, NDArray[
         assert measure_error(logits, expected[f"odd_out{number}"]) < scale_tolerance(5e-5)
 
 
+@pytest.mark.slow
 def test_maps_losses_and_gradients_as_published(
     network: nn.Module, expected: dict[str, NDArray[Any]]
 ) -> None:

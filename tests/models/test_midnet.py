@@ -63,6 +63,7 @@ def network(published: nn.Module, there: str) -> nn.Module:
     return published.to(there)
 
 
+@pytest.mark.slow
 def test_keys_and_sizes_are_the_published_ones(
     network: nn.Module, expected: dict[str, NDArray[Any]]
 ) -> None:
@@ -71,6 +72,7 @@ def test_keys_and_sizes_are_the_published_ones(
     assert count_parameters(network) == 79_751_892 == sum(PARTS.values())
 
 
+@pytest.mark.slow
 @torch.no_grad()
 def test_maps_as_published(network: nn.Module, expected: dict[str, NDArray[Any]]) -> None:
     seen: dict[str, Tensor] = {}

@@ -114,6 +114,7 @@ def test_stages_are_complete(name: str) -> None:
         assert dataclasses.replace(again, network=options) == stage
 
 
+@pytest.mark.slow
 def test_debug_stage_starts_without_files_and_trains(name: str, device: str) -> None:
     model, stage = models.load(name), models.stages(name)["debug"]
     assert getattr(stage.network, "backbone_weights", None) is None

@@ -78,6 +78,7 @@ def test_wrong_clips_are_named() -> None:
         network(torch.rand(1, 3, 3, 64, 64), torch.rand(1, 3, 3, 64, 64))
 
 
+@pytest.mark.slow
 def test_the_included_weights_find_moving_objects(device: str) -> None:
     """A textured disc over a textured ground that a panning camera sees."""
     network = models.create_model("motion", "motion").to(device)
@@ -111,6 +112,7 @@ def test_the_included_weights_find_moving_objects(device: str) -> None:
     assert overlap.min() > 0.5
 
 
+@pytest.mark.slow
 def test_it_learns_from_still_images(device: str) -> None:
     network = models.create("motion", channels=(4, 8, 8, 8)).to(device)
     (stage,) = (stage for stage in motion.STAGES if stage.name == "photographs")

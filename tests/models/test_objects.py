@@ -203,6 +203,7 @@ def test_an_example_has_one_size_and_one_object_that_moves() -> None:
     assert sum(shares) / len(shares) > 0.2, "what moves must be marked more than the rest"
 
 
+@pytest.mark.slow
 def test_still_images_are_animated() -> None:
     img, gt = torch.rand(2, 1, 3, 120, 160), torch.zeros(2, 1, 1, 120, 160)
     gt[0, ..., 30:90, 40:120] = 1  # the second image has no object
@@ -246,6 +247,7 @@ def test_near_things_at_rest_are_not_segmented(device: str) -> None:
     assert max(moving[t, 130:220, 310 - 14 * t : 360 - 14 * t].mean() for t in range(4)) < 0.3
 
 
+@pytest.mark.slow
 def test_clips_are_rendered_where_no_image_has_an_object(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -261,6 +263,7 @@ def test_clips_are_rendered_where_no_image_has_an_object(
     assert np.allclose(clips["img"][1].movedim(1, -1) * 255, frames, atol=0.01)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("stage", objects.STAGES[:2], ids=lambda stage: stage.name)
 def test_a_training_step(stage: Stage, device: str) -> None:
     network = models.create("objects", width=8).to(device)
@@ -313,6 +316,7 @@ def test_a_batch_that_comes_again_gets_the_same_clips_at_once(
     assert torch.equal(again[1], frames[0][1])
 
 
+@pytest.mark.slow
 def test_it_learns_from_videos_in_a_store(source: Source, tmp_path: Path) -> None:
     add_vectors(Path(source.root))
     pack_train(source, Path(source.root) / "TINY_train.zarr", flow="raw", size=(64, 96))

@@ -24,6 +24,7 @@ def hollow(name: str) -> dict[str, Tensor]:
     return {key: torch.zeros(()).expand(shape) for key, shape in get_published_shapes(name).items()}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", PUBLISHED)
 def test_a_published_file_is_recognised(name: str, tmp_path: Path) -> None:
     state = hollow(name)
@@ -42,6 +43,7 @@ def test_a_published_file_is_recognised(name: str, tmp_path: Path) -> None:
         )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", PUBLISHED)
 def test_saved_and_loaded_it_is_the_same_network(name: str, tmp_path: Path) -> None:
     network, published = build_debug_network(name)

@@ -16,6 +16,7 @@ def disc(left):
     return torch.stack(((torch.hypot(x - left, y - 0.5) < 0.2).float(), x, y))
 
 
+@pytest.mark.slow
 def test_it_segments_and_tracks_a_disc_as_the_reference_does(device):
     backbone.download()
     sam = sam2.load_pretrained(torch.device(device))

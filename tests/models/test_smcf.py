@@ -87,6 +87,7 @@ def tiny(narrow: SMCF, there: str) -> SMCF:
     return narrow.to(there)
 
 
+@pytest.mark.slow
 def test_keys_and_sizes_are_the_published_ones(
     network: SMCF, expected: dict[str, NDArray[Any]]
 ) -> None:
@@ -96,6 +97,7 @@ def test_keys_and_sizes_are_the_published_ones(
     assert sum(p.numel() for p in network.parameters() if not p.requires_grad) == 18_885_952
 
 
+@pytest.mark.slow
 @torch.no_grad()
 def test_a_frame_alone_as_published(network: SMCF, expected: dict[str, NDArray[Any]]) -> None:
     """Fewer frames than a group form one group; no weight depends on its size."""
@@ -104,6 +106,7 @@ def test_a_frame_alone_as_published(network: SMCF, expected: dict[str, NDArray[A
     assert measure_error(maps["pred_e"], expected["g1_pred_e"]) < scale_tolerance(5e-5)
 
 
+@pytest.mark.slow
 def test_a_group_of_five_as_published(network: SMCF, expected: dict[str, NDArray[Any]]) -> None:
     maps = network(make_input(1, 5, 3, 64, 64), make_input(2, 5, 3, 64, 64))
     assert list(maps) == ["saliency", "pred_e"]
@@ -125,6 +128,7 @@ def test_a_group_of_five_as_published(network: SMCF, expected: dict[str, NDArray
     network.zero_grad()
 
 
+@pytest.mark.slow
 @torch.no_grad()
 def test_only_the_frames_of_a_group_see_each_other(
     tiny: SMCF, monkeypatch: pytest.MonkeyPatch

@@ -75,6 +75,7 @@ def test_an_object_that_one_keyframe_misses_is_found_there():
     assert iou(track(render(red, 3), coarse_masks(coarse, coarse)) > 0, red).min() > 0.85
 
 
+@pytest.mark.slow
 def test_an_object_that_reaches_out_of_its_crop_is_segmented_again():
     red = square(30, 40, 44, 1)
     coarse = red.clone()
@@ -91,6 +92,7 @@ def test_what_passes_before_an_object_at_rest_is_no_part_of_it(speed, is_part):
     assert iou(mask, (green if is_part else red)[0]) > 0.85
 
 
+@pytest.mark.slow
 def test_an_object_that_comes_to_rest_stays_segmented_instead_of_a_guess():
     past, red, green = past_of(square(30, 10, 30, 3)), square(30, 34, 30), square(30, 110, 30)
     shot, guesses = render(red, 0, green), coarse_masks(green, NOTHING, (4, 8))
@@ -106,6 +108,7 @@ def test_what_moves_takes_over_from_an_object_that_has_left():
     assert iou(maps, green)[4:].min() > 0.85
 
 
+@pytest.mark.slow
 def test_earlier_clips_vote_against_worse_keyframes():
     past, red = past_of(square(30, 10, 30, 3)), square(30, 34, 30, 3)
     green = square(30, 64, 36, 3)  # beside it, and larger
@@ -116,6 +119,7 @@ def test_earlier_clips_vote_against_worse_keyframes():
     assert iou(track(shot, coarse_masks(red | green, moving, (4, 8)), past) > 0, red).min() > 0.85
 
 
+@pytest.mark.slow
 def test_a_guess_at_the_end_of_a_clip_is_corrected_in_the_next():
     red, green = square(30, 34, 30, 3), square(30, 110, 30)
     _, past = refine(render(square(30, 34, 30), 0, green), coarse_masks(green, NOTHING))

@@ -69,6 +69,7 @@ def test_reasons_why_a_file_does_not_load_are_listed(tmp_path: Path) -> None:
     assert f"{key}: expected (2, 128, 3, 3), got (2, 5, 3, 3)" in shape
 
 
+@pytest.mark.slow
 def test_a_checkpoint_of_our_own_training(tmp_path: Path) -> None:
     stage = models.stages("dbsnet")["debug"]
     network = models.load("dbsnet").build(stage.network)

@@ -49,6 +49,7 @@ def test_the_simulation_has_the_limits_of_the_device():
                 fault()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("network", ["objects", "motion"])
 def test_the_networks_that_come_with_vsodpipe(network, monkeypatch):
     backbone.use(monkeypatch)
@@ -67,6 +68,7 @@ def test_objects_with_its_downloads():
         assert np.abs(maps("objects", "mps", 3) - expected).mean() < 1e-3
 
 
+@pytest.mark.slow
 def test_flow_is_computed_in_the_thread_of_the_network():
     threads = set()
 
@@ -79,6 +81,7 @@ def test_flow_is_computed_in_the_thread_of_the_network():
     assert threads == {threading.current_thread()}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["smcf", "midnet"])
 def test_networks_with_adaptive_pooling(name):
     stage = models.stages(name)["debug"]

@@ -248,6 +248,7 @@ def test_download_knows_every_network():
     assert set(models.names()) - set(download.NEEDS) == {"motion"}
 
 
+@pytest.mark.slow
 def test_maps_name_their_downloads_and_older_maps_stay_valid(vsodpipe, tmp_path, monkeypatch):
     backbone.use(monkeypatch)
     (tmp_path / "clip").mkdir()

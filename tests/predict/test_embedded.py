@@ -62,6 +62,7 @@ def offline(monkeypatch: pytest.MonkeyPatch) -> None:
     _dinov2.load_backbone.cache_clear()  # of tests before
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("offline")
 def test_without_the_backbone_the_small_network_answers(
     dog: tuple[Frames, list[NDArray[np.bool_]]], tmp_path: Path, vsodpipe: Run
@@ -87,6 +88,7 @@ def test_one_line_names_both_downloads(at_once, monkeypatch) -> None:
         list(vp.Predictor("objects")([textured(0)] * 2))
 
 
+@pytest.mark.slow
 def test_whole_objects_in_python(dog: tuple[Frames, list[NDArray[np.bool_]]]) -> None:
     backbone.download()
     frames, masks = dog
@@ -94,6 +96,7 @@ def test_whole_objects_in_python(dog: tuple[Frames, list[NDArray[np.bool_]]]) ->
     assert np.mean([overlap(a > 0.5, b) for a, b in zip(maps, masks, strict=False)]) > 0.92
 
 
+@pytest.mark.slow
 def test_maps_of_another_network_are_not_mixed(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, vsodpipe: Run
 ) -> None:
@@ -108,6 +111,7 @@ def test_maps_of_another_network_are_not_mixed(
     assert code == 2 and "revision" in err and "--force" in err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("network", ["motion", "objects"])
 def test_a_video_that_was_interrupted_in_its_last_frames(network, monkeypatch, tmp_path) -> None:
     backbone.use(monkeypatch)
@@ -130,6 +134,7 @@ def test_a_video_that_was_interrupted_in_its_last_frames(network, monkeypatch, t
     assert np.array_equal(rest, whole[8:])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cut", [7, 8, 9, 16])
 def test_nothing_is_handed_over_across_a_cut(cut, monkeypatch) -> None:
     """Clips share the frames 8 and 16. A shot begins without a past, and has one from then on."""
@@ -160,6 +165,7 @@ def textured(seed: int, height: int = 96, width: int = 160) -> NDArray[np.uint8]
     return coarse.repeat(8, 0).repeat(8, 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("network", ["motion", "motion_photos", "objects"])
 @pytest.mark.parametrize(
     ("frames", "words"),
@@ -188,6 +194,7 @@ def test_odd_videos_get_maps_and_a_warning(
     assert len(list((tmp_path / "odd_maps").glob("*.png"))) == len(frames)
 
 
+@pytest.mark.slow
 def test_frames_that_lack_some_in_between(tmp_path: Path, vsodpipe: Run) -> None:
     """A camera counts on from 9999 at 1, so its last frames come first."""
     (tmp_path / "photos").mkdir()

@@ -76,6 +76,7 @@ def test_every_frame_is_written_once_at_native_size(
     assert set(fake.shown) == {min(3, count)}, "the clips were not complete"
 
 
+@pytest.mark.slow
 def test_maps_of_the_same_weights_are_kept_others_refused(
     saved: checkpoint.Checkpoint, source: Source, tmp_path: Path, quiet: Reporter
 ) -> None:
@@ -97,6 +98,7 @@ def test_maps_of_the_same_weights_are_kept_others_refused(
     assert file.stat().st_mtime_ns != stamp
 
 
+@pytest.mark.slow
 def test_flow_of_another_kind_is_noticed(
     saved: checkpoint.Checkpoint, source: Source, tmp_path: Path
 ) -> None:
@@ -148,6 +150,7 @@ def scored(maps: Path, source: Source, reporter: Reporter, **options: Any) -> di
     return datasets
 
 
+@pytest.mark.slow
 def test_perfect_and_inverted_maps(source: Source, tmp_path: Path, quiet: Reporter) -> None:
     write_maps(source, tmp_path / "a")
     for file in (tmp_path / "a").rglob("00001.png"):  # a copy of the ground truth would be refused
@@ -202,6 +205,7 @@ def test_videos_too_short_for_the_protocol(source: Source, tmp_path: Path, quiet
 ONE, ALL = ("car-shadow",), ("blackswan", "car-shadow", "dog")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("names", "frames"),
     slow_except([(ONE, "trim")], [(ONE, "trim"), (ALL, "trim"), (ALL, "all")]),
@@ -246,6 +250,7 @@ def test_totals_of_real_davis_equal_the_reference(
     assert found["total"]["jf"] == pytest.approx(cut["JF_mean"], abs=1e-6)
 
 
+@pytest.mark.slow
 def test_real_davis_import_and_names(davis: Path, tmp_path: Path, quiet: Reporter) -> None:
     import_dataset("davis", davis, tmp_path / "d", quiet)
     made = build_manifests([], tmp_path / "d", tmp_path, quiet)["davis"]

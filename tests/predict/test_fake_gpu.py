@@ -22,6 +22,7 @@ class Read(Exception):
 
 
 # `objects` chooses its crops by the data: see test_apple_gpu.py
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [name for name in models.names() if name != "objects"])
 def test_maps_have_one_device_and_no_waiting(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     def read(self: Tensor) -> Tensor:

@@ -51,6 +51,7 @@ class Blind(nn.Module):
         return img[:, :1] * 0 - 9
 
 
+@pytest.mark.slow
 def test_adds_every_small_thing(monkeypatch):
     frames, masks = scene()
     assert not any(saliency.max() > 0.5 for saliency in vp.Predictor(Blind())(frames))
@@ -61,6 +62,7 @@ def test_adds_every_small_thing(monkeypatch):
     assert not any(saliency.max() > 0.5 for saliency in vp.Predictor(Blind())(iter(frames)))
 
 
+@pytest.mark.slow
 def test_frames_of_several_sizes_are_refused_as_ever(monkeypatch):
     monkeypatch.setattr(contract.ModuleModel, "FIXED_CAMERA", True, raising=False)
     frames, _ = scene()
@@ -69,6 +71,7 @@ def test_frames_of_several_sizes_are_refused_as_ever(monkeypatch):
         list(vp.Predictor(Blind())(frames))
 
 
+@pytest.mark.slow
 def test_changes_nothing_if_the_camera_moves():
     moving, _ = scene(pan=2)
     assert (
@@ -81,6 +84,7 @@ def test_changes_nothing_if_the_camera_moves():
     )
 
 
+@pytest.mark.slow
 def test_leaves_large_things_and_specks_to_the_network():
     frames, masks = scene()
     background = next(background_subtraction.estimate_backgrounds(video_source.wrap_frames(frames)))
@@ -94,6 +98,7 @@ def test_leaves_large_things_and_specks_to_the_network():
     assert (background.refine(known, frames[0]) > 0.5).sum() <= 1.3 * masks[0].sum()
 
 
+@pytest.mark.slow
 def test_does_not_add_the_shadow_of_what_the_network_marks():
     frames, _ = scene()
     background = next(background_subtraction.estimate_backgrounds(video_source.wrap_frames(frames)))
@@ -105,6 +110,7 @@ def test_does_not_add_the_shadow_of_what_the_network_marks():
     assert (background.refine(0 * known, changed)[70:110, 130:170] > 0.5).mean() > 0.7
 
 
+@pytest.mark.slow
 def test_the_place_that_a_thing_has_left_is_not_marked():
     frames, masks = scene()
     for frame in frames[:40]:  # it stands there for most of the film
@@ -116,6 +122,7 @@ def test_the_place_that_a_thing_has_left_is_not_marked():
         assert overlap(corrected, masks[t]) > 0.7
 
 
+@pytest.mark.slow
 def test_a_long_film_has_several_backgrounds(monkeypatch):
     monkeypatch.setattr(background_subtraction, "MAX_FRAME_STRIDE", 2)
     frames, _ = scene()

@@ -44,6 +44,7 @@ def test_missing_flow_is_proposed_as_in_training(saved, source, tmp_path, quiet,
         manifest_maps.predict(saved, source, ["TINY_test"], tmp_path / "maps", "cpu", quiet)
 
 
+@pytest.mark.slow
 def test_the_next_steps_are_eval_and_the_report_of_the_run(saved, source, tmp_path, quiet):
     (tmp_path / "run.json").write_text("{}")
     options = job.TestOptions(saved, source, out=tmp_path / "maps", device="cpu")
@@ -52,12 +53,14 @@ def test_the_next_steps_are_eval_and_the_report_of_the_run(saved, source, tmp_pa
     assert outcome.lines[-1].endswith(f"vsodpipe report {tmp_path} --manifest {source.file}")
 
 
+@pytest.mark.slow
 def test_without_masks_there_is_nothing_to_evaluate(saved, source, tmp_path, quiet):
     source = with_frames(source, lambda frames: (replace(frame, gt=None) for frame in frames))
     outcome = job.test(job.TestOptions(saved, source, out=tmp_path / "maps", device="cpu"), quiet)
     assert not outcome.next and "no masks" in outcome.lines[-1]
 
 
+@pytest.mark.slow
 def test_repeated_frames_beside_stored_flow_are_named(saved, source, tmp_path, capsys, monkeypatch):
     monkeypatch.setattr(
         manifest_maps.current, "check_up_to_date", lambda _: None

@@ -103,6 +103,7 @@ def shown(
     return fake, {name: int(image[0, 0]) / 255 for name, image in maps.items()}
 
 
+@pytest.mark.slow
 def test_single_frames_in_batches(
     saved: Checkpoint, source: Source, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -114,6 +115,7 @@ def test_single_frames_in_batches(
         assert maps[f"{i:02}"] == pytest.approx(1 / (1 + np.exp(-level(i))), abs=0.003)
 
 
+@pytest.mark.slow
 def test_groups_of_neighbours_whatever_the_training_samples_are(
     saved: Checkpoint, source: Source, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -129,6 +131,7 @@ def test_groups_of_neighbours_whatever_the_training_samples_are(
     assert fake.shapes == [[(3, 3, 32, 32)] * 2], "expected one group for a short video"
 
 
+@pytest.mark.slow
 def test_references_are_spread_over_the_video(
     saved: Checkpoint, source: Source, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -143,6 +146,7 @@ def test_references_are_spread_over_the_video(
     assert fake.references == [level(i) for i in (0, 2, 4, 6)]
 
 
+@pytest.mark.slow
 def test_references_are_encoded_once_per_video(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, device: str
 ) -> None:
@@ -248,6 +252,7 @@ def read_all(folder: Path) -> Tree:
     return {name: content for name, content in tree(folder).items() if content is not None}
 
 
+@pytest.mark.slow
 def test_batches_and_devices_change_nothing(
     saved: Checkpoint, source: Source, tmp_path: Path, quiet: Reporter, device: str
 ) -> None:
@@ -266,6 +271,7 @@ def test_batches_and_devices_change_nothing(
             assert np.abs(a - b).max() <= 1, "the difference is more than rounding"
 
 
+@pytest.mark.slow
 def test_an_error_on_one_device_ends_the_others(
     saved: Checkpoint, source: Source, tmp_path: Path, quiet: Reporter
 ) -> None:
@@ -277,6 +283,7 @@ def test_an_error_on_one_device_ends_the_others(
     assert not [name for name in files_below(tmp_path / "maps") if "cube" in name]
 
 
+@pytest.mark.slow
 def test_the_batch_is_halved_when_memory_runs_out(
     saved: Checkpoint,
     source: Source,
@@ -343,6 +350,7 @@ def test_a_killed_run_continues_to_the_same_bytes(
     assert read_all(tmp_path / "maps") == read_all(tmp_path / "whole")
 
 
+@pytest.mark.slow
 def test_refined_maps_have_their_own_folder(
     saved: Checkpoint, source: Source, tmp_path: Path, vsodpipe: Run
 ) -> None:
@@ -367,6 +375,7 @@ def test_refined_maps_have_their_own_folder(
     assert code == 2 and "Use --force" in err
 
 
+@pytest.mark.slow
 def test_the_best_weights_of_a_run_are_tested(saved: Checkpoint, tmp_path: Path) -> None:
     run, folder = tmp_path / "run", tmp_path / "run" / "checkpoints"
     write_bytes(run / "run.json", json.dumps({"stages": ["pretrain", "debug"]}).encode())
@@ -387,6 +396,7 @@ class Code:
         return (self.file.touch, ())
 
 
+@pytest.mark.slow
 def test_bad_input_gives_one_line_and_leaves_no_files(
     saved: Checkpoint, source: Source, tmp_path: Path, vsodpipe: Run, quiet: Reporter
 ) -> None:
@@ -441,6 +451,7 @@ def test_bad_input_gives_one_line_and_leaves_no_files(
     refused("unknown device 'tpu'", file, "--device", "cpu,tpu")
 
 
+@pytest.mark.slow
 def test_a_manifest_without_flow_and_a_damaged_frame(
     saved: Checkpoint, source: Source, tmp_path: Path, vsodpipe: Run
 ) -> None:

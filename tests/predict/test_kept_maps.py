@@ -59,6 +59,7 @@ def mirror(source: Source, video: int) -> None:
         file.write_bytes(images.encode_jpeg(image))
 
 
+@pytest.mark.slow
 def test_copies_and_the_same_flow_change_nothing(
     stamps: Callable[[], dict[str, int]], source: Source, tmp_path: Path
 ) -> None:
@@ -75,6 +76,7 @@ def test_copies_and_the_same_flow_change_nothing(
     assert stamps() == before and not HEARD
 
 
+@pytest.mark.slow
 def test_corrected_frames_get_new_maps(
     stamps: Callable[[], dict[str, int]], source: Source
 ) -> None:
@@ -98,6 +100,7 @@ def test_flow_of_other_colours_needs_a_new_manifest(
     assert not (tmp_path / "run/maps").exists()
 
 
+@pytest.mark.slow
 def test_changed_recipe_keys_need_new_maps(
     saved: Checkpoint, source: Source, tmp_path: Path, quiet: Reporter
 ) -> None:
@@ -114,6 +117,7 @@ def test_changed_recipe_keys_need_new_maps(
     assert (maps / "TINY_test/dice" / record["made"]["checkpoint"]).resolve() == saved.file
 
 
+@pytest.mark.slow
 def test_training_videos_are_reported_and_recorded(
     saved: Checkpoint, source: Source, tmp_path: Path, quiet: Reporter
 ) -> None:
@@ -130,6 +134,7 @@ def test_training_videos_are_reported_and_recorded(
     assert made["unfinished"] == "epoch 2 of 400" and made["trained_on"] is True
 
 
+@pytest.mark.slow
 def test_maps_of_others_are_never_touched(
     saved: Checkpoint, source: Source, tmp_path: Path, quiet: Reporter
 ) -> None:

@@ -47,6 +47,7 @@ def run(saved: checkpoint.Checkpoint, source: Source, tmp_path: Path) -> Path:
     return tmp_path / "run"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("crf", [None, "dss"])
 def test_maps_are_those_of_vsodpipe_test(
     run: Path, source: Source, tmp_path: Path, quiet: Reporter, crf: str | None, device: str
@@ -87,6 +88,7 @@ def test_a_network_in_memory_stays_as_it_is() -> None:
     assert maps[0].shape == (20, 30) and 0 < maps[0].min() < maps[0].max() < 1
 
 
+@pytest.mark.slow
 def test_wrong_calls(run: Path, tmp_path: Path) -> None:
     network: Any = Frames()
     with pytest.raises(UsageError, match="engine: Frames does not use flow"):
@@ -120,6 +122,7 @@ def test_the_size_of_a_video_is_known_after_its_first_frame_was_released() -> No
     assert view.size(0) == (4, 6)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("two_threads")
 def test_clips_predicted_at_once_keep_their_order() -> None:
     frames = list(synthetic.make_clip(1, 11, size=(64, 96)).img)

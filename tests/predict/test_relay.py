@@ -87,6 +87,7 @@ def counts(count, folder=None, finished=0):
     return {frame.number: round(255 * float(frame.maps[0].mean())) for frame in maps}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("threads", [1, 3])
 @pytest.mark.parametrize("gap", [1, 2, 6])
 @pytest.mark.parametrize("count", [13, 28])
@@ -103,6 +104,7 @@ def test_each_clip_goes_on_from_the_last(count, gap, threads, monkeypatch, tmp_p
     assert count < 28 or min(rest) >= 12
 
 
+@pytest.mark.slow
 def test_it_continues_before_a_handover_that_is_missing_or_damaged(tmp_path):
     counts(30, tmp_path)
     assert min(counts(30, tmp_path, finished=22)) == 18
@@ -181,6 +183,7 @@ def test_a_clip_that_fails_does_not_keep_the_next_one_waiting():
     assert isinstance(errors[0], ZeroDivisionError)
 
 
+@pytest.mark.slow
 def test_predict_continues_and_leaves_only_maps(vsodpipe, tmp_path, monkeypatch):
     (tmp_path / "film").mkdir()
     for number, frame in enumerate(frames(70)):

@@ -139,6 +139,7 @@ def network_of(kind):
     return vp.Predictor(FlowPictures(), size=(32, 32), engine="dis")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["motion", "flow images"])
 def test_maps_are_those_of_the_scene_alone(kind):
     frames, _ = clip(5)
@@ -201,6 +202,7 @@ def test_a_frozen_frame_is_a_guess():
     assert guesses(*clip(4), lengths=[3, 3, 20, 3]) == [(6, 25)]
 
 
+@pytest.mark.slow
 def test_an_interrupted_run_gives_the_same_maps_and_metadata(vsodpipe, tmp_path, monkeypatch):
     frames = framed(list(np.repeat(clip(16, speed=0)[0], 2, axis=0)), 0, 0, 20, 20)
     write_frames(tmp_path / "clip", frames)
@@ -226,6 +228,7 @@ def test_an_interrupted_run_gives_the_same_maps_and_metadata(vsodpipe, tmp_path,
         assert (tmp_path / "resumed/clip_maps" / file.name).read_bytes() == file.read_bytes()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bar", [0, 20])
 def test_older_maps_are_only_recreated_if_they_were_misled(bar, vsodpipe, tmp_path):
     write_frames(tmp_path / "clip", framed(clip(2)[0], bar, bar))

@@ -145,6 +145,7 @@ def clip(tmp_path: Path) -> Path:
     return tmp_path / "clip.mp4"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("model", ["dbsnet", "dpa", "smcf"])
 def test_maps_are_those_of_flow_manifest_and_test(
     source: Source,
@@ -180,6 +181,7 @@ def test_maps_are_those_of_flow_manifest_and_test(
         np.testing.assert_array_equal(found[name], image)
 
 
+@pytest.mark.slow
 def test_the_embedded_network_beside_another(
     clip: Path, tmp_path: Path, vsodpipe: Run, device: str
 ) -> None:
@@ -199,6 +201,7 @@ def test_the_embedded_network_beside_another(
             np.testing.assert_array_equal(image, alone[name])
 
 
+@pytest.mark.slow
 def test_a_video_with_variable_frame_rate_and_audio(tmp_path: Path, vsodpipe: Run) -> None:
     times = [0, 0.04, 0.2, 0.21, 0.5, 0.9, 1.0]
     images = write_film(tmp_path / "h.mkv", times, sound="aac")
@@ -241,6 +244,7 @@ def test_audio_that_cannot_be_copied(
     assert (tmp_path / "a_maps").exists() == (not sound)
 
 
+@pytest.mark.slow
 def test_checkpoints_side_by_side(
     clip: Path, tmp_path: Path, vsodpipe: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -279,6 +283,7 @@ def test_checkpoints_side_by_side(
     assert [(f / "00000.png").stat().st_mtime_ns for f in folders] == stamps
 
 
+@pytest.mark.slow
 def test_an_interrupted_run_continues_where_it_was(
     tmp_path: Path, vsodpipe: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -333,6 +338,7 @@ def test_an_interrupted_run_continues_without_its_overlay(
     assert {path.name for path in (tmp_path / "a_maps").iterdir()} == names
 
 
+@pytest.mark.slow
 def test_a_video_file_is_decoded_once(
     clip: Path, tmp_path: Path, vsodpipe: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -349,6 +355,7 @@ def test_a_video_file_is_decoded_once(
     assert len(decoded) == 6
 
 
+@pytest.mark.slow
 def test_memory_does_not_depend_on_the_length_of_the_video(
     tmp_path: Path, quiet: Reporter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -383,6 +390,7 @@ def test_memory_does_not_depend_on_the_length_of_the_video(
     assert most[30] <= most[20] + 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("colour", ["video", "radius:3"])
 def test_pictures_are_those_of_the_flow_command(
     clip: Path, tmp_path: Path, quiet: Reporter, colour: str
@@ -410,6 +418,7 @@ def test_pictures_are_those_of_the_flow_command(
             remove(folder)
 
 
+@pytest.mark.slow
 def test_kept_flow_is_that_of_the_flow_command(
     clip: Path, tmp_path: Path, vsodpipe: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -479,6 +488,7 @@ def refused(result: tuple[int, str, str], *words: str) -> None:
         assert word in lines[0]
 
 
+@pytest.mark.slow
 def test_bad_input_gives_one_line(tmp_path: Path, vsodpipe: Run, clip: Path) -> None:
     run = write_run(tmp_path / "run", "plainnet", {"A_train": record()})
     call = ("--checkpoint", run)
@@ -514,6 +524,7 @@ def test_bad_input_gives_one_line(tmp_path: Path, vsodpipe: Run, clip: Path) -> 
     refused(vsodpipe("predict", "clip.mp4", *call), "did not write")
 
 
+@pytest.mark.slow
 def test_maps_of_other_weights_are_kept_unless_forced(
     clip: Path, tmp_path: Path, vsodpipe: Run
 ) -> None:

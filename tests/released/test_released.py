@@ -108,12 +108,14 @@ def digests(data: vp.VideoDataset) -> list[dict[str, str]]:
     return [{key: digest(value) for key, value in data[i].items()} for i in (0, len(data) - 1)]
 
 
+@pytest.mark.slow
 def test_samples_are_the_same(old: dict[str, Any]) -> None:
     for store, samples in old["samples"].items():
         assert digests(vp.VideoDataset(store)) == samples, store
     assert digests(vp.VideoDataset("manifests/old.json", "train")) == old["manifest"]
 
 
+@pytest.mark.slow
 def test_maps_and_scores_are_the_same(old: dict[str, Any], vsodpipe: Run) -> None:
     manifest = ("--manifest", "manifests/old.json")
     code, out, err = vsodpipe("eval", "runs/old/maps", *manifest, "--json")
@@ -178,6 +180,7 @@ def test_names_and_arguments_exist(surface: dict[str, Any]) -> None:
     assert {name.partition(",")[0] for name in surface["networks"]} <= set(models.names())
 
 
+@pytest.mark.slow
 def test_routes_and_their_arguments_exist(surface: dict[str, Any], tmp_path: Path) -> None:
     testclient = pytest.importorskip("starlette.testclient", reason="no extra serve here")
     from helpers.routed import settings_of

@@ -81,6 +81,7 @@ def test_other_stores_are_accepted(pack, monkeypatch):
     assert cache_features("outgrown.zarr", monkeypatch) == [4, 8]
 
 
+@pytest.mark.slow
 def test_an_hdf5_store_grows(pack):
     assert pack(*FILES, "--format", "hdf5")["kept"]
     shutil.copytree("later", ".", dirs_exist_ok=True)
@@ -89,6 +90,7 @@ def test_an_hdf5_store_grows(pack):
     assert Path("fresh.h5").read_bytes() == Path("datasets/OLD_train.h5").read_bytes()
 
 
+@pytest.mark.slow
 def test_interrupted_packs_are_finished(pack, tmp_path):
     url = f"memory://{tmp_path.name}/unfinished.zarr"
     for name in OutputFolder(".unfinished_files.zarr.partial").list_files():

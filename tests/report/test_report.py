@@ -80,6 +80,7 @@ def write_run(run: Path, manifest: Path) -> None:
     write_maps(run / "maps" / "DAVIS_test", GOOD)
 
 
+@pytest.mark.slow
 def test_numbers_equal_those_of_eval(vsodpipe: Run, made: Source, tmp_path: Path) -> None:
     code, out, _ = vsodpipe("eval", "all", "--manifest", made.file, "--json")
     assert code == 0
@@ -145,6 +146,7 @@ def test_quoted_scores_from_a_spreadsheet(tmp_path: Path) -> None:
         assert row == {"name": "x", "source": "y", "total": {"mae": 0.5}}
 
 
+@pytest.mark.slow
 def test_strips_show_the_best_and_worst_videos(made: Source) -> None:
     folders = match_maps.find_folders([Path(made.root).parent / "all"], [made])
     quiet = Reporter(quiet=True)
@@ -223,6 +225,7 @@ def test_no_external_resources(vsodpipe: Run, made: Source, tmp_path: Path) -> N
     assert policy and "default-src 'none'; img-src data:;" in policy
 
 
+@pytest.mark.slow
 def test_the_security_policy_matches_the_page(vsodpipe: Run, made: Source, tmp_path: Path) -> None:
     assert vsodpipe("report", "all", "--manifest", made.file, "-q")[0] == 0
     text = (tmp_path / "report.html").read_text()
@@ -231,6 +234,7 @@ def test_the_security_policy_matches_the_page(vsodpipe: Run, made: Source, tmp_p
         assert f"{tag}-src '{report_page._hash_for_policy(inside)}'" in text
 
 
+@pytest.mark.slow
 def test_equal_results_give_equal_pages(vsodpipe: Run, made: Source, tmp_path: Path) -> None:
     for name in ("a.html", "b.html"):
         call = ("report", "all", "--manifest", made.file, "-q", "--out", name)
@@ -238,6 +242,7 @@ def test_equal_results_give_equal_pages(vsodpipe: Run, made: Source, tmp_path: P
     assert (tmp_path / "a.html").read_bytes() == (tmp_path / "b.html").read_bytes()
 
 
+@pytest.mark.slow
 def test_a_page_stays_small(made: Source, monkeypatch: pytest.MonkeyPatch) -> None:
     folders = match_maps.find_folders([Path(made.root).parent / "all"], [made])
     quiet = Reporter(quiet=True)
@@ -290,6 +295,7 @@ def test_a_run_with_its_training(vsodpipe: Run, made: Source, tmp_path: Path) ->
     assert ["manifest, SHA-256", str(file), made.sha256()] in data["fingerprints"]
 
 
+@pytest.mark.slow
 def test_the_test_of_maps_outside_a_run(vsodpipe: Run, made: Source, tmp_path: Path) -> None:
     assert isinstance(made.file, Path)
     write_run(tmp_path / "run", made.file)
@@ -343,6 +349,7 @@ def test_what_a_network_costs(made: Source) -> None:
     assert report_scores.read_cost(folder) == {"parameters": 5000}, "a speed of two devices"
 
 
+@pytest.mark.slow
 def test_saved_scores_are_reused_while_valid(vsodpipe: Run, made: Source, tmp_path: Path) -> None:
     assert isinstance(made.file, Path)
     write_run(tmp_path / "run", made.file)
@@ -375,6 +382,7 @@ def test_saved_scores_are_reused_while_valid(vsodpipe: Run, made: Source, tmp_pa
     assert total() == pytest.approx(0.75, abs=0.1), "the corrected masks were ignored"
 
 
+@pytest.mark.slow
 def test_missing_inputs_give_one_line(vsodpipe: Run, made: Source, tmp_path: Path) -> None:
     assert isinstance(made.file, Path)
     for call, words in (

@@ -14,6 +14,7 @@ from vsodpipe.io.files import write_bytes
 VIDEOS: Columns = {"camel": [4, 4, 4], "goat": [4, 3, 4]}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["eval", "report"])
 def test_no_torch(command: str, tmp_path: Path) -> None:
     source = make_source(tmp_path / "data", {"DAVIS_test": VIDEOS})

@@ -215,6 +215,7 @@ EXPECTED = {}
 """The result of each command for the nested folder."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "form"),
     [

@@ -72,6 +72,7 @@ def list_times(*folders: str) -> dict[Path, int]:
     return {file: file.stat().st_mtime_ns for file in files}
 
 
+@pytest.mark.slow
 def test_an_interrupted_comparison_continues_to_the_same_result(vsodpipe: Run) -> None:
     Path("ctrl-c").touch()
     code, _, err = vsodpipe(*BOTH)
@@ -104,6 +105,7 @@ def test_an_interrupted_comparison_continues_to_the_same_result(vsodpipe: Run) -
     assert list_times("runs/tiny/Second", "runs/tiny/baselines", "runs/tiny/scores") == everything
 
 
+@pytest.mark.slow
 def test_a_network_that_fails_does_not_stop_the_others(vsodpipe: Run) -> None:
     code, out, err = vsodpipe("run", "tiny", "--network", "broken.py", *FIRST[2:])
     last = err.splitlines()[-1]
@@ -111,6 +113,7 @@ def test_a_network_that_fails_does_not_stop_the_others(vsodpipe: Run) -> None:
     assert "First" in out and "Broken" not in out and Path("runs/tiny/report.html").is_file()
 
 
+@pytest.mark.slow
 def test_a_network_that_lacks_its_data_is_an_error_of_data(vsodpipe: Run) -> None:
     code, out, err = vsodpipe("run", "tiny", "--network", "a2s-v2", "--no-objects")
     assert code == 2 and "--with NAME" in err.splitlines()[-1] and "centre blob" in out
@@ -139,6 +142,7 @@ def test_a_cpu_takes_its_stages_unless_a_backbone_is_given(
     assert a2s.backbone_weights == given.get("backbone_weights")
 
 
+@pytest.mark.slow
 def test_results_of_the_single_commands_are_kept_and_never_replaced(vsodpipe: Run) -> None:
     write_video(Path("datasets/MORE_train/cone"), 4, 4)
     names = ("MORE_train", "TINY_train", "TINY_test")
@@ -165,6 +169,7 @@ def test_results_of_the_single_commands_are_kept_and_never_replaced(vsodpipe: Ru
     assert list_times(*folders) == times
 
 
+@pytest.mark.slow
 def test_a_dry_run_times_a_download_and_writes_nothing(vsodpipe: Run) -> None:
     for seed, video in enumerate(("bear", "dog")):
         write_video(Path("clips", video), seed, 5)
@@ -196,6 +201,7 @@ def test_wrong_usage_ends_before_any_work(vsodpipe: Run, words: list[str], messa
     assert list_times(".") == times
 
 
+@pytest.mark.slow
 def test_kept_maps_do_not_count_as_throughput(
     vsodpipe: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -22,6 +22,7 @@ def benchmark(monkeypatch: pytest.MonkeyPatch) -> ModuleType:
     return module
 
 
+@pytest.mark.slow
 def test_it_fills_its_tables(
     benchmark: ModuleType, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -37,6 +38,7 @@ def test_it_fills_its_tables(
     assert "| motion, debug | 2 |" in tables[2]
 
 
+@pytest.mark.slow
 def test_every_network_can_train_on_its_clips(benchmark: ModuleType, tmp_path: Path) -> None:
     source = benchmark.write_dataset(tmp_path, small=True)
     for name in models.names():
@@ -45,6 +47,7 @@ def test_every_network_can_train_on_its_clips(benchmark: ModuleType, tmp_path: P
             assert found.datasets == (benchmark.SPLIT,)
 
 
+@pytest.mark.slow
 def test_other_results_than_on_the_cpu_are_said(
     benchmark: ModuleType, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -25,6 +25,7 @@ main.program()
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("again", "echo", "out"),
     [

@@ -50,6 +50,7 @@ def test_scores_of_a_set(scores: list[FrameScores], name: str, frames: int) -> N
     assert curve == pytest.approx(FIXTURE[f"{name}/f_curve"], abs=TOLERANCE)
 
 
+@pytest.mark.slow
 def test_scores_of_saved_maps(davis: Path) -> None:
     masks = sorted((davis / "Annotations" / "480p" / "car-shadow").glob("*.png"))
     if not masks:

@@ -44,6 +44,7 @@ def record(source: Source, run: Path, weights: str = "1", /, **made: object) -> 
         write_bytes(run / "maps/mine_test" / video / MAPS_RECORD, note.dump())
 
 
+@pytest.mark.slow
 def test_masks_that_are_missing_are_counted(vsodpipe: Run, mine: Source) -> None:
     (split,) = mine.manifest.datasets
     first, second, third = split.model_dump(exclude_none=True)["videos"]
@@ -80,6 +81,7 @@ def test_sparse_masks_are_as_their_card_says(vsodpipe: Run, tmp_path: Path) -> N
     assert "protocol davsod instead of fbms" in other
 
 
+@pytest.mark.slow
 def test_training_videos_are_noted_beside_the_scores(
     vsodpipe: Run, mine: Source, tmp_path: Path
 ) -> None:
@@ -96,6 +98,7 @@ def test_training_videos_are_noted_beside_the_scores(
     assert "epoch 2 of 400" in (tmp_path / "report.html").read_text()
 
 
+@pytest.mark.slow
 def test_maps_of_other_frames_or_of_several_weights_are_not_scored(
     vsodpipe: Run, mine: Source, tmp_path: Path
 ) -> None:
@@ -119,6 +122,7 @@ def test_maps_of_other_frames_or_of_several_weights_are_not_scored(
     assert code == 2 and "the maps of c have other weights" in err
 
 
+@pytest.mark.slow
 def test_maps_of_earlier_weights_are_noted(vsodpipe: Run, mine: Source, tmp_path: Path) -> None:
     network, stage = torch.nn.Linear(2, 2), models.stages("dbsnet")["debug"]
     file = tmp_path / "run/checkpoints/last.pt"

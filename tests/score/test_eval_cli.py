@@ -39,6 +39,7 @@ def test_the_proposed_report_names_the_run(vsodpipe: Run, made: Source, tmp_path
     assert code == 0 and "vsodpipe report first all/bad --manifest" in " ".join(err.split())
 
 
+@pytest.mark.slow
 def test_two_methods_in_every_format(vsodpipe: Run, made: Source) -> None:
     call = ("eval", "all", "--manifest", made.file, "-q")
     code, out, _ = vsodpipe(*call, "--json")
@@ -124,6 +125,7 @@ def test_one_method_and_its_run(vsodpipe: Run, made: Source, tmp_path: Path) -> 
     assert list(saved["methods"]) == ["run"]
 
 
+@pytest.mark.slow
 def test_incomplete_maps(vsodpipe: Run, made: Source, tmp_path: Path) -> None:
     videos: Columns = {"camel": [4, 4, 4]}
     write_maps(tmp_path / "some" / "DAVIS", videos)
@@ -203,6 +205,7 @@ def test_maps_of_zeros_and_ones_are_reported(vsodpipe: Run, made: Source, tmp_pa
     assert "the maps of 1 videos only have the levels 0 and 1 (camel)" in err
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("error")
 def test_names_of_methods_stay_text(vsodpipe: Run, made: Source, tmp_path: Path) -> None:
     pytest.importorskip("matplotlib")
@@ -230,6 +233,7 @@ def test_wrong_options_are_refused(vsodpipe: Run, made: Source) -> None:
     assert code == 2 and "maps of at least two methods" in err
 
 
+@pytest.mark.slow
 def test_curves_are_drawn(vsodpipe: Run, made: Source, tmp_path: Path) -> None:
     pytest.importorskip("matplotlib")
     call = ("eval", "all", "--manifest", made.file, "-q")
@@ -301,6 +305,7 @@ def test_scores_by_attribute(vsodpipe: Run, made: Source, tmp_path: Path) -> Non
     assert code == 2 and "expected the official list" in err
 
 
+@pytest.mark.slow
 def test_workers_do_not_change_a_number(
     tmp_path: Path, quiet: Reporter, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -96,6 +96,7 @@ def test_unknown_pixels_and_totals(evaluate, tmp_path):
     assert "unknown or not finite at 12 pixels" in refusal(evaluate(flow="truth", truth="flow"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "words",
     [

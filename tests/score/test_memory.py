@@ -36,6 +36,7 @@ def scored(source: Source, tmp_path: Path) -> list[tuple[str, np.ndarray, np.nda
     return found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", protocols.PROTOCOLS)
 def test_the_numbers_are_those_of_eval(
     protocol: str, scored: Any, source: Source, tmp_path: Path, quiet: Reporter, device: str

@@ -102,6 +102,7 @@ def _assert_close(got: object, expected: object, where: str) -> None:
 SHORT = [("soft", ("car-shadow",)), ("hard", ("car-shadow",))]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "names"), slow_except(SHORT, [*SHORT, *((kind, VIDEOS) for kind in KINDS)])
 )

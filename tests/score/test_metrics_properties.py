@@ -180,6 +180,7 @@ def _exact_s(prediction: Map, gt: Mask) -> float:
     return max(0.0, 0.5 * float(s_objects) + 0.5 * float(regions))
 
 
+@pytest.mark.slow
 def test_s_equals_the_formula_in_fractions() -> None:
     rng = np.random.default_rng(4)
     for prediction, gt in _pairs(12, largest=12, seed=4):

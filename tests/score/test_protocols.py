@@ -84,6 +84,7 @@ def test_a2s_takes_maps_as_they_are(tmp_path: Path) -> None:
     assert total["j_mean"] == pytest.approx(0.8)
 
 
+@pytest.mark.slow
 def test_a2s_takes_max_f_from_the_mean_precision_and_recall(tmp_path: Path) -> None:
     """All other protocols use the mean of the curves of the frames."""
     videos: Columns = {"one": [5, 1]}
@@ -114,6 +115,7 @@ def test_tmo_skips_empty_masks_and_videos_without_any_other(tmp_path: Path) -> N
 SHOTS: Columns = {"cat_0001_001": [1, 1], "cat_0001_002": [2], "dog_0007_001": [4, 4]}
 
 
+@pytest.mark.slow
 def test_ytobj_averages_over_classes_and_tmo_over_shots(tmp_path: Path) -> None:
     found = scored(tmp_path, SHOTS, "ytobj", "YouTube-Objects_test")
     assert found["classes"]["cat"]["j_mean"] == pytest.approx((0.2 + 0.4) / 2)

@@ -38,6 +38,7 @@ def last_lines(text: str) -> list[str]:
     return [line for line in text.splitlines() if not any(word in line for word in told)]
 
 
+@pytest.mark.slow
 def test_commands_give_the_same_output_on_a_server(
     server: Server, vsodpipe: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -129,6 +130,7 @@ def running(server: Server) -> dict[str, Any]:
     raise AssertionError("no job runs")
 
 
+@pytest.mark.slow
 def test_ctrl_c_leaves_or_cancels(server: Server) -> None:
     root = server.log.parent / "datasets"
     held = Stuck(root / "TINY_test/dice/RGB")

@@ -76,6 +76,7 @@ def test_etags(client: TestClient, settings: Settings) -> None:
     assert (other.status_code, other.content) == (200, b"9876543210"), "the answer mixes two files"
 
 
+@pytest.mark.slow
 def test_what_is_not_served(client: TestClient, settings: Settings, tmp_path: Path) -> None:
     secret = tmp_path / "secret.txt"
     secret.write_bytes(b"secret")
@@ -166,6 +167,7 @@ CHILD = (
 )
 
 
+@pytest.mark.slow
 def test_another_process_trains_on_the_same_samples(
     source: Source, url: str, tmp_path: Path, forks: Zygote
 ) -> None:

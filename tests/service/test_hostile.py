@@ -85,6 +85,7 @@ def send_random_requests(server: Server, first: bytes, rest: list[bytes]) -> Non
     assert b" 500 " not in answer.partition(b"\r\n")[0]
 
 
+@pytest.mark.slow
 def test_the_server_survives_fuzzing(server: Server) -> None:
     """Other tests share the server, so only the changes during this one count."""
     jobs_before = list_job_ids(server)
@@ -130,6 +131,7 @@ def test_clients_with_a_token_are_never_locked_out(server: Server) -> None:
             raw.close()
 
 
+@pytest.mark.slow
 def test_idle_connections_are_closed(monkeypatch: pytest.MonkeyPatch) -> None:
     usual = connections.HEAD_SECONDS
     monkeypatch.setattr(connections, "HEAD_SECONDS", 0.1)
@@ -227,6 +229,7 @@ def test_a_queue_that_cannot_be_used(tmp_path: Path, vsodpipe: Any, damage: str)
     assert "Traceback" not in err and file.read_bytes()[100:] == before[100:]
 
 
+@pytest.mark.slow
 def test_a_full_disk(tmp_path: Path) -> None:
     """The server reports the full disk, and records the end of jobs once there is space again."""
     root = tmp_path / "datasets"

@@ -47,6 +47,7 @@ def events(text: str) -> list[tuple[str, dict[str, Any]]]:
     return [(kind, json.loads(data)) for kind, data in found]
 
 
+@pytest.mark.slow
 def test_a_job_from_its_request_to_its_result(server: Server, root: Path) -> None:
     job = server.submit("flow", names=["TINY_train"], engine="dis", preset="ultrafast")
     assert job["command"] == "vsodpipe flow --engine=dis --preset=ultrafast TINY_train"
@@ -66,6 +67,7 @@ def test_a_job_from_its_request_to_its_result(server: Server, root: Path) -> Non
     assert server.get("/api/jobs?state=done&limit=1").json["jobs"][0] == last
 
 
+@pytest.mark.slow
 def test_one_request_is_one_job_and_one_data_set_is_one_job_at_a_time(
     server: Server, root: Path
 ) -> None:
@@ -85,6 +87,7 @@ def test_one_request_is_one_job_and_one_data_set_is_one_job_at_a_time(
     assert made["datasets"][0]["flow"]["engine"]["engine"] == "dis"
 
 
+@pytest.mark.slow
 def test_cancel(server: Server, root: Path) -> None:
     call = {"names": ["LONG_train"], "engine": "dis", "gap": 2, "force": True}
     held = stuck(root)
@@ -108,6 +111,7 @@ def test_cancel(server: Server, root: Path) -> None:
     assert [page["jobs"][0]["id"] for page in (newest, before)] == [queued["id"], job["id"]]
 
 
+@pytest.mark.slow
 def test_a_killed_job_starts_again(server: Server, root: Path) -> None:
     held = stuck(root)
     job = server.submit("flow", names=["LONG_train"], engine="dis", gap=2, force=True)
@@ -125,6 +129,7 @@ def test_a_killed_job_starts_again(server: Server, root: Path) -> None:
     assert '"signal": 9' in server.log.read_text()
 
 
+@pytest.mark.slow
 def test_a_failed_job_reports_its_error(server: Server) -> None:
     ended = server.wait(server.submit("flow", names=["NOPE"], engine="dis")["id"])
     assert (ended["state"], ended["code"]) == ("failed", 2)
@@ -207,6 +212,7 @@ def test_limits_hosts_and_origins(server: Server) -> None:
     assert server.ask("DELETE", "/api/jobs").status == 405
 
 
+@pytest.mark.slow
 def test_descriptions(server: Server) -> None:
     document = server.get("/openapi.json").json
     validate(document)

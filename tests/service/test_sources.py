@@ -41,6 +41,7 @@ def add_archive(tmp_path, files):
     return list_files(tmp_path / "clips")
 
 
+@pytest.mark.slow
 def test_an_upload_is_kept_listed_and_deleted(settings, tmp_path):
     refused = {VsodpipeError: lambda _, error: guard.build_error_response(400, str(error))}
     routes = [*upload.create_routes(settings), *sources.create_routes(settings)]

@@ -21,6 +21,7 @@ runpy.run_module("vsodpipe", run_name="__main__")
 """
 
 
+@pytest.mark.slow
 def test_a_person_is_told_where_to_go(tmp_path):
     pty = pytest.importorskip("pty")
     reader, terminal = pty.openpty()

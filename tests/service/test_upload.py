@@ -95,6 +95,7 @@ def send(client: TestClient, number: str, offset: int, data: bytes) -> Any:
     return client.patch(f"/api/uploads/{number}", content=data, headers=headers)
 
 
+@pytest.mark.slow
 def test_an_interrupted_upload_continues(
     client: TestClient, jobs: Jobs, settings: Settings, tmp_path: Path
 ) -> None:
@@ -239,6 +240,7 @@ def test_content_is_checked(tmp_path: Path, name: str, data: bytes, words: str) 
         probe.check_upload(tmp_path / name)
 
 
+@pytest.mark.slow
 def test_invalid_content_leaves_no_files(
     client: TestClient, jobs: Jobs, settings: Settings
 ) -> None:
@@ -250,6 +252,7 @@ def test_invalid_content_leaves_no_files(
     assert not jobs.asked and not any((settings.state / "uploads").iterdir())
 
 
+@pytest.mark.slow
 def test_the_checksum_is_checked(client: TestClient, jobs: Jobs) -> None:
     number = announce(client, "a.mp4", b"12345", crc32c="00000000").json()["id"]
     answer = send(client, number, 0, b"12345")

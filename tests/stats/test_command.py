@@ -77,6 +77,7 @@ def stats(vsodpipe):
     return run
 
 
+@pytest.mark.slow
 def test_motion_is_split_between_camera_and_objects(clips, stats):
     videos = stats("clips")["by_name"]
     assert videos["b_pan"]["motion"] == pytest.approx(100 * 2 / DIAGONAL, rel=0.05)
@@ -149,6 +150,7 @@ def test_csv_leaves_the_undefined_empty_and_names_text(clips, stats, tmp_path):
     assert (copy["duplicate"], copy["duplicate_of"]) == ("1", "a_object")
 
 
+@pytest.mark.slow
 def test_sort_lists_and_draws_the_worst_frames(clips, stats, tmp_path):
     value = stats("clips", "--sort", "mask_jump", "--preview", "worst.jpg")
     worst = {(row["video"], row["frame"]) for row in value["worst"][:2]}
@@ -158,6 +160,7 @@ def test_sort_lists_and_draws_the_worst_frames(clips, stats, tmp_path):
     assert stats("clips", "--sort", "brightness", "--reverse")["videos"][-1]["video"] == "=g_black"
 
 
+@pytest.mark.slow
 def test_only_new_and_changed_videos_are_measured(clips, stats, monkeypatch, tmp_path):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     for name in ("c_still", "d_copy", "f_cut", "=g_black"):
@@ -184,6 +187,7 @@ def test_only_new_and_changed_videos_are_measured(clips, stats, monkeypatch, tmp
     assert stats("clips")["videos"] == mended["videos"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("prepare", "name", "flow"),
     [
@@ -231,6 +235,7 @@ def read_split(file):
     return read_manifest(file).manifest.datasets[0]
 
 
+@pytest.mark.slow
 def test_where_selects_videos_and_reports_each_term(clips, vsodpipe):
     text = "video.object_motion > 0.3 and not duplicate"
     code, _, err = vsodpipe("manifest", "clips", "--where", text, "--name", "moving")
@@ -244,6 +249,7 @@ def test_where_selects_videos_and_reports_each_term(clips, vsodpipe):
     assert code == 2 and "selects none of the 49 frames" in err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["clips", "a.zarr"])
 def test_a_rejected_frame_ends_a_clip_and_is_marked_in_eval(vsodpipe, stats, tmp_path, name):
     frames, masks = render(1, speed=4)
@@ -269,6 +275,7 @@ def test_a_rejected_frame_ends_a_clip_and_is_marked_in_eval(vsodpipe, stats, tmp
     assert "filtered to 7 of 8 frames where brightness > p5" in " ".join(out.split())
 
 
+@pytest.mark.slow
 def test_hold_out_keeps_copies_together_and_check_finds_interleaved_frames(vsodpipe, tmp_path):
     frames = render(1, pan=2)[0]
     root = tmp_path / "datasets"

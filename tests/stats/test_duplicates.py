@@ -58,6 +58,7 @@ def test_odd_frames_match_the_even_ones(film):
     assert (video, earlier) == (2, 0) and last - first >= 8
 
 
+@pytest.mark.slow
 def test_recordings_of_a_fixed_camera_differ_even_if_the_scene_is_often_empty():
     recordings = [record(seed, idle=20 + seed) for seed in range(1, 9)]
     empty_scene = add_noise(recordings[0][:20], 9, 0.4)
@@ -81,6 +82,7 @@ def test_still_videos_and_single_frames():
     assert find(pan(1), spliced) == [(1, 9, 9, 0, 7, 7)]
 
 
+@pytest.mark.slow
 def test_a_long_copy_is_followed_through_times_without_motion():
     original = np.concatenate([record(1, idle=400), record(2, idle=400)])
     ((overlap,),) = [duplicates.find_overlaps([original, add_noise(original[100:])])]

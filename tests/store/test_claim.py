@@ -29,6 +29,7 @@ def read_files(url):
     return dict(zip(names, output.read_many(names), strict=True))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("owner", "step", "scheme"),
     [
@@ -67,6 +68,7 @@ def test_a_job_that_is_overtaken_does_not_harm_the_store(
     assert pack("a.mp4", url)[0] == 0 and sorted(read_store(url)) == ["a", "b"]
 
 
+@pytest.mark.slow
 def test_adding_a_video_takes_the_same_requests_in_a_larger_store(pack, monkeypatch):
     costs = []
     for frames in (3, 41):

@@ -17,6 +17,7 @@ from vsodpipe.store import reader
 Command = Callable[..., tuple[int, str, str]]
 
 
+@pytest.mark.slow
 def test_pack_show_check_unpack(vsodpipe: Command, source: Source, tmp_path: Path) -> None:
     root = Path(source.root)
     add_vectors(root)
@@ -96,6 +97,7 @@ def test_wrong_options_give_one_line(
     assert code == 2 and said in err and err.count("\n") == 1
 
 
+@pytest.mark.slow
 def test_new_frames_are_reported_to_delete_the_features(vsodpipe, data_root):
     words = ("pack", "TINY_train", "--size", "32x40")
     assert vsodpipe(*words)[0] == 0

@@ -50,6 +50,7 @@ def assert_same_frames(store, expected):
         np.testing.assert_array_equal(read_batch(store, key), read_batch(expected, key))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["packed", "v1.2", "folder.h5", "folder.zip", "t.json"])
 def test_a_store_opens_under_any_name(packed, source, tmp_path, name):
     pack_train(source, tmp_path / "t.h5", container="hdf5")
@@ -66,6 +67,7 @@ def test_a_store_opens_under_any_name(packed, source, tmp_path, name):
         assert len(VideoDataset(copy)) == 9
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", [zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED])
 @pytest.mark.parametrize("prefix", ["", "data/t.zarr/"])
 def test_a_zip_gives_the_frames_of_its_folder(packed, tmp_path, method, prefix):
@@ -131,6 +133,7 @@ def test_a_store_that_is_packed_anew_is_noticed(packed, source, tmp_path, monkey
             read()
 
 
+@pytest.mark.slow
 def test_a_single_file_or_a_remote_store_that_is_packed_anew_is_noticed(packed, source, tmp_path):
     memory = fsspec.filesystem("memory")
     pack_train(source, tmp_path / "t.h5", container="hdf5")
@@ -150,6 +153,7 @@ def test_a_single_file_or_a_remote_store_that_is_packed_anew_is_noticed(packed, 
     memory.rm("/anew", recursive=True)
 
 
+@pytest.mark.slow
 def test_the_same_frames_stay_readable(packed, source, tmp_path, monkeypatch):
     monkeypatch.chdir(packed.parent)
     store = Store(packed.name)

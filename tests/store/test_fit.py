@@ -78,6 +78,7 @@ def test_a_store_without_its_files_is_accepted(source: Source) -> None:
     assert opened(source).read(0, 0, "img").shape == (*SIZE, 3)
 
 
+@pytest.mark.slow
 def test_the_matching_one_of_two_stores_is_used(source: Source) -> None:
     pack_train(source, beside(source))
     turn(beside(source, "") / "ball/GT/00001.png")

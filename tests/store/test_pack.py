@@ -52,6 +52,7 @@ def test_the_store_holds_the_resized_files(source: Source, tmp_path: Path) -> No
     assert opened.attributes["flow"] == source.split("TINY_train").flow
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["raw", "flo"])
 def test_flow_vectors_are_in_stored_pixels(source: Source, tmp_path: Path, form: str) -> None:
     add_vectors(Path(source.root), form)
@@ -73,6 +74,7 @@ def test_flow_vectors_are_in_stored_pixels(source: Source, tmp_path: Path, form:
     assert np.abs(expected).max() > 0.5
 
 
+@pytest.mark.slow
 def test_hdf5_holds_the_same(source: Source, tmp_path: Path) -> None:
     add_vectors(Path(source.root))
     zarr = reader.Store(pack_train(source, tmp_path / "t.zarr", flow="both").path)
@@ -94,6 +96,7 @@ def test_hdf5_holds_the_same(source: Source, tmp_path: Path) -> None:
         pack_train(source, "memory://t.h5", container="hdf5")
 
 
+@pytest.mark.slow
 def test_jpeg_keeps_the_bytes_of_frames_that_fit(source: Source, tmp_path: Path) -> None:
     opened = reader.Store(
         pack_train(source, tmp_path / "n.zarr", compression="jpeg", size=None).path
@@ -138,12 +141,14 @@ def test_frames_of_several_sizes(source: Source, tmp_path: Path) -> None:
     assert whole.stored == SIZE and whole.read(1, 4, "gt").shape == SIZE
 
 
+@pytest.mark.slow
 def test_dask_workers_give_the_same_store(source: Source, tmp_path: Path) -> None:
     pack_train(source, tmp_path / "one.zarr")
     pack_train(source, tmp_path / "two.zarr", where="local:2")
     assert have_same_files(tmp_path / "one.zarr", tmp_path / "two.zarr")
 
 
+@pytest.mark.slow
 def test_a_killed_pack_continues(source: Source, tmp_path: Path, forks: Zygote) -> None:
     pack_train(source, tmp_path / "whole.zarr")
     code = (

@@ -16,6 +16,7 @@ from vsodpipe.store import reader
 Run = Callable[..., tuple[int, str, str]]
 
 
+@pytest.mark.slow
 def test_sheet_of_every_array(source: Source, tmp_path: Path) -> None:
     add_vectors(Path(source.root))
     opened = reader.Store(pack_train(source, tmp_path / "t.zarr", flow="both").path)
@@ -46,6 +47,7 @@ def test_spaced_frames_with_masks(
     )
 
 
+@pytest.mark.slow
 def test_from_a_server(vsodpipe: Run, source: Source, tmp_path: Path) -> None:
     pack_train(source, tmp_path / "served" / "t.zarr", compression="jpeg")
     with serve_folder(tmp_path / "served") as (url, asked):

@@ -47,6 +47,7 @@ def test_slots_may_be_views_of_a_larger_batch(packed: Path) -> None:
         opened.read(0, 5, "img")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["fork", "spawn"])
 def test_it_pickles_and_forks(packed: Path, method: str) -> None:
     opened = reader.Store(str(packed))
@@ -160,6 +161,7 @@ def test_http_fetches_what_it_needs(packed: Path) -> None:
             reader.Store(f"{url}/none.zarr")
 
 
+@pytest.mark.slow
 def test_a_forked_process_keeps_the_connections_of_its_parent() -> None:
     """Closing them would also close them for the parent, which would wait forever."""
     pytest.importorskip("aiohttp", reason="aiohttp is not installed")
@@ -176,6 +178,7 @@ def test_a_forked_process_keeps_the_connections_of_its_parent() -> None:
     assert process.exitcode == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["t.zarr", "t.h5"])
 def test_a_server_that_only_sends_whole_files(
     packed: Path, source: Source, name: str, caplog: pytest.LogCaptureFixture

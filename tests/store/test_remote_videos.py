@@ -62,6 +62,7 @@ def add_password(site, password=SECRET):
     return site.url.replace("://", f"://ada:{password}@")
 
 
+@pytest.mark.slow
 def test_a_server_that_fails_one_request_in_five_gives_the_local_store(pack, site, monkeypatch):
     names = [f"raw/{number:02d}.mp4" for number in range(30)]
     for seed, name in enumerate(names):
@@ -116,6 +117,7 @@ def test_urls_that_are_signed_anew_continue_a_job_and_add_nothing(pack, site, mo
         assert {span for _, span in site.requests} == {"bytes=0-0"}, "a video was read again"
 
 
+@pytest.mark.slow
 def test_masks_and_videos_behind_a_password_that_changes(pack, site):
     write_masks("site/masks/a", [0, 2])
     write_file("site/more/a.mp4", render_shot(4, 3))

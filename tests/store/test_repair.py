@@ -37,6 +37,7 @@ def written(monkeypatch):
     return numbers
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("url", ["s.zarr", "memory://s.zarr"])
 @pytest.mark.parametrize("kind", ["videos", "files"])
 def test_damaged_shards_are_rebuilt(vsodpipe, request, monkeypatch, written, kind, url):

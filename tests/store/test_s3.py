@@ -14,6 +14,7 @@ from vsodpipe.store import reader
 s3fs = pytest.importorskip("s3fs", reason="s3fs is not installed (pip install s3fs)")
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore::ResourceWarning")
 @pytest.mark.usefixtures("s3_server")
 def test_a_store_on_s3(source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

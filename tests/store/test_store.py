@@ -20,6 +20,7 @@ from vsodpipe.store import jpeg_codec, reader
 from vsodpipe.store import schema as store_schema
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("compression", ["raw", "lossless", "jpeg", "small"])
 def test_zarr_reads_the_same_frames(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, compression: str

@@ -121,6 +121,7 @@ def interrupt_after(monkeypatch, method, count, pattern=""):
     monkeypatch.setattr(OutputFolder, method, call)
 
 
+@pytest.mark.slow
 def test_only_new_and_changed_videos_are_read(project, monkeypatch):
     project.create()
     assert project.pack()["kept"] and not project.frames_read
@@ -141,6 +142,7 @@ def test_only_new_and_changed_videos_are_read(project, monkeypatch):
     project.assert_fresh()
 
 
+@pytest.mark.slow
 def test_cached_features_survive(project, monkeypatch):
     encoded = []
     encode_frames = encoder_worker.encode_frames
@@ -175,6 +177,7 @@ def test_cached_features_survive(project, monkeypatch):
     assert shifted == cache_features("fresh.zarr")
 
 
+@pytest.mark.slow
 def test_videos_are_removed_by_name_without_reading_any(project):
     project.add("c", 3)
     project.create()
@@ -187,6 +190,7 @@ def test_videos_are_removed_by_name_without_reading_any(project):
     assert project.pack("--remove", "c")["videos"] == 1 and not project.frames_read
 
 
+@pytest.mark.slow
 def test_force_stops_for_videos_that_it_cannot_rebuild(project):
     project.create()
     before = read_store(project.url)
@@ -211,6 +215,7 @@ def test_an_interrupted_new_store_continues(project, monkeypatch):
     project.assert_fresh()
 
 
+@pytest.mark.slow
 def test_a_store_stays_readable_until_it_is_replaced(project, monkeypatch):
     project.create()
     before = read_store(project.url)
@@ -228,6 +233,7 @@ def test_a_store_stays_readable_until_it_is_replaced(project, monkeypatch):
     project.assert_fresh(*words[:2])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("remedy", ["again", "check"])
 def test_readers_name_an_interrupted_update_and_how_to_finish_it(project, monkeypatch, remedy):
     project.create()
@@ -258,6 +264,7 @@ def test_an_interrupted_removal_is_finished_by_the_same_command(project, monkeyp
     assert Store(project.url).videos == ["b"]
 
 
+@pytest.mark.slow
 def test_shards_of_an_abandoned_plan_do_not_enter_the_store(project, monkeypatch):
     project.create()
 

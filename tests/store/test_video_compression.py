@@ -64,6 +64,7 @@ def measure_levels(first, second):
     return np.abs(first.astype(int) - second).mean()
 
 
+@pytest.mark.slow
 def test_frames_are_close_flow_is_bounded_and_masks_are_exact(pack, run, vsodpipe):
     pack(*VIDEO, "--flow-error", "0.05", "--occlusion")
     pack("--occlusion", out="raw.zarr")
@@ -84,6 +85,7 @@ def test_frames_are_close_flow_is_bounded_and_masks_are_exact(pack, run, vsodpip
     assert "at most 0.05 px" in vsodpipe("store", "s.zarr")[2]
 
 
+@pytest.mark.slow
 def test_every_reader_gets_the_same_frames(pack, tmp_path):
     pack(*VIDEO)
     store = Store("s.zarr")
@@ -109,6 +111,7 @@ def test_every_reader_gets_the_same_frames(pack, tmp_path):
     np.testing.assert_allclose(sample["flow"].permute(0, 2, 3, 1) * 255, rendered, atol=1e-3)
 
 
+@pytest.mark.slow
 def test_a_damaged_byte_fails_the_frames_that_depend_on_it(pack):
     pack(*VIDEO)
     position = len(Store("s.zarr").chunk(4, "img")) + 10  # in frame 5
@@ -122,6 +125,7 @@ def test_a_damaged_byte_fails_the_frames_that_depend_on_it(pack):
         store.read(0, 7, "img")
 
 
+@pytest.mark.slow
 def test_growth_and_removal_copy_frames_and_keep_features(pack, run, monkeypatch):
     pack(*VIDEO, "--flow-error", "0.1")
     before = read_store("s.zarr")
@@ -167,6 +171,7 @@ def test_workers_write_the_same_store_to_a_bucket(pack):
     assert read_store("s3://bucket/s.zarr") == read_store("s.zarr")
 
 
+@pytest.mark.slow
 def test_a_dry_run_estimates_compressed_bytes(pack):
     estimate = pack(*VIDEO, "--dry-run")["bytes"]
     assert 0.6 < estimate / pack(*VIDEO)["bytes"] < 1.6
@@ -179,6 +184,7 @@ def test_a_large_raw_store_names_the_compression(pack, vsodpipe, monkeypatch):
     assert "--compression video" in vsodpipe(*words)[2]
 
 
+@pytest.mark.slow
 def test_options_that_do_not_fit_are_refused(pack, run):
     assert "is for --compression video" in pack("--flow-error", "0.5", code=2)
     for bound in ("0", "0.01", "nan", "inf"):
@@ -190,6 +196,7 @@ def test_options_that_do_not_fit_are_refused(pack, run):
     assert "flow_error 0.25 instead of 0.5" in pack("--flow-error", "0.5", code=2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("word", "old_word"), [("images", "picture"), ("vectors", "raw")])
 def test_old_and_new_words_mean_the_same(pack, word, old_word):
     pack("--flow", old_word)
@@ -214,6 +221,7 @@ def test_a_dataset_keeps_its_flow_images_only_without_their_vectors(run, data_ro
     assert pack_dataset().arrays == ("img", "gt", "flow")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "colour", ["frame", "video", pytest.param("radius:9", marks=pytest.mark.slow)]
 )
@@ -235,6 +243,7 @@ def test_rendered_flow_images_are_those_of_the_dataset(run, tmp_path, colour):
         assert measure_levels(read_all(Store(f"{compression}.zarr"), "flow_picture"), expected) < 3
 
 
+@pytest.mark.slow
 def test_a_store_does_not_stand_in_for_other_flow_images(run, data_root):
     run("flow", "TINY_train", *ENGINE, "--format", "jpg", "--format", "flo")
     run("manifest", "TINY_train")
@@ -249,6 +258,7 @@ def test_a_store_does_not_stand_in_for_other_flow_images(run, data_root):
         assert "another flow" in fit.find_fault(store, source, other)
 
 
+@pytest.mark.slow
 def test_an_unpacked_store_has_flow_images_and_vectors(pack, run):
     pack(*VIDEO)
     run("unpack", "s.zarr", "--out", "files")

@@ -57,6 +57,7 @@ def test_class_folders_and_their_masks(pack, place):
     assert read_masks() == {"cats-a.mp4": {}, "dogs-a.mp4": {0: 0, 2: 2}, "b": {3: 3}}
 
 
+@pytest.mark.slow
 def test_masks_beside_the_videos_can_be_ignored(pack):
     write_video("clips/a.mp4", 0)
     write_masks("masks/a", [0], SIZE)
@@ -65,6 +66,7 @@ def test_masks_beside_the_videos_can_be_ignored(pack):
     assert "has masks of 1 video" in pack("clips") and read_masks() == {"a": {0: 0}}
 
 
+@pytest.mark.slow
 def test_namesakes_never_share_masks(pack):
     write_video("monday/take.mp4", 0)
     write_video("tuesday/take.mp4", 1)
@@ -88,6 +90,7 @@ def test_masks_of_objects_are_combined(pack):
     assert Store("s.zarr").read(0, 3, "gt").sum() == 2 * 8 * 4
 
 
+@pytest.mark.slow
 def test_another_folder_adds_masks_and_force_keeps_them(pack):
     write_video("clips/a.mp4", 0)
     write_video("clips/b.mp4", 1)
@@ -105,6 +108,7 @@ def test_another_folder_adds_masks_and_force_keeps_them(pack):
     assert "masks would be lost" in pack("clips", "--force", code=2)
 
 
+@pytest.mark.slow
 def test_new_masks_of_a_moved_video_do_not_displace_stored_ones(pack):
     write_video("clips/a.mp4", 0)
     write_masks("first/a", [0], SIZE)
@@ -127,6 +131,7 @@ def test_masks_of_skipped_frames_are_counted_or_refused(pack):
     assert read_masks() == {"a": {0: 0, 6: 6}}
 
 
+@pytest.mark.slow
 def test_a_video_is_its_content(pack):
     write_video("old/x/0.mp4", 0)
     write_video("old/y/0.mp4", 1)
@@ -139,6 +144,7 @@ def test_a_video_is_its_content(pack):
     assert "identical copies of videos: copy of x-0" in pack("new")
 
 
+@pytest.mark.slow
 def test_two_splits_do_not_meet_unnoticed(pack):
     for seed, split in enumerate(("train", "val", "test")):
         write_video(f"{split}/videos/{split}.mp4", seed)
@@ -188,6 +194,7 @@ def test_an_archive_on_a_read_only_disk_is_unpacked_in_the_data_root(pack, monke
     assert os.listdir("shared") == ["clips.zip"] and Store("s.zarr").videos == ["a"]
 
 
+@pytest.mark.slow
 def test_a_store_keeps_the_source_that_it_was_made_from(pack, vsodpipe, data_root):
     engine = ("--engine", "dis", "--preset", "ultrafast")
     pack("TINY_test", *engine, out=None)
@@ -207,6 +214,7 @@ def test_a_dataset_that_has_lost_files_does_not_take_them_from_its_store(pack, w
     assert "would lose 1 video" in pack("TINY_train", code=2)
 
 
+@pytest.mark.slow
 def test_a_path_that_the_locale_cannot_decode(pack):
     write_video("a.mp4", 0)
     os.rename(b"a.mp4", b"caf\xe9.mp4")

@@ -71,6 +71,7 @@ def read_flow(store, video):
     return store.read_clip(video, range(len(store.frames(video))), "flow") / STEPS
 
 
+@pytest.mark.slow
 def test_the_store_has_the_frames_and_the_flow_of_the_engine(pack, tmp_path):
     summary = pack()
     assert (summary["videos"], summary["frames"], summary["cuts"]) == (2, 23, 1)
@@ -87,12 +88,14 @@ def test_the_store_has_the_frames_and_the_flow_of_the_engine(pack, tmp_path):
     assert np.flatnonzero(group["cut"][:]).tolist() == [18]
 
 
+@pytest.mark.slow
 def test_vectors_are_in_pixels_of_the_stored_size(vsodpipe):
     assert vsodpipe("pack", "clips/a.mp4", *ENGINE, "--size", "48x32")[0] == 0
     sample = vp.VideoDataset("datasets/a.zarr", frames_per_clip=4, flow="vectors", size=(48, 32))[0]
     assert float(sample["flow"][:, 0].median()) == pytest.approx(SPEED / 2, abs=0.1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("room", [1, 2, 3, 6, 7, 64])
 def test_flow_never_crosses_a_cut_wherever_shards_end(pack, monkeypatch, room):
     monkeypatch.setattr(layout, "MAX_SHARD_FRAMES", room)
@@ -105,6 +108,7 @@ def test_flow_never_crosses_a_cut_wherever_shards_end(pack, monkeypatch, room):
     assert occluded[6, :, 0].mean() > 0.9 and occluded[:, 8:-8, 8:-8].mean() < 0.05
 
 
+@pytest.mark.slow
 def test_a_single_frame_has_zero_flow(pack):
     write_file("one.mp4", render_shot(0, 1))
     pack("--occlusion", names=["one.mp4"])
@@ -124,6 +128,7 @@ def test_fps_follows_the_timestamps_and_repeats_nothing():
     assert scan.select_frames([5, 5.1, 5.4999, 5.6, 8, 8.1, 8.5], two, "") == [0, 2, 4, 6]
 
 
+@pytest.mark.slow
 def test_videos_that_are_gone_stay_and_moved_ones_are_recognised(pack, computed):
     pack()
     expected = read_store("s.zarr")
@@ -138,6 +143,7 @@ def test_videos_that_are_gone_stay_and_moved_ones_are_recognised(pack, computed)
     assert {name: content[name] for name in "ab"} == expected
 
 
+@pytest.mark.slow
 def test_a_second_native_size_regroups_the_store(vsodpipe):
     words = ("pack", "clips", *ENGINE, "--size", "native", "--compression", "jpeg", "--out")
     assert vsodpipe(*words, "s.zarr")[0] == 0
@@ -146,6 +152,7 @@ def test_a_second_native_size_regroups_the_store(vsodpipe):
     assert read_store("s.zarr") == read_store("whole.zarr") and not Path("s.zarr/img").exists()
 
 
+@pytest.mark.slow
 def test_new_arrivals_do_not_shift_the_shards_of_an_interrupted_job(pack, computed, monkeypatch):
     pack()
     expected = read_store("s.zarr")
@@ -164,6 +171,7 @@ def interrupt(*_):
     raise KeyboardInterrupt
 
 
+@pytest.mark.slow
 def test_masks_can_come_later_without_new_flow(pack, computed):
     pack("--stride", "2")
     computed.clear()
@@ -205,6 +213,7 @@ def read_features(url):
     }
 
 
+@pytest.mark.slow
 def test_an_interrupted_move_of_features_continues(pack, encoded, monkeypatch):
     pack()
     cache_features("s.zarr")
@@ -227,6 +236,7 @@ def test_an_interrupted_move_of_features_continues(pack, encoded, monkeypatch):
     assert read_features("s.zarr") == read_features("once.zarr")
 
 
+@pytest.mark.slow
 def test_features_of_annotated_frames_grow_too(pack, encoded):
     write_masks("masks/a", [0, 5])
     write_masks("masks/b", [10])
@@ -243,6 +253,7 @@ def test_features_of_annotated_frames_grow_too(pack, encoded):
     assert read_features("s.zarr") == read_features("once.zarr")
 
 
+@pytest.mark.slow
 def test_new_masks_keep_the_features_listed(pack, vsodpipe):
     pack()
     name = add_feature_array("s.zarr")
@@ -271,6 +282,7 @@ def test_a_bad_video_stops_the_job_before_any_flow(pack, computed):
     assert not computed
 
 
+@pytest.mark.slow
 def test_skipped_videos_are_listed_with_their_reasons(pack, vsodpipe):
     break_videos()
     write_masks("masks/a", [0])
@@ -296,6 +308,7 @@ def test_a_lost_connection_is_no_bad_video(pack, monkeypatch):
     assert "reset by peer" in said
 
 
+@pytest.mark.slow
 def test_all_ways_to_name_videos_give_the_same_store(pack, tmp_path):
     memory = fsspec.filesystem("memory")
     bucket = f"memory://{tmp_path.name}"
@@ -311,6 +324,7 @@ def test_all_ways_to_name_videos_give_the_same_store(pack, tmp_path):
         assert read_store(f"{bucket}/{number}.zarr") == read_store("s.zarr"), names
 
 
+@pytest.mark.slow
 def test_a_dataset_gets_its_missing_flow_on_the_way(vsodpipe, data_root):
     code, _, err = vsodpipe("pack", "TINY_train", *ENGINE, "--size", "native")
     assert code == 0 and "Next: vsodpipe train dbsnet" in err
@@ -333,6 +347,7 @@ def test_a_dataset_with_that_flow_is_packed_from_its_files(vsodpipe, with_flow, 
     assert not computed and "flow_picture" in Store("datasets/TINY_train.zarr").arrays
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("written", "stored"),
     [
@@ -362,6 +377,7 @@ def test_only_the_flow_that_a_dataset_lacks_is_computed(
     assert "already up to date" in vsodpipe(*words, *ENGINE)[2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("words", "reason"),
     [
@@ -376,6 +392,7 @@ def test_flow_files_that_do_not_serve_are_left_alone(vsodpipe, with_flow, comput
     assert len(computed) == 9 and sorted(with_flow.glob("*/*/FLOW*/*")) == files
 
 
+@pytest.mark.slow
 def test_train_test_eval_and_report_take_the_manifest(pack, vsodpipe):
     write_masks("masks/a", range(11))
     write_masks("masks/b", range(12))
@@ -405,6 +422,7 @@ def test_train_test_eval_and_report_take_the_manifest(pack, vsodpipe):
     assert vsodpipe("eval", "run/maps", *manifest)[0] == 2, "the maps are of other frames now"
 
 
+@pytest.mark.slow
 def test_a_manifest_notices_that_its_store_has_changed(pack):
     old = shutil.copy(pack()["manifest"], "manifests/old.json")
     pack("--force", "--stride", "2")
@@ -412,6 +430,7 @@ def test_a_manifest_notices_that_its_store_has_changed(pack):
         vp.VideoDataset(old)[0]
 
 
+@pytest.mark.slow
 def test_the_manifest_of_other_data_stays(pack):
     Path("manifests").mkdir()
     Path("manifests/s.json").write_text("{}")
@@ -452,6 +471,7 @@ def test_limits_are_refused_before_any_work(pack, monkeypatch, computed):
     assert "a store holds 22 at most" in pack(code=2) and not computed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("source", ["s.zarr", "manifests/s.json"])
 @pytest.mark.parametrize(("length", "step"), [(4, 1), (3, 2), (6, 1)])
 def test_clips_stay_within_their_shot(pack, source, length, step):
@@ -466,6 +486,7 @@ def test_clips_stay_within_their_shot(pack, source, length, step):
         np.testing.assert_allclose(speeds, SPEED * step, atol=0.3)
 
 
+@pytest.mark.slow
 def test_the_samples_of_a_recipe_stay_within_their_shot(pack):
     write_masks("masks/b", range(12))
     pack("--masks", "masks", names=["clips/b.mp4"])
@@ -476,6 +497,7 @@ def test_the_samples_of_a_recipe_stay_within_their_shot(pack):
             assert len((data[number]["img"].mean((1, 2, 3)) > 0.5).unique()) == 1
 
 
+@pytest.mark.slow
 def test_occlusion_is_transformed_with_the_frame(pack):
     pack("--occlusion")
     plain = vp.VideoDataset("s.zarr", frames_per_clip=2, size=(96, 128))[0]["occlusion"]
@@ -487,6 +509,7 @@ def test_occlusion_is_transformed_with_the_frame(pack):
     assert data[0]["occlusion"].equal(plain.flip(-1))
 
 
+@pytest.mark.slow
 def test_a_part_of_the_manifest_trains_behind_a_frozen_encoder(pack, vsodpipe, monkeypatch):
     backbone.use(monkeypatch)
     write_masks("masks/a", range(11))
@@ -506,6 +529,7 @@ def test_a_part_of_the_manifest_trains_behind_a_frozen_encoder(pack, vsodpipe, m
     assert Store("s.32x64.zarr").videos == ["b"] and Store("s.32x64.zarr").cuts(0) == [7]
 
 
+@pytest.mark.slow
 def test_changed_frames_of_a_dataset_are_noticed(vsodpipe, data_root):
     assert vsodpipe("pack", "TINY_train", *ENGINE, *NATIVE)[0] == 0
     assert len(vp.VideoDataset("datasets/TINY_train.zarr")) == 9

@@ -47,6 +47,7 @@ def upload_video(folder, name, frames):
         system.put_file(mask, f"bucket/masks/{name}/{mask.name}")
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore::ResourceWarning")
 def test_a_killed_worker_and_new_videos_give_the_store_of_one_process(
     s3_server, vsodpipe, forks, tmp_path, monkeypatch

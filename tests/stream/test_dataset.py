@@ -190,6 +190,7 @@ def test_a_transform_sees_types_and_may_add_or_drop_keys(source: Source) -> None
     torch.testing.assert_close(batch["img"], plain["img"])
 
 
+@pytest.mark.slow
 def test_stores_and_vectors(source: Source, tmp_path: Path) -> None:
     add_vectors(Path(source.root))
     pack_train(source, tmp_path / "TINY_train.zarr", flow="both", size=(48, 64))
@@ -204,6 +205,7 @@ def test_stores_and_vectors(source: Source, tmp_path: Path) -> None:
         VideoDataset(tmp_path / "TINY_train.zarr", "test")
 
 
+@pytest.mark.slow
 def test_every_kind_of_source(
     source: Source, with_flow: Path, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:

@@ -58,6 +58,7 @@ def joined(parts: list[loader.Sample]) -> loader.Sample:
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("start", [0, 1, 5])
 def test_any_number_of_threads_and_ranks_resumes_to_the_same_samples(start: int) -> None:
     whole = taken(clips(), 3)

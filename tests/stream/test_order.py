@@ -17,6 +17,7 @@ WINDOWED = [2, 5, 4, 3, 0, 1, 7, 6, 10, 9, 8, 11]
 COUNTS = st.lists(st.integers(1, 30), min_size=1, max_size=3)
 
 
+@pytest.mark.slow
 @given(
     counts=COUNTS,
     weights=st.lists(st.floats(0.01, 4), min_size=3, max_size=3),
@@ -139,6 +140,7 @@ def test_a_window_shuffles_nearly_as_well_as_a_full_shuffle() -> None:
     assert one < 0.35 * full, "the measure does not detect poor shuffling"
 
 
+@pytest.mark.slow
 def test_a_million_samples_take_about_a_second() -> None:
     blocks = np.arange(10**6) // 128
     start = time.process_time()

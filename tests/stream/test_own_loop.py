@@ -62,6 +62,7 @@ def test_an_outdated_manifest_is_refused(source, change):
     assert len(VideoDataset(source.file, "test")) == 5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("weight, count", [(3, 15), (0.4, 2), (1.6, 8)])
 @pytest.mark.parametrize("kind", [VideoLoader, DataLoader])
 def test_weights_of_the_manifest_count(source, weight, count, kind):
@@ -78,6 +79,7 @@ def test_weights_of_the_manifest_count(source, weight, count, kind):
     assert len(VideoDataset(write_mixture(source, weight, "val"))) == 14
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("model", ["dbsnet", "dpa"])
 def test_a_recipe_gives_the_batches_of_its_training(source, model):
     file = write_mixture(source, 1.6)
@@ -211,6 +213,7 @@ def test_a_launcher_without_a_process_group_is_noticed(source, monkeypatch, capl
     assert "torch.distributed is not initialised" in caplog.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("style", ["plain", "set_epoch", "set_epoch of the checkpoint"])
 @pytest.mark.parametrize("drop_last", [False, True])
 def test_resuming_at_any_batch_gives_the_rest(source, style, drop_last):
@@ -252,6 +255,7 @@ def test_set_epoch_repeats_an_epoch_and_old_states_load(source):
     assert name_samples(batches) == epochs[1]
 
 
+@pytest.mark.slow
 def test_a_cached_remote_store_is_read_shard_by_shard(source, tmp_path, monkeypatch):
     use_small_shards(monkeypatch)
     pack_train(source, tmp_path / "far/t.zarr")

@@ -31,6 +31,7 @@ STAGE = Stage(
 )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("container", ["zarr", "hdf5"])
 def test_vectors_flip_and_scale(
     with_flow: Path, tmp_path: Path, quiet: Reporter, container: str
@@ -62,6 +63,7 @@ def test_vectors_flip_and_scale(
 COLOURED = Augment(crop=8, flip=0.5, rotate=10, brightness=(0.5, 1.5), sharpness=(0.0, 3.0))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("augment", [Augment(flip=0.5), COLOURED])
 @pytest.mark.parametrize("size", [(32, 40), (24, 36)], ids=["fits", "is resized"])
 @pytest.mark.parametrize("flow", ["picture", "vectors"])
@@ -121,6 +123,7 @@ def test_frames_are_flipped_in_place() -> None:
         np.testing.assert_array_equal(vectors, want)
 
 
+@pytest.mark.slow
 def test_a_frame_without_flow_is_an_error(with_flow: Path, tmp_path: Path, quiet: Reporter) -> None:
     options = flow_job.FlowOptions(formats=("raw",), tail="none")
     dataset = catalogue.find("TINY_train", with_flow)
@@ -202,6 +205,7 @@ def test_still_images_in_a_mixture_have_no_motion(
     assert batch["flow"][0].any() and not batch["flow"][1].any()
 
 
+@pytest.mark.slow
 def test_vectors_need_no_pictures(data_root: Path, tmp_path: Path, quiet: Reporter) -> None:
     add_vectors(data_root)
     made = build_manifests([], data_root, tmp_path / "m", quiet)["tiny"]

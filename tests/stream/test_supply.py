@@ -55,6 +55,7 @@ def constraints() -> dict[str, str]:
     return {name: version for name, version in pairs}
 
 
+@pytest.mark.slow
 def test_every_dependency_is_used_and_every_import_declared() -> None:
     lazy = {"dask": "distributed"}  # installed by `dask[distributed]`
     needed = names(REQUIRED)
@@ -82,6 +83,7 @@ def test_the_tested_versions_satisfy_the_requirements() -> None:
         assert requirement.specifier.contains(version), f"{requirement}: {version}"
 
 
+@pytest.mark.slow
 def test_installed_packages_are_compatible() -> None:
     """Like `pip check`, but only for the dependencies of vsodpipe."""
     todo = [*REQUIRED]

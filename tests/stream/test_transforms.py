@@ -37,6 +37,7 @@ def pick_at_random(sample):
 PADS = v2.Pad(2, fill={tv_tensors.Mask: 255, "others": 0})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "transform",
     [
@@ -119,6 +120,7 @@ def test_affine_turns_colours_and_reflection_mirrors_vectors():
     assert corners == [[3, 4], [-3, 4], [3, -4], [-3, -4]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", slow_except(["fork"], ["fork", "spawn"]))
 def test_open_flow_colours_are_told_once(source, method, caplog):
     flip = v2.RandomHorizontalFlip(1)
@@ -146,6 +148,7 @@ def test_vectors_are_tracked_from_field_to_field():
     np.testing.assert_array_equal(total[..., :3], expected[..., :3])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [None, (24, 32)])
 def test_flow_fits_a_clip_that_skips_frames(source, tmp_path, size, caplog):
     add_vectors(source.file.parent.parent / "datasets")

@@ -89,6 +89,7 @@ def test_the_object_stays_in_the_frame(clip: MadeClip) -> None:
     assert 0.05 < share.min() and share.max() < 0.25
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scene", SCENES)
 @pytest.mark.parametrize("size", [(64, 48), (32, 64)])
 def test_long_clips_of_any_shape_keep_their_object(scene: str, size: tuple[int, int]) -> None:
@@ -122,6 +123,7 @@ def test_the_object_moves_against_its_surroundings(clip: MadeClip) -> None:
     assert np.linalg.norm(around.mean(axis=0) - own) > 0.8
 
 
+@pytest.mark.slow
 def test_trivial_maps_score_badly() -> None:
     place = np.exp(-((X - W / 2) ** 2 / (W / 4) ** 2 + (Y - H / 2) ** 2 / (H / 4) ** 2) / 2)
     scores: dict[str, list[float]] = {"everything": [], "centre": [], "fast": [], "slow": []}

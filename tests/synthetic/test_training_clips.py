@@ -23,6 +23,7 @@ def textures() -> NDArray[np.uint8]:
     return fill_bank(np.empty((4, *BANK[1:]), np.uint8))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("number", KNOWN)
 def test_clips_do_not_change_between_versions(number: int, textures: NDArray[np.uint8]) -> None:
     frames, mask = training_clip(3, number, textures)
@@ -34,12 +35,14 @@ def test_clips_do_not_change_between_versions(number: int, textures: NDArray[np.
     assert mask.mean() == pytest.approx(share, abs=0.002)
 
 
+@pytest.mark.slow
 def test_a_clip_can_be_drawn_again(textures: NDArray[np.uint8]) -> None:
     first, again, other = (training_clip(3, number, textures) for number in (1, 1, 9))
     assert np.array_equal(first[0], again[0]) and np.array_equal(first[1], again[1])
     assert not np.array_equal(first[0], other[0])
 
 
+@pytest.mark.slow
 def test_an_object_of_a_still_image_moves() -> None:
     picture = np.full((200, 300, 3), (40, 120, 40), np.uint8)
     mask = np.zeros((200, 300), np.uint8)
@@ -59,6 +62,7 @@ def test_an_object_of_a_still_image_moves() -> None:
     assert np.array_equal(moving_photo(3, 7, [still])[0], frames)
 
 
+@pytest.mark.slow
 def test_distractors_sway_slower_than_the_object() -> None:
     mask = np.zeros((256, 448), np.uint8)
     mask[100:160, 200:260] = 255

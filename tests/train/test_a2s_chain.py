@@ -90,6 +90,7 @@ def sample(source: Source, stage: Stage) -> dict[str, torch.Tensor]:
 # ---- second pictures
 
 
+@pytest.mark.slow
 def test_depth_belongs_to_its_frame_in_files_and_stores(mini: Source, quiet: Reporter) -> None:
     stage = stage_of("RGBD-TR_train", mean=(0.5, 0.5, 0.5), std=(0.2, 0.2, 0.2))
     split = mini.split("RGBD-TR_train")
@@ -108,6 +109,7 @@ def test_depth_belongs_to_its_frame_in_files_and_stores(mini: Source, quiet: Rep
             assert torch.equal(files, sample(mini, stored)[key]), key
 
 
+@pytest.mark.slow
 def test_a_missing_second_image_is_zero(mini: Source, quiet: Reporter) -> None:
     stage = stage_of(
         "RGBD-TR_train", "VT5000_train", inputs=("img",), aux_inputs=("depth", "flow", "thermal")
@@ -153,6 +155,7 @@ def test_stage_1_needs_no_ground_truth(tmp_path: Path, quiet: Reporter) -> None:
 # ---- the chain
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small")
 def test_the_chain_of_rgb_d(
     mini: Source, tmp_path: Path, vsodpipe: Run, monkeypatch: pytest.MonkeyPatch
@@ -209,6 +212,7 @@ def test_the_chain_of_rgb_d(
     assert made.read_bytes() == here.read_bytes()
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small")
 def test_a_chain_that_was_killed_continues(
     mini: Source, tmp_path: Path, quiet: Reporter, monkeypatch: pytest.MonkeyPatch
@@ -240,6 +244,7 @@ def test_a_chain_that_was_killed_continues(
     assert len(calls) == 2 + 2 + 3
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small")
 def test_the_joint_chain_from_stores(mini: Source, tmp_path: Path, vsodpipe: Run) -> None:
     for name in ("DUTS_train", "RGBD-TR_train", "VT5000_train"):
@@ -290,6 +295,7 @@ def test_two_letter_codes_name_data_sets(mini: Source) -> None:
         manifest_maps.choose_datasets(mini, ["oe"])
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small")
 def test_the_chain_of_video_from_stores_and_files(
     with_flow: Path, tmp_path: Path, vsodpipe: Run
@@ -357,6 +363,7 @@ def test_errors_appear_at_the_start_and_leave_no_files(
     assert not Path("run").exists()
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small")
 def test_hints_can_be_pasted(
     mini: Source, tmp_path: Path, vsodpipe: Run, monkeypatch: pytest.MonkeyPatch

@@ -48,6 +48,7 @@ def read_next(said):
     return [shlex.split(command)[1:] for command in line.split(" && ")]
 
 
+@pytest.mark.slow
 def test_the_three_commands_survive_a_kill_and_lead_to_the_report(forks, data_root, tmp_path):
     user = forks.at(
         tmp_path, f"import sys; sys.path.insert(0, {str(Path(__file__).parents[1])!r})" + BEFORE
@@ -97,6 +98,7 @@ def test_only_the_plain_command_on_a_cpu_leaves_the_recipe(options, device, expe
     assert one_network._choose_stage_names(chosen, "dbsnet", device, quiet) == expected
 
 
+@pytest.mark.slow
 def test_the_weights_are_small_and_never_saw_davis(monkeypatch):
     saved = checkpoint.read(Path("dbsnet"), "dbsnet")
     assert saved.file.stat().st_size < 5e6 and "davis" not in str(saved.provenance).lower()
@@ -105,6 +107,7 @@ def test_the_weights_are_small_and_never_saw_davis(monkeypatch):
     assert [saliency.shape for saliency in vp.Predictor("dbsnet")(frames)] == [(48, 64)] * 3
 
 
+@pytest.mark.slow
 def test_another_width_is_told_how_to_start(vsodpipe, source, monkeypatch):
     backbone.use(monkeypatch)
     small = ("--set", "network.dim=8", "--set", "data.size=[32, 64]", "--set", "epochs=1")

@@ -30,6 +30,7 @@ def short_stages(monkeypatch):
         monkeypatch.setattr(module, "STAGES", stages)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["ianet", "smcf", "dpa"])
 def test_the_plain_command_trains_all_cpu_stages(name, vsodpipe, source, tmp_path):
     manifest = ("--manifest", source.file)
@@ -59,6 +60,7 @@ class _Fed(torch.nn.Module):
         return self.network(*self.sample.values())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", NETWORKS)
 def test_cached_features_give_the_same_logits(name):
     torch.manual_seed(0)
@@ -124,6 +126,7 @@ def test_a2s_compares_textures_of_normalised_colours():
     assert a2s.objective(lambda *_: logits, {"img": img}, stage, 0) == pytest.approx(expected)
 
 
+@pytest.mark.slow
 def test_a2s_v2_labels_only_the_frames_that_stage_2_reads(vsodpipe, source, tmp_path, monkeypatch):
     task = replace(chain.a2s_tasks.TASKS["o"], train=("TINY_train",), test=("TINY_test",))
     monkeypatch.setitem(chain.a2s_tasks.TASKS, "o", task)

@@ -41,6 +41,7 @@ def image_stage() -> Stage:
     return stage
 
 
+@pytest.mark.slow
 def test_init_takes_the_image_network_by_either_name(source: Source, tmp_path: Path) -> None:
     """A run of dpa_pretrain is used like the first stage of dpa."""
     (own,) = choose_stages("dpa", ["pretrain"], SLIM, "none")
@@ -73,6 +74,7 @@ def hollow(name: str) -> dict[str, dict[str, torch.Tensor]]:
     return {"model_state_dict": zeros}
 
 
+@pytest.mark.slow
 def test_init_takes_a_published_image_network(source: Source, tmp_path: Path) -> None:
     file = tmp_path / "best_model.pth"
     torch.save(hollow("dpa_pretrain"), file)
@@ -87,6 +89,7 @@ def test_init_takes_a_published_image_network(source: Source, tmp_path: Path) ->
         initial_weights.initialise_network(job(source, file, "finetune"), 0, None)
 
 
+@pytest.mark.slow
 def test_other_weights_are_refused_in_one_line(source: Source, tmp_path: Path) -> None:
     file = tmp_path / "x"
     written(file, "cornet", models.stages("cornet")["debug"])
@@ -110,6 +113,7 @@ def test_the_recipe_balances_youtube_vos(source: Source) -> None:
     assert other.data.balanced == {"A_train": "B_train"}
 
 
+@pytest.mark.slow
 def test_published_files_at_the_command_line(vsodpipe: Run, source: Source, tmp_path: Path) -> None:
     """`inspect` recognises both networks; `test` refuses the wrong one."""
     for name in ("dpa", "dpa_pretrain"):
@@ -134,6 +138,7 @@ def test_published_files_at_the_command_line(vsodpipe: Run, source: Source, tmp_
     assert "1 tensors missing: rgb_sq4.0.weight" in refused("dpa_pretrain", tmp_path / "less.pth")
 
 
+@pytest.mark.slow
 def test_the_chain_from_files_to_maps(vsodpipe: Run, source: Source, tmp_path: Path) -> None:
     """The chain in one run, and in one run per network; then maps of the second network."""
     small_too = ["epochs=1", "steps_per_epoch=1", "batch=2", "validate.split=none"]

@@ -56,6 +56,7 @@ def no_fake_constants() -> Any:
 
 
 # `objects` chooses parts of photographs by their masks, which takes one wait a step
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [name for name in models.names() if name != "objects"])
 def test_a_step_has_one_device_and_no_waiting(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """In the precision that such a GPU gets by default. `backward` alone needs a real one."""

@@ -79,6 +79,7 @@ def load_weights(run):
     return checkpoint.read(run, "Probe").state_dict
 
 
+@pytest.mark.slow
 def test_cached_features_train_as_the_encoder_does(train, source, tmp_path):
     train("--run", "direct", "--set", "data.features=false", "--set", "data.source=files")
     first, second = train("--run", "cached"), train("--run", "again")
@@ -119,6 +120,7 @@ def test_features_are_flipped_with_their_frames(train, source, tmp_path, quiet):
     torch.testing.assert_close(batch["features"].float(), encoder(batch["img"]), atol=1e-3, rtol=0)
 
 
+@pytest.mark.slow
 def test_only_missing_shards_are_computed(train, source):
     train()
     shards = sorted(find_array(source).glob("c/*/0/0/0"))
@@ -129,6 +131,7 @@ def test_only_missing_shards_are_computed(train, source):
     assert shards[0].stat().st_ino == inode
 
 
+@pytest.mark.slow
 def test_changed_code_of_the_encoder_is_noticed(train, source, tmp_path):
     train()
     before = zarr.open_array(find_array(source), mode="r")[:]
@@ -137,12 +140,14 @@ def test_changed_code_of_the_encoder_is_noticed(train, source, tmp_path):
     np.testing.assert_array_equal(zarr.open_array(find_array(source), mode="r")[:], -before)
 
 
+@pytest.mark.slow
 def test_other_weights_get_an_array_of_their_own(train, source):
     train()
     assert COMPUTING in train("--set", "seed=1")
     assert COMPUTING not in train()
 
 
+@pytest.mark.slow
 def test_new_flow_keeps_the_features(train, source, vsodpipe):
     train()
     assert vsodpipe("flow", "TINY_train", "--engine", "dis", "--preset", "fast", "--force")[0] == 0
@@ -152,6 +157,7 @@ def test_new_flow_keeps_the_features(train, source, vsodpipe):
     assert find_array(source).name in zarr.open_group(find_array(source).parent, mode="r")
 
 
+@pytest.mark.slow
 def test_damaged_features_are_named_with_a_remedy_that_works(train, source):
     train()
     shard = find_array(source) / "c/1/0/0/0"
@@ -167,6 +173,7 @@ def test_a_store_for_another_purpose_stays(train, source):
     assert zarr.open_group(other.path, mode="r")["img"].shape[1:3] == (16, 16)
 
 
+@pytest.mark.slow
 def test_pack_for_a_network_leaves_nothing_to_do(vsodpipe, source, tmp_path):
     code, _, err = vsodpipe("pack", source.file, "--for", "probe.py")
     assert code == 0 and "384x384" in err and "Next: vsodpipe train probe.py --manifest" in err
@@ -248,6 +255,7 @@ def test_held_out_videos_of_a_store_give_no_samples(source, tmp_path, quiet):
     assert {key[1] for key in batch["key"]} == {"ball", "cube"} - {held_out.name}
 
 
+@pytest.mark.slow
 def test_a_run_that_began_with_files_keeps_them(source, tmp_path, quiet, monkeypatch):
     whole = small_job.job(source, tmp_path / "whole", "data.size=[32, 40]", "epochs=2")
     expected = checkpoint.read(train_loop.train(whole, quiet), None).state_dict

@@ -92,6 +92,7 @@ STOPS = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("numbers", STOPS)
 def test_the_same_command_continues(train, monkeypatch, numbers):
     train("--run", "whole")
@@ -109,6 +110,7 @@ def test_a_signal_during_validation_stops_at_once(train, monkeypatch):
     assert "at epoch 2, step 1" in train(*words)
 
 
+@pytest.mark.slow
 def test_another_command_does_not_continue(train, monkeypatch):
     train("--run", "first")
     train("--run", "second", "--set", "seed=1")
@@ -122,6 +124,7 @@ def test_another_command_does_not_continue(train, monkeypatch):
     assert "continuing" in train("--run", "run", "--init", "first")
 
 
+@pytest.mark.slow
 def test_an_interrupted_run_of_the_same_recipe_is_named(train, monkeypatch):
     signal_once(monkeypatch, train_loop, "train_step", signal.SIGINT)
     train(code=130)
@@ -134,6 +137,7 @@ def test_an_interrupted_run_of_the_same_recipe_is_named(train, monkeypatch):
     assert "an interrupted run" not in train()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fails", ["cuda", "mps", "backward"])
 @pytest.mark.parametrize("fits, accumulate", [(3, 2), (1, 4)])
 def test_out_of_memory_equals_a_run_with_accumulate(train, monkeypatch, fails, fits, accumulate):
@@ -152,6 +156,7 @@ def test_out_of_memory_equals_a_run_with_accumulate(train, monkeypatch, fails, f
     assert [row["accumulate"] for row in rows] == [accumulate] * 4
 
 
+@pytest.mark.slow
 def test_ranks_agree_on_micro_batches_if_one_runs_out_of_memory(train, source, tmp_path, forks):
     limit = "import os; os.environ.update(FITS='1' if os.environ['RANK'] == '1' else '9', FAILS='')"
     (tmp_path / "small.py").write_text(f"{limit}\n{NETWORK}")
@@ -224,6 +229,7 @@ def test_tied_weights_that_safetensors_saved_once(tmp_path):
     torch.testing.assert_close(torch_file.align_keys(state, network), dict(network.state_dict()))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "copied, words, is_deferred",
     [

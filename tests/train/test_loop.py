@@ -78,6 +78,7 @@ EVERYTHING = (
 )
 
 
+@pytest.mark.slow
 def test_a_run_killed_at_any_step_continues_exactly(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -161,6 +162,7 @@ def test_a_checkpoint_within_an_epoch_is_complete(
     assert len(saved[1]["optimiser"]["state"]) == 4 and saved[1]["raw"].keys()
 
 
+@pytest.mark.slow
 def test_accumulated_parts_equal_the_whole_batch(
     source: Source, tmp_path: Path, device: str
 ) -> None:
@@ -200,6 +202,7 @@ def test_a_run_delivers_the_averaged_weights(source: Source, tmp_path: Path, dev
     assert losses(tmp_path / "a") == pytest.approx(losses(tmp_path / "b"), abs=1e-6)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("metric", ["j", "mae"])
 def test_best_weights_by_the_recipes_rule(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, metric: str, device: str
@@ -262,6 +265,7 @@ def test_strict_data(source: Source) -> None:
         train_data.select_data(both, source, strict=True)
 
 
+@pytest.mark.slow
 def test_stages_pass_weights_on_through_a_function_of_the_model(
     source: Source, tmp_path: Path, device: str
 ) -> None:
@@ -289,6 +293,7 @@ def test_stages_pass_weights_on_through_a_function_of_the_model(
     assert not (tmp_path / "t").exists()
 
 
+@pytest.mark.slow
 def test_a_resumed_chain_also_passes_weights_on(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -456,6 +461,7 @@ def fakes() -> tuple[dict[str, Any], list[tuple[str, Any]]]:
     return {"wandb": wandb, "mlflow": mlflow}, calls
 
 
+@pytest.mark.slow
 def test_curves_and_images_go_to_the_loggers(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, device: str
 ) -> None:
@@ -501,6 +507,7 @@ def test_logged_runs_and_images_have_names_that_the_services_accept(
     assert keys[0] == keys[4] == "t/ball" and len(set(keys)) == 4
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore")
 def test_tensorboard_reads_what_was_written(tmp_path: Path) -> None:
     pytest.importorskip("tensorboard")
@@ -580,6 +587,7 @@ def test_a_printed_recipe_trains(source: Source, tmp_path: Path, vsodpipe: Run) 
         assert code == 2 and words in err, err
 
 
+@pytest.mark.slow
 def test_two_processes_train_as_one(source: Source, tmp_path: Path, forks: Zygote) -> None:
     """With gloo, two processes give the same losses and weights as one."""
     plugin = f"from vsodpipe.models import networks; networks.__path__.append({str(EXTRA)!r})"

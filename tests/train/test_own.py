@@ -58,6 +58,7 @@ def train(vsodpipe: Run, source: Source, run: str, *more: str, code: int = 0) ->
     return err
 
 
+@pytest.mark.slow
 def test_train_resume_test_predict_and_eval(
     vsodpipe: Run, source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -217,6 +218,7 @@ def test_fit_takes_stores_and_datasets(source: Source, tmp_path: Path, monkeypat
     assert vp.VideoDataset(saved.provenance["manifest"], "train").videos == ["TINY_train/ball"]
 
 
+@pytest.mark.slow
 def test_two_processes_fit_as_one(source: Source, tmp_path: Path, forks: Zygote) -> None:
     """A class in a program that is started twice."""
     program = (

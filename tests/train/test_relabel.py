@@ -108,6 +108,7 @@ def equal(a: Any, b: Any) -> bool:
     return torch.equal(a, b) if isinstance(a, Tensor) else a == b
 
 
+@pytest.mark.slow
 def test_a_run_killed_among_refined_labels_continues_with_them(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -59,6 +59,7 @@ def test_held_out_videos_are_not_seen(source: Source, tmp_path: Path) -> None:
     assert {held, known} == {"ball", "cube"}
 
 
+@pytest.mark.slow
 def test_checkpoints_record_their_progress(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

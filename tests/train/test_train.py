@@ -100,6 +100,7 @@ def test_a_run_killed_before_its_first_save_keeps_its_initial_weights(
         train_loop.train(longer, quiet, resume=True)
 
 
+@pytest.mark.slow
 def test_a_run_continues_with_the_recipe_and_the_store_that_it_began_with(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -124,6 +125,7 @@ def test_a_run_continues_with_the_recipe_and_the_store_that_it_began_with(
     train_loop.train(begun, quiet, resume=True)
 
 
+@pytest.mark.slow
 def test_a_signal_saves_and_stops_after_the_step(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
