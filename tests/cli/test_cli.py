@@ -276,7 +276,6 @@ def test_the_network_of_the_demo_beats_trivial_methods(vsodpipe: Run) -> None:
         assert ours["mae"] < 0.5 * row["mae"]
 
 
-@pytest.mark.slow
 def test_demo(vsodpipe: Run, made: Path, tmp_path: Path) -> None:
     """The test above checks its scores."""
     result = json.loads((made / "printed.json").read_text())

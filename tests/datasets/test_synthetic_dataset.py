@@ -29,7 +29,6 @@ def content(folder: Path) -> dict[str, bytes]:
     return {str(path.relative_to(folder)): path.read_bytes() for path in files}
 
 
-@pytest.mark.slow
 def test_videos_have_three_frames_and_one_mask(tmp_path: Path) -> None:
     told = ["synthetic", NAME, "--videos", "2", "--processes", "1", "--data", str(tmp_path)]
     done = CliRunner().invoke(app, [*told, "--json"])

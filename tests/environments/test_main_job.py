@@ -24,7 +24,7 @@ pytestmark = [
     pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore::ResourceWarning"),
 ]
 
-SIZE = (64, 96)
+SIZE = (72, 96)
 DEBUG = "--stage debug --set steps_per_epoch=3 --set epochs=1 --set batch=2"
 
 
@@ -65,7 +65,7 @@ def test_from_frames_to_a_report(run, davis_like, tmp_path):
     (method,) = json.loads(out)["methods"].values()
     assert 0 <= method["datasets"]["DAVIS_test"]["total"]["j_mean"] <= 1
     run(f"report runs/a {manifest}")
-    assert (tmp_path / "runs/a/report.html").is_file()
+    assert (tmp_path / "report.html").is_file()
     run("pack DAVIS_test --size 64x96 --format hdf5 --out test.h5")
     run("store test.h5 --check --preview preview.jpg")
 
@@ -79,7 +79,7 @@ def test_from_videos_to_a_store_that_is_updated(run, tmp_path, compression):
     add_video("one", 0)
     add_video("two", 2)
     pack = "pack clips/*.mp4 --masks masks --out datasets/clips.zarr"
-    run(f"{pack} --engine dis --size 64x96 --compression {compression}")
+    run(f"{pack} --engine dis --size native --compression {compression}")
     assert (tmp_path / "manifests/clips.json").is_file()
     open_dataset = vp.VideoDataset("clips", frames_per_clip=2)  # which must not be in the way
     assert open_dataset[0]["img"].shape == (2, 3, *SIZE)

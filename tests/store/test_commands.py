@@ -17,7 +17,6 @@ from vsodpipe.store import reader
 Command = Callable[..., tuple[int, str, str]]
 
 
-@pytest.mark.slow
 def test_pack_show_check_unpack(vsodpipe: Command, source: Source, tmp_path: Path) -> None:
     root = Path(source.root)
     add_vectors(root)

@@ -363,7 +363,6 @@ def test_errors_appear_at_the_start_and_leave_no_files(
     assert not Path("run").exists()
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("small")
 def test_hints_can_be_pasted(
     mini: Source, tmp_path: Path, vsodpipe: Run, monkeypatch: pytest.MonkeyPatch
