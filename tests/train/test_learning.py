@@ -62,7 +62,7 @@ SLOW = {"rgb.vgg": ParameterGroup(lr=0.03), "flow.vgg": ParameterGroup(lr=0.03)}
         ),
         ("dpa", {"width": 8}, {"lr": 3e-2, "groups": SLOW}, 45, 1.5),
         ("ianet", {"width": 8}, {"lr": 3e-3}, 45, 1.3),
-        ("smcf", {"width": 2, "group": 2}, {"lr": 2e-2}, 25, 3),
+        ("smcf", {"width": 2, "group": 2}, {"lr": 2e-2}, 45, 3),
     ],
 )
 def test_two_frames_are_learnt(
