@@ -13,9 +13,6 @@ from vsodpipe.pack.settings import MAX_STORE_FRAMES, PackSettings, Size
 from vsodpipe.pack.source import V
 from vsodpipe.store import schema, zarr_format
 
-MAX_SHARD_FRAMES = 256
-"""Maximum frames per shard of decoded videos, whose flow is computed at the native size."""
-
 
 class Span(NamedTuple):
     """The stored frames `start` to `stop` - 1 of video number `video`."""
@@ -52,8 +49,7 @@ def read_capacities(groups: Iterable[schema.SizeGroup]) -> dict[Size, int]:
 
 def choose_capacity(settings: PackSettings, arrays: tuple[str, ...], size: Size) -> int:
     """Return the frames per shard of a new group of frames that are stored at `size`."""
-    frames = schema.shard_frames(arrays, size)
-    return min(MAX_SHARD_FRAMES, frames) if settings.source == "videos" else frames
+    return settings.limit_shard(schema.shard_frames(arrays, size))
 
 
 @dataclass(frozen=True)

@@ -3,7 +3,7 @@
 import numpy as np
 
 from vsodpipe.errors import DataError, counted, few
-from vsodpipe.manifest.schema import Manifest, Selection, Source, Video
+from vsodpipe.manifest.schema import Manifest, Selection, Source, Split, Video
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import where
 from vsodpipe.stats.table import FrameTable, compute_table
@@ -31,7 +31,7 @@ def select_frames(source: Source, expression: where.Expression, reporter: Report
     splits = []
     for split in source.manifest.datasets:
         parts = (
-            _select_in_video(video, is_selected[rows], table.columns["cut"][rows])
+            _select_in_video(split, video, is_selected[rows], table.columns["cut"][rows])
             for video, rows in zip(split.videos, all_rows, strict=False)
         )
         if not (videos := tuple(video for video in parts if video is not None)):
@@ -43,14 +43,19 @@ def select_frames(source: Source, expression: where.Expression, reporter: Report
     return source.manifest.model_copy(update={"datasets": tuple(splits)})
 
 
-def _select_in_video(video: Video, is_selected: where.Rows, is_cut: where.Rows) -> Video | None:
+def _select_in_video(
+    split: Split, video: Video, is_selected: where.Rows, is_cut: where.Rows
+) -> Video | None:
     """Return a video with only the selected frames; None if there are none."""
     positions = np.flatnonzero(is_selected)
     if not len(positions):
         return None
     cuts = tuple((1 + np.flatnonzero((np.diff(positions) > 1) | is_cut[positions[1:]])).tolist())
     frames = tuple(video.frames[position] for position in positions)
-    return video.model_copy(update={"frames": frames, "cuts": cuts})
+    names = {frame.name for frame in frames}
+    knows_ends = video.ends is not None or not split.is_filtered  # older selections do not
+    ends = tuple(name for name in video.list_ends() if name in names) if knows_ends else None
+    return video.model_copy(update={"frames": frames, "cuts": cuts, "ends": ends})
 
 
 def _describe_term(term: where.TermResult, table: FrameTable) -> str:
