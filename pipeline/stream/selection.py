@@ -8,6 +8,7 @@ from vsodpipe import flows
 from vsodpipe.datasets import catalogue, flow_hints
 from vsodpipe.errors import DataError, UsageError, few, names_of, shell, unknown
 from vsodpipe.manifest.schema import require_flow
+from vsodpipe.pack.settings import format_size, parse_settings
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import packed
 from vsodpipe.stream.readers import FileReader, Reader, name_stored_array
@@ -88,8 +89,10 @@ def _propose_packing(reader: FileReader) -> str:
     root = Path(reader.source.root)
     name = reader.split.original_name
     words: list[object] = ["--flow", "both"]
-    if packed.locate_store(reader) is not None:
-        words.append("--force")
+    if (store := packed.locate_store(reader)) is not None:  # --force keeps none of its settings
+        settings = parse_settings(Store(str(store)).attributes, str(store))
+        words += ["--size", format_size(settings.size), "--compression", settings.compression]
+        words += ["--format", settings.container, "--force"]
     if not catalogue.is_dataset(root / name):
         return shell("vsodpipe", "pack", reader.source.file, "--engine", "raft_large", *words)
     videos = catalogue.find(name, root).videos

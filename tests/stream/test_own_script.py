@@ -13,6 +13,7 @@ from torchvision.transforms import v2
 import vsodpipe as vp
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
+from vsodpipe.store.reader import Store
 from vsodpipe.stream import packed
 
 NAME = "TINY_train"
@@ -160,3 +161,14 @@ def test_an_outdated_store_is_not_read(root, caplog, change):
     assert "not its store" in caplog.text and "vsodpipe pack" in caplog.text
     with pytest.raises(DataError, match="vsodpipe pack"):
         vp.VideoDataset(NAME, flow="vectors")
+
+
+def test_the_advice_for_vectors_keeps_the_settings_of_the_store(vsodpipe, data_root):
+    assert vsodpipe("pack", "TINY_test", "--size", "24x32", "--compression", "lossless")[0] == 0
+    with pytest.raises(UsageError) as caught:
+        vp.VideoDataset("TINY_test", flow="vectors", keys=("img", "flow"))
+    advice = str(caught.value).rpartition("run: vsodpipe ")[2].replace("raft_large", "dis")
+    code, _, err = vsodpipe(*shlex.split(advice))
+    assert code == 0, err
+    assert Store("datasets/TINY_test.zarr").attributes["compression"] == "lossless"
+    assert vp.VideoDataset("TINY_test", flow="vectors")[0]["flow"].shape == (2, 24, 32)
