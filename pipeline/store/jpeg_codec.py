@@ -71,7 +71,7 @@ class JpegCodec(ArrayBytesCodec):
         )
         is_frame = len(spec.shape) == 4 and (spec.shape[0], spec.shape[3]) == (1, 3)
         if codec is None or self.other_options or not is_frame:
-            raise ValueError(f"{JPEG}: vsodpipe only writes the frames of its stores. {_REMEDY}")
+            raise ValueError(f"{JPEG}: only the frames of a store are written. {_REMEDY}")
         data = shards.encode(np.asarray(chunk.as_numpy_array())[0], codec)
         return spec.prototype.buffer.from_bytes(data)
 

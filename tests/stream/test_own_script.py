@@ -163,7 +163,7 @@ def test_an_outdated_store_is_not_read(root, caplog, change):
         vp.VideoDataset(NAME, flow="vectors")
 
 
-def test_the_advice_for_vectors_keeps_the_settings_of_the_store(vsodpipe, data_root):
+def test_the_advice_for_vectors_keeps_the_settings_of_the_store(vsodpipe, with_flow):
     assert vsodpipe("pack", "TINY_test", "--size", "24x32", "--compression", "lossless")[0] == 0
     with pytest.raises(UsageError) as caught:
         vp.VideoDataset("TINY_test", flow="vectors", keys=("img", "flow"))
