@@ -23,7 +23,7 @@ _ASCII_BLOCKS = " .:-=+*#@"
 
 
 @dataclass(frozen=True)
-class Histogram:
+class BinnedValues:
     """Equal bins from `low` to `high`, and the bin of each value; -1 if that is undefined."""
 
     low: float
@@ -47,7 +47,7 @@ class Histogram:
 
 
 @dataclass(frozen=True)
-class Bars:
+class HistogramCell:
     """A histogram as the cell of a table: block characters in a terminal, boxes in a notebook."""
 
     counts: list[int]

@@ -19,7 +19,7 @@ from vsodpipe.manifest import preview
 from vsodpipe.runtime.progress import escape_unprintable
 from vsodpipe.runtime.tables import make_table
 from vsodpipe.stats.columns import COLUMNS, DECIMALS, FLAGS, MEASURES, TEXTS
-from vsodpipe.stats.distributions import BINS, QUANTILES, Bars
+from vsodpipe.stats.distributions import BINS, QUANTILES, HistogramCell
 from vsodpipe.stats.measure import resize_array
 from vsodpipe.stats.table import FrameTable
 
@@ -59,7 +59,9 @@ def tabulate_distributions(distributions: Mapping[str, Summary]) -> Table:
         about = distributions[name]
         low, high = (_format_value(name, end) for end in about["range"])
         numbers = (_format_value(name, about[quantile]) for quantile in quantiles)
-        table.add_row(name, about["unit"], *numbers, Bars(about["counts"], f"{low} to {high}"))
+        table.add_row(
+            name, about["unit"], *numbers, HistogramCell(about["counts"], f"{low} to {high}")
+        )
         if about["range"][1] < about["p100"]:
             outliers.append(f"{high} for {name}")
     ends = f", or to {', '.join(outliers)}, with the rest in the last bar" if outliers else ""

@@ -9,7 +9,7 @@ from numpy.typing import NDArray
 
 from vsodpipe.stats import findings
 from vsodpipe.stats.columns import DECIMALS, FLAGS, MEASURES, UNITS
-from vsodpipe.stats.distributions import QUANTILES, Histogram
+from vsodpipe.stats.distributions import QUANTILES, BinnedValues
 from vsodpipe.stats.duplicates import Overlap
 from vsodpipe.stats.table import FrameTable
 
@@ -61,7 +61,7 @@ def _describe_distributions(table: FrameTable) -> dict[str, Any]:
     distributions = {}
     for operand, values in list_operands(table).items():
         column = operand.removeprefix("video.")
-        histogram = Histogram.of(values)
+        histogram = BinnedValues.of(values)
         quantiles = zip(QUANTILES, np.nanpercentile(values, QUANTILES), strict=True)
         distributions[operand] = {
             "unit": UNITS[column],

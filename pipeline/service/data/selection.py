@@ -32,7 +32,7 @@ from vsodpipe.service.data.inventory import Inventory
 from vsodpipe.service.data.stores import JPEG_QUALITY, locate_metadata
 from vsodpipe.service.server.settings import Settings
 from vsodpipe.stats import findings, summary, where
-from vsodpipe.stats.distributions import Histogram
+from vsodpipe.stats.distributions import BinnedValues
 from vsodpipe.stats.readers import DatasetReader, open_readers
 from vsodpipe.stats.results import VideoResults
 from vsodpipe.stats.table import FrameTable, assemble_table
@@ -50,7 +50,7 @@ class _Statistics:
     version: str
     """Changes with the content of the dataset."""
     table: FrameTable
-    histograms: dict[str, Histogram]
+    histograms: dict[str, BinnedValues]
     summary: dict[str, Any]
 
 
@@ -81,7 +81,9 @@ class _Dataset:
             if self.statistics is None and not (results := VideoResults(self._readers)).missing:
                 table = assemble_table(results, results.complete(Reporter(quiet=True)))
                 operands = summary.list_operands(table)
-                histograms = {operand: Histogram.of(values) for operand, values in operands.items()}
+                histograms = {
+                    operand: BinnedValues.of(values) for operand, values in operands.items()
+                }
                 value = summary.summarise_table(table, findings.list_findings(table))
                 version = results.compute_fingerprint()
                 self.statistics = _Statistics(version, table, histograms, value)
