@@ -5,4 +5,5 @@ splits, data, stores             which videos a stage trains and validates on, a
 initial_weights, state           the network, optimiser, mixed precision, EMA and DDP of a stage
 loop, step, validate             stages and epochs; one optimiser step; validation
 saving, step_log, run_folder     checkpoints, logs and provenance
+distributed, nodes               ranks; what rank 0 sends to the others, and what they agree on
 """

@@ -2,20 +2,23 @@
 
     torchrun --nproc-per-node 2 -- $(which vsodpipe) train dbsnet --manifest manifests/davis.json
 
-Every rank trains on its share of each batch; only rank 0 writes files.
+Every rank trains on its share of each batch; only rank 0 reads and writes the run folder.
 """
 
 import os
-from collections.abc import Iterator
+import socket
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import Any
+from typing import Any, TypeVar
 
 import torch
 from torch import distributed
 
-from vsodpipe.errors import UsageError
+from vsodpipe.errors import UsageError, VsodpipeError
+
+T = TypeVar("T")
 
 MAX_BARRIER_WAIT = timedelta(days=30)
 """Longest wait at a barrier: rank 0 may pack a store meanwhile, and torch would allow 30 minutes.
@@ -29,11 +32,11 @@ class Distributed:
     rank: int = 0
     world: int = 1
     barrier_group: Any = None
-    """The process group of barriers, which has their time limit."""
+    """The process group of barriers and of Python objects, which has that time limit."""
 
     @property
     def is_main(self) -> bool:
-        """Whether this process writes files."""
+        """Whether this process reads and writes the run folder."""
         return self.rank == 0
 
     def all_reduce_mean(self, values: list[float]) -> list[float]:
@@ -50,15 +53,40 @@ class Distributed:
         if self.world == 1:
             return [value]
         values: list[Any] = [None] * self.world
-        distributed.all_gather_object(values, value)
+        distributed.all_gather_object(values, value, self.barrier_group)
         return values
 
-    def broadcast(self, value: Any) -> Any:
-        """Return the value of rank 0."""
-        values = [value]
+    def run_on_each(self, function: Callable[[], T]) -> T:
+        """Return `function()`. If it raises a VsodpipeError on any rank, all ranks raise that.
+
+        `function` must not wait for other ranks.
+        """
+        if self.world == 1:
+            return function()
+        try:
+            result = function()
+        except VsodpipeError as error:
+            place = "" if self.is_main else f"rank {self.rank} on {socket.gethostname()}: "
+            self._raise_first_failure((error.exit_code, f"{place}{error}"))
+            raise
+        self._raise_first_failure(None)
+        return result
+
+    def _raise_first_failure(self, own: tuple[int, str] | None) -> None:
+        """Raise the error of the lowest rank that has one, given as exit code and message."""
+        failure = next(filter(None, self.gather(own)), None)
+        if failure is None or (own is not None and self.is_main):  # which keeps its class
+            return
+        exit_code, message = failure
+        raise (UsageError if exit_code == UsageError.exit_code else VsodpipeError)(message)
+
+    def run_on_main(self, function: Callable[[], T]) -> T:
+        """Call `function` on rank 0 only; all ranks get its result, or its VsodpipeError."""
+        results: list[Any] = [self.run_on_each(lambda: function() if self.is_main else None)]
         if self.world > 1:
-            distributed.broadcast_object_list(values)
-        return values[0]
+            distributed.broadcast_object_list(results, src=0, group=self.barrier_group)
+        result: T = results[0]
+        return result
 
     def barrier(self) -> None:
         """Wait until all ranks are here."""

@@ -10,6 +10,7 @@ its own network with random weights.
 
 import inspect
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 
 import torch
 from torch import Tensor, nn
@@ -19,7 +20,7 @@ from vsodpipe.errors import UsageError, unknown
 from vsodpipe.io import torch_file
 from vsodpipe.models import checkpoint, frozen, recipe
 from vsodpipe.models.choose import name_cpu_stages
-from vsodpipe.train import run_folder
+from vsodpipe.train import nodes, run_folder
 
 StateDict = Mapping[str, Tensor]
 
@@ -47,7 +48,8 @@ def check_transfers(job: run_folder.Job) -> None:
 def initialise_network(job: run_folder.Job, number: int, before: StateDict | None) -> nn.Module:
     """Return the initial network of stage `number`; `before` has the weights of the previous stage.
 
-    Raises UsageError if required weights are missing, and WeightsError for those of another.
+    Rank 0 reads the checkpoints, so all ranks must call this together. Raises UsageError if
+    required weights are missing, and WeightsError for those of another.
     """
     stage = job.stages[number]
     transfer = stage.transfer
@@ -55,12 +57,12 @@ def initialise_network(job: run_folder.Job, number: int, before: StateDict | Non
     is_plain = False
     if stage.init_from and {item.name for item in job.stages[:number]}.issuperset(stage.init_from):
         files = [job.last.with_name(f"{name}.pt") for name in stage.init_from]
-        states = [checkpoint.read(file, job.model).state_dict for file in files]
+        saved = nodes.share_checkpoints(
+            job.ranks, lambda: [checkpoint.read(file, job.model) for file in files]
+        )
+        states = [item.state_dict for item in saved]
     elif number == 0 and job.init:
-        others = getattr(models.load(job.model), "TAKES", ())
-        saved = [
-            checkpoint.read(f, job.model, others) for f in run_folder.locate_initial_weights(job)
-        ]
+        saved = nodes.share_checkpoints(job.ranks, lambda: _read_init(job))
         _check_init_stages(stage, saved)
         states = [item.state_dict for item in saved]
         is_plain = saved[0].is_plain
@@ -86,6 +88,13 @@ def initialise_network(job: run_folder.Job, number: int, before: StateDict | Non
         what = f"the weights for stage {stage.name} do not fit the network"
         torch_file.load_checked_state_dict(network, state, what, remedy)
     return network
+
+
+def _read_init(job: run_folder.Job) -> list[checkpoint.Checkpoint]:
+    """Return the checkpoints of `--init`, without their state for resuming."""
+    others = getattr(models.load(job.model), "TAKES", ())
+    files = run_folder.locate_initial_weights(job)
+    return [replace(checkpoint.read(file, job.model, others), training={}) for file in files]
 
 
 def restore_network(job: run_folder.Job, number: int, saved: checkpoint.Checkpoint) -> nn.Module:

@@ -33,6 +33,7 @@ from vsodpipe.train import (
     leaks,
     loggers,
     micro_batches,
+    nodes,
     optimisers,
     run_folder,
     saving,
@@ -57,16 +58,17 @@ def train(job: Job, reporter: Reporter, *, resume: bool = False) -> Path:
 
     With `resume`, continue from `checkpoints/last.pt`. Raises UsageError if the run folder exists
     or is in use, and VsodpipeError if the loss becomes NaN or infinite. A new run that fails before
-    its first step leaves no files.
+    its first step leaves no files. Only rank 0 needs the run folder and the files of `job.init`.
     """
+    ranks = job.ranks
     if not resume:
-        run_folder.check_new(job.run)
+        ranks.run_on_main(lambda: run_folder.check_new(job.run))
         initial_weights.check_transfers(job)
-    loggers.check_installed(job.logs)
+    ranks.run_on_main(lambda: loggers.check_installed(job.logs))
     stages = [train_data.apply_training_inputs(job.model, stage) for stage in job.stages]
-    data = [train_data.select_data(stage, job.source, strict=job.strict_data) for stage in stages]
-    train_data.check_current(job.source, data)
-    saved = checkpoint.read(job.last, job.model) if resume else None
+    data = ranks.run_on_each(lambda: _select_data(job, stages))
+    nodes.check_same_data(job, data)
+    saved = _read_last(job) if resume else None
     position = Position(**saved.training["position"]) if saved else Position()
     if saved is not None:
         run_folder.check_recipe(job, saved, reporter)
@@ -79,6 +81,7 @@ def train(job: Job, reporter: Reporter, *, resume: bool = False) -> Path:
         _open_clips(job, number, stage, data[number], saved, reporter)
         for number, stage in enumerate(stages)
     ]
+    nodes.check_same_position(job, clips, position)
     if saved is not None:
         run_folder.check_unchanged(job, data, clips, saved.provenance)
         reporter.say(
@@ -87,12 +90,28 @@ def train(job: Job, reporter: Reporter, *, resume: bool = False) -> Path:
         )
     # before anything is written, so that missing weights leave no files
     state = _load_state(job, position, saved)
-    if saved is not None and "stream" in saved.training:  # raises if the sample order differs
-        clips[position.stage].resume(StreamState(**saved.training["stream"]))
-    provenance = saved.provenance if saved else run_folder.build_provenance(job, data, clips)
+    if saved is None:
+        provenance = ranks.run_on_main(lambda: run_folder.build_provenance(job, data, clips))
+    else:
+        provenance = saved.provenance
+        if "stream" in saved.training:  # raises if the sample order differs
+            clips[position.stage].resume(StreamState(**saved.training["stream"]))
     runs = _plan_stages(job, data, clips, provenance, reporter)
     _train_in_run_folder(runs, position, state, resume=resume)
     return job.last
+
+
+def _select_data(job: Job, stages: Sequence[Stage]) -> list[StageData]:
+    """Return the data of each stage. Raises DataError if the manifest is outdated for it."""
+    data = [train_data.select_data(stage, job.source, strict=job.strict_data) for stage in stages]
+    train_data.check_current(job.source, data)
+    return data
+
+
+def _read_last(job: Job) -> checkpoint.Checkpoint:
+    """Return the checkpoint to resume from, as rank 0 has it."""
+    (saved,) = nodes.share_checkpoints(job.ranks, lambda: [checkpoint.read(job.last, job.model)])
+    return saved
 
 
 def _open_clips(
@@ -168,20 +187,21 @@ def _train_in_run_folder(
     """Lock and prepare the run folder, open the loggers, and train from `position` on."""
     first = runs[0]
     job = first.job
-    with ExitStack() as stack:
+
+    def open_run_folder() -> None:
         stack.enter_context(run_folder.lock_run_folder(job))
-        if job.ranks.is_main and not resume:
+        if not resume:
             run_folder.check_new(job.run)  # again, now that the folder is locked
             # save before the first step, so that a run killed there can be resumed
             saving.save_last(first, state, Position())
             run_folder.write_metadata(job, first.provenance)
-        job.ranks.barrier()
-        if job.ranks.is_main:
-            config = {stage.name: recipe.to_dict(stage) for stage in job.stages}
-            opened = stack.enter_context(loggers.open_loggers(job.logs, job.run, config))
-            first.loggers.extend(opened)
-            if resume:
-                run_folder.truncate_events(job.run, [stage.name for stage in job.stages], position)
+        config = {stage.name: recipe.to_dict(stage) for stage in job.stages}
+        first.loggers.extend(stack.enter_context(loggers.open_loggers(job.logs, job.run, config)))
+        if resume:
+            run_folder.truncate_events(job.run, [stage.name for stage in job.stages], position)
+
+    with ExitStack() as stack:
+        job.ranks.run_on_main(open_run_folder)
         try:
             _run_stages(runs, position, state)
         except Exception as error:
@@ -195,7 +215,6 @@ def _run_stages(runs: Sequence[StageRun], position: Position, state: TrainState)
     for number, run in enumerate(runs[position.stage :], position.stage):
         job = run.job
         if number > position.stage:
-            job.ranks.barrier()  # until the checkpoints of earlier stages are written
             network = initial_weights.initialise_network(
                 job, number, state.eval_network.state_dict()
             )

@@ -2,11 +2,13 @@
 
 from collections.abc import Sequence
 from dataclasses import replace
+from pathlib import Path
 
 from vsodpipe import models
 from vsodpipe.datasets import next_step
 from vsodpipe.errors import UsageError, VsodpipeError, shell
 from vsodpipe.manifest import progress
+from vsodpipe.manifest.schema import Source
 from vsodpipe.models import choose, own_file
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack.features.add_features import Compute
@@ -16,7 +18,7 @@ from vsodpipe.runtime.cores import choose_loader_threads
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stream import loader
-from vsodpipe.train import continuing, distributed, loop, run_folder
+from vsodpipe.train import continuing, distributed, loop, nodes
 from vsodpipe.train.options import TrainOptions
 from vsodpipe.train.run_folder import Job
 
@@ -34,11 +36,16 @@ def train_network(options: TrainOptions, reporter: Reporter) -> Outcome:
     device = distributed.assign_device(devices.resolve_device(options.device))
     with distributed.join_process_group(device) as ranks:
         reporter = reporter if ranks.is_main else Reporter(quiet=True)
-        job, is_started = _prepare_job(options, device, ranks, reporter)
+        try:
+            job, is_started = _prepare_job(options, device, ranks, reporter)
+        except RuntimeError as error:
+            if not distributed.is_rank_lost(error):
+                raise
+            raise VsodpipeError("another process died. Its output says why.") from error
         try:
             weights = loop.train(job, reporter, resume=is_started)
         except KeyboardInterrupt:
-            if not (job.run / "run.json").is_file():
+            if ranks.is_main and not (job.run / "run.json").is_file():
                 raise
             raise options.explain_interruption(job.run) from None
         except (RuntimeError, MemoryError) as error:
@@ -67,25 +74,17 @@ def _explain_out_of_memory(job: Job) -> VsodpipeError:
 def _prepare_job(
     options: TrainOptions, device: str, ranks: distributed.Distributed, reporter: Reporter
 ) -> tuple[Job, bool]:
-    """Return the job, and whether its run was started before."""
-    name = own_file.register_network(options.model)
-    source = options.manifest
-    if isinstance(source, str):
-        source = open_source(source, reporter)
-    folder = options.choose_folder(name)
-    is_started = bool(options.resume) or (folder / "run.json").is_file()
-    folder, is_started = ranks.broadcast((folder, is_started))
-    saved = run_folder.read_saved_stages(folder, name, source) if is_started else ()
-    stages = saved
-    if not options.resume:
-        names = _choose_stage_names(options, name, device, reporter, saved)
-        stages = options.recipe or choose.choose_stages(
-            name, names, options.assignments, options.backbone_weights, options.file
-        )
-        if device == "cpu" and not saved:
-            _warn_of_full_recipe(options, name, reporter)
-        if not options.strict_data:
-            stages = tuple(choose.fit_debug_stage(name, s, source.names()) for s in stages)
+    """Return the job, and whether its run was started before.
+
+    The run folder and `--init` are those of rank 0.
+    """
+    name = ranks.run_on_each(lambda: own_file.register_network(options.model))
+    source = ranks.run_on_each(lambda: _open_data(options, reporter))
+    folder, is_started = ranks.run_on_main(lambda: _find_run(options, name))
+    saved = nodes.share_saved_stages(ranks, folder, name, source) if is_started else ()
+    stages = ranks.run_on_each(
+        lambda: _choose_stages(options, name, source, device, reporter, saved)
+    )
     job = Job(
         name,
         source,
@@ -93,7 +92,7 @@ def _prepare_job(
         run=folder,
         device=device,
         workers=choose_loader_threads(device) if options.workers is None else options.workers,
-        init=tuple(options.init),
+        init=ranks.run_on_main(lambda: tuple(options.init)),
         ranks=ranks,
         logs=tuple(options.log),
         strict_data=options.strict_data,
@@ -103,17 +102,53 @@ def _prepare_job(
         cache=options.cache_dir,
         cache_bytes=int(options.cache_size * 2**30),
     )
-    if is_started and not options.resume:
-        _check_same_command(options, job, saved)
-        job = replace(job, stages=saved)
-    elif ranks.is_main and not (options.resume or options.run):
+    nodes.check_same_recipe(job)
+    if is_started:
+        ranks.run_on_main(lambda: _check_same_command(options, job, saved))
+        return replace(job, stages=saved), True
+    if ranks.is_main and not options.run:
         if (interrupted := continuing.find_interrupted(job)) is not None:
             options.warn_of_interrupted_run(interrupted, reporter)
-    return job, is_started
+    return job, False
+
+
+def _open_data(options: TrainOptions, reporter: Reporter) -> Source:
+    source = options.manifest
+    return open_source(source, reporter) if isinstance(source, str) else source
+
+
+def _find_run(options: TrainOptions, model: str) -> tuple[Path, bool]:
+    """Return the run folder, and whether a run was started in it."""
+    folder = options.choose_folder(model)
+    return folder, bool(options.resume) or (folder / "run.json").is_file()
+
+
+def _choose_stages(
+    options: TrainOptions,
+    model: str,
+    source: Source,
+    device: str,
+    reporter: Reporter,
+    saved: tuple[Stage, ...],
+) -> tuple[Stage, ...]:
+    """Return the stages that the options ask for; `saved` are those of a started run."""
+    if options.resume:
+        return saved
+    names = _choose_stage_names(options, model, device, reporter, saved)
+    stages = options.recipe or choose.choose_stages(
+        model, names, options.assignments, options.backbone_weights, options.file
+    )
+    if device == "cpu" and not saved:
+        _warn_of_full_recipe(options, model, reporter)
+    if options.strict_data:
+        return stages
+    return tuple(choose.fit_debug_stage(model, stage, source.names()) for stage in stages)
 
 
 def _check_same_command(options: TrainOptions, job: Job, saved: Sequence[Stage]) -> None:
     """Raise UsageError unless the run in the folder was started with the same options."""
+    if options.resume:
+        return
     difference = continuing.compare_recipes(saved, job.stages)
     difference = difference or continuing.compare_initial_weights(job, job.run)
     if not difference:

@@ -166,7 +166,7 @@ def build_provenance(
         "initial_weights": init,
         "trained_on": trained_on,
         "frames_and_masks": _hash_frames_and_masks(job.source, selections),
-        "stores": _describe_stores(clips),
+        "stores": describe_stores(clips),
         "stages_from_files": [
             stage.name
             for stage, part in zip(job.stages, clips, strict=True)
@@ -197,6 +197,17 @@ def build_provenance(
     }
 
 
+def identify_data(job: Job, selections: Sequence[StageData]) -> dict[str, Any]:
+    """Return the names and hashes of the data of a run, which do not depend on where it lies."""
+    names = {name for data in selections for name in data.datasets}
+    files = _hash_frames_and_masks(job.source, selections)
+    return {
+        "datasets": ", ".join(sorted(names)),
+        **_hash_data(job.source, job.stages),
+        **{f"frames and masks of {name}": digest for name, digest in files.items()},
+    }
+
+
 def _hash_frames_and_masks(source: Source, selections: Sequence[StageData]) -> dict[str, str]:
     """Return dataset -> hash of its frames and masks, for local files."""
     hashes = {}
@@ -210,7 +221,7 @@ def _hash_frames_and_masks(source: Source, selections: Sequence[StageData]) -> d
     return hashes
 
 
-def _describe_stores(clips: Sequence[Clips]) -> dict[str, str]:
+def describe_stores(clips: Sequence[Clips]) -> dict[str, str]:
     """Return dataset -> image size and lossy compression, if any, of its training store."""
     packed = {}
     for store in (reader for stage_clips in clips for reader in stage_clips.readers):
@@ -240,7 +251,7 @@ def check_unchanged(
             f"{job.run}: frames or masks of {few(changed)} have changed since the run started. "
             f"Start a new run; to keep the weights, add --init {shell(job.run)}."
         )
-    stores = _describe_stores(clips)
+    stores = describe_stores(clips)
     old = origin.get("stores", stores)
     if repacked := derived.list_changed_keys(old, stores):
         changes = few([derived.describe_change(name, old, stores) for name in repacked])
@@ -357,9 +368,6 @@ def lock_run_folder(job: Job) -> Iterator[None]:
 
     The lock ends with the process. Raises UsageError if another process trains in the folder.
     """
-    if not job.ranks.is_main:
-        yield
-        return
     job.run.mkdir(parents=True, exist_ok=True)
 
     def explain_busy(holder: object) -> UsageError:
