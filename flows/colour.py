@@ -8,7 +8,9 @@ Colours come from a lookup table of the unit disc in steps of 1/512 of its radiu
 the formula by at most 2 of 255 levels (1 in all measurements), and this is six times as fast.
 """
 
+from collections.abc import Iterator
 from functools import cache
+from typing import Any, NamedTuple
 
 import cv2
 import numpy as np
@@ -16,9 +18,6 @@ from numpy.typing import NDArray
 
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows import Flow, Image
-
-Component = NDArray[np.float32]
-"""u or v of flow, (H, W) in pixels."""
 
 _SEGMENTS = (
     (15, 1, True),  # red to yellow
@@ -34,8 +33,32 @@ _TABLE_RADIUS = 512
 outwards, 550 around the disc), so the nearest entry is within about 0.6 levels."""
 _MAX_REMAP_SIDE = 2**15 - 1
 """Size limit of OpenCV's remap, in pixels."""
+_FINITE_ALPHA = 64
+"""With this last byte, every colour of the table reads as an ordinary float, never as NaN."""
 _HUE_STEPS = 16
 """Table entries per degree of hue."""
+_STRIP_PIXELS = 40_000
+"""Pixels that are rendered at a time, so that all steps work in the processor's cache."""
+
+
+class Components(NamedTuple):
+    """u and v of flow, in any unit."""
+
+    values: NDArray[Any]
+    """(2, H, W)."""
+    unit: tuple[float, float] = (1, 1)
+    """Pixels in a unit of u, and of v."""
+
+    def convert_strips(self) -> Iterator[tuple[slice, NDArray[np.float32]]]:
+        """Yield the rows of each strip, and a copy of its vectors in pixels, (2, rows, W)."""
+        _, height, width = self.values.shape
+        step = max(1, _STRIP_PIXELS // width)
+        for start in range(0, height, step):
+            rows = slice(start, start + step)
+            vectors = self.values[:, rows].astype(np.float32, order="C")
+            for component, unit in zip(vectors, self.unit, strict=True):
+                component *= np.float32(unit)
+            yield rows, vectors
 
 
 def _make_colour_wheel() -> NDArray[np.float32]:
@@ -65,39 +88,52 @@ def flow_to_picture(flow: Flow, radius: float | None = None, longest: float | No
         radius: Magnitude in pixels at which colours saturate; by default the largest of `flow`.
         longest: The result of `longest_motion`, if you already have it.
     """
-    return render_components(*_split_components(flow), radius, longest)
+    return render_components(_split_components(flow), radius, longest)
 
 
 def render_components(
-    u: Component, v: Component, radius: float | None = None, longest: float | None = None
+    components: Components,
+    radius: float | None = None,
+    longest: float | None = None,
+    out: Image | None = None,
 ) -> Image:
-    """Return the flow image of `u` and `v`, which are overwritten; see `flow_to_picture`."""
+    """Return the flow image of `components`, in the C-contiguous `out` if it is given.
+
+    See `flow_to_picture` for `radius` and `longest`.
+    """
     if radius is not None and not 0 < radius < np.inf:
         raise UsageError(f"flow colours: expected a radius above 0 px, got {radius}.")
     if longest is None:
-        longest = measure_longest(u, v)
-    if radius is None:
-        scale = np.float32(_TABLE_RADIUS / (longest + np.finfo(np.float32).eps))
-        u *= scale
-        v *= scale
-    else:
-        for axis in (u, v):
-            axis /= np.float32(radius)
-        if longest > radius:
-            beyond = np.maximum(np.hypot(u, v), 1)
-            u /= beyond
-            v /= beyond
-        u *= _TABLE_RADIUS
-        v *= _TABLE_RADIUS
+        longest = measure_longest(components)
+    if out is None:
+        out = np.empty((*components.values.shape[1:], 3), np.uint8)
+    for rows, vectors in components.convert_strips():
+        if radius is None:
+            vectors *= np.float32(_TABLE_RADIUS / (longest + np.finfo(np.float32).eps))
+        else:
+            vectors /= np.float32(radius)
+            if longest > radius:
+                vectors /= np.maximum(np.hypot(*vectors), 1)
+            vectors *= _TABLE_RADIUS
+        _look_up_colours(vectors, out[rows])
+    return out
+
+
+def _look_up_colours(vectors: NDArray[np.float32], out: Image) -> None:
+    """Write the colours of `vectors`, (2, H, W) in table entries, which are overwritten."""
+    column, row = vectors
+    column += _TABLE_RADIUS
     # The wheel has a seam where v changes its sign (also of zero), so the table has two halves.
-    row = np.abs(v)
-    row += np.signbit(v) * np.float32(_TABLE_RADIUS + 1)
-    u += _TABLE_RADIUS
-    if max(u.shape) >= _MAX_REMAP_SIDE:
-        return np.asarray(
-            _make_lookup_table()[np.rint(row).astype(np.intp), np.rint(u).astype(np.intp)]
-        )
-    return np.asarray(cv2.remap(_make_lookup_table(), u, row, cv2.INTER_NEAREST), np.uint8)
+    half = np.signbit(row).astype(np.float32)
+    half *= _TABLE_RADIUS + 1
+    np.abs(row, out=row)
+    row += half
+    table = _make_lookup_table()
+    if max(row.shape) >= _MAX_REMAP_SIDE:
+        colours = table[np.rint(row).astype(np.intp), np.rint(column).astype(np.intp)]
+    else:
+        colours = np.asarray(cv2.remap(table, column, row, cv2.INTER_NEAREST))
+    cv2.cvtColor(colours.view(np.uint8).reshape(*row.shape, 4), cv2.COLOR_RGBA2RGB, out)
 
 
 def turned(picture: Image, *, mirrored: bool, angle: float = 0.0) -> Image:
@@ -119,44 +155,53 @@ def turned(picture: Image, *, mirrored: bool, angle: float = 0.0) -> Image:
 
 def _make_hue_table(mirrored: bool, angle: float) -> NDArray[np.float32]:
     """Return the hue in degrees that each hue becomes, in steps of 1 / _HUE_STEPS degrees."""
-    wheel_hues = cv2.cvtColor(_make_colour_wheel()[None], cv2.COLOR_RGB2HSV)[0, :, 0]
-    positions = np.arange(len(wheel_hues))
+    wheel_hues, position = _locate_hues()
     last = len(wheel_hues) - 1  # a whole turn
-    position = np.interp(np.arange(360 * _HUE_STEPS + 1) / _HUE_STEPS, wheel_hues, positions)
     position = (1.5 * last - position if mirrored else position) - angle / 360 * last
-    return np.interp(position % last, positions, wheel_hues).astype(np.float32)
+    return np.interp(position % last, np.arange(last + 1), wheel_hues).astype(np.float32)
+
+
+@cache
+def _locate_hues() -> tuple[NDArray[Any], NDArray[np.float64]]:
+    """Return the hues of the wheel in degrees, and the position on it of each step of hue."""
+    wheel_hues = cv2.cvtColor(_make_colour_wheel()[None], cv2.COLOR_RGB2HSV)[0, :, 0]
+    steps = np.arange(360 * _HUE_STEPS + 1) / _HUE_STEPS
+    return wheel_hues, np.interp(steps, wheel_hues, np.arange(len(wheel_hues)))
 
 
 def longest_motion(flow: Flow) -> float:
     """Return the largest motion of `flow`, (H, W, 2), in pixels. Raises DataError for NaN."""
-    return measure_longest(*_split_components(flow))
+    return measure_longest(_split_components(flow))
 
 
-def _split_components(flow: Flow) -> tuple[Component, Component]:
-    """Return copies of u and v. Raises DataError unless `flow` is (H, W, 2)."""
+def _split_components(flow: Flow) -> Components:
+    """Return u and v. Raises DataError unless `flow` is (H, W, 2)."""
     if flow.ndim != 3 or flow.shape[2] != 2 or not flow.size:
         raise DataError(f"flow colours: expected flow (H, W, 2), got {flow.shape}.")
-    u, v = (np.asarray(axis, np.float32) for axis in cv2.split(np.asarray(flow, np.float32)))
-    return u, v
+    return Components(flow.transpose(2, 0, 1))
 
 
-def measure_longest(u: Component, v: Component) -> float:
-    """Return the largest motion of the components `u` and `v`. Raises DataError for NaN."""
+def measure_longest(components: Components) -> float:
+    """Return the largest motion of `components` in pixels. Raises DataError for NaN."""
+    largest_squares = []
     # not cv2.magnitude, whose last bit depends on where the array lies in memory
     with np.errstate(over="ignore", invalid="ignore"):
-        squares = np.square(u)
-        squares += np.square(v)
-        longest = float(np.sqrt(squares.max()))
+        for _, vectors in components.convert_strips():
+            squares_u, squares_v = np.square(vectors, out=vectors)
+            squares_u += squares_v
+            largest_squares.append(squares_u.max())
+        longest = float(np.sqrt(np.max(largest_squares)))
     if not np.isfinite(longest):  # NaN and infinity propagate
         raise DataError(f"flow colours: expected finite numbers, got a motion of {longest} px.")
     return longest
 
 
 @cache
-def _make_lookup_table() -> Image:
-    """Return the lookup table of the unit disc, (2 * (R + 1), 2 * R + 1, 3) for radius R.
+def _make_lookup_table() -> NDArray[np.float32]:
+    """Return the lookup table of the unit disc, (2 * (R + 1), 2 * R + 1) for radius R.
 
-    The columns are u from -1 to 1; the rows |v| from 0 to 1, for v down and then for v up.
+    The columns are u from -1 to 1; the rows |v| from 0 to 1, for v down and then for v up. An
+    entry is four bytes, RGBA, in the guise of a float: that is the type that OpenCV copies fastest.
     """
     down = np.arange(_TABLE_RADIUS + 1, dtype=np.float32) / _TABLE_RADIUS
     u = (np.arange(-_TABLE_RADIUS, _TABLE_RADIUS + 1, dtype=np.float32) / _TABLE_RADIUS)[None]
@@ -166,8 +211,8 @@ def _make_lookup_table() -> Image:
     position = (np.arctan2(-v, -u) / np.float32(np.pi) + 1) / 2 * (_INK.shape[1] - 1)
     hue = position.astype(np.intp)
     fraction = position - hue
-    table = np.empty((*length.shape, 3), np.uint8)
+    table = np.full((*length.shape, 4), _FINITE_ALPHA, np.uint8)
     for channel in range(3):
         ink = _INK[channel][hue] + fraction * _INK_TO_NEXT[channel][hue]
         table[..., channel] = 255 - length * ink
-    return table
+    return table.view(np.float32)[..., 0]

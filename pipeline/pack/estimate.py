@@ -34,7 +34,7 @@ def estimate_pack(source: PackSource[Any]) -> PackEstimate:
     """Return what packing all of `source` would write, measured on its first frames."""
     settings = source.context.settings
     is_grouped = settings.compression == "video"
-    sample = source.take_sample(h264.GROUP_FRAMES if is_grouped else MEASURED_FRAMES)
+    sample = source.take_sample(2 * h264.GROUP_FRAMES if is_grouped else MEASURED_FRAMES)
     size = settings.choose_size(sample.size)
     segment = encode.Segment(source.dataset, sample.readers)
     started = time.perf_counter()

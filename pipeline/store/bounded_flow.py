@@ -104,16 +104,22 @@ def decode_units(chunk: bytes, out: NDArray[Any]) -> int:
 
     Raises ValueError if that fails.
     """
+    header, stream, corrections = split_chunk(chunk)
+    if header.shift > _MAX_SHIFT or header.corrections > out[0].size:
+        raise ValueError("invalid header of flow")
+    _decode_frame(header, stream, out)
+    if header.corrections:
+        _apply_corrections(header, corrections, out)
+    return STEPS << header.shift
+
+
+def split_chunk(chunk: bytes) -> tuple[_Header, bytes, bytes]:
+    """Return the header, the H.264 stream and the corrections. Raises ValueError."""
     if len(chunk) < _HEADER.size:
         raise ValueError("incomplete header of flow")
     header = _Header(*_HEADER.unpack_from(chunk))
-    if header.shift > _MAX_SHIFT or header.corrections > out[0].size:
-        raise ValueError("invalid header of flow")
     end = _HEADER.size + header.stream_bytes
-    _decode_frame(header, chunk[_HEADER.size : end], out)
-    if header.corrections:
-        _apply_corrections(header, chunk[end:], out)
-    return STEPS << header.shift
+    return header, chunk[_HEADER.size : end], chunk[end:]
 
 
 def _square_lengths(vectors: NDArray[np.number]) -> NDArray[np.float32]:
@@ -140,9 +146,9 @@ def _decode_frame(header: _Header, stream: bytes, out: NDArray[Any]) -> None:
     """Decode the vectors without their corrections."""
     _, height, width = out.shape
     plane = h264.decode_last_frame(stream, (2 * height, width), _DEPTH).planes[0]
-    codes = np.frombuffer(memoryview(plane), np.uint16).reshape(2, height, -1)[..., :width]
-    _scale_into(codes[0], header.step, header.low_u, out[0])
-    _scale_into(codes[1], header.step, header.low_v, out[1])
+    codes = h264.view_plane(plane, np.uint16)
+    _scale_into(codes[:height], header.step, header.low_u, out[0])
+    _scale_into(codes[height:], header.step, header.low_v, out[1])
 
 
 def _scale_into(values: NDArray[Any], scale: float, offset: int, out: NDArray[Any]) -> None:
@@ -159,6 +165,6 @@ def _apply_corrections(header: _Header, data: bytes, out: NDArray[Any]) -> None:
     pixels = table[0].cumsum()
     if table[0].min() < 0 or pixels[-1] >= out[0].size:
         raise ValueError("corrections outside the frame")
-    for component, corrections in zip(out, table[1:], strict=True):
-        corrected = component.take(pixels) + corrections * header.correction_step
-        component.put(pixels, corrected.clip(_INT16.min, _INT16.max))
+    rows, columns = np.divmod(pixels, out.shape[2])
+    corrected = out[:, rows, columns] + table[1:] * header.correction_step
+    out[:, rows, columns] = np.minimum(np.maximum(corrected, _INT16.min), _INT16.max)

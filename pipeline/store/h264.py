@@ -18,12 +18,15 @@ from typing import Any
 import av
 import cv2
 import numpy as np
+from av.video.plane import VideoPlane
 from numpy.typing import NDArray
 
 from vsodpipe.errors import UsageError
 
-GROUP_FRAMES = 8
+GROUP_FRAMES = 3
 """Frames per group. Longer groups are smaller, but a random frame has more frames before it."""
+MAX_GROUP_FRAMES = 8
+"""The longest groups that stores have. One store can have groups of any length up to this."""
 RATE_FACTOR = 16
 """x264's constant rate factor for images: about 38 dB, as JPEG at quality 90. Lower is better."""
 MAX_SIDE = 8192
@@ -160,10 +163,18 @@ def decode_image(chunk: bytes, out: NDArray[Any]) -> None:
     frame = decode_last_frame(chunk, size, depth=8)
     if frame.format.name != "yuv420p":
         raise ValueError(f"expected yuv420p, got {frame.format.name}")
+    luma, *chroma = (view_plane(plane, np.uint8) for plane in frame.planes)
+    # from two planes, OpenCV converts without a copy of the large one
+    planes = luma, cv2.merge(chroma)
     if size == (height, width) and out.flags.c_contiguous:
-        cv2.cvtColor(frame.to_ndarray(), cv2.COLOR_YUV2RGB_I420, out)
+        cv2.cvtColorTwoPlane(*planes, cv2.COLOR_YUV2RGB_NV12, out)
     else:
-        out[...] = cv2.cvtColor(frame.to_ndarray(), cv2.COLOR_YUV2RGB_I420)[:height, :width]
+        out[...] = cv2.cvtColorTwoPlane(*planes, cv2.COLOR_YUV2RGB_NV12)[:height, :width]
+
+
+def view_plane(plane: VideoPlane, dtype: type[np.unsignedinteger]) -> NDArray[Any]:
+    """Return the samples of a decoded plane, (H, W), in the decoder's memory."""
+    return np.frombuffer(memoryview(plane), dtype).reshape(plane.height, -1)[:, : plane.width]
 
 
 def _convert_to_yuv(image: NDArray[np.uint8]) -> av.VideoFrame:

@@ -13,6 +13,7 @@ refused. Stores can be pickled, and used after a fork.
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import cache
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
@@ -67,6 +68,11 @@ class _Run:
         """Return whether the chunk at byte `start` of `file` can be read with this run."""
         first = self.start if self.codec == "h264" else self.end
         return (key, file) == (self.key, self.file) and first <= start <= self.end
+
+
+@cache
+def _parse_radius(rule: str) -> float | None:
+    return FlowOptions(colour=rule).parse_radius()
 
 
 class Store:
@@ -381,20 +387,24 @@ class Store:
                     if run.key in self.arrays:
                         shards.decode_into(data[part], run.codec, outs[run.key][slot])
                     else:
-                        outs[run.key][slot] = self._render_flow(data[part], run.codec, index)
+                        self._render_flow(data[part], run.codec, index, outs[run.key][slot])
                 except ValueError as error:
                     raise shards.corruption_error(
                         self._files.path(run.file), summarise_error(error)
                     ) from error
 
-    def _render_flow(self, chunk: shards.Data, codec: shards.Codec, index: int) -> NDArray[Any]:
-        """Return the flow image of frame `index`, by the colour rule of the store's flow."""
+    def _render_flow(
+        self, chunk: shards.Data, codec: shards.Codec, index: int, out: NDArray[Any]
+    ) -> None:
+        """Write the flow image of frame `index`, by the colour rule of the store's flow."""
         video = self._find_video(index)
-        u, v = shards.decode_motion(chunk, codec, self.stored_size(index), self.size(video))
+        motion = shards.decode_motion(chunk, codec, self.stored_size(index), self.size(video))
         rule = str((self.attributes.get("flow") or {}).get("colour", "frame"))
         if rule == "video":  # without motion, any radius gives white
-            return colour.render_components(u, v, self._measure_motion(video) or 1.0)
-        return colour.render_components(u, v, FlowOptions(colour=rule).parse_radius())
+            radius: float | None = self._measure_motion(video) or 1.0
+        else:
+            radius = _parse_radius(rule)
+        colour.render_components(motion, radius, out=out)
 
     def _measure_motion(self, video: int) -> float:
         """Return the longest vector of a video in native pixels; reads its flow the first time."""
@@ -403,7 +413,7 @@ class Store:
             sizes = self.stored_size(indices[0]), self.size(video)
             chunks = filter(None, (self._read_chunk(index, "flow") for index in indices))
             self._longest_motions[video] = max(
-                colour.measure_longest(*shards.decode_motion(chunk, self.codec("flow"), *sizes))
+                colour.measure_longest(shards.decode_motion(chunk, self.codec("flow"), *sizes))
                 for chunk in chunks
             )
         return self._longest_motions[video]

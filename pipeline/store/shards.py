@@ -16,6 +16,7 @@ from numcodecs import Blosc, Zlib
 from numpy.typing import NDArray
 
 from vsodpipe.errors import DataError
+from vsodpipe.flows.colour import Components
 from vsodpipe.flows.files import STEPS
 from vsodpipe.store import bounded_flow, h264
 
@@ -84,8 +85,8 @@ def decode_into(chunk: Data, codec: Codec, out: NDArray[Any]) -> None:
 
 def decode_motion(
     chunk: Data, codec: Codec, size: tuple[int, int], native: tuple[int, int]
-) -> tuple[NDArray[np.float32], NDArray[np.float32]]:
-    """Return u and v of flow stored at `size`, in pixels of its video's `native` size.
+) -> Components:
+    """Return u and v of flow stored at `size`; their unit is in pixels of the `native` size.
 
     Stretching a frame turns its vectors; these have their original directions, and all the
     precision of the chunk. Raises ValueError if decoding fails.
@@ -96,9 +97,9 @@ def decode_motion(
         units_per_pixel = bounded_flow.decode_units(bytes(chunk), units)
     else:
         decode_into(chunk, codec, units)
-    u = units[0] * np.float32(native[1] / size[1] / units_per_pixel)
-    v = units[1] * np.float32(native[0] / size[0] / units_per_pixel)
-    return u, v
+    unit_u = native[1] / size[1] / units_per_pixel
+    unit_v = native[0] / size[0] / units_per_pixel
+    return Components(units, (unit_u, unit_v))
 
 
 def is_plausible_length(length: int, codec: Codec, frame_bytes: int) -> bool:
@@ -106,7 +107,7 @@ def is_plausible_length(length: int, codec: Codec, frame_bytes: int) -> bool:
     if codec == "raw":
         return length == frame_bytes
     # encoding may enlarge a frame; video has a whole group in a chunk, or corrections of all flow
-    factor = h264.GROUP_FRAMES if codec in ("h264", "bounded-flow") else 1
+    factor = h264.MAX_GROUP_FRAMES if codec in ("h264", "bounded-flow") else 1
     return length <= factor * (2 * frame_bytes + 2**16)
 
 

@@ -19,6 +19,8 @@ _LEVELS = 255
 """The largest value of a uint8 channel."""
 _HUES = 6 * _LEVELS
 """Number of fully saturated colours in uint8 RGB."""
+_TABLE_ENTRIES = 2**16
+"""Length that OpenCV requires of a lookup table for uint16."""
 
 
 def rotate_vectors(flow: Tensor, *, mirrored: bool, angle: float = 0.0) -> Tensor:
@@ -43,42 +45,42 @@ def rotate_colours(image: NDArray[Any], *, mirrored: bool, angle: float = 0.0) -
     A colour is a grey plus a share of a saturated colour. `flows.colour.turned` is evaluated for
     the saturated colours alone, and pixels look theirs up, which is several times as fast.
     """
-    red, green, blue = (cv2.extractChannel(image, channel) for channel in range(3))
+    red, green, blue = cv2.split(image)
     grey = cv2.min(cv2.min(red, green), blue)
     chroma = cv2.max(cv2.max(red, green), blue) - grey
-    differences = cv2.merge(
-        [
-            cv2.subtract(red, green, dtype=cv2.CV_16S) + _LEVELS,
-            cv2.subtract(green, blue, dtype=cv2.CV_16S) + _LEVELS,
-        ]
-    )
-    saturated = _look_up(_rotate_hues(mirrored, angle), _look_up(_tabulate_hues(), differences))
-    share = cv2.multiply(saturated, cv2.merge([chroma] * 3), scale=1 / _LEVELS)
-    return cv2.add(share, cv2.merge([grey] * 3))
-
-
-def _look_up(table: NDArray[Any], places: NDArray[Any]) -> NDArray[Any]:
-    """Return the entries of `table` at `places`, int16 (H, W, 2) of column and row."""
-    return cv2.remap(table, places, np.empty(0, np.uint16), cv2.INTER_NEAREST)
+    column = cv2.addWeighted(red, 1, green, -1, _LEVELS, dtype=cv2.CV_32F)
+    row = cv2.addWeighted(green, 1, blue, -1, _LEVELS, dtype=cv2.CV_32F)
+    hues = cv2.remap(_tabulate_hues(), column, row, cv2.INTER_NEAREST)
+    channels = [
+        cv2.add(cv2.multiply(cv2.LUT(hues, saturated), chroma, scale=1 / _LEVELS), grey)
+        for saturated in _rotate_hues(mirrored, angle)
+    ]
+    return cv2.merge(channels)
 
 
 @cache
-def _tabulate_hues() -> NDArray[np.int16]:
-    """Return the place in `_rotate_hues` for the row green - blue and the column red - green."""
+def _tabulate_hues() -> NDArray[np.uint16]:
+    """Return the number of the hue for the row green - blue and the column red - green."""
     green, red_minus_green = np.mgrid[-_LEVELS : _LEVELS + 1, -_LEVELS : _LEVELS + 1]
     colours = np.dstack([green + red_minus_green, green, np.zeros_like(green)]).astype(np.float32)
     degrees = cv2.cvtColor(colours - colours.min(2, keepdims=True), cv2.COLOR_RGB2HSV)[..., 0]
-    columns = np.rint(degrees * _HUES / 360) % _HUES
-    return np.dstack([columns, np.zeros_like(columns)]).astype(np.int16)
+    return np.asarray(np.rint(degrees * _HUES / 360) % _HUES, np.uint16)
+
+
+@cache
+def _list_saturated_colours() -> NDArray[np.uint8]:
+    """Return the saturated colour of each hue, (1, _HUES, 3)."""
+    hsv = np.full((1, _HUES, 3), (0, 1, _LEVELS), np.float32)
+    hsv[..., 0] = np.arange(_HUES) * 360 / _HUES
+    return np.rint(cv2.cvtColor(hsv, cv2.COLOR_HSV2RGB)).astype(np.uint8)
 
 
 @lru_cache(16)
 def _rotate_hues(mirrored: bool, angle: float) -> NDArray[np.uint8]:
-    """Return what each saturated colour becomes, (1, _HUES, 3)."""
-    hsv = np.full((1, _HUES, 3), (0, 1, _LEVELS), np.float32)
-    hsv[..., 0] = np.arange(_HUES) * 360 / _HUES
-    saturated = np.rint(cv2.cvtColor(hsv, cv2.COLOR_HSV2RGB)).astype(np.uint8)
-    return turned(saturated, mirrored=mirrored, angle=angle)
+    """Return the saturated colour that each hue becomes: a lookup table for each channel."""
+    tables = np.zeros((3, _TABLE_ENTRIES), np.uint8)
+    tables[:, :_HUES] = turned(_list_saturated_colours(), mirrored=mirrored, angle=angle)[0].T
+    return tables
 
 
 def compose_vectors(steps: NDArray[np.float32]) -> NDArray[np.float32]:

@@ -154,3 +154,12 @@ def test_colours_turn_with_the_motion(mirrored: bool, angle: float) -> None:
     assert error.mean() < 0.4 and np.quantile(error, 0.99) <= 3
     still = np.full((2, 2, 3), 255, np.uint8)
     assert (colour.turned(still, mirrored=mirrored, angle=angle) == 255).all()
+
+
+@pytest.mark.parametrize("radius", [None, 2.0])
+def test_strips_give_the_colours_of_the_whole_frame(monkeypatch, radius):
+    flow = np.random.default_rng(0).normal(size=(23, 31, 2)).astype(np.float32)
+    flow[-1, -1] = 9
+    whole = colour.flow_to_picture(flow, radius)
+    monkeypatch.setattr(colour, "_STRIP_PIXELS", 100)
+    np.testing.assert_array_equal(colour.flow_to_picture(flow, radius), whole)

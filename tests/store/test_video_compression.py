@@ -21,6 +21,7 @@ from vsodpipe.io import images, video
 from vsodpipe.manifest.schema import read_manifest
 from vsodpipe.pack import fit, layout, shard_writer, summary
 from vsodpipe.pack.sources import decode
+from vsodpipe.store import h264
 from vsodpipe.store.reader import Store
 
 ENGINE = ("--engine", "dis", "--preset", "fast")
@@ -41,7 +42,7 @@ def run(vsodpipe):
 
 @pytest.fixture
 def pack(run, tmp_path, monkeypatch):
-    """Packs `a` with 11 frames and `b` with 19. Shards of 12 frames end within groups."""
+    """Packs `a` with 11 frames and `b` with 19. Shards of 12 frames cut through `b`."""
     monkeypatch.setattr(layout, "MAX_SHARD_FRAMES", 12)
     write_file(tmp_path / "clips/a.mp4", render_shot(0, 11))
     write_file(tmp_path / "clips/b.mp4", render_shot(3, 19))
@@ -102,7 +103,7 @@ def test_every_reader_gets_the_same_frames(pack, tmp_path):
             if key in store.arrays:
                 np.testing.assert_array_equal(group[key][:], expected)
         requests.clear()
-        remote.read_clip(0, [9, 8, 7, 6], "img")
+        remote.read_clip(0, [7, 6, 5, 4], "img")
         assert len(requests) == 1, "two adjacent groups are one range"
     flow = xarray.open_zarr("s.zarr")["flow"][21]
     np.testing.assert_array_equal(flow, store.read(1, 10, "flow") / STEPS)
@@ -114,15 +115,15 @@ def test_every_reader_gets_the_same_frames(pack, tmp_path):
 @pytest.mark.slow
 def test_a_damaged_byte_fails_the_frames_that_depend_on_it(pack):
     pack(*VIDEO)
-    position = len(Store("s.zarr").chunk(4, "img")) + 10  # in frame 5
+    position = len(Store("s.zarr").chunk(0, "img")) + 10  # in frame 1
     shard = Path("s.zarr/img/c/0/0/0/0")
     data = bytearray(shard.read_bytes())
     data[position] ^= 1
     shard.write_bytes(data)
     store = Store("s.zarr")
-    store.read_clip(0, [4, 8], "img")
-    with pytest.raises(DataError, match="checksum mismatch in frame 00007"):
-        store.read(0, 7, "img")
+    store.read_clip(0, [0, 3], "img")
+    with pytest.raises(DataError, match="checksum mismatch in frame 00002"):
+        store.read(0, 2, "img")
 
 
 @pytest.mark.slow
@@ -143,6 +144,22 @@ def test_growth_and_removal_copy_frames_and_keep_features(pack, run, monkeypatch
     np.testing.assert_array_equal(store.read_clip(0, range(19), "img"), frames)
     np.testing.assert_array_equal(zarr.open_array("s.zarr/img")[12:19], frames[12:])
     assert read_store("s.zarr")["b"]["flow"] == before["b"]["flow"]
+
+
+@pytest.mark.slow
+def test_a_store_with_longer_groups_keeps_its_frames_and_grows(pack, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(h264, "GROUP_FRAMES", h264.MAX_GROUP_FRAMES)
+        pack(*VIDEO)
+    before = read_all(Store("s.zarr"), "img")
+    added = render_shot(4, 7)
+    write_file("clips/c.mp4", added)
+    assert pack()["computed"] == 1
+    store = Store("s.zarr")
+    assert store.chunk(7, "img").startswith(store.chunk(0, "img"))
+    frames = read_all(store, "img")
+    np.testing.assert_array_equal(frames[:30], before)
+    assert cv2.PSNR(frames[30:], np.stack(added)) > 30
 
 
 @pytest.mark.slow
