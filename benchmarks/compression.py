@@ -1,9 +1,13 @@
 """The compression `video` against `small` and image files: bytes, errors, CPU time, a slow line.
 
-    python benchmarks/compression.py DAVIS [--videos NAME ...] [--rounds N]
+    python benchmarks/compression.py DAVIS [--videos NAME ...] [--rounds N] [--only PART]
 
 DAVIS is the folder of the download. The first 32 frames of each video are stored at 384x384, with
-masks and DIS flow vectors. Everything runs on one thread. It needs 1 GB of temporary space.
+masks and DIS flow. It needs 1.5 GB of temporary space.
+
+The part `loading` compares all compressions with each other, `video` with torchcodec, and the
+augmentations with torchvision's. It needs `pip install torchcodec` and FFmpeg's libraries, and two
+quiet cores for its figures of two threads. Everything else runs on one thread.
 """
 
 import argparse
@@ -19,6 +23,7 @@ import cv2
 import numpy as np
 import torch
 
+import compression_loading
 from stream_remote import LATENCY, read_server_counters, serve_folder
 from timing import measure_variants
 from vsodpipe import VideoDataset, VideoLoader, commands
@@ -57,6 +62,17 @@ def pack_store(root: Path, compression: str) -> tuple[Store, float]:
     commands.pack(DATASET, compression=compression, flow="vectors", out=out, data=root, quiet=True)
     seconds = time.process_time() - started
     return Store(out), seconds
+
+
+def pack_for_training(root: Path) -> dict[str, Store]:
+    """Return a store of each compression, with flow as `pack` stores it by default."""
+    stores = {}
+    for compression in ("raw", "lossless", "jpeg", "small", "video"):
+        out = str(root.parent / "training" / f"{compression}.zarr")
+        flow = "vectors" if compression == "video" else "images"
+        commands.pack(DATASET, compression=compression, flow=flow, out=out, data=root, quiet=True)
+        stores[compression] = Store(out)
+    return stores
 
 
 def resize(array: np.ndarray) -> np.ndarray:
@@ -197,6 +213,7 @@ def main() -> None:
     parser.add_argument("davis", type=Path)
     parser.add_argument("--videos", nargs="+", default=list(VIDEOS))
     parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--only", choices=["quality", "loading"], help="only this part")
     arguments = parser.parse_args()
     cv2.setNumThreads(1)
     torch.set_num_threads(1)
@@ -204,7 +221,10 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as folder:
         root = Path(folder, "data")
         lay_out_dataset(arguments.davis, arguments.videos, root)
-        compare_compressions(root, arguments.rounds)
+        if arguments.only != "loading":
+            compare_compressions(root, arguments.rounds)
+        if arguments.only != "quality":
+            compression_loading.print_tables(pack_for_training(root), root.parent, arguments.rounds)
 
 
 if __name__ == "__main__":
