@@ -177,6 +177,12 @@ def counted(number: int, noun: str) -> str:
     return f"{number} {noun}" if number == 1 else f"{number} {noun}s"
 
 
+def use_slashes(path: str) -> str:
+    """Return a path of this system with `/` between its parts, as in URLs and manifests."""
+    is_verbatim = path.startswith("\\\\?\\")  # such a path of Windows allows no slashes
+    return path.replace("\\", "/") if IS_WINDOWS and not is_verbatim else path
+
+
 def shell(*words: object) -> str:
     """Join `words` to a shell command, quoted and with unprintable characters escaped.
 

@@ -95,8 +95,7 @@ def _use_slashes(value: Any) -> Any:
     """Return an argument with `/` between the parts of a path, as in URLs and manifests."""
     if isinstance(value, list | tuple):
         return type(value)(map(_use_slashes, value))
-    is_path = type(value) is str and not value.startswith("\\\\?\\")  # which allows no slashes
-    return value.replace("\\", "/") if is_path else value
+    return errors.use_slashes(value) if type(value) is str else value
 
 
 class _Application(typer.Typer):

@@ -31,12 +31,12 @@ def scan_folder(folder: Path) -> Tree:
     for current, subfolders, files in os.walk(folder, onerror=refuse, followlinks=True):
         path = os.path.relpath(current, folder).replace(os.sep, "/") + "/"
         tree["" if path == "./" else path] = _sort_visible(files)
-        real = f"{os.path.realpath(current)}/"
+        real = Path(os.path.realpath(current))
         subfolders[:] = [  # without links to a folder above
             name
             for name in _sort_visible(subfolders)
             if path.count("/") < MAX_DEPTH
-            and not real.startswith(f"{os.path.realpath(os.path.join(current, name))}/")
+            and not real.is_relative_to(os.path.realpath(os.path.join(current, name)))
         ]
     return tree
 

@@ -26,7 +26,7 @@ from pydantic import (
 from pydantic.dataclasses import dataclass as pydantic_dataclass
 
 from vsodpipe.datasets.masks import MaskEncoding
-from vsodpipe.errors import DataError, unknown
+from vsodpipe.errors import DataError, unknown, use_slashes
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
@@ -317,7 +317,7 @@ def full_path(root: str, relative: str) -> str:
     """Return the path or URL of the file `relative` below `root`."""
     if root.startswith(("http://", "https://")):
         relative = quote(relative)  # `#` and `?` would end the path
-    return f"{root}/{relative}"
+    return f"{use_slashes(root)}/{relative}"
 
 
 def require_flow(split: Split, root: str | Path) -> None:

@@ -13,7 +13,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 
 from vsodpipe.datasets import catalogue
-from vsodpipe.errors import DataError, UsageError, few, unknown
+from vsodpipe.errors import DataError, UsageError, few, unknown, use_slashes
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io.files import remove
 from vsodpipe.io.text import make_name_key
@@ -128,7 +128,7 @@ def join_sources(parts: Sequence[Source], name: str) -> Source:
     roots = {}
     splits = []
     for part, split in members.values():
-        prefix = "" if part.store else part.root[len(shared) :].strip("/")
+        prefix = "" if part.store else use_slashes(part.root)[len(shared) :].strip("/")
         roots[split.dataset] = part.root if part.store else shared
         own_root = {"root": None, "store": None}
         splits.append(_prefix_split(split, prefix).model_copy(update=own_root))
@@ -141,7 +141,9 @@ def join_sources(parts: Sequence[Source], name: str) -> Source:
 
 def _find_common_root(roots: Sequence[str]) -> str:
     # commonpath would merge the slashes of a URL
-    places = [root.partition("://") if "://" in root else ("", "", root) for root in roots]
+    places = [
+        root.partition("://") if "://" in root else ("", "", use_slashes(root)) for root in roots
+    ]
     common = ""
     with suppress(ValueError):  # different drives, or relative and absolute paths
         common = posixpath.commonpath([path for _, _, path in places])

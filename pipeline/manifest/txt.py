@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path, PurePosixPath
 
 from vsodpipe.datasets import card, catalogue, folders, frame_names
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, use_slashes
 from vsodpipe.flows import vector_files
 from vsodpipe.io import images, text
 from vsodpipe.manifest.build import DatasetFiles, Files, entry, group_in, with_published_flow
@@ -25,7 +25,7 @@ from vsodpipe.runtime.progress import Reporter
 UNKNOWN_METADATA = {"engine": {"engine": "unknown"}, "fingerprint": "published-txt"}
 """The metadata of flow without a flow.json."""
 Row = tuple[str, ...]
-"""The absolute paths of a frame in the order of `KINDS`; empty if missing."""
+"""The absolute paths of a frame in the order of `KINDS`, with slashes; empty if missing."""
 
 _FILE_CELL = re.compile(r".*\.\w+|-")
 """A cell that names a file, or `-` for none."""
@@ -44,7 +44,7 @@ def read_txt_manifest(
     """
     roots = [root] if root is not None else [*Path(os.path.abspath(file)).parents, Path.cwd()]
     rows = read_rows(file, roots, lambda words: reporter.say(f"note: {words}"))
-    base = os.path.commonpath({os.path.dirname(path) for row in rows for path in row if path})
+    base = _find_common_folder(file, rows)
     cards = card.load_cards(data)
     stem = file.stem
     official = {
@@ -69,6 +69,15 @@ def read_txt_manifest(
         dataset = with_published_flow(dataset, Path(base), UNKNOWN_METADATA, reporter)
         split = entry(dataset, Path(base), cards, reporter, masks_as)
         return Manifest(name=group_in(cards, name)[0], root=base, datasets=(split,))
+
+
+def _find_common_folder(file: Path, rows: Sequence[Row]) -> str:
+    """Return the deepest folder that has all files. Raises DataError if there is none."""
+    try:
+        common = os.path.commonpath({os.path.dirname(path) for row in rows for path in row if path})
+    except ValueError as error:
+        raise DataError(f"{file}: its files are on several drives. Move them to one.") from error
+    return use_slashes(common)
 
 
 _VIDEO_PATTERNS = [

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from functools import cache, lru_cache
 from pathlib import Path
 
-from vsodpipe.errors import DataError, shell
+from vsodpipe.errors import DataError, shell, use_slashes
 from vsodpipe.io import text
 from vsodpipe.manifest.schema import shown
 
@@ -47,7 +47,7 @@ class PathResolver:
         raise _first_frame_error(file, first, roots)
 
     def find(self, path: str, number: int) -> str:
-        """Return the absolute path of a file as this disk spells it; empty for no file."""
+        """Return a file's absolute path as this disk spells it, with slashes; empty for none."""
         if not path:
             return ""
         local = path if self.is_local else _localise_path(path)
@@ -59,10 +59,11 @@ class PathResolver:
             if _NON_UTF8.search(path):
                 raise text.make_encoding_error(self.file, number)
             raise DataError(f"{self.file}: row {number}: {shown(path)} not found. Restore it.")
+        found = use_slashes(spelling)
         if self.say and (self.foreign_prefix or local != path or spelling != expected):
-            self.say(f"{self.file}: {shown(path)} is read as {spelling}, and others likewise")
+            self.say(f"{self.file}: {shown(path)} is read as {found}, and others likewise")
             self.say = None
-        return spelling
+        return found
 
     def find_spelling(self, path: str) -> str | None:
         """Return the spelling of an absolute path on this disk, whatever its accents and case."""
@@ -73,7 +74,8 @@ class PathResolver:
         return os.path.join(folder or "", entry) if entry else None
 
     def _resolve_folder(self, path: str) -> str | None:
-        return path if os.path.isdir(path) or path == "/" else self.find_spelling(path)
+        is_top = os.path.dirname(path) == path  # also a drive that this computer lacks
+        return path if is_top or os.path.isdir(path) else self.find_spelling(path)
 
 
 def _list_names(folder: str) -> dict[str, str]:

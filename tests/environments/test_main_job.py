@@ -55,6 +55,8 @@ def test_from_frames_to_a_report(run, davis_like, tmp_path):
     run("flow DAVIS_train DAVIS_test --engine dis")
     run("manifest")
     assert "\\" not in (tmp_path / "manifests/davis_train.txt").read_text()
+    run("manifest manifests/davis_train.txt --out from_rows")
+    assert len(vp.VideoDataset("from_rows/davis.json")) == 10
     manifest = "--manifest manifests/davis.json"
     _, err = run(
         f'train dbsnet {manifest} --run runs/a {DEBUG} --set data.datasets=["DAVIS_train"]'
@@ -89,6 +91,14 @@ def test_from_videos_to_a_store_that_is_updated(run, tmp_path, compression):
     run("store datasets/clips.zarr --check")
     batches = vp.VideoLoader(vp.VideoDataset("clips"), batch_size=2, shuffle=True)
     assert sum(len(batch["gt"]) for batch in batches) == 8
+
+
+def test_namesakes_in_class_folders_keep_their_masks(run, tmp_path):
+    for seed, name in enumerate(("cats/a", "dogs/a")):
+        write_file(tmp_path / f"clips/{name}.mp4", render_shot(seed, 2, SIZE))
+    write_masks(tmp_path / "masks/dogs/a", range(2), SIZE)
+    run("pack clips --masks masks --size native")
+    assert {sample["video"] for sample in vp.VideoDataset("clips")} == {"clips/dogs-a.mp4"}
 
 
 def test_all_parameters_learn_in_mixed_precision(run, davis_like):

@@ -28,7 +28,7 @@ def read(folder: Path, text: str, encoding: str = "utf-8") -> tuple[list[list[st
     file, said = folder / "list.txt", []
     file.write_text(text, encoding=encoding)
     found = txt.read_rows(file, [folder], said.append)
-    return [[path.removeprefix(f"{folder}/") for path in row[:3]] for row in found], said
+    return [[path.removeprefix(f"{folder.as_posix()}/") for path in row[:3]] for row in found], said
 
 
 def lines(separator: str = " ", start: str = "", old: str = "", new: str = "") -> str:

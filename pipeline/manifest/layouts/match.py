@@ -7,7 +7,7 @@ by sorted position.
 import posixpath
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 
 from vsodpipe.datasets import file_tree, frame_names
 from vsodpipe.datasets.card import Card, find_card_among, read_video_list
@@ -57,7 +57,7 @@ class LayoutReader:
             videos: dict[str, list[Row]] = {}
             rows = read_rows(file, [self.folder], self.notes.append)
             for row in rows:
-                img = PurePosixPath(row[0])
+                img = Path(row[0])
                 if self.folder not in img.parents[2:]:
                     raise DataError(
                         f"{file}: expected paths `{self.folder}/.../VIDEO/FOLDER/FRAME`, "
@@ -70,7 +70,7 @@ class LayoutReader:
             yield DatasetFiles(
                 values["set"],
                 {
-                    video: index_files(file, part, str(self.folder))
+                    video: index_files(file, part, self.folder.as_posix())
                     for video, part in videos.items()
                 },
                 stills=not with_flow,

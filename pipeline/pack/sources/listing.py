@@ -14,7 +14,7 @@ from urllib.parse import unquote, urlsplit
 from vsodpipe.datasets import catalogue, folders, select
 from vsodpipe.datasets.catalogue import FrameFiles, VideoFiles
 from vsodpipe.datasets.importing.data_folder import UNPACKED_FOLDER
-from vsodpipe.errors import DataError, MissingFileError, RefusedError, UsageError
+from vsodpipe.errors import DataError, MissingFileError, RefusedError, UsageError, use_slashes
 from vsodpipe.io import archive, images, remote, remote_listing, text
 from vsodpipe.io.files import make_read_error
 from vsodpipe.io.fingerprints import compute_fingerprints
@@ -159,7 +159,7 @@ def list_files(folder: str) -> dict[str, str]:
 def to_path(name: str) -> PurePosixPath:
     """Return a path or URL as a path, for its names; that of a web server without its query."""
     is_web = name.startswith(("http://", "https://"))
-    return PurePosixPath(unquote(urlsplit(name).path) if is_web else name)
+    return PurePosixPath(unquote(urlsplit(name).path) if is_web else use_slashes(name))
 
 
 def is_video_file(name: str) -> bool:

@@ -5,7 +5,7 @@ from collections import deque
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from pathlib import PurePosixPath
+from pathlib import PurePath
 
 from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest.schema import MAX_NAME
@@ -72,7 +72,7 @@ def _choose_name(video: ScannedVideo, used_names: Collection[str]) -> str:
     """Return the video's name, with that of its folder in front or a number behind if need be."""
     name = clean_name(video.name)
     if name in used_names:
-        name = clean_name(f"{PurePosixPath(redact(video.url)).parent.name}-{video.name}")
+        name = clean_name(f"{PurePath(redact(video.url)).parent.name}-{video.name}")
     candidate = name
     number = 1
     while candidate in used_names:
