@@ -167,8 +167,8 @@ def test_the_advice_for_vectors_keeps_the_settings_of_the_store(vsodpipe, with_f
     assert vsodpipe("pack", "TINY_test", "--size", "24x32", "--compression", "lossless")[0] == 0
     with pytest.raises(UsageError) as caught:
         vp.VideoDataset("TINY_test", flow="vectors", keys=("img", "flow"))
-    advice = str(caught.value).rpartition("run: vsodpipe ")[2].replace("raft_large", "dis")
-    code, _, err = vsodpipe(*shlex.split(advice))
-    assert code == 0, err
+    for advice in str(caught.value).rpartition("run: ")[2].split(" && "):
+        code, _, err = vsodpipe(*shlex.split(advice)[1:])
+        assert code == 0, err
     assert Store("datasets/TINY_test.zarr").attributes["compression"] == "lossless"
     assert vp.VideoDataset("TINY_test", flow="vectors")[0]["flow"].shape == (2, 24, 32)
