@@ -14,8 +14,11 @@ from vsodpipe.pack import job as pack_job
 from vsodpipe.pack.features.add_features import add_features
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
+from vsodpipe.stream import lanes
+from vsodpipe.stream.order import REMOTE_WINDOW
 from vsodpipe.stream.readers import FileReader, Reader
 from vsodpipe.train.run_folder import Job
+from vsodpipe.train.stage_run import StageRun
 
 
 def open_readers(
@@ -58,6 +61,23 @@ def describe_readers(stage: Stage, readers: tuple[Reader, ...]) -> list[str]:
     urls = [reader.url for reader in readers if isinstance(reader, Store)]
     names = ", ".join(url if "://" in url else str(shorten_path(Path(url))) for url in urls)
     return [f"stage {stage.name}: streams from {names}"] if urls else []
+
+
+def warn_of_narrow_batch_norm(run: StageRun, network: nn.Module) -> None:
+    """Warn if each rank computes batch norm statistics from fewer shards than a default window."""
+    window = run.clips.shard_window
+    ranks = min(run.job.ranks.world, lanes.LANES)
+    if window is None or ranks == 1 or not run.provenance.get("has_lanes"):
+        return
+    shards = max(2, 2 * window.size // ranks)
+    kinds = (nn.BatchNorm1d, nn.BatchNorm2d, nn.BatchNorm3d)
+    has_batch_norm = any(isinstance(part, kinds) and part.training for part in network.modules())
+    if has_batch_norm and shards < REMOTE_WINDOW:
+        run.reporter.warn(
+            f"stage {run.stage.name}: each rank reads {shards} shards at a time, so its batch norm "
+            "sees few videos. For more, start a run with --set sync_bn=true on GPUs, or with "
+            f"--set data.window={REMOTE_WINDOW * ranks // 2}."
+        )
 
 
 def _find_store(job: Job, stage: Stage, source: Source, split: Split) -> Store | None:
