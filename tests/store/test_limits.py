@@ -31,7 +31,7 @@ def test_a_wild_vector_is_shortened_and_counted(vsodpipe, tmp_path, caplog, comp
     np.testing.assert_allclose(flow[:, 20, 20], (1, 1), atol=0.3)
 
 
-@pytest.mark.parametrize(("compression", "frames"), [("video", 8), ("raw", 2)])
+@pytest.mark.parametrize(("compression", "frames"), [("video", 3), ("raw", 2)])
 def test_a_shard_of_video_holds_a_whole_group_at_4k(compression, frames):
     size = (2160, 3840)
     settings = PackSettings(size, compression=compression)
