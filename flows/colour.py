@@ -56,8 +56,9 @@ class Components(NamedTuple):
         for start in range(0, height, step):
             rows = slice(start, start + step)
             vectors = self.values[:, rows].astype(np.float32, order="C")
-            for component, unit in zip(vectors, self.unit, strict=True):
-                component *= np.float32(unit)
+            if self.unit != (1, 1):
+                for component, unit in zip(vectors, self.unit, strict=True):
+                    component *= np.float32(unit)
             yield rows, vectors
 
 
@@ -201,7 +202,7 @@ def _make_lookup_table() -> NDArray[np.float32]:
     """Return the lookup table of the unit disc, (2 * (R + 1), 2 * R + 1) for radius R.
 
     The columns are u from -1 to 1; the rows |v| from 0 to 1, for v down and then for v up. An
-    entry is four bytes, RGBA, in the guise of a float: that is the type that OpenCV copies fastest.
+    entry is the four bytes of RGBA, viewed as one float32, which OpenCV looks up fastest.
     """
     down = np.arange(_TABLE_RADIUS + 1, dtype=np.float32) / _TABLE_RADIUS
     u = (np.arange(-_TABLE_RADIUS, _TABLE_RADIUS + 1, dtype=np.float32) / _TABLE_RADIUS)[None]

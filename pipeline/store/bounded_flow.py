@@ -167,4 +167,4 @@ def _apply_corrections(header: _Header, data: bytes, out: NDArray[Any]) -> None:
         raise ValueError("corrections outside the frame")
     rows, columns = np.divmod(pixels, out.shape[2])
     corrected = out[:, rows, columns] + table[1:] * header.correction_step
-    out[:, rows, columns] = np.minimum(np.maximum(corrected, _INT16.min), _INT16.max)
+    out[:, rows, columns] = corrected.clip(_INT16.min, _INT16.max)
