@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 from vsodpipe.datasets import flat, folders, frame_names
 from vsodpipe.datasets.card import PRIVATE_FOLDER, Card, find_card, find_card_among, load_cards
 from vsodpipe.datasets.folders import NAMES, is_folder, list_entries, list_images
-from vsodpipe.errors import DataError, UsageError, few, shell, similar
+from vsodpipe.errors import DataError, UsageError, few, shell, similar, use_slashes
 from vsodpipe.io import images as io_images
 from vsodpipe.io import video as video_files
 from vsodpipe.io.text import make_name_key
@@ -157,7 +157,7 @@ def data_option(root: str | Path) -> tuple[str, ...]:
     """Return the `--data` option for a suggested command, () if `root` is the default."""
     root = str(root)
     is_default = "://" in root or Path(root).resolve() == data_root(None).resolve()
-    return () if is_default else ("--data", root)
+    return () if is_default else ("--data", use_slashes(root))
 
 
 def cards_root(root: str) -> Path:

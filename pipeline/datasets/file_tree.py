@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path, PurePosixPath
 
 from vsodpipe.datasets.folders import is_hidden
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, use_slashes
 from vsodpipe.io import images
 from vsodpipe.io.files import make_read_error
 
@@ -29,7 +29,7 @@ def scan_folder(folder: Path) -> Tree:
 
     tree: Tree = {}
     for current, subfolders, files in os.walk(folder, onerror=refuse, followlinks=True):
-        path = os.path.relpath(current, folder).replace(os.sep, "/") + "/"
+        path = use_slashes(os.path.relpath(current, folder)) + "/"
         tree["" if path == "./" else path] = _sort_visible(files)
         real = Path(os.path.realpath(current))
         subfolders[:] = [  # without links to a folder above

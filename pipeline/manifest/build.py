@@ -19,7 +19,7 @@ from vsodpipe.datasets import card as dataset_card
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.catalogue import group_in as group_in
 from vsodpipe.datasets.importing import data_folder, own_masks
-from vsodpipe.errors import DataError, UsageError, shell, unwritable
+from vsodpipe.errors import DataError, UsageError, shell, unwritable, use_slashes
 from vsodpipe.flows import alignment
 from vsodpipe.flows import others as flow_others
 from vsodpipe.flows import record as flow_record
@@ -200,7 +200,7 @@ def row_files(manifest: schema.Manifest, out: Path) -> dict[str, Path]:
 
 
 def _format_rows(split: schema.Split, root: Path | str) -> Iterator[str]:
-    prefix = os.path.join(root, "").replace(os.sep, "/")
+    prefix = use_slashes(os.path.join(root, ""))
     rows = [(f.img, f.gt, f.flow) for video in split.videos for f in video.frames]
     has_blanks = " " in prefix or any(" " in path for row in rows for path in row if path)
     for row in rows:
