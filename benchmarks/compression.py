@@ -3,7 +3,7 @@
     python benchmarks/compression.py DAVIS [--videos NAME ...] [--rounds N] [--only PART]
 
 DAVIS is the folder of the download. The first 32 frames of each video are stored at 384x384, with
-masks and DIS flow. It needs 1.5 GB of temporary space.
+masks and DIS flow. It needs 1.5 GB of temporary space, and more than ten minutes.
 
 The part `loading` compares all compressions with each other, `video` with torchcodec, and the
 augmentations with torchvision's. It needs `pip install torchcodec` and FFmpeg's libraries, and two
