@@ -13,7 +13,7 @@ import torch
 from torch import nn
 
 from vsodpipe import __version__, models
-from vsodpipe.errors import UsageError, WeightsError, shell, unknown
+from vsodpipe.errors import UsageError, WeightsError, check_local, shell, unknown
 from vsodpipe.io import torch_file
 from vsodpipe.io.files import read_json, replace_atomically
 from vsodpipe.io.torch_file import plain_state, strip_wrapper_prefixes
@@ -92,6 +92,7 @@ def locate(path: Path) -> Path:
 
     For a run this is the best checkpoint of the last stage, or the latest if it has no validation.
     """
+    check_local("checkpoint", path)
     if path.is_dir():
         last = path / "checkpoints" / "last.pt"
         metadata = read_json(path / "run.json") if (path / "run.json").is_file() else {}

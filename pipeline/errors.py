@@ -28,6 +28,15 @@ from vsodpipe.redaction import redact
 
 _STORE_ROOT = re.compile(r"vsodpipe-store://[0-9a-f]{16}@([\w.~%-]*[\w~%-])")
 """The internal URL below which the frames of a store are files."""
+_URL_START = re.compile(r"(?:[^=/]*=)?(?P<scheme>[A-Za-z][\w+.:-]+:)/(?P<second_slash>/)?")
+"""The start of a URL, also in NAME=URL. A drive of Windows has only one letter."""
+
+DOWNLOAD_FIRST = "Download it first."
+"""The remedy for a URL in place of a file to read."""
+WRITE_LOCALLY = "Write to a local path, and upload the result afterwards."
+"""The remedy for a URL in place of a file to write."""
+KEEP_DATA_ROOT_LOCAL = "Name a local data root, and give the URL of a store in place of a dataset."
+"""The remedy for a URL in place of the data root."""
 
 
 class VsodpipeError(Exception):
@@ -147,6 +156,15 @@ def check_path(name: str, value: object, expected: str) -> None:
     """
     if not isinstance(value, (str, os.PathLike)) or not isinstance(os.fspath(value), str):
         raise UsageError(f"{name}: expected {expected}, got {value!r}.")
+
+
+def check_local(name: str, path: str | os.PathLike[str], remedy: str = DOWNLOAD_FIRST) -> None:
+    """Raise UsageError with `remedy` if `path`, the value of argument `name`, is a URL."""
+    text = os.fspath(path)
+    url = _URL_START.match(text)
+    # `Path` drops the second slash, but a folder such as `s3:` may really exist
+    if url and (url["second_slash"] or not os.path.isdir(url["scheme"])):
+        raise UsageError(f"{name} {text}: expected a local path, not a URL. {remedy}")
 
 
 def check_suffix(option: str, file: Path, suffixes: Sequence[str]) -> None:

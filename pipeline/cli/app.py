@@ -17,7 +17,7 @@ from typer import Argument, Option
 from typer.core import TyperGroup
 
 from vsodpipe import __version__, errors
-from vsodpipe.cli import choices, completion, help_page
+from vsodpipe.cli import choices, completion, help_page, local_paths
 from vsodpipe.errors import UsageError
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.outcome import Outcome
@@ -70,7 +70,7 @@ class _CommandGroup(TyperGroup):
 
 
 class _StrictCommand(help_page.Command):
-    """Refuses several values for an option that takes one; the parser would keep the last."""
+    """Refuses URLs for local paths, and several values for an option that takes one."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         parser = self.make_parser(ctx)
@@ -84,6 +84,8 @@ class _StrictCommand(help_page.Command):
         for option in single_options:
             if len(set(values.get(option.name, ()))) > 1 and not ctx.resilient_parsing:
                 ctx.fail(f"{option.opts[0]} takes one value, but got several. Give it once.")
+        if not ctx.resilient_parsing:
+            local_paths.refuse_urls(self, values)
         rest = super().parse_args(ctx, args)
         if errors.IS_WINDOWS:
             for name in ctx.params.keys() - _EXPRESSIONS:

@@ -15,7 +15,16 @@ from numpy.typing import NDArray
 from vsodpipe.datasets import flat, folders, frame_names
 from vsodpipe.datasets.card import PRIVATE_FOLDER, Card, find_card, find_card_among, load_cards
 from vsodpipe.datasets.folders import NAMES, is_folder, list_entries, list_images
-from vsodpipe.errors import DataError, UsageError, few, shell, similar, use_slashes
+from vsodpipe.errors import (
+    KEEP_DATA_ROOT_LOCAL,
+    DataError,
+    UsageError,
+    check_local,
+    few,
+    shell,
+    similar,
+    use_slashes,
+)
 from vsodpipe.io import images as io_images
 from vsodpipe.io import video as video_files
 from vsodpipe.io.text import make_name_key
@@ -150,7 +159,9 @@ def data_root(data: Path | None) -> Path:
     """Return the data root: `data`, else $VSODPIPE_DATA, else ./datasets."""
     if data is not None:
         return data
-    return Path(os.environ.get("VSODPIPE_DATA") or "datasets").expanduser()
+    configured = os.environ.get("VSODPIPE_DATA") or "datasets"
+    check_local("VSODPIPE_DATA", configured, KEEP_DATA_ROOT_LOCAL)
+    return Path(configured).expanduser()
 
 
 def data_option(root: str | Path) -> tuple[str, ...]:

@@ -18,7 +18,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, check_local
 from vsodpipe.io import remote
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.remote_file import RemoteFile
@@ -69,6 +69,8 @@ class Files:
         self.location = os.path.abspath(url) if self.is_local else url
         """The URL, or a path that stays valid when the working directory changes."""
         _raise_open_file_limit()
+        if cache:
+            check_local("cache", cache, "Name a folder on a disk of this machine.")
         self.cache = ShardCache(cache, cache_bytes) if cache and not self.is_local else None
         self.stamp = ""
         """Fingerprint of the store, so that cached files of another version are not used."""

@@ -12,7 +12,15 @@ from typing import Any
 from torch import Tensor, nn
 
 from vsodpipe import models
-from vsodpipe.errors import Interrupted, UsageError, check_path, check_whole, shell
+from vsodpipe.errors import (
+    WRITE_LOCALLY,
+    Interrupted,
+    UsageError,
+    check_local,
+    check_path,
+    check_whole,
+    shell,
+)
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest import build, current, schema, subset
 from vsodpipe.manifest.schema import Source, Split
@@ -124,6 +132,7 @@ def _check_arguments(loss: Any, run: Any, size: Any, lr: float) -> None:
         raise UsageError(f"loss: expected a function loss(logits, gt), got {loss!r}.")
     if run is not None:
         check_path("run", run, "a folder")
+        check_local("run", run, WRITE_LOCALLY)
     if size is not None and not recipe.is_size(size):
         raise UsageError(f"size: expected (height, width) in pixels, got {size!r}.")
     if not isinstance(lr, Real) or not 0 < lr < math.inf:
