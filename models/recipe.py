@@ -86,8 +86,8 @@ class Data:
     """Dataset -> other dataset: use at most as many samples per epoch as the other one has,
     resampled each epoch."""
     window: int | None = None
-    """Shuffle window: the number of shards shuffled together; 0: all; none: all for a local store,
-    8 for a remote one."""
+    """Shuffle window: a batch has this many lanes, each mixing two shards at a time; 0: shuffle
+    all samples together; none: 0 for a local store, 8 for a remote one."""
     repeat_after: int = 0
     """Epochs after which the same batches repeat (0: never)."""
     uint8: bool = False

@@ -24,10 +24,10 @@ from vsodpipe.errors import DataError, counted, unknown
 from vsodpipe.flows import colour
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.io.files import summarise_error
-from vsodpipe.manifest.schema import one_part, plain
 from vsodpipe.store import containers, schema, shards, zarr_format
 from vsodpipe.store.features import FeatureArray, FeatureLayout
 from vsodpipe.store.fetch import Files
+from vsodpipe.store.tables import StoreTables
 
 T = TypeVar("T")
 
@@ -75,7 +75,7 @@ def _parse_radius(rule: str) -> float | None:
     return FlowOptions(colour=rule).parse_radius()
 
 
-class Store:
+class Store(StoreTables):
     """An open store. Frames are numbered over all videos, from 0.
 
     In the methods, `video` is an index into `videos`, `frame` counts within a video, `index` counts
@@ -108,44 +108,10 @@ class Store:
         self._files, parts = containers.open_container(self.url, self.container, cache, cache_bytes)
         if self.container != "hdf5" and not allow_damage:
             zarr_format.check_shard_sizes(self._files, parts)
-        about = parts.about
-        tables = parts.tables
-        self.attributes = about.model_dump(mode="json")
+        super().__init__(self.url, parts.about, parts.tables)
         self._pixels = parts.pixels
-        self.dataset = about.dataset
-        """Name of the dataset, such as DAVIS_train."""
-        self._files.stamp = about.fingerprint
-        self.fingerprint = about.fingerprint
-        """Hash of the content."""
-        self.arrays = about.arrays
-        """Names of the pixel arrays."""
-        self._renders_flow = about.renders_flow_images
-        self.flow_error = about.flow_vectors.max_error
-        """With lossy flow: no vector is further from the computed one, in stored pixels."""
-        self.groups = about.groups
-        """Size, number of frames and shards of each group."""
-        self.videos = list(about.videos)
-        """Names of the videos, in order."""
-        self.offsets: NDArray[np.int64] = tables["video_offset"]
-        """Video v has the frames `offsets[v]` to `offsets[v + 1] - 1`."""
-        edges = [self.offsets[0], self.offsets[-1]]
-        if edges != [0, about.frames] or (np.diff(self.offsets) <= 0).any():
-            raise schema.corrupt(self.url, "invalid offsets of videos")
-        self._cut = tables.get("cut")
-        self._sizes = tables["video_size"]
-        self._numbers = tables["source_frame"]
-        self._crc = tables["stored_crc32c"]
-        self.source_crc32c: NDArray[np.uint32] = tables["source_crc32c"]
-        """CRC-32C of the source files, (frames, arrays)."""
-        encoded_names = [bytes(row).rstrip(b"\0") for row in tables["frame_name"]]
-        try:  # they become file names in `unpack`
-            self._names = [one_part(plain(name.decode(errors="replace"))) for name in encoded_names]
-        except ValueError as error:
-            raise schema.corrupt(self.url, str(error)) from error
-        self._has = {a: tables[f"has_{a}"] for a in self.arrays if a != "img"}
-        self._has["img"] = np.ones(len(self._names), bool)
-        self._group, self._row = self._locate_frames(tables)
-        self._checked = {a: np.zeros(len(self._names), bool) for a in self.arrays}
+        self._files.stamp = self.fingerprint
+        self._checked = {array: np.zeros(len(self), bool) for array in self.arrays}
         self._longest_motions: dict[int, float] = {}
         self.features: FeatureArray | None = None
         """The cached features of a frozen encoder, after `open_features`."""
@@ -155,104 +121,15 @@ class Store:
         self.features = FeatureArray(self._files, layout, sizes)
         return self.features
 
-    def checksums(self, key: str) -> NDArray[np.uint32]:
-        """Return the CRC-32C of each stored frame of array `key`."""
-        return np.asarray(self._crc[:, self.arrays.index(key)], np.uint32)
-
-    def _locate_frames(self, tables: schema.Tables) -> tuple[NDArray[np.int32], NDArray[np.int64]]:
-        """Return the group of each frame, and its row there."""
-        group = np.zeros(len(self), np.int32)
-        row = np.zeros(len(self), np.int64)
-        orders = [tables[g.named("order")] if g.path else np.arange(g.frames) for g in self.groups]
-        if (np.sort(np.concatenate(orders)) != np.arange(len(self))).any():
-            raise schema.corrupt(self.url, "invalid order of frames")
-        for number, order in enumerate(orders):
-            group[order] = number
-            row[order] = np.arange(len(order))
-        return group, row
-
     def __repr__(self) -> str:
         contents = f"{counted(len(self), 'frame')} from {counted(len(self.videos), 'video')}"
         size = "x".join(map(str, self.stored)) if len(self.groups) == 1 else "several sizes"
         return f"<Store {self.dataset}: {contents}, with {', '.join(self.arrays)} at {size}>"
 
-    def __len__(self) -> int:
-        return len(self._names)
-
-    @property
-    def nbytes(self) -> int:
-        """Size of all shards in bytes."""
-        return sum(sum(sizes) for group in self.groups for sizes in group.bytes.values())
-
     @property
     def cache_bytes(self) -> int | None:
         """Size limit of the cache, None without one."""
         return self._files.cache.limit if self._files.cache else None
-
-    @property
-    def stored(self) -> tuple[int, int]:
-        """Stored (height, width) in pixels; the minimum of each if the sizes differ."""
-        heights, widths = zip(*(group.size for group in self.groups), strict=True)
-        return min(heights), min(widths)
-
-    def stored_size(self, index: int) -> tuple[int, int]:
-        """Return the stored (height, width) of frame `index`."""
-        return self.groups[self._group[index]].size
-
-    def frames(self, video: int) -> list[str]:
-        """Return the names of a video's frames."""
-        return self._names[self.offsets[video] : self.offsets[video + 1]]
-
-    def numbers(self, video: int) -> list[int]:
-        """Return the frame numbers of a video, which may have gaps."""
-        return [int(n) for n in self._numbers[self.offsets[video] : self.offsets[video + 1]]]
-
-    @property
-    def is_still(self) -> bool:
-        """Whether these are still images: videos of one frame, with zero flow or none."""
-        has_motion = (
-            self.holds("flow") and (self.attributes.get("flow") or {}).get("tail") != "zero"
-        )
-        return not has_motion and len(self) == len(self.videos)
-
-    def holds(self, key: str) -> bool:
-        """Return whether `key` can be read; for `flow`, as vectors or as flow images."""
-        has_flow_images = key == "flow" and "flow_picture" in self.arrays
-        return has_flow_images or self.name_source(key) in self.arrays
-
-    def name_source(self, key: str) -> str:
-        """Return the array that serves `key`: itself, or `flow` if flow images are rendered."""
-        return "flow" if key == "flow_picture" and self._renders_flow else key
-
-    def has(self, key: str) -> NDArray[np.bool_]:
-        """Return whether each frame has `key`."""
-        return self._has.get(self.name_source(key), np.zeros(len(self), bool))
-
-    def annotated(self, video: int) -> list[bool]:
-        """Return whether each frame of a video has ground truth."""
-        return self.has("gt")[self.offsets[video] : self.offsets[video + 1]].tolist()
-
-    def cuts(self, video: int) -> list[int]:
-        """Return the frames of a video that begin a new shot."""
-        if self._cut is None:
-            return []
-        later = self._cut[self.offsets[video] + 1 : self.offsets[video + 1]]
-        return [int(frame) + 1 for frame in np.flatnonzero(later)]
-
-    def masked(self) -> list[tuple[int, int]]:
-        """Return the numbers of video and frame of all frames with ground truth."""
-        videos = range(len(self.videos))
-        return [(v, frame) for v in videos for frame, has in enumerate(self.annotated(v)) if has]
-
-    def size(self, video: int) -> tuple[int, int]:
-        """Return the original (height, width) of a video."""
-        height, width = self._sizes[video].tolist()
-        return height, width
-
-    def shard_of(self, index: int) -> tuple[int, int]:
-        """Return the numbers of the size group and of the shard that hold frame `index`."""
-        group = int(self._group[index])
-        return group, int(self._row[index]) // self.groups[group].shard
 
     def frame_shape(self, key: str, index: int = 0) -> tuple[tuple[int, ...], str]:
         """Return the shape and dtype of array `key` for a frame."""
@@ -277,15 +154,6 @@ class Store:
         self.read_into(indices, key, out)
         return out
 
-    def rows(self, video: int, frames: Sequence[int]) -> NDArray[np.int64]:
-        """Return the numbers over all videos of a video's frames. Raises IndexError."""
-        start = int(self.offsets[video])
-        end = int(self.offsets[video + 1])
-        numbers = start + np.asarray(frames, np.int64)
-        if len(numbers) and not start <= numbers.min() <= numbers.max() < end:
-            raise IndexError(f"{self.url}: {self.videos[video]} has {end - start} frames.")
-        return numbers
-
     def require(self, indices: Indices, key: str) -> None:
         """Raise DataError if one of these frames has no `key`."""
         self._get_array(key, 0)
@@ -295,9 +163,6 @@ class Store:
             video = self.videos[self._find_video(index)]
             name = f"{self.dataset}/{video}/{self._names[index]}"
             raise DataError(f"{self.url}: {name} has no {key}. Add it to the data and re-pack it.")
-
-    def _find_video(self, index: int) -> int:
-        return int(np.searchsorted(self.offsets, index, "right")) - 1
 
     def read_into(self, indices: Indices, key: str, out: NDArray[Any]) -> None:
         """Read frame `indices[i]` into the C-contiguous `out[i]`; frames without `key` are 0.

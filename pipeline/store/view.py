@@ -8,6 +8,7 @@ from numpy.typing import NDArray
 
 from vsodpipe.errors import DataError
 from vsodpipe.manifest.schema import Split
+from vsodpipe.store.frame_names import FrameNames
 from vsodpipe.store.reader import Indices, Store
 
 
@@ -61,7 +62,7 @@ class StoreView(Store):
         self.features = whole.features and whole.features.select(indices)
         first_frames = indices[self.offsets[:-1]]
         self._sizes = whole._sizes[np.searchsorted(whole.offsets, first_frames, "right") - 1]
-        self._names = [whole._names[index] for index in indices.tolist()]
+        self._names = FrameNames(whole._names.table[indices])
         self._has = {key: has[indices] for key, has in whole._has.items()}
         self._numbers = whole._numbers[indices]
         self._group = whole._group[indices]

@@ -35,6 +35,13 @@ def check_flag(name: str, value: object) -> None:
         raise UsageError(f"{name}: expected True or False, got {value!r}.")
 
 
+def check_optional_flags(**flags: Any) -> None:
+    """Raise UsageError unless each of `flags` is True, False or None."""
+    for name, value in flags.items():
+        if value is not None:
+            check_flag(name, value)
+
+
 def check_clips(frames_per_clip: int | None, step_between_clips: int, frame_step: int) -> None:
     """Check the arguments that choose the frames of a sample."""
     check_whole("frames_per_clip", 1 if frames_per_clip is None else frames_per_clip, 1)

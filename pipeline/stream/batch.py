@@ -54,7 +54,7 @@ class _VideoInfo(NamedTuple):
     dataset: str
     number: int
     name: str
-    frames: list[str]
+    frames: Sequence[str]
     native: tuple[int, int]
     stored: tuple[int, int] | None
     """Stored (height, width), None if read from files."""
@@ -325,6 +325,7 @@ def _find_zero_keys(reader: Reader, data: Data) -> set[str]:
 
 def _describe_videos(reader: Reader) -> list[_VideoInfo]:
     videos = []
+    names = reader.slice_names if isinstance(reader, Store) else reader.frames
     for number, name in enumerate(reader.videos):
         start = int(reader.offsets[number]) if isinstance(reader, Store) else 0
         stored = reader.stored_size(start) if isinstance(reader, Store) else None
@@ -332,7 +333,7 @@ def _describe_videos(reader: Reader) -> list[_VideoInfo]:
             dataset=reader.dataset,
             number=number,
             name=name,
-            frames=reader.frames(number),
+            frames=names(number),
             native=reader.size(number),
             stored=stored,
             start=start,

@@ -9,7 +9,6 @@
 Shapes: B samples of a batch, T frames of a clip, H W rows and columns.
 """
 
-import hashlib
 import operator
 from collections.abc import Container, Iterable, Mapping, Sequence
 from contextlib import nullcontext
@@ -27,7 +26,7 @@ from vsodpipe.models.recipe import Data, Stage, override
 from vsodpipe.models.recipe_toml import list_assignments
 from vsodpipe.pack.settings import PackSettings
 from vsodpipe.store.reader import Store
-from vsodpipe.stream import arguments, packed, selection, sources
+from vsodpipe.stream import arguments, lanes, packed, selection, sources
 from vsodpipe.stream import order as stream_order
 from vsodpipe.stream.batch import BatchBuilder
 from vsodpipe.stream.collate import Batch, Fields, TupleSample, split_batch
@@ -132,38 +131,25 @@ class VideoDataset(Dataset[Any]):
         wanted_size = None if size is None else arguments.parse_size(size)
         form, adds_vectors = arguments.parse_flow(flow)
         tuple_names = arguments.parse_tuple(as_tuple, keys)
-        arguments.check_flag("turn_flow", False if turn_flow is None else turn_flow)
-        arguments.check_flag("compose_flow", False if compose_flow is None else compose_flow)
-        arguments.check_flag("normalize_flow", False if normalize_flow is None else normalize_flow)
+        arguments.check_optional_flags(
+            turn_flow=turn_flow, compose_flow=compose_flow, normalize_flow=normalize_flow
+        )
         arguments.check_flag("weighted", weighted)
         if keys is None and tuple_names is not None:
             keys = selection.list_read_keys(tuple_names)
-        readers = sources.open_readers(source, split)
-        if (form == "vectors" or adds_vectors) and selection.may_read_flow(keys):
-            sources.check_current(readers, with_flow=False)
-            readers = [packed.choose_vectors(reader) for reader in readers]
-        chosen_keys = selection.choose_keys(readers, keys, "vectors" if adds_vectors else form)
+        readers, chosen_keys = sources.open_with_keys(
+            source, split, keys, "vectors" if adds_vectors else form
+        )
         adds_vectors = adds_vectors and "flow" in chosen_keys
         if selection.VECTORS_KEY in (tuple_names or ()) and not adds_vectors:
             raise UsageError(f"as_tuple: {selection.VECTORS_KEY} needs flow='both'. Add that.")
-        sources.check_current(readers, with_flow="flow" in chosen_keys)
         has_flow_images = "flow" in chosen_keys and form == "picture"
         if has_flow_images and (frames_per_clip or 1) > 1:
             arguments.check_flow_images(frame_step, compose_flow)
         if normalize_flow:
             arguments.check_flow_normalisation(transform, has_flow_images)
-        names = [reader.dataset for reader in readers]
-        is_cached = any(isinstance(reader, Store) and reader.cache_bytes for reader in readers)
-        data = Data(
-            inputs=tuple(key for key in chosen_keys if key != "gt"),
-            labels="gt" in chosen_keys,
-            sample="frame" if frames_per_clip is None else "clip",
-            clip=frames_per_clip or 1,
-            flow=form,
-            anchor_stride=dict.fromkeys(names, step_between_clips),
-            window=None if is_cached else 0,
-            uint8=dtype == torch.uint8,
-        )
+        data = _describe_sampling(readers, chosen_keys, frames_per_clip, step_between_clips)
+        data = replace(data, flow=form, uint8=dtype == torch.uint8)
         self._set_up(
             readers,
             Stage(name="dataset", network=None, data=data),
@@ -361,10 +347,16 @@ class VideoDataset(Dataset[Any]):
         )
         if self.shard_window is not None or any(weight != 1 for weight in self._weights):
             description += (self._weights, self.shard_window and self.shard_window.size)
-        return hashlib.sha256(repr(description).encode() + self.anchors.tobytes()).hexdigest()[:16]
+        return self._table.hash_anchors(description)
 
-    def plan_epoch(self, seed: int, epoch: int, *, shuffle: bool = True) -> stream_order.EpochPlan:
-        """Return the indices of `epoch` in the order that `seed` gives, and their `anchors`."""
+    def plan_epoch(
+        self, seed: int, epoch: int, *, shuffle: bool = True, batch: int = 0
+    ) -> stream_order.EpochPlan:
+        """Return the indices of `epoch` in the order that `seed` gives, and their `anchors`.
+
+        With the size of a `batch` over all ranks, each part of a batch has shards of its own.
+        """
+        data = self._stage.data
         return stream_order.plan_epoch(
             self._table.counts,
             self._weights,
@@ -373,6 +365,8 @@ class VideoDataset(Dataset[Any]):
             shuffle=shuffle,
             blocks=None if self.shard_window is None else self.shard_window.blocks,
             window=0 if self.shard_window is None else self.shard_window.size,
+            batch=batch,
+            run=lanes.CLIP_RUN if data.clip > 1 or data.references else 1,
         )
 
     def _resolve_index(self, index: int) -> Visit:
@@ -431,3 +425,18 @@ class VideoDataset(Dataset[Any]):
             )
         picks = [self._table.pick_frames(visit) for visit in visits]
         return self._builders[uint8, vectors].build(picks, size)
+
+
+def _describe_sampling(
+    readers: Sequence[Reader], keys: Sequence[str], frames_per_clip: int | None, stride: int
+) -> Data:
+    """Return the arguments of a VideoDataset in the terms of a recipe."""
+    is_cached = any(isinstance(reader, Store) and reader.cache_bytes for reader in readers)
+    return Data(
+        inputs=tuple(key for key in keys if key != "gt"),
+        labels="gt" in keys,
+        sample="frame" if frames_per_clip is None else "clip",
+        clip=frames_per_clip or 1,
+        anchor_stride={reader.dataset: stride for reader in readers},
+        window=None if is_cached else 0,
+    )

@@ -6,7 +6,6 @@ the same with any number of threads and ranks, and after resuming within an epoc
 Shapes: B samples of a batch, T frames of a sample, N references, H W rows and columns.
 """
 
-import hashlib
 from collections.abc import Container, Iterator, Sequence
 from dataclasses import dataclass
 
@@ -52,6 +51,7 @@ class Clips(VideoDataset):
         rank: The rank of this process, which gets its share of every batch.
         world: The world size.
         held_out: (dataset, video) of the videos that give no samples.
+        has_lanes: False gives the order of a run that began without lanes; see `lanes`.
     """
 
     def __init__(
@@ -63,7 +63,9 @@ class Clips(VideoDataset):
         rank: int = 0,
         world: int = 1,
         held_out: Container[tuple[str, str]] = (),
+        has_lanes: bool = True,
     ) -> None:
+        self._lane_batch = stage.batch if has_lanes else 0
         self._rank = rank
         self._world = world
         vectors = stage.data.flow == "vectors" and "flow" in stage.data.inputs
@@ -84,18 +86,28 @@ class Clips(VideoDataset):
 
     def epoch_order(self, epoch: int) -> NDArray[np.int64]:
         """Return the rows of `anchors` in the order of `epoch`, over all ranks."""
-        return self.plan_epoch(self._stage.seed, epoch).samples
+        return self.plan_epoch(self._stage.seed, epoch, batch=self._lane_batch).samples
 
     def batches(self, epoch: int, start: int) -> Iterator[list[Item]]:
-        """Yield the items of this rank for each step of `epoch`, starting at step `start`."""
+        """Yield the items of this rank for each step of `epoch`, starting at step `start`.
+
+        Meanwhile, the remote shards that come next are downloaded to the cache.
+        """
         if self._stage.data.repeat_after:
             epoch %= self._stage.data.repeat_after
         numbers = self.epoch_order(epoch)
-        for step in range(start, self.steps()):
-            places = stream_order.find_positions(
-                step, self._stage.batch, len(numbers), self._rank, self._world
-            )
-            yield [(epoch, position, int(numbers[position])) for position in places]
+        batch = self._stage.batch
+
+        def list_items(step: int) -> list[Item]:
+            places = stream_order.find_positions(step, batch, len(numbers), self._rank, self._world)
+            return [(epoch, position, int(numbers[position])) for position in places]
+
+        items = map(list_items, range(start, self.steps()))
+        if self.shard_window is None:
+            return items
+        remaining = numbers[start * batch : self.steps() * batch]
+        own = stream_order.select_share(remaining, batch, self._rank, self._world)
+        return self.shard_window.download_ahead(items, own, self._lane_batch, self._world)
 
     def state(self, epoch: int, step: int) -> StreamState:
         """Return the state before `step` of `epoch`, which is the same on every rank."""
@@ -117,14 +129,7 @@ class Clips(VideoDataset):
     def _digest(self) -> str:
         names = [(r.dataset, r.videos) for r in self.readers]
         window = 0 if self.shard_window is None else self.shard_window.size
-        text = repr((names, self._weights, window, self._stage.batch))
-        return hashlib.sha256(text.encode() + self.anchors.tobytes()).hexdigest()[:16]
-
-    def ahead(self, items: Iterator[list[Item]]) -> Iterator[list[Item]]:
-        """Yield `items` while remote shards are downloaded to the cache, one window ahead."""
-        if self.shard_window is None:
-            return items
-        return self.shard_window.download_ahead(items, lambda item: item[2])
+        return self._table.hash_anchors((names, self._weights, window, self._stage.batch))
 
     def sample(self, item: Item) -> Sample:
         """Return the sample of `item`. Raises DataError for a file that does not decode."""
@@ -161,5 +166,5 @@ def needs_flow(stage: Stage, split: Split) -> bool:
 
 def loader(clips: Clips, epoch: int, start: int, workers: int) -> Iterator[Sample]:
     """Yield the batches of `epoch`, starting at step `start`, prefetched by `workers` threads."""
-    items = clips.ahead(clips.batches(epoch, start))
+    items = clips.batches(epoch, start)
     yield from buffers.map_in_order(clips.batch, items, workers, 2 * workers)

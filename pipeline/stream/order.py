@@ -1,4 +1,4 @@
-"""The order of samples in an epoch, which depends only on the seed, the epoch and the data.
+"""The order of samples in an epoch, which depends on the seed, the epoch, the data and the batch.
 
 Each step takes the next `batch` samples, which the ranks share. So steps are the same with any
 number of ranks, threads or workers, and a position in the epoch is a single number.
@@ -12,6 +12,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.errors import DataError, UsageError
+from vsodpipe.stream import lanes
+from vsodpipe.stream.lanes import Blocks
 
 Indices = NDArray[np.int64]
 
@@ -80,7 +82,7 @@ def shuffle_epoch(
     seed: int,
     epoch: int,
     *,
-    blocks: Indices | None = None,
+    blocks: Blocks | None = None,
     window: int = 0,
 ) -> Indices:
     """Return the sample numbers of a shuffled epoch; see `plan_epoch`."""
@@ -94,40 +96,57 @@ def plan_epoch(
     epoch: int,
     *,
     shuffle: bool = True,
-    blocks: Indices | None = None,
+    blocks: Blocks | None = None,
     window: int = 0,
+    batch: int = 0,
+    run: int = 1,
 ) -> EpochPlan:
     """Return the samples of an epoch in order.
 
     A dataset of weight w gives each sample floor(w) times, and a random fraction w - floor(w) of
-    them once more. Without a `window`, all samples are shuffled together. With one, blocks are
-    shuffled (`blocks` gives the block of each sample, its shard), and samples only within `window`
-    consecutive blocks (up to twice as many if they do not divide evenly), so that a reader needs
-    few shards at a time.
+    them once more. Without a `window`, all samples are shuffled together. With one, a reader needs
+    only `window` to twice as many blocks at a time; `blocks` gives the block of each sample, its
+    shard. `lanes` explains `batch` and `run`. Without a `batch`, every rank needs every block: that
+    is the order of runs and loader states that were saved without lanes.
     """
     rng = np.random.default_rng([seed, epoch])
-    total = sum(counts)
-    if all(weight == 1 for weight in weights):
-        numbers: Indices = np.arange(total)
-    else:
-        starts = np.cumsum([0, *counts[:-1]])
-        parts = []
-        for start, count, weight in zip(starts, counts, weights, strict=True):
-            parts += [np.arange(start, start + count)] * int(weight)
-            parts.append(start + rng.permutation(count)[: _count_fraction(count, weight)])
-        numbers = np.concatenate(parts)
+    numbers = None
+    if any(weight != 1 for weight in weights):
+        numbers = _repeat_samples(counts, weights, rng)
+    total = sum(counts) if numbers is None else len(numbers)
     if not shuffle:
-        return EpochPlan(np.arange(len(numbers)), numbers)
-    if window == 0 or blocks is None:
-        indices = rng.permutation(len(numbers))
-        return EpochPlan(indices, numbers[indices])
-    present, block = np.unique(blocks[numbers], return_inverse=True)
+        indices = np.arange(total)
+    elif window == 0 or blocks is None or total == 0:
+        indices = rng.permutation(total)
+    else:
+        used = blocks if numbers is None else blocks[numbers]
+        if batch:
+            indices = lanes.shuffle_in_lanes(used, window, batch, run, rng)
+        else:
+            indices = _shuffle_in_windows(used, window, rng)
+    return EpochPlan(indices, indices if numbers is None else numbers[indices])
+
+
+def _repeat_samples(
+    counts: Sequence[int], weights: Sequence[float], rng: np.random.Generator
+) -> Indices:
+    """Return the sample at each index of the weighted datasets."""
+    starts = np.cumsum([0, *counts[:-1]])
+    parts = []
+    for start, count, weight in zip(starts, counts, weights, strict=True):
+        parts += [np.arange(start, start + count)] * int(weight)
+        parts.append(start + rng.permutation(count)[: _count_fraction(count, weight)])
+    return np.concatenate(parts)
+
+
+def _shuffle_in_windows(blocks: Blocks, window: int, rng: np.random.Generator) -> Indices:
+    """Return an order of the samples in which all of a batch come from the same `window` blocks."""
+    present, block = np.unique(blocks, return_inverse=True)
     place = rng.permutation(len(present))  # of each block
     # windows of equal size: samples of a small last one would be mixed less
     windows = max(1, len(present) // window)
-    number = place * windows // max(1, len(present))
-    indices = np.lexsort((rng.random(len(numbers)), number[block]))
-    return EpochPlan(indices, numbers[indices])
+    number = place * windows // len(present)
+    return np.lexsort((rng.random(len(blocks)), number[block]))
 
 
 def count_steps(samples: int, batch: int, cap: int = 0) -> int:
@@ -153,6 +172,12 @@ def check_ranks(samples: int, batch: int, rank: int, world: int) -> None:
             f"{samples} samples are less than a batch of {batch}, shared by {world} ranks. "
             "Use a smaller batch, or a single rank."
         )
+
+
+def select_share(order: Indices, batch: int, rank: int, world: int) -> Indices:
+    """Return what `rank` takes of the full batches in `order`, one step after another."""
+    steps = len(order) // batch
+    return order[: steps * batch].reshape(steps, world, batch // world)[:, rank].ravel()
 
 
 def find_positions(step: int, batch: int, samples: int, rank: int = 0, world: int = 1) -> range:

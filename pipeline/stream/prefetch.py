@@ -1,10 +1,12 @@
 """Reading remote stores shard by shard: which shard a sample needs, and downloading it ahead."""
 
 import logging
-from collections.abc import Callable, Iterable, Iterator, Sequence
+import math
+from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from typing import TypeVar
+from itertools import pairwise
+from typing import Any, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -13,6 +15,7 @@ from vsodpipe.errors import DataError, RemoteError
 from vsodpipe.models.recipe import Data
 from vsodpipe.redaction import redact
 from vsodpipe.store.reader import Store
+from vsodpipe.stream.lanes import count_lanes
 from vsodpipe.stream.order import REMOTE_WINDOW
 from vsodpipe.stream.readers import Reader, name_stored_array
 
@@ -27,6 +30,13 @@ DOWNLOAD_THREADS = 2
 def is_remote(reader: Reader) -> bool:
     """Return whether this is a store at a URL."""
     return isinstance(reader, Store) and "://" in reader.url
+
+
+def _find_first_uses(shards: NDArray[np.integer[Any]]) -> NDArray[np.intp]:
+    """Return the position at which each of the numbers in `shards` first occurs."""
+    firsts = np.full(shards.max(initial=0) + 1, len(shards))
+    np.minimum.at(firsts, shards, np.arange(len(shards)))
+    return firsts[firsts < len(shards)]
 
 
 class ShardWindow:
@@ -45,16 +55,22 @@ class ShardWindow:
         self.blocks = self._number_shards()
         """The number of each sample's shard, or of its video if files are read."""
 
-    def _number_shards(self) -> NDArray[np.int64]:
-        numbers: dict[tuple[int, ...], int] = {}
-        blocks = []
-        for number, video, frame in self._anchors.tolist():
-            reader = self._readers[number]
-            place: tuple[int, ...] = (video,)
+    def _number_shards(self) -> NDArray[np.int32]:
+        """Return the shard of each sample. Shards are numbered in the order of their first one."""
+        blocks = np.empty(len(self._anchors), np.int32)
+        edges = np.searchsorted(self._anchors[:, 0], np.arange(len(self._readers) + 1))
+        count = 0
+        for reader, (start, end) in zip(self._readers, pairwise(edges), strict=True):
+            videos = self._anchors[start:end, 1]
+            shards: NDArray[np.integer[Any]] = videos
             if isinstance(reader, Store):
-                place = reader.shard_of(int(reader.offsets[video]) + frame)
-            blocks.append(numbers.setdefault((number, *place), len(numbers)))
-        return np.array(blocks)
+                shards = reader.number_shards(reader.offsets[videos] + self._anchors[start:end, 2])
+            used = shards[np.sort(_find_first_uses(shards))]
+            numbers = np.zeros(shards.max(initial=0) + 1, np.int32)
+            numbers[used] = count + np.arange(len(used))
+            blocks[start:end] = numbers[shards]
+            count += len(used)
+        return blocks
 
     def warn_of_small_cache(self) -> None:
         """Warn if the cache is so small that shards will be downloaded several times."""
@@ -62,36 +78,43 @@ class ShardWindow:
             if not isinstance(reader, Store) or reader.cache_bytes is None:
                 continue
             count = sum(group.shards for group in reader.groups)
-            needed = reader.nbytes * min(2 * self.size, count) // count / 2**30
+            shards = 3 * self.size  # two windows are in use, and one is downloaded ahead
+            needed = reader.nbytes * min(shards, count) // count / 2**30
             limit = reader.cache_bytes / 2**30
             if limit < needed:
                 log.warning(
-                    f"{redact(reader.url)}: the cache of {limit:.1f} GB is smaller than two "
+                    f"{redact(reader.url)}: the cache of {limit:.1f} GB is smaller than three "
                     f"windows of shards ({needed:.1f} GB), which will be downloaded several times. "
                     f"Use --cache-size {needed + 0.1:.1f} or more."
                 )
 
     def download_ahead(
-        self, batches: Iterable[list[T]], anchor_of: Callable[[T], int]
+        self, batches: Iterable[list[T]], anchors: NDArray[np.int64], batch: int, world: int
     ) -> Iterator[list[T]]:
-        """Yield `batches` while their remote shards are downloaded, one window ahead."""
+        """Yield the `batches` of a rank while the next remote shards are downloaded.
+
+        Args:
+            batches: Lists of samples, of which only the number matters here.
+            anchors: The anchors of these samples, one after another.
+            batch: The batch size with which the epoch was planned; see `order.plan_epoch`.
+            world: The number of ranks.
+        """
         if not any(map(is_remote, self._readers)):
             yield from batches
             return
-        rest = list(batches)
-        used = np.array([anchor_of(item) for batch in rest for item in batch], np.int64)
-        blocks, first = np.unique(self.blocks[used], return_index=True)
         # the position at which each shard is first needed, the earliest last
-        waiting = sorted(first.tolist(), reverse=True)
-        horizon = self.size * len(used) // max(1, len(blocks))  # samples per window
+        firsts = np.sort(_find_first_uses(self.blocks[anchors]))[::-1]
+        waiting = list(zip(firsts.tolist(), anchors[firsts].tolist(), strict=True))
+        shards_ahead = math.ceil(count_lanes(self.size, batch) / world) if batch else self.size
+        horizon = shards_ahead * len(anchors) // max(1, len(waiting))
         place = 0
         with ThreadPoolExecutor(DOWNLOAD_THREADS, "shards-ahead") as pool:
             try:
-                for batch in rest:
-                    while waiting and waiting[-1] <= place + horizon:
-                        pool.submit(self._download, int(used[waiting.pop()]))
-                    yield batch
-                    place += len(batch)
+                for samples in batches:
+                    while waiting and waiting[-1][0] <= place + horizon:
+                        pool.submit(self._download, waiting.pop()[1])
+                    yield samples
+                    place += len(samples)
             finally:
                 pool.shutdown(cancel_futures=True)
 

@@ -114,12 +114,6 @@ class FileReader:
         return array
 
 
-def find_usable_frames(reader: Reader, labels: bool) -> list[list[bool]]:
-    """Return which frames of each video can be used: those with a mask, or all without `labels`."""
-    videos = range(len(reader.videos))
-    return [reader.annotated(v) if labels else [True] * len(reader.frames(v)) for v in videos]
-
-
 def list_cuts(reader: Reader) -> list[Sequence[int]]:
     """Return the frames of each video that begin a new shot, as far as they are known."""
     if isinstance(reader, FileReader):
@@ -242,7 +236,7 @@ def compose_stored_flow(
     record = store.attributes["flow_vectors"]["record"] or {}
     gap = record.get("gap", 1)
     stride = -gap if record.get("direction") == "backward" else gap
-    shot = find_shot(store.cuts(video), frames[0], len(store.frames(video)))
+    shot = find_shot(store.cuts(video), frames[0], len(store.slice_names(video)))
     for frame, out in zip(frames, flow, strict=True):
         starts = (frame + stride * number for number in range(1, -(-step // gap)))
         further = [start for start in starts if start + stride in shot]

@@ -1,8 +1,10 @@
 """Which samples a dataset has, and which frames each of them takes."""
 
+import hashlib
 import logging
 from collections.abc import Container, Sequence
-from typing import NamedTuple
+from itertools import chain
+from typing import NamedTuple, cast
 
 import numpy as np
 from numpy.typing import NDArray
@@ -12,7 +14,7 @@ from vsodpipe.models.recipe import Data
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import sampling
 from vsodpipe.stream.batch import SampleFrames
-from vsodpipe.stream.readers import Reader, find_usable_frames, list_cuts
+from vsodpipe.stream.readers import Reader, list_cuts
 
 log = logging.getLogger(__name__)
 
@@ -28,6 +30,26 @@ class Visit(NamedTuple):
     """Row of `SampleTable.anchors`."""
     seed: tuple[int, ...]
     """Seed of its random numbers: (seed, epoch, position in the epoch)."""
+
+
+class _UsableFrames:
+    """Which frames of a dataset can be used: those with a mask, or all without `labels`."""
+
+    def __init__(self, reader: Reader, labels: bool) -> None:
+        if isinstance(reader, Store):
+            self._offsets = reader.offsets
+            is_annotated = reader.has("gt")
+        else:
+            by_video = [reader.annotated(video) for video in range(len(reader.videos))]
+            self._offsets = np.cumsum([0, *map(len, by_video)])
+            is_annotated = np.fromiter(chain.from_iterable(by_video), bool)
+        self.flags = np.array(is_annotated) if labels else np.ones(len(is_annotated), bool)
+        """One for each frame of all videos."""
+
+    def select(self, video: int) -> Sequence[bool]:
+        """Return the flags of a video, without copying them."""
+        flags = self.flags.data[self._offsets[video] : self._offsets[video + 1]]
+        return cast(Sequence[bool], flags)
 
 
 class SampleTable:
@@ -54,7 +76,7 @@ class SampleTable:
         self._readers = readers
         self._data = data
         self._held_out = held_out
-        self._valid = [find_usable_frames(reader, data.labels) for reader in readers]
+        self._valid = [_UsableFrames(reader, data.labels) for reader in readers]
         self._cuts = [list_cuts(reader) for reader in readers]
         self.videos = [
             f"{reader.dataset}/{video}"
@@ -63,11 +85,13 @@ class SampleTable:
             if (reader.dataset, video) not in held_out
         ]
         """Names of the videos, as DATASET/VIDEO."""
-        rows = [self._find_anchors(number) for number in range(len(readers))]
-        self.counts = [len(part) for part in rows]
+        starts = [self._find_anchors(number) for number in range(len(readers))]
+        self.counts = [sum(map(len, by_video.values())) for by_video in starts]
         """Number of samples of each dataset."""
-        self.anchors: NDArray[np.int64] = np.array(sum(rows, []), np.int64).reshape(-1, 3)
+        self.anchors = _join_anchors(starts, sum(self.counts))
         """(reader, video, frame) of each sample."""
+        counts = (len(frames) for by_video in starts for frames in by_video.values())
+        self._unused = [video for video, n in zip(self.videos, counts, strict=True) if not n]
         if not len(self.anchors):
             raise self._explain_no_samples()
 
@@ -76,7 +100,7 @@ class SampleTable:
         data = self._data
         rng = sampling.LazyGenerator(*visit.seed)
         number, video, frame = self.anchors[visit.anchor].tolist()
-        valid = self._valid[number][video]
+        valid = self._valid[number].select(video)
         shot = range(len(valid))
         if cuts := self._cuts[number][video]:  # a shot is sampled as if it were the whole video
             shot = sampling.find_shot(cuts, frame, len(valid))
@@ -105,6 +129,12 @@ class SampleTable:
             rng=rng,
         )
 
+    def hash_anchors(self, description: object) -> str:
+        """Return a hash of `description` and of all anchors."""
+        digest = hashlib.sha256(repr(description).encode())
+        digest.update(self.anchors.data)
+        return digest.hexdigest()[:16]
+
     def read_size(self, anchor: int) -> tuple[int, int]:
         """Return the (height, width) of a sample as stored."""
         number, video, _ = self.anchors[anchor].tolist()
@@ -115,34 +145,30 @@ class SampleTable:
 
     def warn_of_unused_videos(self) -> None:
         """Warn if videos give no samples because they have no masks."""
-        names = [
-            [f"{reader.dataset}/{video}" for video in reader.videos] for reader in self._readers
-        ]
-        used = {names[number][video] for number, video, _ in self.anchors.tolist()}
-        unused = [video for video in self.videos if video not in used]
-        if unused:
+        if unused := self._unused:
             remedy = "" if self.frame_step is None else f" {_READ_WITHOUT_MASKS}"
             videos = f"{counted(len(unused), 'video')} without masks"
             log.warning(f"no samples from {videos}: {few(unused)}.{remedy}")
 
-    def _find_anchors(self, number: int) -> list[tuple[int, int, int]]:
-        """Return (reader, video, anchor) of each sample of a dataset."""
+    def _find_anchors(self, number: int) -> dict[int, NDArray[np.int32]]:
+        """Return the anchors in each video of a dataset that is not held out."""
         data = self._data
         reader = self._readers[number]
         candidates = self._valid[number]
-        if self.frame_step is not None and not any(map(any, candidates)):  # unlabelled data
-            candidates = find_usable_frames(reader, labels=False)
+        if self.frame_step is not None and not candidates.flags.any():  # unlabelled data
+            candidates = _UsableFrames(reader, labels=False)
         stride = data.anchor_stride.get(reader.dataset, 1)
-        anchors = []
-        for video, (name, frames) in enumerate(zip(reader.videos, candidates, strict=True)):
+        anchors = {}
+        for video, name in enumerate(reader.videos):
             if (reader.dataset, name) in self._held_out:
                 continue
+            frames = candidates.select(video)
             if data.sample == "group":
                 cuts = self._cuts[number][video]
-                starts = sampling.find_group_starts(frames, data.clip, cuts)[::stride]
+                starts = np.array(sampling.find_group_starts(frames, data.clip, cuts))
             else:
-                starts = sampling.find_anchors(frames, stride)
-            anchors += [(number, video, frame) for frame in starts]
+                starts = np.flatnonzero(frames)
+            anchors[video] = starts[::stride].astype(np.int32)
         return anchors
 
     def _explain_no_samples(self) -> DataError:
@@ -150,3 +176,17 @@ class SampleTable:
             names = ", ".join(reader.dataset for reader in self._readers)
             return DataError(f"{names}: no frame has ground truth to train on.")
         return DataError(f"{few(self.videos)}: no frame has a mask. {_READ_WITHOUT_MASKS}")
+
+
+def _join_anchors(starts: Sequence[dict[int, NDArray[np.int32]]], count: int) -> NDArray[np.int64]:
+    """Return (reader, video, frame) of the `count` anchors in the videos of all readers."""
+    anchors = np.empty((count, 3), np.int64)
+    row = 0
+    for number, by_video in enumerate(starts):
+        for video, frames in by_video.items():
+            part = anchors[row : row + len(frames)]
+            part[:, 0] = number
+            part[:, 1] = video
+            part[:, 2] = frames
+            row += len(frames)
+    return anchors

@@ -38,11 +38,6 @@ def find_shot(cuts: Sequence[int], frame: int, count: int) -> range:
     return range(cuts[after - 1] if after else 0, cuts[after] if after < len(cuts) else count)
 
 
-def find_anchors(annotated: Sequence[bool], stride: int) -> list[int]:
-    """Return every `stride`-th annotated frame: the frames at which clips may start."""
-    return [index for index, has in enumerate(annotated) if has][::stride]
-
-
 def sample_training_clip(
     annotated: Sequence[bool], anchor: int, length: int, steps: Sequence[int], rng: LazyGenerator
 ) -> ClipFrames:

@@ -12,6 +12,7 @@ from vsodpipe.pack import fit
 from vsodpipe.resolve import names, stores
 from vsodpipe.store.reader import Store
 from vsodpipe.store.view import StoreView
+from vsodpipe.stream import packed, selection
 from vsodpipe.stream.readers import FileReader, Reader
 
 Place = str | os.PathLike[str]
@@ -45,6 +46,22 @@ def open_readers(source: Place | Store | Sequence[Any], split: str | None = None
     if not chosen:
         raise UsageError(f"split={split!r}: {title} holds only {listed}.")
     return chosen
+
+
+def open_with_keys(
+    source: Place | Store | Sequence[Any], split: str | None, keys: Sequence[str] | None, flow: str
+) -> tuple[list[Reader], tuple[str, ...]]:
+    """Return readers that have `keys`, with flow in the form `flow`, and the keys to read.
+
+    Raises the errors of `open_readers`, `selection.choose_keys` and `check_current`.
+    """
+    readers = open_readers(source, split)
+    if flow == "vectors" and selection.may_read_flow(keys):
+        check_current(readers, with_flow=False)
+        readers = [packed.choose_vectors(reader) for reader in readers]
+    chosen_keys = selection.choose_keys(readers, keys, flow)
+    check_current(readers, with_flow="flow" in chosen_keys)
+    return readers, chosen_keys
 
 
 def check_current(readers: Sequence[Reader], *, with_flow: bool) -> None:

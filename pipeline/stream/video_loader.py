@@ -26,7 +26,8 @@ class VideoLoader:
 
     Order and augmentation depend only on the seed, the epoch and the position, not on the number of
     threads or ranks. Each loop over the loader is the next epoch. After `load_state_dict`, loading
-    continues with the next batch.
+    continues with the next batch. From a remote store with a cache, each of up to 8 nodes downloads
+    only its share of a shuffled epoch.
 
     Args:
         dataset: The samples.
@@ -88,6 +89,8 @@ class VideoLoader:
         self._is_epoch_set = False
         """Whether `set_epoch` has named the epoch of the next loop."""
         self._has_warned = False
+        self._has_lanes = True
+        """False after a state that was saved without lanes, whose order is kept; see `lanes`."""
         if (world_size is not None and rank is not None) or _is_distributed():
             self._check_ranks()
 
@@ -184,10 +187,11 @@ class VideoLoader:
         self._is_restored = False
         self._is_epoch_set = False
         epoch = self._epoch
-        places = [self._find_positions(step) for step in range(self._step, len(self))]
-        batches = self._plan_batches(epoch, places)
+        steps = range(self._step, len(self))
+        batches = self._plan_batches(epoch, steps)
         ahead = buffers.map_in_order(self._read_batch, batches, self.threads, 2 * self.threads)
-        for positions, (indices, frames) in zip(places, ahead, strict=True):
+        for step, (indices, frames) in zip(steps, ahead, strict=True):
+            positions = self._find_positions(step)
             # threads read, but transforms run here, as they share the global random generators
             seeds = [(self.seed, epoch, position) for position in positions]
             batch = self._collate(self._transform_batch(indices, frames, seeds), positions)
@@ -204,8 +208,9 @@ class VideoLoader:
         share = -(-count // self.world_size)
         return range(start + self.rank * share, start + (self.rank + 1) * share)
 
-    def _plan_batches(self, epoch: int, places: list[range]) -> Iterable[list[int]]:
-        """Return the dataset's indices for each range of positions."""
+    def _plan_batches(self, epoch: int, steps: range) -> Iterable[list[int]]:
+        """Return the dataset's indices that this rank takes in each of `steps`."""
+        places = map(self._find_positions, steps)
         dataset = self.dataset
         count = len(dataset)
         if dataset.overrides("__len__"):  # the subclass knows what its indices mean
@@ -213,7 +218,8 @@ class VideoLoader:
             if self.shuffle:
                 order = stream_order.shuffle_epoch([count], [1.0], self.seed, epoch)
             return ([int(order[position % count]) for position in part] for part in places)
-        plan = dataset.plan_epoch(self.seed, epoch, shuffle=self.shuffle)
+        lane_batch = self.batch_size if self.shuffle and self._has_lanes else 0
+        plan = dataset.plan_epoch(self.seed, epoch, shuffle=self.shuffle, batch=lane_batch)
 
         def make_index(position: int) -> SampleIndex:
             index = SampleIndex(plan.indices[position % count])
@@ -223,7 +229,9 @@ class VideoLoader:
         batches: Iterable[list[Any]] = ([*map(make_index, part)] for part in places)
         if dataset.shard_window is None:
             return batches
-        return dataset.shard_window.download_ahead(batches, lambda index: index.visit.anchor)
+        remaining = plan.samples[steps.start * self.batch_size :]
+        own = stream_order.select_share(remaining, self.batch_size, self.rank, self.world_size)
+        return dataset.shard_window.download_ahead(batches, own, lane_batch, self.world_size)
 
     def _read_batch(self, indices: list[int]) -> tuple[list[int], list[Batch] | None]:
         """Read a batch in a thread; return `indices`, and their samples before the transform.
@@ -274,7 +282,8 @@ class VideoLoader:
         """
         at_end = self._step >= len(self) > 0
         position = {"epoch": self._epoch + at_end, "step": 0 if at_end else self._step}
-        return {**self._describe_order(), **position, "at_last_batch": at_end}
+        details = {"at_last_batch": at_end, "has_lanes": self._has_lanes}
+        return {**self._describe_order(), **position, **details}
 
     def load_state_dict(self, state: Mapping[str, Any]) -> None:
         """Continue at the position in `state`, with any number of ranks.
@@ -292,6 +301,7 @@ class VideoLoader:
             )
         for name in ("epoch", "step"):
             check_whole(f"state[{name!r}]", state.get(name), 0)
+        self._has_lanes = bool(state.get("has_lanes"))
         self._epoch = int(state["epoch"])
         self._step = int(state["step"])
         if state.get("at_last_batch") and self._epoch and not self._step:

@@ -184,9 +184,11 @@ def open_clips(
     *,
     encoder: torch.nn.Module | None = None,
     avoid_stores: bool = False,
+    has_lanes: bool = True,
 ) -> Clips:
-    """Return the training clips of this rank; `stores.open_readers` explains the keyword arguments.
+    """Return the training clips of this rank.
 
+    `stores.open_readers` and `Clips` explain the keyword arguments.
     For a GPU they stay uint8 until they are on the device, which saves three quarters of the copy.
     """
     if job.device != "cpu" and stage.data.without_flow != "zero":
@@ -220,6 +222,7 @@ def open_clips(
         rank=ranks.rank,
         world=ranks.world,
         held_out=data.held_out,
+        has_lanes=has_lanes,
     )
 
 

@@ -132,6 +132,7 @@ def _open_clips(
         reporter,
         encoder=initial_weights.build_encoder(job, number, saved) if stage.data.features else None,
         avoid_stores=stage.name in began_with_files,
+        has_lanes=saved is None or bool(saved.provenance.get("has_lanes")),
     )
 
 
@@ -223,7 +224,9 @@ def _run_stages(runs: Sequence[StageRun], position: Position, state: TrainState)
         lines = train_data.describe_data(run.stage, run.data)
         for line in (*lines, *stores.describe_readers(run.stage, run.clips.readers)):
             run.reporter.say(line)
-        train_data.report_masks(run.stage, run.clips, run.data, run.reporter)
+        stores.warn_of_narrow_batch_norm(run, state.network)
+        if job.ranks.is_main:
+            train_data.report_masks(run.stage, run.clips, run.data, run.reporter)
         _run_stage(run, position, state)
 
 

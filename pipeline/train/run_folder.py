@@ -167,6 +167,7 @@ def build_provenance(
         "trained_on": trained_on,
         "frames_and_masks": _hash_frames_and_masks(job.source, selections),
         "stores": describe_stores(clips),
+        "has_lanes": True,
         "stages_from_files": [
             stage.name
             for stage, part in zip(job.stages, clips, strict=True)

@@ -1,5 +1,6 @@
 """Where a stage reads its data: image files, a store that fits, or one that is packed for it."""
 
+import math
 from contextlib import suppress
 from pathlib import Path
 
@@ -14,8 +15,10 @@ from vsodpipe.pack import job as pack_job
 from vsodpipe.pack.features.add_features import add_features
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
+from vsodpipe.stream.order import REMOTE_WINDOW
 from vsodpipe.stream.readers import FileReader, Reader
 from vsodpipe.train.run_folder import Job
+from vsodpipe.train.stage_run import StageRun
 
 
 def open_readers(
@@ -58,6 +61,24 @@ def describe_readers(stage: Stage, readers: tuple[Reader, ...]) -> list[str]:
     urls = [reader.url for reader in readers if isinstance(reader, Store)]
     names = ", ".join(url if "://" in url else str(shorten_path(Path(url))) for url in urls)
     return [f"stage {stage.name}: streams from {names}"] if urls else []
+
+
+def warn_of_narrow_batch_norm(run: StageRun, network: nn.Module) -> None:
+    """Warn if batch norm sees few videos, because a micro-batch spans few lanes; see `lanes`."""
+    window = run.clips.shard_window
+    kinds = (nn.BatchNorm1d, nn.BatchNorm2d, nn.BatchNorm3d)
+    has_batch_norm = any(isinstance(part, kinds) and part.training for part in network.modules())
+    if window is None or not run.provenance.get("has_lanes") or not has_batch_norm:
+        return
+    parts = run.job.ranks.world * run.stage.accumulate
+    shards = max(2, 2 * window.size // parts)
+    enough = min(REMOTE_WINDOW, run.stage.batch // parts)
+    if parts > 1 and shards < enough:
+        run.reporter.warn(
+            f"stage {run.stage.name}: batch norm sees few videos, as each micro-batch comes from "
+            f"{shards} shards. For {enough}, start a run with "
+            f"--set data.window={math.ceil(enough * parts / 2)}."
+        )
 
 
 def _find_store(job: Job, stage: Stage, source: Source, split: Split) -> Store | None:

@@ -132,7 +132,7 @@ def test_a_remote_store_gives_the_samples_of_the_local_one(
         assert folder.is_dir() == cached and not caplog.records
         small = {"cache": folder if cached else None, "cache_bytes": 1000}
         loader.Clips([readers.open_reader(far, "TINY_train", "store", **small)], stage)
-        said = ["smaller than two windows" in record.getMessage() for record in caplog.records]
+        said = ["smaller than three windows" in record.getMessage() for record in caplog.records]
         assert said == [True] * cached
     finally:
         system.rm("memory://far", recursive=True)

@@ -6,7 +6,9 @@ import signal
 import tomllib
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
+import numpy as np
 import pytest
 import torch
 
@@ -20,8 +22,11 @@ from vsodpipe.models import checkpoint, recipe
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.recipe import Optim
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.stream import lanes, order
+from vsodpipe.stream.loader import Clips
+from vsodpipe.stream.readers import FileReader
 from vsodpipe.train import loop as train_loop
-from vsodpipe.train import run_folder
+from vsodpipe.train import run_folder, stores
 
 
 def losses(run: Path) -> list[float]:
@@ -382,3 +387,53 @@ def test_a_pickle_is_not_executed(tmp_path: Path) -> None:
     with pytest.raises(WeightsError):
         checkpoint.read(tmp_path / "trap.pt", NETWORK)
     assert not (tmp_path / "executed").exists()
+
+
+@pytest.mark.parametrize("has_lanes", [True, False])
+def test_a_run_keeps_the_order_that_it_began_with(
+    source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, has_lanes: bool
+) -> None:
+    begun = job(source, tmp_path / "run", "data.window=2")
+    provenance = run_folder.build_provenance
+    frames = []
+
+    def killed(*_: object) -> float:
+        raise KeyboardInterrupt
+
+    def build_provenance(*arguments):
+        return {k: v for k, v in provenance(*arguments).items() if has_lanes or k != "has_lanes"}
+
+    def note_frames(job, state, batch, position):
+        frames.extend(key[1:] for key in batch["key"])
+        return real(job, state, batch, position)
+
+    real = train_loop.train_step
+    monkeypatch.setattr(run_folder, "build_provenance", build_provenance)
+    monkeypatch.setattr(train_loop, "train_step", killed)
+    with pytest.raises(KeyboardInterrupt):
+        train_loop.train(begun, Reporter(quiet=True))
+    monkeypatch.setattr(train_loop, "train_step", note_frames)
+    train_loop.train(begun, Reporter(quiet=True), resume=True)
+    videos = source.split("TINY_train").videos
+    names = [(video.name, frame.name) for video in videos for frame in video.frames]
+    blocks = np.repeat(np.arange(len(videos)), [len(video.frames) for video in videos])
+    options = {"blocks": blocks, "window": 2, "batch": 2 * has_lanes, "run": lanes.CLIP_RUN}
+    plan = order.plan_epoch([9], [1], 0, 0, **options)
+    assert frames == [names[number] for number in plan.samples[:8]]
+
+
+@pytest.mark.parametrize("window, warns", [(2, True), (8, False), (0, False)])
+def test_batch_norm_on_few_lanes_gets_a_warning(source: Source, tmp_path: Path, window, warns):
+    settings = job(source, tmp_path, f"data.window={window}", "batch=16", "accumulate=2")
+    (stage,) = settings.stages
+    warnings: list[str] = []
+    run = SimpleNamespace(
+        job=settings,
+        stage=stage,
+        clips=Clips([FileReader(source, source.split("TINY_train"))], stage),
+        provenance={"has_lanes": True},
+        reporter=SimpleNamespace(warn=warnings.append),
+    )
+    for network in (torch.nn.BatchNorm2d(1), torch.nn.Conv2d(1, 1, 1)):
+        stores.warn_of_narrow_batch_norm(run, network)
+    assert [line.endswith("--set data.window=8.") for line in warnings] == [True] * warns

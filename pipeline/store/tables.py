@@ -1,0 +1,170 @@
+"""What a store says about its videos and frames, without reading a pixel.
+
+A store may have millions of frames, so whatever is kept for each of them is in an array.
+"""
+
+from collections.abc import Sequence
+
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe.store import schema
+from vsodpipe.store.frame_names import FrameNames
+
+
+class StoreTables:
+    """The attributes and tables of the store at `url`; `Store` explains the arguments of methods.
+
+    Raises DataError if they are inconsistent.
+    """
+
+    def __init__(self, url: str, about: schema.Attributes, tables: schema.Tables) -> None:
+        self.url = url
+        self.attributes = about.model_dump(mode="json")
+        self.dataset = about.dataset
+        """Name of the dataset, such as DAVIS_train."""
+        self.fingerprint = about.fingerprint
+        """Hash of the content."""
+        self.arrays = about.arrays
+        """Names of the pixel arrays."""
+        self._renders_flow = about.renders_flow_images
+        self.flow_error = about.flow_vectors.max_error
+        """With lossy flow: no vector is further from the computed one, in stored pixels."""
+        self.groups = about.groups
+        """Size, number of frames and shards of each group."""
+        self.videos = list(about.videos)
+        """Names of the videos, in order."""
+        self.offsets: NDArray[np.int64] = tables["video_offset"]
+        """Video v has the frames `offsets[v]` to `offsets[v + 1] - 1`."""
+        edges = [self.offsets[0], self.offsets[-1]]
+        if edges != [0, about.frames] or (np.diff(self.offsets) <= 0).any():
+            raise schema.corrupt(self.url, "invalid offsets of videos")
+        self._cut = tables.get("cut")
+        self._sizes = tables["video_size"]
+        self._numbers = tables["source_frame"]
+        self._crc = tables["stored_crc32c"]
+        self.source_crc32c: NDArray[np.uint32] = tables["source_crc32c"]
+        """CRC-32C of the source files, (frames, arrays)."""
+        self._names = FrameNames(tables["frame_name"])
+        try:
+            self._names.check()
+        except ValueError as error:
+            raise schema.corrupt(self.url, str(error)) from error
+        self._has = {a: tables[f"has_{a}"] for a in self.arrays if a != "img"}
+        self._has["img"] = np.ones(len(self._names), bool)
+        self._group, self._row = self._locate_frames(tables)
+
+    def checksums(self, key: str) -> NDArray[np.uint32]:
+        """Return the CRC-32C of each stored frame of array `key`."""
+        return np.asarray(self._crc[:, self.arrays.index(key)], np.uint32)
+
+    def _locate_frames(self, tables: schema.Tables) -> tuple[NDArray[np.int32], NDArray[np.int32]]:
+        """Return the group of each frame, and its row there."""
+        group = np.zeros(len(self), np.int32)
+        if len(self.groups) == 1 and not self.groups[0].path:
+            return group, np.arange(len(self), dtype=np.int32)
+        row = np.zeros(len(self), np.int32)
+        orders = [tables[g.named("order")] if g.path else np.arange(g.frames) for g in self.groups]
+        if (np.sort(np.concatenate(orders)) != np.arange(len(self))).any():
+            raise schema.corrupt(self.url, "invalid order of frames")
+        for number, order in enumerate(orders):
+            group[order] = number
+            row[order] = np.arange(len(order))
+        return group, row
+
+    def __len__(self) -> int:
+        return len(self._names)
+
+    @property
+    def nbytes(self) -> int:
+        """Size of all shards in bytes."""
+        return sum(sum(sizes) for group in self.groups for sizes in group.bytes.values())
+
+    @property
+    def stored(self) -> tuple[int, int]:
+        """Stored (height, width) in pixels; the minimum of each if the sizes differ."""
+        heights, widths = zip(*(group.size for group in self.groups), strict=True)
+        return min(heights), min(widths)
+
+    def stored_size(self, index: int) -> tuple[int, int]:
+        """Return the stored (height, width) of frame `index`."""
+        return self.groups[self._group[index]].size
+
+    def frames(self, video: int) -> list[str]:
+        """Return the names of a video's frames."""
+        return list(self.slice_names(video))
+
+    def slice_names(self, video: int) -> FrameNames:
+        """Return the names of a video's frames, without decoding them yet."""
+        return self._names[self.offsets[video] : self.offsets[video + 1]]
+
+    def numbers(self, video: int) -> list[int]:
+        """Return the frame numbers of a video, which may have gaps."""
+        return [int(n) for n in self._numbers[self.offsets[video] : self.offsets[video + 1]]]
+
+    @property
+    def is_still(self) -> bool:
+        """Whether these are still images: videos of one frame, with zero flow or none."""
+        has_motion = (
+            self.holds("flow") and (self.attributes.get("flow") or {}).get("tail") != "zero"
+        )
+        return not has_motion and len(self) == len(self.videos)
+
+    def holds(self, key: str) -> bool:
+        """Return whether `key` can be read; for `flow`, as vectors or as flow images."""
+        has_flow_images = key == "flow" and "flow_picture" in self.arrays
+        return has_flow_images or self.name_source(key) in self.arrays
+
+    def name_source(self, key: str) -> str:
+        """Return the array that serves `key`: itself, or `flow` if flow images are rendered."""
+        return "flow" if key == "flow_picture" and self._renders_flow else key
+
+    def has(self, key: str) -> NDArray[np.bool_]:
+        """Return whether each frame has `key`."""
+        has = self._has.get(self.name_source(key))
+        return np.broadcast_to(False, len(self)) if has is None else has
+
+    def annotated(self, video: int) -> list[bool]:
+        """Return whether each frame of a video has ground truth."""
+        return self.has("gt")[self.offsets[video] : self.offsets[video + 1]].tolist()
+
+    def cuts(self, video: int) -> list[int]:
+        """Return the frames of a video that begin a new shot."""
+        if self._cut is None:
+            return []
+        later = self._cut[self.offsets[video] + 1 : self.offsets[video + 1]]
+        return [int(frame) + 1 for frame in np.flatnonzero(later)]
+
+    def masked(self) -> list[tuple[int, int]]:
+        """Return the numbers of video and frame of all frames with ground truth."""
+        videos = range(len(self.videos))
+        return [(v, frame) for v in videos for frame, has in enumerate(self.annotated(v)) if has]
+
+    def size(self, video: int) -> tuple[int, int]:
+        """Return the original (height, width) of a video."""
+        height, width = self._sizes[video].tolist()
+        return height, width
+
+    def shard_of(self, index: int) -> tuple[int, int]:
+        """Return the numbers of the size group and of the shard that hold frame `index`."""
+        group = int(self._group[index])
+        return group, int(self._row[index]) // self.groups[group].shard
+
+    def rows(self, video: int, frames: Sequence[int]) -> NDArray[np.int64]:
+        """Return the numbers over all videos of a video's frames. Raises IndexError."""
+        start = int(self.offsets[video])
+        end = int(self.offsets[video + 1])
+        numbers = start + np.asarray(frames, np.int64)
+        if len(numbers) and not start <= numbers.min() <= numbers.max() < end:
+            raise IndexError(f"{self.url}: {self.videos[video]} has {end - start} frames.")
+        return numbers
+
+    def number_shards(self, indices: NDArray[np.int64]) -> NDArray[np.int32]:
+        """Return the shard of each of these frames, numbered over all size groups."""
+        firsts = np.cumsum([0, *(group.shards for group in self.groups)], dtype=np.int32)
+        lengths = np.array([group.shard for group in self.groups], np.int32)
+        groups = self._group[indices]
+        return firsts[groups] + self._row[indices] // lengths[groups]
+
+    def _find_video(self, index: int) -> int:
+        return int(np.searchsorted(self.offsets, index, "right")) - 1
