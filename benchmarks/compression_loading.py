@@ -159,7 +159,7 @@ def compare_threads(stores: dict[str, Store], rounds: int) -> dict[str, float]:
 
     variants = {}
     for name, store in stores.items():
-        dataset = VideoDataset([store] * 3, frames_per_clip=CLIP)  # long enough for a steady rate
+        dataset = VideoDataset(store, frames_per_clip=CLIP)
         for threads in (1, 2):
             loader = VideoLoader(dataset, BATCH, shuffle=True, threads=threads)
             variants[f"{name}, {threads}"] = partial(read_epochs, loader)

@@ -37,8 +37,9 @@ _FINITE_ALPHA = 64
 """With this last byte, every colour of the table reads as an ordinary float, never as NaN."""
 _HUE_STEPS = 16
 """Table entries per degree of hue."""
-_STRIP_PIXELS = 40_000
-"""Pixels that are rendered at a time, so that all steps work in the processor's cache."""
+_STRIP_PIXELS = 150_000
+"""Pixels that are rendered at a time, so that all steps work in the processor's cache. Smaller
+strips are no faster, and make threads wait for the GIL more often."""
 
 
 class Components(NamedTuple):

@@ -146,7 +146,7 @@ def _decode_frame(header: _Header, stream: bytes, out: NDArray[Any]) -> None:
     """Decode the vectors without their corrections."""
     _, height, width = out.shape
     plane = h264.decode_last_frame(stream, (2 * height, width), _DEPTH).planes[0]
-    codes = h264.view_plane(plane, np.uint16)
+    codes = h264.view_plane(plane, np.int16)  # which OpenCV scales faster than uint16
     _scale_into(codes[:height], header.step, header.low_u, out[0])
     _scale_into(codes[height:], header.step, header.low_v, out[1])
 

@@ -172,7 +172,7 @@ def decode_image(chunk: bytes, out: NDArray[Any]) -> None:
         out[...] = cv2.cvtColorTwoPlane(*planes, cv2.COLOR_YUV2RGB_NV12)[:height, :width]
 
 
-def view_plane(plane: VideoPlane, dtype: type[np.unsignedinteger]) -> NDArray[Any]:
+def view_plane(plane: VideoPlane, dtype: type[np.integer]) -> NDArray[Any]:
     """Return the samples of a decoded plane, (H, W), in the decoder's memory."""
     return np.frombuffer(memoryview(plane), dtype).reshape(plane.height, -1)[:, : plane.width]
 
