@@ -262,22 +262,8 @@ def test_trainings_of_the_same_second_have_folders_of_their_own(
         Path("runs", name).mkdir(parents=True)
 
 
-@pytest.mark.slow
-def test_the_network_of_the_demo_beats_trivial_methods(vsodpipe: Run) -> None:
-    code, out, err = vsodpipe("demo", "--json")
-    assert code == 0, err
-    scores = json.loads(out)["scores"]
-    ours = scores.pop("dbsnet (debug)")
-    assert scores.pop("motion")["j_mean"] > 0.7
-    assert scores.pop("objects", {"j_mean": 1})["j_mean"] > 0.8
-    assert ours["j_mean"] > 0.5
-    for row in scores.values():
-        assert ours["jf"] > 1.5 * row["jf"] and ours["j_mean"] > 2 * row["j_mean"]
-        assert ours["mae"] < 0.5 * row["mae"]
-
-
 def test_demo(vsodpipe: Run, made: Path, tmp_path: Path) -> None:
-    """The test above checks its scores."""
+    """`environments/check_demo.py` checks the scores of the whole demo."""
     result = json.loads((made / "printed.json").read_text())
     scores = result["scores"]
     assert set(scores) == {

@@ -52,17 +52,19 @@ def _soft(mask: Mask, video: str, index: int) -> NDArray[np.int64]:
     return np.clip(a + coarse + fine, 0, 255)
 
 
-def predictions(mask: Mask, video: str, index: int) -> dict[str, Map]:
-    """Return all kinds of predictions of the fixture for frame `index` of `video`."""
-    a, exact = _soft(mask, video, index), mask.astype(np.uint8) * 255
-    soft = (14 + (a * (231 - 14) + 127) // 255).astype(np.uint8)
+def make_prediction(kind: str, mask: Mask, video: str, index: int) -> Map:
+    """Return a kind of prediction of the fixture for frame `index` of `video`."""
+    if kind in ("soft", "dim", "hard"):
+        a = _soft(mask, video, index)
+        if kind == "dim":
+            return ((a * 170 + 127) // 255).astype(np.uint8)
+        soft = (14 + (a * (231 - 14) + 127) // 255).astype(np.uint8)
+        return soft if kind == "soft" else (soft >= 128).astype(np.uint8) * 255
+    exact = mask.astype(np.uint8) * 255
     return {
-        "soft": soft,
-        "dim": ((a * 170 + 127) // 255).astype(np.uint8),
-        "hard": (soft >= 128).astype(np.uint8) * 255,
         "exact": exact,
         "zero": np.zeros_like(exact),
         "full": np.full_like(exact, 255),
         "flat": np.full_like(exact, 77),
         "inverted": 255 - exact,
-    }
+    }[kind]

@@ -12,7 +12,7 @@ import torch
 from torch import Tensor, nn
 
 from helpers import TESTS, files_below
-from helpers.predictions import predictions
+from helpers.predictions import make_prediction
 from helpers.slow import slow_except
 from vsodpipe.datasets import masks
 from vsodpipe.datasets.importing.official import import_dataset
@@ -225,7 +225,7 @@ def test_totals_of_real_davis_equal_the_reference(
     for video in source.split("A_test").videos:
         for index, frame in enumerate(video.frames):
             mask = masks.read_mask(source.path(str(frame.gt)), WHITE_ON_BLACK)
-            soft = predictions(mask, video.name, index)["soft"]
+            soft = make_prediction("soft", mask, video.name, index)
             file = tmp_path / "maps/A_test" / video.name / f"{frame.name}.png"
             write_bytes(file, images.encode_png(soft))
     options = {"protocol": protocols.get("davis16"), "frames": frames}

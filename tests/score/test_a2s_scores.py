@@ -9,7 +9,7 @@ import pytest
 from numpy.typing import NDArray
 
 from helpers import TESTS
-from helpers.predictions import predictions
+from helpers.predictions import make_prediction
 from vsodpipe.score.metrics.frame import FrameScores, a2s_f_curve, a2s_scores
 
 FIXTURE = np.load(TESTS / "parity" / "a2s_metrics.npz")
@@ -58,9 +58,9 @@ def test_scores_of_saved_maps(davis: Path) -> None:
     found: dict[str, list[FrameScores]] = {"soft": [], "hard": []}
     for index, path in enumerate(masks):
         raw = cv2.imread(str(path), cv2.IMREAD_GRAYSCALE)
-        made = predictions(raw > 128, "car-shadow", index)
         for kind, scores in found.items():
-            scores.append(a2s_scores(made[kind], raw > 128, stretched=True))
+            prediction = make_prediction(kind, raw > 128, "car-shadow", index)
+            scores.append(a2s_scores(prediction, raw > 128, stretched=True))
     names = ("mae", "fm_max", "fm_adp", "sm", "em_adp", "wfm")
     for kind, scores in found.items():
         expected = [EXPECTED["a2s_flavour"][kind][name] for name in names]

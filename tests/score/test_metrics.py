@@ -12,7 +12,7 @@ from PIL import Image
 
 import helpers
 from helpers import TESTS
-from helpers.predictions import predictions
+from helpers.predictions import make_prediction
 from helpers.slow import slow_except
 from vsodpipe.errors import DataError
 from vsodpipe.score.metrics.boundary import (
@@ -44,7 +44,7 @@ def scores_of(kind: str, videos: tuple[str, ...]) -> dict[str, list[FrameScores]
         for index, path in enumerate(sorted((DAVIS / video).glob("*.png"))):
             with Image.open(path) as image:
                 mask = np.asarray(image) > 128
-            prediction = predictions(mask, video, index)[kind]
+            prediction = make_prediction(kind, mask, video, index)
             digest.update(prediction.tobytes())
             out[video].append(frame_scores(prediction, mask))
         assert digest.hexdigest() == EXPECTED["sha256"][kind][video]
@@ -138,7 +138,7 @@ def test_scores_of_the_matlab_toolboxes(name: str) -> None:
         pytest.skip(f"needs the masks of {video} in {DAVIS}")
     with Image.open(files[int(index)]) as image:
         mask = np.asarray(image) > 128
-    got = frame_scores(predictions(mask, video, int(index))[kind], mask)
+    got = frame_scores(make_prediction(kind, mask, video, int(index)), mask)
     found = {"mae": got.mae, "sm": got.s, "J": got.j, "F": got.f_boundary}
     found |= {"fm_adp": got.f_adaptive, "fm_max": got.f_curve.max(), "em_adp": got.e_adaptive}
     if kind != "dim":  # MATLAB misses equalities of floats there (section 1.6)
