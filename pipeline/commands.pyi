@@ -4,6 +4,24 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any, Literal
 
+def demo(*, out: str | Path = "vsodpipe-demo", quiet: bool = False) -> dict[str, Any]:
+    """Try every step offline on small synthetic clips, in a few minutes.
+
+    Args:
+        out: Output folder.
+        quiet: Print warnings and errors only.
+
+    Returns what `vsodpipe demo --json` prints. Raises VsodpipeError.
+    """
+
+def doctor() -> dict[str, Any]:
+    """Show versions and devices of this machine, and what is missing for which command.
+
+    Args:
+
+    Returns what `vsodpipe doctor --json` prints. Raises VsodpipeError.
+    """
+
 def import_(
     name: str | Path,
     *source: str | Path | Iterable[str | Path],
@@ -147,86 +165,6 @@ def manifest(
     Returns what `vsodpipe manifest --json` prints. Raises VsodpipeError.
     """
 
-def pack(
-    name: str | Path | Iterable[str | Path],
-    *more: str | Path | Iterable[str | Path],
-    format: Literal["zarr", "hdf5"] = "zarr",
-    size: tuple[int, int] | int | str | None = None,
-    compression: Literal["raw", "lossless", "jpeg", "small", "video"] | None = None,
-    flow: Literal["images", "vectors", "both"] | None = None,
-    flow_error: float | None = None,
-    for_: str | Path | None = None,
-    stage: str | Path | None = None,
-    out: str | Path | None = None,
-    remove: str | Path | Iterable[str | Path] | None = None,
-    engine: str | Path | None = None,
-    weights: str | Path | None = None,
-    updates: int | None = None,
-    tolerance: float | None = None,
-    preset: Literal["ultrafast", "fast", "medium"] | None = None,
-    precision: Literal["fp32", "tf32", "bf16", "fp16"] | None = None,
-    batch: int | None = None,
-    compile: bool = False,
-    memory: float | None = None,
-    max_side: int | None = None,
-    occlusion: bool = False,
-    masks: str | Path | None = None,
-    masks_as: Literal["white", "black", "objects", "alpha"] | None = None,
-    stride: int | None = None,
-    fps: float | None = None,
-    skip_bad: bool = False,
-    dry_run: bool = False,
-    cluster: str | Path | None = None,
-    device: str | Iterable[str] = "auto",
-    data: str | Path | None = None,
-    force: bool = False,
-    quiet: bool = False,
-) -> dict[str, Any]:
-    """Pack videos or a dataset, with masks and flow, into a zarr or HDF5 store.
-
-    Args:
-        name: Dataset or manifest; or videos: a file, folder, glob, archive, URL or .txt list.
-        more: More videos.
-        format: Store format.
-        size: Stored size in pixels: N, HEIGHTxWIDTH, 480p, native, or short:N for the short side at
-            the same aspect ratio (default: as in the store, else 384).
-        compression: raw loads fastest; small is jpeg at a lower quality; video is the smallest,
-            with H.264 frames and lossy flow vectors (default: as in the store, else raw).
-        flow: Flow to store; missing images are rendered from the vectors on reading (default: both
-            if it is computed here, else images; with compression video, vectors if any).
-        flow_error: With compression video: largest error of a flow vector, in pixels of the stored
-            size (default: as in the store, else 0.25).
-        for_: Take size and arrays from the recipe of this network, cached features included.
-        stage: With for_: the stage (default: the last that train runs here).
-        out: Path or URL to write (default: DATA/NAME.zarr, where train finds it).
-        remove: Remove a video from the store, which may be the SOURCE; or a list, * is any text.
-        engine: Compute flow while packing: raft_large, raft_small, dis, or your own FILE.py.
-        weights: RAFT weights: a file, which also selects its network, or a name such as C_T_V1.
-        updates: RAFT iterations per frame pair (default: 20).
-        tolerance: Stop RAFT for a pair once an iteration moves its flow by less than this on
-            average, such as 0.1; updates is then the maximum.
-        preset: DIS preset (default: medium).
-        precision: Precision of the convolutions of RAFT (default: fp32).
-        batch: RAFT batch size in frame pairs (default: by device).
-        compile: Use torch.compile for RAFT: slow start, then faster.
-        memory: Limit of RAFT's peak memory, RAM or VRAM (default: what is free).
-        max_side: Compute flow on frames downscaled to this longest side, in pixels.
-        occlusion: Also store occlusion masks (forward-backward consistency).
-        masks: Folder, archive or URL with a folder of masks for each video.
-        masks_as: What counts as foreground in the masks (default: detected).
-        stride: Store every Nth frame of a video.
-        fps: Store at most this many frames per second.
-        skip_bad: List videos that cannot be read, and continue without them.
-        dry_run: Only estimate size and time.
-        cluster: Dask cluster: local:N for N processes, or the tcp:// address of a scheduler.
-        device: auto, cpu, cuda, cuda:1, xpu or mps.
-        data: Data root (default: $VSODPIPE_DATA or ./datasets).
-        force: Replace existing results.
-        quiet: Print warnings and errors only.
-
-    Returns what `vsodpipe pack --json` prints. Raises VsodpipeError.
-    """
-
 def train(
     model: str | Path,
     *,
@@ -275,72 +213,6 @@ def train(
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe train --json` prints. Raises VsodpipeError.
-    """
-
-def run(
-    name: str | Path,
-    source: str | Path | None = None,
-    *,
-    network: str | Path | Iterable[str | Path] | None = None,
-    with_: str | Path | Iterable[str | Path] | None = None,
-    no_objects: bool = False,
-    stage: str | Path | Iterable[str | Path] | None = None,
-    set: str | Path | Iterable[str | Path] | Mapping[str, Any] | None = None,
-    backbone_weights: str | Path | None = None,
-    task: str | Path | None = None,
-    engine: str | Path | None = None,
-    weights: str | Path | None = None,
-    updates: int | None = None,
-    tolerance: float | None = None,
-    preset: Literal["ultrafast", "fast", "medium"] | None = None,
-    precision: Literal["fp32", "tf32", "bf16", "fp16"] | None = None,
-    flow_batch: int | None = None,
-    compile: bool = False,
-    memory: float | None = None,
-    max_side: int | None = None,
-    out: str | Path | None = None,
-    manifests: str | Path = "manifests",
-    dry_run: bool = False,
-    force: bool = False,
-    cluster: str | Path | None = None,
-    device: str | Iterable[str] = "auto",
-    data: str | Path | None = None,
-    quiet: bool = False,
-) -> dict[str, Any]:
-    """Go from a download to a table: import, flow, train, test and compare networks. Of a dataset
-    with only one split, about a fifth of the videos is held out for evaluation.
-
-    Args:
-        name: Dataset (davis; cars for cars_train and cars_test), store or manifest.
-        source: Its downloaded folder or archive, unless it is imported.
-        network: Network to train: a name, a2s-v2, or your FILE.py; or a list (default: dbsnet).
-        with_: Add the training split of another imported dataset, such as duts; or a list.
-        no_objects: Leave out the pretrained network objects and its download.
-        stage: Stage of every network; or a list (default: the full recipe; on a CPU, cpu).
-        set: Change a recipe key of every network, such as epochs=2; or a list.
-        backbone_weights: Backbone weights of every network: imagenet, a FILE, or none (random).
-        task: For a2s-v2: c, d, o or t (default: o for videos, c for still images).
-        engine: Flow engine (default: that of existing flow, else raft_large; dis on a CPU).
-        weights: RAFT weights: a file, which also selects its network, or a name such as C_T_V1.
-        updates: RAFT iterations per frame pair (default: 20).
-        tolerance: Stop RAFT for a pair once an iteration moves its flow by less than this on
-            average, such as 0.1; updates is then the maximum.
-        preset: DIS preset (default: medium).
-        precision: Precision of the convolutions of RAFT (default: fp32).
-        flow_batch: RAFT batch size in frame pairs (default: by device).
-        compile: Use torch.compile for RAFT: slow start, then faster.
-        memory: Limit of RAFT's peak memory, RAM or VRAM (default: what is free).
-        max_side: Compute flow on frames downscaled to this longest side, in pixels.
-        out: Folder for runs, table and report (default: runs/NAME).
-        manifests: Folder for the manifest.
-        dry_run: Only print the plan.
-        force: Replace flow and maps of other settings, but never a run.
-        cluster: Dask cluster: local:N for N processes, or the tcp:// address of a scheduler.
-        device: auto, cpu, cuda, cuda:1, xpu or mps.
-        data: Data root (default: $VSODPIPE_DATA or ./datasets).
-        quiet: Print warnings and errors only.
-
-    Returns what `vsodpipe run --json` prints. Raises VsodpipeError.
     """
 
 def test(
@@ -451,14 +323,118 @@ def trace(path: str | Path) -> dict[str, Any]:
     Returns what `vsodpipe trace --json` prints. Raises VsodpipeError.
     """
 
-def demo(*, out: str | Path = "vsodpipe-demo", quiet: bool = False) -> dict[str, Any]:
-    """Try every step offline on small synthetic clips, in about a minute.
+def pack(
+    name: str | Path | Iterable[str | Path],
+    *more: str | Path | Iterable[str | Path],
+    format: Literal["zarr", "hdf5"] = "zarr",
+    size: tuple[int, int] | int | str | None = None,
+    compression: Literal["raw", "lossless", "jpeg", "small", "video"] | None = None,
+    flow: Literal["images", "vectors", "both"] | None = None,
+    flow_error: float | None = None,
+    for_: str | Path | None = None,
+    stage: str | Path | None = None,
+    out: str | Path | None = None,
+    remove: str | Path | Iterable[str | Path] | None = None,
+    engine: str | Path | None = None,
+    weights: str | Path | None = None,
+    updates: int | None = None,
+    tolerance: float | None = None,
+    preset: Literal["ultrafast", "fast", "medium"] | None = None,
+    precision: Literal["fp32", "tf32", "bf16", "fp16"] | None = None,
+    batch: int | None = None,
+    compile: bool = False,
+    memory: float | None = None,
+    max_side: int | None = None,
+    occlusion: bool = False,
+    masks: str | Path | None = None,
+    masks_as: Literal["white", "black", "objects", "alpha"] | None = None,
+    stride: int | None = None,
+    fps: float | None = None,
+    skip_bad: bool = False,
+    dry_run: bool = False,
+    cluster: str | Path | None = None,
+    device: str | Iterable[str] = "auto",
+    data: str | Path | None = None,
+    force: bool = False,
+    quiet: bool = False,
+) -> dict[str, Any]:
+    """Pack videos or a dataset, with masks and flow, into a zarr or HDF5 store.
 
     Args:
-        out: Output folder.
+        name: Dataset or manifest; or videos: a file, folder, glob, archive, URL or .txt list.
+        more: More videos.
+        format: Store format.
+        size: Stored size in pixels: N, HEIGHTxWIDTH, 480p, native, or short:N for the short side at
+            the same aspect ratio (default: as in the store, else 384).
+        compression: raw loads fastest; small is jpeg at a lower quality; video is the smallest,
+            with H.264 frames and lossy flow vectors (default: as in the store, else raw).
+        flow: Flow to store; missing images are rendered from the vectors on reading (default: both
+            if it is computed here, else images; with compression video, vectors if any).
+        flow_error: With compression video: largest error of a flow vector, in pixels of the stored
+            size (default: as in the store, else 0.25).
+        for_: Take size and arrays from the recipe of this network, cached features included.
+        stage: With for_: the stage (default: the last that train runs here).
+        out: Path or URL to write (default: DATA/NAME.zarr, where train finds it).
+        remove: Remove a video from the store, which may be the SOURCE; or a list, * is any text.
+        engine: Compute flow while packing: raft_large, raft_small, dis, or your own FILE.py.
+        weights: RAFT weights: a file, which also selects its network, or a name such as C_T_V1.
+        updates: RAFT iterations per frame pair (default: 20).
+        tolerance: Stop RAFT for a pair once an iteration moves its flow by less than this on
+            average, such as 0.1; updates is then the maximum.
+        preset: DIS preset (default: medium).
+        precision: Precision of the convolutions of RAFT (default: fp32).
+        batch: RAFT batch size in frame pairs (default: by device).
+        compile: Use torch.compile for RAFT: slow start, then faster.
+        memory: Limit of RAFT's peak memory, RAM or VRAM (default: what is free).
+        max_side: Compute flow on frames downscaled to this longest side, in pixels.
+        occlusion: Also store occlusion masks (forward-backward consistency).
+        masks: Folder, archive or URL with a folder of masks for each video.
+        masks_as: What counts as foreground in the masks (default: detected).
+        stride: Store every Nth frame of a video.
+        fps: Store at most this many frames per second.
+        skip_bad: List videos that cannot be read, and continue without them.
+        dry_run: Only estimate size and time.
+        cluster: Dask cluster: local:N for N processes, or the tcp:// address of a scheduler.
+        device: auto, cpu, cuda, cuda:1, xpu or mps.
+        data: Data root (default: $VSODPIPE_DATA or ./datasets).
+        force: Replace existing results.
         quiet: Print warnings and errors only.
 
-    Returns what `vsodpipe demo --json` prints. Raises VsodpipeError.
+    Returns what `vsodpipe pack --json` prints. Raises VsodpipeError.
+    """
+
+def store(
+    url: str | Path,
+    *,
+    check: bool = False,
+    preview: str | Path | None = None,
+    data: str | Path | None = None,
+    quiet: bool = False,
+) -> dict[str, Any]:
+    """Show the contents of a store, or verify its checksums.
+
+    Args:
+        url: Path or URL of a .zarr or .h5 store.
+        check: Verify all checksums, also those of the source files.
+        preview: Write a contact sheet of its frames: .jpg or .png.
+        data: Data root (default: $VSODPIPE_DATA or ./datasets).
+        quiet: Print warnings and errors only.
+
+    Returns what `vsodpipe store --json` prints. Raises VsodpipeError.
+    """
+
+def unpack(
+    url: str | Path, *, out: str | Path, force: bool = False, quiet: bool = False
+) -> dict[str, Any]:
+    """Turn a store back into image files.
+
+    Args:
+        url: Path or URL of a .zarr or .h5 store.
+        out: Data root to write to.
+        force: Replace existing results.
+        quiet: Print warnings and errors only.
+
+    Returns what `vsodpipe unpack --json` prints. Raises VsodpipeError.
     """
 
 def predict(
@@ -528,25 +504,70 @@ def predict(
     Returns what `vsodpipe predict --json` prints. Raises VsodpipeError.
     """
 
-def doctor() -> dict[str, Any]:
-    """Show versions and devices of this machine, and what is missing for which command.
-
-    Args:
-
-    Returns what `vsodpipe doctor --json` prints. Raises VsodpipeError.
-    """
-
-def download(
-    *names: str | Path | Iterable[str | Path], out: str | Path | None = None, quiet: bool = False
+def run(
+    name: str | Path,
+    source: str | Path | None = None,
+    *,
+    network: str | Path | Iterable[str | Path] | None = None,
+    with_: str | Path | Iterable[str | Path] | None = None,
+    no_objects: bool = False,
+    stage: str | Path | Iterable[str | Path] | None = None,
+    set: str | Path | Iterable[str | Path] | Mapping[str, Any] | None = None,
+    backbone_weights: str | Path | None = None,
+    task: str | Path | None = None,
+    engine: str | Path | None = None,
+    weights: str | Path | None = None,
+    updates: int | None = None,
+    tolerance: float | None = None,
+    preset: Literal["ultrafast", "fast", "medium"] | None = None,
+    precision: Literal["fp32", "tf32", "bf16", "fp16"] | None = None,
+    flow_batch: int | None = None,
+    compile: bool = False,
+    memory: float | None = None,
+    max_side: int | None = None,
+    out: str | Path | None = None,
+    manifests: str | Path = "manifests",
+    dry_run: bool = False,
+    force: bool = False,
+    cluster: str | Path | None = None,
+    device: str | Iterable[str] = "auto",
+    data: str | Path | None = None,
+    quiet: bool = False,
 ) -> dict[str, Any]:
-    """Download pretrained weights in advance, to work offline.
+    """Go from a download to a table: import, flow, train, test and compare networks. Of a dataset
+    with only one split, about a fifth of the videos is held out for evaluation.
 
     Args:
-        names: Networks and flow engines, such as objects, dbsnet, raft_large (default: all).
-        out: Also copy the files to this folder, for an offline machine.
+        name: Dataset (davis; cars for cars_train and cars_test), store or manifest.
+        source: Its downloaded folder or archive, unless it is imported.
+        network: Network to train: a name, a2s-v2, or your FILE.py; or a list (default: dbsnet).
+        with_: Add the training split of another imported dataset, such as duts; or a list.
+        no_objects: Leave out the pretrained network objects and its download.
+        stage: Stage of every network; or a list (default: the full recipe; on a CPU, cpu).
+        set: Change a recipe key of every network, such as epochs=2; or a list.
+        backbone_weights: Backbone weights of every network: imagenet, a FILE, or none (random).
+        task: For a2s-v2: c, d, o or t (default: o for videos, c for still images).
+        engine: Flow engine (default: that of existing flow, else raft_large; dis on a CPU).
+        weights: RAFT weights: a file, which also selects its network, or a name such as C_T_V1.
+        updates: RAFT iterations per frame pair (default: 20).
+        tolerance: Stop RAFT for a pair once an iteration moves its flow by less than this on
+            average, such as 0.1; updates is then the maximum.
+        preset: DIS preset (default: medium).
+        precision: Precision of the convolutions of RAFT (default: fp32).
+        flow_batch: RAFT batch size in frame pairs (default: by device).
+        compile: Use torch.compile for RAFT: slow start, then faster.
+        memory: Limit of RAFT's peak memory, RAM or VRAM (default: what is free).
+        max_side: Compute flow on frames downscaled to this longest side, in pixels.
+        out: Folder for runs, table and report (default: runs/NAME).
+        manifests: Folder for the manifest.
+        dry_run: Only print the plan.
+        force: Replace flow and maps of other settings, but never a run.
+        cluster: Dask cluster: local:N for N processes, or the tcp:// address of a scheduler.
+        device: auto, cpu, cuda, cuda:1, xpu or mps.
+        data: Data root (default: $VSODPIPE_DATA or ./datasets).
         quiet: Print warnings and errors only.
 
-    Returns what `vsodpipe download --json` prints. Raises VsodpipeError.
+    Returns what `vsodpipe run --json` prints. Raises VsodpipeError.
     """
 
 def datasets(
@@ -593,40 +614,6 @@ def stats(
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe stats --json` prints. Raises VsodpipeError.
-    """
-
-def store(
-    url: str | Path,
-    *,
-    check: bool = False,
-    preview: str | Path | None = None,
-    data: str | Path | None = None,
-    quiet: bool = False,
-) -> dict[str, Any]:
-    """Show the contents of a store, or verify its checksums.
-
-    Args:
-        url: Path or URL of a .zarr or .h5 store.
-        check: Verify all checksums, also those of the source files.
-        preview: Write a contact sheet of its frames: .jpg or .png.
-        data: Data root (default: $VSODPIPE_DATA or ./datasets).
-        quiet: Print warnings and errors only.
-
-    Returns what `vsodpipe store --json` prints. Raises VsodpipeError.
-    """
-
-def unpack(
-    url: str | Path, *, out: str | Path, force: bool = False, quiet: bool = False
-) -> dict[str, Any]:
-    """Turn a store back into image files.
-
-    Args:
-        url: Path or URL of a .zarr or .h5 store.
-        out: Data root to write to.
-        force: Replace existing results.
-        quiet: Print warnings and errors only.
-
-    Returns what `vsodpipe unpack --json` prints. Raises VsodpipeError.
     """
 
 def export(
@@ -684,6 +671,19 @@ def inspect(
         network: Python file of your own network, if the run used one.
 
     Returns what `vsodpipe inspect --json` prints. Raises VsodpipeError.
+    """
+
+def download(
+    *names: str | Path | Iterable[str | Path], out: str | Path | None = None, quiet: bool = False
+) -> dict[str, Any]:
+    """Download pretrained weights in advance, to work offline.
+
+    Args:
+        names: Networks and flow engines, such as objects, dbsnet, raft_large (default: all).
+        out: Also copy the files to this folder, for an offline machine.
+        quiet: Print warnings and errors only.
+
+    Returns what `vsodpipe download --json` prints. Raises VsodpipeError.
     """
 
 def pseudo_labels(

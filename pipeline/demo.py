@@ -1,7 +1,7 @@
 """`vsodpipe run` on synthetic clips: flow, manifest, store, training, evaluation, report.
 
 A fish, a car, a kite, an elephant and a boat move through landscapes. Their exact masks and flow
-are known, so the flow engine and the trained network can both be evaluated, offline, in a minute.
+are known, so the flow engine and the trained network can both be evaluated, offline.
 """
 
 import time

@@ -1,4 +1,4 @@
-"""The menu of the site, and pages made from docstrings and from files elsewhere."""
+"""The menu of the site, and pages made from declarations, docstrings and from files elsewhere."""
 
 import posixpath
 import re
@@ -9,6 +9,8 @@ from typing import Any
 from mkdocs.plugins import event_priority
 from mkdocs.structure.files import File, Files
 from mkdocs.structure.pages import Page
+
+import reference
 
 DOCS = Path(__file__).resolve().parents[1]
 ROOT = DOCS.parent
@@ -22,7 +24,10 @@ MENU = {
         *("inference", "evaluation"),
     ),
     "Program and operate": ("python", "examples", "service", "clusters", "reliability"),
-    "Reference": ("results", "published_code", "api/names", "api/modules", "licences", "changelog"),
+    "Reference": (
+        *("commands", "environment", "api/names", "api/modules"),
+        *("results", "published_code", "licences", "changelog"),
+    ),
     "Developers": ("architecture",),
 }
 """All pages in the order in which a newcomer needs them."""
@@ -101,6 +106,8 @@ def on_files(files: Files, config: Any) -> Files:
     names = "".join(f"\n::: vsodpipe.{name}{options}" for name in NAMES.values())
     modules = "".join(f"\n::: vsodpipe.{name}\n" for name in MODULES)
     pages = {
+        "commands.md": reference.format_commands(),
+        "environment.md": reference.format_environment(),
         "api/names.md": f"# import vsodpipe\n{names}",
         "api/modules.md": f"# Other modules\n{modules}",
         **{page: (ROOT / file).read_text(encoding="utf-8") for file, page in ELSEWHERE.items()},
@@ -123,6 +130,8 @@ def on_page_markdown(markdown: str, page: Page, config: Any, files: Files) -> st
             there, anchor = "api/names.md", f"#vsodpipe.{NAMES[file]}"
         elif get_module_name(file) in MODULES:
             there, anchor = "api/modules.md", f"#vsodpipe.{get_module_name(file)}"
+        elif file == "pipeline/environment.py":
+            there = "environment.md"
         elif file in ELSEWHERE:
             there = ELSEWHERE[file]
         elif file.startswith("docs/"):

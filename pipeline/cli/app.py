@@ -27,13 +27,15 @@ from vsodpipe.runtime.tables import print_tables
 Function = TypeVar("Function", bound=Callable[..., Any])
 
 GROUPS = {
-    "From videos to a trained network": ("import", "flow", "manifest", "pack", "train", "run"),
+    "Try it": ("demo", "doctor"),
+    "From videos to a trained network": ("import", "flow", "manifest", "train"),
     "Evaluate": ("test", "eval", "report", "trace"),
-    "Try it": ("demo", "predict", "serve", "doctor", "download"),
-    "More on data": ("datasets", "stats", "store", "unpack", "export", "synthetic"),
-    "More on networks": ("recipe", "inspect", "pseudo-labels"),
+    "Stream from a store": ("pack", "store", "unpack"),
+    "Several steps at once": ("predict", "run", "serve"),
+    "More on data": ("datasets", "stats", "export", "synthetic"),
+    "More on networks": ("recipe", "inspect", "download", "pseudo-labels"),
 }
-"""The commands as listed by --help."""
+"""The commands as listed by --help, in the order of the README and the tutorial."""
 
 outcome_receiver: ContextVar[Callable[[Outcome, Reporter], None] | None] = ContextVar(
     "outcome_receiver", default=None

@@ -14,6 +14,8 @@ from pathlib import Path
 
 import typer
 
+from vsodpipe import environment
+
 Completion = Callable[[typer.Context, str], list[str]]
 
 RAFT_WEIGHTS = {
@@ -119,4 +121,4 @@ suggest_metrics = make_completer(lambda _: _import_names("score.protocols", "MET
 
 def _find_data_root(ctx: typer.Context) -> Path:
     folder = ctx.params.get("data")
-    return Path(folder or os.environ.get("VSODPIPE_DATA") or "datasets").expanduser()
+    return Path(folder or environment.DATA.read() or "datasets").expanduser()

@@ -37,8 +37,11 @@ class Command(TyperCommand):
                 parameter.metavar = parameter.metavar or str(parameter.name).upper()
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
-        arguments = [_format_argument(p) for p in self.params if _is_argument(p)]
-        print_page(self, ctx, " ".join(arguments), {})
+        print_page(self, ctx, self.format_arguments(), {})
+
+    def format_arguments(self) -> str:
+        """Return the arguments as the usage line shows them."""
+        return " ".join(_format_argument(p) for p in self.params if _is_argument(p))
 
 
 def print_page(command: Any, ctx: Any, usage: str, sections: Mapping[str, Sequence[Row]]) -> None:
@@ -46,7 +49,7 @@ def print_page(command: Any, ctx: Any, usage: str, sections: Mapping[str, Sequen
 
     `usage` follows `[OPTIONS]` in the first line. `sections` come before those of the parameters.
     """
-    sections = {**sections, **_describe_parameters(command, ctx)}
+    sections = {**sections, **describe_parameters(command, ctx)}
     width = max(len(term) for rows in sections.values() for term, _ in rows)
     console = Console(markup=False, highlight=False, emoji=False)
     usage = f"Usage: {ctx.command_path} [OPTIONS] {usage}".rstrip()
@@ -63,7 +66,7 @@ def print_page(command: Any, ctx: Any, usage: str, sections: Mapping[str, Sequen
         console.print(f"\n {command.epilog}", soft_wrap=True)
 
 
-def _describe_parameters(command: Any, ctx: Any) -> dict[str, list[Row]]:
+def describe_parameters(command: Any, ctx: Any) -> dict[str, list[Row]]:
     """Return the rows of the arguments and options by the titles of their sections."""
     annotations = get_type_hints(command.callback)
     sections: dict[str, list[Row]] = {"Arguments": [], "Options": []}

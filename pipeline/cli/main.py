@@ -1,6 +1,5 @@
 """Run the command line and turn errors into one line on stderr."""
 
-import os
 import signal
 import sys
 import traceback
@@ -8,6 +7,7 @@ from typing import Any, NoReturn
 
 import typer
 
+from vsodpipe import environment
 from vsodpipe.cli import data, download, predict, run, score, stats, store, train  # noqa: F401  (register commands)
 from vsodpipe.cli.app import app
 from vsodpipe.errors import VsodpipeError, unwritable
@@ -61,7 +61,7 @@ def _run_command() -> tuple[int, str]:
         code = unwritable("", error).exit_code
         return code, f"{error.filename or 'a file'}: {error.strerror or error}."
     except Exception as error:
-        if os.environ.get("VSODPIPE_DEBUG"):
+        if environment.DEBUG.read():
             traceback.print_exc()
         return 1, _describe_unexpected_error(error)
     return INTERRUPTED if code == 130 else (code, "")

@@ -165,7 +165,7 @@ def demo(
     *,
     reporter: Reporter,
 ) -> Outcome:
-    """Try every step offline on small synthetic clips, in about a minute."""
+    """Try every step offline on small synthetic clips, in a few minutes."""
     from vsodpipe import demo as tour
 
     return tour.run(out, reporter)

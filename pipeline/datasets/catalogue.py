@@ -12,6 +12,7 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
+from vsodpipe import environment
 from vsodpipe.datasets import flat, folders, frame_names
 from vsodpipe.datasets.card import PRIVATE_FOLDER, Card, find_card, find_card_among, load_cards
 from vsodpipe.datasets.folders import NAMES, is_folder, list_entries, list_images
@@ -159,8 +160,8 @@ def data_root(data: Path | None) -> Path:
     """Return the data root: `data`, else $VSODPIPE_DATA, else ./datasets."""
     if data is not None:
         return data
-    configured = os.environ.get("VSODPIPE_DATA") or "datasets"
-    check_local("VSODPIPE_DATA", configured, KEEP_DATA_ROOT_LOCAL)
+    configured = environment.DATA.read() or "datasets"
+    check_local(environment.DATA.name, configured, KEEP_DATA_ROOT_LOCAL)
     return Path(configured).expanduser()
 
 

@@ -16,6 +16,7 @@ from contextlib import closing, suppress
 from itertools import islice, tee
 from pathlib import Path
 
+from vsodpipe import environment
 from vsodpipe.io.files import make_read_error
 
 Stamp = list[int]
@@ -105,7 +106,7 @@ def _hash_file(file: Path | str) -> str:
 
 def locate_cache() -> Path:
     """Return the folder of vsodpipe in the user's cache; it may not exist yet."""
-    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "vsodpipe"
+    return Path(environment.CACHE_HOME.read() or Path.home() / ".cache") / "vsodpipe"
 
 
 def _open_cache() -> sqlite3.Connection:

@@ -6,7 +6,6 @@ there is no such file, RefusedError if the server refuses, and RemoteError if it
 
 import glob
 import io
-import os
 import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -18,6 +17,7 @@ from urllib.parse import urlsplit
 
 import fsspec
 
+from vsodpipe import environment
 from vsodpipe.errors import (
     DataError,
     MissingFileError,
@@ -94,7 +94,7 @@ def join_url(url: str, name: str) -> str:
 
 def read_token() -> str | None:
     """Return VSODPIPE_TOKEN, None if it is not set. Raises UsageError if it is invalid."""
-    secret = os.environ.get("VSODPIPE_TOKEN") or None
+    secret = environment.TOKEN.read() or None
     if secret is not None and not (secret.isascii() and secret.isprintable()):
         raise UsageError("VSODPIPE_TOKEN: expected printable ASCII characters.")
     return secret
@@ -105,7 +105,7 @@ def get_storage_options(url: str) -> dict[str, Any]:
 
     VSODPIPE_TOKEN is only sent to the scheme, host and port of VSODPIPE_SERVER.
     """
-    server = os.environ.get("VSODPIPE_SERVER", "")
+    server = environment.SERVER.read()
     if not is_web_url(server) or _parse_origin(server) != _parse_origin(url):
         return {}
     secret = read_token()

@@ -1,8 +1,8 @@
 """Describe the failure of one network, which must not end the comparison of the others."""
 
-import os
 import traceback
 
+from vsodpipe import environment
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.runtime import own_code
 
@@ -11,7 +11,7 @@ def describe_failure(error: Exception) -> str:
     """Return the cause in one line, with its place if that is in the user's own code."""
     reason = str(error)
     if not isinstance(error, VsodpipeError):
-        if os.environ.get("VSODPIPE_DEBUG"):
+        if environment.DEBUG.read():
             traceback.print_exception(error)
         reason = f"{type(error).__name__}: {error} (VSODPIPE_DEBUG=1 shows the traceback)."
         if place := own_code.locate_error(error):

@@ -17,6 +17,7 @@ from rich.console import Console
 from rich.markup import escape
 from rich.text import Text
 
+from vsodpipe import environment
 from vsodpipe.redaction import redact
 
 FIRST_PLAIN_SECONDS = 2.0
@@ -100,7 +101,7 @@ class Reporter:
         self.console = Console(
             stderr=not self._notebook, highlight=False, soft_wrap=True, force_jupyter=False
         )
-        self._json = os.environ.get("VSODPIPE_PROGRESS") == "json"
+        self._json = environment.PROGRESS.read() == "json"
 
     def say(self, text: str) -> None:
         """Print a line, unless quiet."""

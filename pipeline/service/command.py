@@ -9,6 +9,7 @@ from typing import Annotated, Any
 import typer
 from typer import Option
 
+from vsodpipe import environment
 from vsodpipe.cli.app import DataOption, app, print_outcome
 from vsodpipe.cli.parameters import get_json_name
 from vsodpipe.errors import UsageError, unknown
@@ -21,7 +22,7 @@ ServerOption = Annotated[
     Option(
         "--server",
         metavar="URL",
-        envvar="VSODPIPE_SERVER",
+        envvar=environment.SERVER.name,
         show_envvar=False,
         help="Run on the vsodpipe serve at http://HOST:PORT (default: $VSODPIPE_SERVER).",
     ),

@@ -14,7 +14,9 @@ import pytest
 import typer
 
 from helpers import ROOT
+from vsodpipe import environment
 from vsodpipe.__main__ import app
+from vsodpipe.cli.app import GROUPS
 
 UsageError = typer.BadParameter.__mro__[1]  # of the click that typer brings along
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
@@ -133,6 +135,27 @@ def test_pages_named_in_the_source_exist() -> None:
                     assert (ROOT / page).is_file(), f"{file.relative_to(ROOT)} names {page}"
 
 
+def test_every_environment_variable_is_declared() -> None:
+    """Or the reference would lack it. torchrun and `serve` set the others for their processes."""
+    read = re.compile(r'(?:environ\.get\(|environ\[|getenv\(|envvar=)"(\w+)"|\b(VSODPIPE_[A-Z_]+)')
+    found = {
+        "".join(names)
+        for folder in ("pipeline", "flows", "models")
+        for file in (ROOT / folder).rglob("*.py")
+        for names in read.findall(file.read_text(encoding="utf-8"))
+    }
+    found -= {
+        "RANK",
+        "LOCAL_RANK",
+        "WORLD_SIZE",
+        "LOCAL_WORLD_SIZE",
+        "GROUP_RANK",
+        "VSODPIPE_JOB_OF",
+    }
+    assert "VSODPIPE_DEBUG" in found
+    assert found <= {variable.name for variable in environment.VARIABLES}
+
+
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Path:
     if find_spec("material") is None or find_spec("mkdocstrings_handlers") is None:
@@ -161,6 +184,12 @@ def test_site_has_every_page_and_the_api(site: Path) -> None:
     for name in ("stream.loader", "store.reader.Store", "manifest.schema.Manifest"):
         assert f'id="vsodpipe.{name}"' in modules
     assert "An open store. Frames are numbered" in modules
+    reference = (site / "commands.html").read_text(encoding="utf-8")
+    for name in (name for names in GROUPS.values() for name in names):
+        assert f'<h3 id="{name}">' in reference
+        for option in (p for p in command([name]).params if p.param_type_name == "option"):
+            assert option.hidden or option.opts[0] in reference
+    assert "VSODPIPE_DEBUG" in (site / "environment.html").read_text(encoding="utf-8")
     python = (site / "python.html").read_text(encoding="utf-8")
     assert 'href="api/names.html#vsodpipe.stream.dataset.VideoDataset"' in python
 

@@ -28,9 +28,10 @@ FOLDERS = {
 }
 WHEEL_SUFFIXES = (".py", ".pyi", ".toml", ".pt", ".sql", ".typed", ".html", ".css", ".js", ".webp")
 WINGS = (
-    *("redaction", "errors", "synthetic", "runtime", "io", "datasets", "flows", "manifest"),
-    *("models", "store", "resolve", "pack", "stats", "curate", "score", "stream", "predict"),
-    *("train", "report", "run", "demo", "doctor", "cli", "commands", "service", "__main__"),
+    *("environment", "redaction", "errors", "synthetic", "runtime", "io", "datasets", "flows"),
+    *("manifest", "models", "store", "resolve", "pack", "stats", "curate", "score", "stream"),
+    *("predict", "train", "report", "run", "demo", "doctor", "cli", "commands", "service"),
+    "__main__",
 )
 """Sub-packages in order of the data flow; each only imports from those before it."""
 PLUG_INS = {
