@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import json
 import re
+import shutil
+import tempfile
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -28,6 +31,8 @@ PROGRAMS = (
 VIDEOS = {"bear": "train", "boat": "train", "dog": "val"}
 """The videos of a small DAVIS, and the list that names each."""
 FRAMES = 4
+SIZE = (48, 64)
+CLIP_SEEDS = {"one": 8, "two": 9}
 COMMENT = re.compile(r"<!-- (not run|file): (.+) -->")
 
 
@@ -81,9 +86,10 @@ def small(monkeypatch: pytest.MonkeyPatch) -> None:
 
     def shrunk(name: str, stage: Stage) -> Stage:
         tiny = models.stages(name).get("debug", stage)
-        data = replace(stage.data, size=(32, 64), clip=min(stage.data.clip, 2))
         once = {"epochs": 1, "steps_per_epoch": 1, "batch": 2, "accumulate": 1, "scales": (1.0,)}
         is_ours = name in ("objects", "motion")  # small, with weights to start from
+        clip = stage.data.clip if is_ours else min(stage.data.clip, 2)
+        data = replace(stage.data, size=(32, 64), clip=clip)
         network = stage.network if is_ours or stage.data.features else tiny.network
         return replace(stage, network=network, data=data, **once)
 
@@ -106,33 +112,69 @@ def small(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(flows, "create", small_engine)
 
 
-def write_material(folder: Path) -> None:
-    """Write what the pages expect of their reader: downloads, videos, masks."""
-    downloads = folder / "home" / "Downloads"
+def find_prose(text: str) -> str:
+    """Return a page without its code blocks."""
+    return re.sub(r"(?ms)^```.*?^```|^    [^\n]*", "", text)
+
+
+def write_material(page: str, folder: Path) -> None:
+    """Write the downloads, videos and masks that the prose of `page` asks its reader for.
+
+    A file that only its commands name is not written, as the reader would not have it.
+    """
+    prose = find_prose(page)
+    for name, write in MATERIAL.items():
+        path = folder / name.replace("~", "home")
+        if f"`{name}`" in prose and not path.exists():
+            write(path)
+
+
+def write_davis(folder: Path) -> None:
     for number, (video, split) in enumerate(VIDEOS.items()):
-        write_clip(
-            number, downloads / "DAVIS", f"JPEGImages/480p/{video}", f"Annotations/480p/{video}"
-        )
-        listed = downloads / "DAVIS" / "ImageSets" / "2016" / f"{split}.txt"
+        write_clip(number, folder, f"JPEGImages/480p/{video}", f"Annotations/480p/{video}")
+        listed = folder / "ImageSets" / "2016" / f"{split}.txt"
         listed.parent.mkdir(parents=True, exist_ok=True)
         with listed.open("a") as file:
             file.write(f"{video}\n")
+
+
+def write_duts(folder: Path) -> None:
+    write_clip(5, folder, "DUTS-TR/DUTS-TR-Image", "DUTS-TR/DUTS-TR-Mask")
+
+
+def write_lab(folder: Path) -> None:
     for split, video in (("train", "kitchen"), ("train", "yard"), ("test", "street")):
-        write_clip(4, downloads / "lab" / split, f"frames/{video}", f"masks/{video}")
-    write_clip(5, downloads / "DUTS", "DUTS-TR/DUTS-TR-Image", "DUTS-TR/DUTS-TR-Mask")
-    write_clip(6, folder, "frames/dog", "painted/dog")
-    for seed, name in enumerate(("surf", "clips/one", "clips/two"), 7):
-        clip = synthetic.make_clip(seed, FRAMES, size=(48, 64))
-        video = folder / f"{name}.mp4"
-        video.parent.mkdir(exist_ok=True)
-        with closing(VideoWriter(video, (48, 64))) as writer:
-            for frame in clip.img:
-                writer.write(frame)
-            writer.finish()
-        masks = folder / "masks" / video.stem
-        masks.mkdir(parents=True)
-        for number, mask in enumerate(clip.gt):
-            Image.fromarray(mask > 0).save(masks / f"{number:05d}.png")
+        write_clip(4, folder / split, f"frames/{video}", f"masks/{video}")
+
+
+def write_dog(folder: Path, kind: str) -> None:
+    """Write the frames (RGB) or the masks (GT) of a video into the subfolder `dog`."""
+    with tempfile.TemporaryDirectory() as scratch:
+        write_video(Path(scratch, "dog"), 6, FRAMES)
+        shutil.copytree(Path(scratch, "dog", kind), folder / "dog")
+
+
+def write_mp4(file: Path, seed: int = 7) -> None:
+    file.parent.mkdir(exist_ok=True)
+    with closing(VideoWriter(file, SIZE)) as writer:
+        for frame in synthetic.make_clip(seed, FRAMES, size=SIZE).img:
+            writer.write(frame)
+        writer.finish()
+
+
+def write_clips(folder: Path) -> None:
+    for name, seed in CLIP_SEEDS.items():
+        write_mp4(folder / f"{name}.mp4", seed)
+
+
+def write_masks_of_clips(folder: Path) -> None:
+    for name, seed in CLIP_SEEDS.items():
+        (folder / name).mkdir(parents=True)
+        for number, mask in enumerate(synthetic.make_clip(seed, FRAMES, size=SIZE).gt):
+            Image.fromarray(mask > 0).save(folder / name / f"{number:05d}.png")
+
+
+def write_labels(file: Path) -> None:
     frames = range(FRAMES)
     labels = {
         "images": [
@@ -144,7 +186,21 @@ def write_material(folder: Path) -> None:
             for t in frames
         ],
     }
-    (folder / "labels.json").write_text(json.dumps(labels))
+    file.write_text(json.dumps(labels))
+
+
+MATERIAL = {
+    "~/Downloads/DAVIS": write_davis,
+    "~/Downloads/DUTS": write_duts,
+    "~/Downloads/lab": write_lab,
+    "frames/": partial(write_dog, kind="RGB"),
+    "painted/": partial(write_dog, kind="GT"),
+    "surf.mp4": write_mp4,
+    "clips/": write_clips,
+    "masks/": write_masks_of_clips,
+    "labels.json": write_labels,
+}
+"""What a page can ask its reader for -> the function that writes it."""
 
 
 def write_clip(seed: int, base: Path, frames: str, masks: str) -> None:
