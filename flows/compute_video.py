@@ -113,13 +113,23 @@ def compute_video_flow(
             written = _fill_outputs(engine, options, task.video, unfinished, say, advance)
         else:
             count = opened[0].start.entries or 0
-            written = WrittenFlow(count, 0.0, 0, opened[0].start.damage, resumed=count)
+            cuts = {task.video.name: names} if (names := find_video_cuts(task.video)) else {}
+            written = WrittenFlow(count, 0.0, 0, opened[0].start.damage, resumed=count, cuts=cuts)
             for _ in range(count):
                 advance()
         for folder in opened:
             if written.entries:
                 folder.record.made["entries"] = written.entries
+            folder.record.made[flow_record.CUTS] = written.cuts.get(task.video.name, [])
     return written
+
+
+def find_video_cuts(video: VideoFiles) -> list[str]:
+    """Read all frames of a video, and return the names of those that begin a new shot."""
+    changes: list[Change] = []
+    for _ in shots.record_changes(video.images(lambda _: None), changes):
+        pass
+    return [_name_frame(video, frame) for frame in shots.find_cuts(changes)]
 
 
 def _fill_outputs(

@@ -88,14 +88,7 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
         dataset = flow_video.redirect_flow(dataset, out, has_several_outputs)
     if options.video:  # after --out, so that output paths do not depend on --video
         dataset = select.keep_videos(dataset, options.video)
-    engine, spec = create_engine(
-        options.engine,
-        options.engine_settings,
-        device=options.device,
-        cluster=options.cluster,
-        dry_run=options.dry_run,
-        say=reporter.say,
-    )
+    engine, spec = _create_engine(options, reporter)
     if options.dry_run:
         plan = estimate.estimate_job(dataset, engine, options, force=options.force)
         return Outcome(
@@ -111,6 +104,23 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
         text.append(f"Preview: {options.preview}")
     value = {"dataset": dataset.name, **vars(summary)}
     return Outcome(value, tuple(text), _propose_next(options, root))
+
+
+def complete_flow(dataset: Dataset, options: JobOptions, reporter: Reporter) -> None:
+    """Compute the flow that the videos of `dataset` lack, as a step of another job."""
+    engine, spec = _create_engine(options, reporter)
+    compute_dataset_flow(dataset, engine, options, reporter, where=options.cluster, spec=spec)
+
+
+def _create_engine(options: JobOptions, reporter: Reporter) -> tuple[Engine, EngineSpec | None]:
+    return create_engine(
+        options.engine,
+        options.engine_settings,
+        device=options.device,
+        cluster=options.cluster,
+        dry_run=options.dry_run,
+        say=reporter.say,
+    )
 
 
 def _propose_next(options: JobOptions, root: Path) -> str:

@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.datasets import flow_hints
-from vsodpipe.datasets.catalogue import data_option, data_root
+from vsodpipe.datasets import flow_hints, manifest_commands
+from vsodpipe.datasets.catalogue import VideoFiles, data_option, data_root
 from vsodpipe.datasets.folders import FLOW_RECORD, locate_flow_record
 from vsodpipe.datasets.frame_names import parse_video_name
 from vsodpipe.errors import DataError, shell
@@ -16,6 +16,8 @@ from vsodpipe.io import derived
 from vsodpipe.io.remote import STORE_SCHEME
 from vsodpipe.runtime import hints
 
+CUTS = "cuts"
+"""Key in a record's `made`: the names of the frames that begin a new shot."""
 _NOT_SETTINGS = frozenset({"engine", "fingerprint", "version", "source"})
 """Keys of flow.json that a description leaves out."""
 
@@ -52,6 +54,15 @@ def read_beside(flow_image: Path) -> dict[str, Any] | None:
     return None
 
 
+def read_cuts(video: VideoFiles) -> list[str] | None:
+    """Return the frames at which `vsodpipe flow` has found cuts; None if no record tells."""
+    for suffix in ("", *flow_hints.VECTOR_FOLDERS):
+        record = derived.read_record(locate_flow_record(video.flow_beside(suffix), video.name))
+        if record is not None and isinstance(cuts := record.made.get(CUTS), list):
+            return list(map(str, cuts))
+    return None
+
+
 def validate_metadata(record: Any) -> dict[str, Any]:
     """Return `record` if it is a valid flow record, else raise ValueError."""
     if not isinstance(record, dict) or not isinstance(record.get("fingerprint"), str):
@@ -69,12 +80,12 @@ def make_derived_record(record: Mapping[str, Any], entries: int = 0) -> derived.
 
 
 def get_common_metadata(
-    dataset: str, records: Mapping[str, dict[str, Any] | None], root: str | Path
+    dataset: str, records: Mapping[str, dict[str, Any] | None], root: str | Path, more: str = ""
 ) -> dict[str, Any] | None:
     """Return the metadata that all videos share, without `source`; None if no video has flow.
 
     `root` has their files. Raises DataError if the videos have flow with different settings, or if
-    only some have flow.
+    only some have flow; `more` is for its remedy, as in `format_remedy`.
     """
     with_flow = {video: record for video, record in records.items() if record is not None}
     if not with_flow:
@@ -86,7 +97,9 @@ def get_common_metadata(
                 flow.get("engine") == {"engine": "unknown"} for flow in (record, other)
             )
             advice = (
-                "Remove one of them." if is_foreign else format_remedy(dataset, root, " --force")
+                "Remove one of them."
+                if is_foreign
+                else format_remedy(dataset, root, f"{more} --force")
             )
             raise DataError(
                 f"{dataset}: flow with different settings: {describe_metadata(record)} ({first}) "
@@ -95,7 +108,7 @@ def get_common_metadata(
     if missing := [video for video in records if video not in with_flow]:
         raise DataError(
             f"{dataset}: {len(missing)} of {len(records)} videos have no flow (first: "
-            f"{missing[0]}). {format_remedy(dataset, root)}"
+            f"{missing[0]}). {format_remedy(dataset, root, more)}"
         )
     return {key: value for key, value in record.items() if key != "source"}
 
@@ -123,7 +136,8 @@ def format_remedy(dataset: str, root: str | Path, more: str = "") -> str:
     settings = [word for pair in pairs if pair[0] not in more.split() for word in pair]
     data = data_option(dataset_root)
     flow = shell("vsodpipe", "flow", dataset, *data, *settings)
-    return f"Run: {flow}{more}, then {shell('vsodpipe', 'manifest', *data)}{'' if data else '.'}"
+    manifest = manifest_commands.propose_update([dataset], dataset_root)
+    return f"Run: {flow}{more}, then {manifest}{'.' if manifest == 'vsodpipe manifest' else ''}"
 
 
 def format_options(record: Mapping[str, Any]) -> str:

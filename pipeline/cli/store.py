@@ -16,7 +16,7 @@ StoreArgument = Annotated[
     str,
     Argument(
         metavar="STORE",
-        help="Path or URL of a .zarr or .h5 store.",
+        help="Name, path or URL of a .zarr or .h5 store.",
         autocompletion=completion.suggest_stores,
     ),
 ]
@@ -204,10 +204,12 @@ def store(
     from vsodpipe.pack import inspect as store_inspect
     from vsodpipe.pack.check import check_store
     from vsodpipe.pack.interrupted import open_after_finishing
+    from vsodpipe.resolve.names import locate_store
     from vsodpipe.store import reader
 
     if preview is not None:
         check_suffix("--preview", preview, store_inspect.SUFFIXES)
+    url = locate_store(url, data)
     if check:
         opened = open_after_finishing(lambda: reader.Store(url), reporter.say)
     else:
@@ -245,10 +247,11 @@ def unpack(
     reporter: Reporter,
 ) -> Outcome:
     """Turn a store back into image files."""
-    from vsodpipe.store import reader
+    from vsodpipe.datasets import catalogue
+    from vsodpipe.resolve import names, stores
     from vsodpipe.store import unpack as store_unpack
 
-    store = reader.Store(url)
+    store = stores.open_named_store(names.locate_store(url), catalogue.data_root(None))
     folder = store_unpack.unpack(store, out, reporter, force=force)
     videos = len(store.videos)
     frames = len(store)

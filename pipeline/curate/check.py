@@ -38,7 +38,7 @@ def _find_leaks(sources: Sequence[Source], reporter: Reporter) -> Iterator[Fault
                     readers[role].append(open_reader(source, split, frames_only=True))
         if all(readers.values()):
             for leak in LeakSearch(readers["train"], readers["test"]).find_leaks(reporter):
-                text = f"{leak.evaluated.ranges} = {leak.trained}"
+                text = f"{leak.evaluated.ranges} {leak.relation} {leak.trained}"
                 yield Fault("leak", leak.evaluated.place, text)
 
 

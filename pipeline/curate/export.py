@@ -19,9 +19,9 @@ from vsodpipe.datasets.card import Card, find_card_among
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.io.files import link_or_copy, read_bytes, replace_atomically, write_bytes
-from vsodpipe.manifest import mask_reading
+from vsodpipe.manifest import current, inheritance, mask_reading
 from vsodpipe.manifest.layouts.table import LAYOUTS, FilePlaces, Layout
-from vsodpipe.manifest.schema import Frame, Split, require_flow
+from vsodpipe.manifest.schema import Frame, Split, Video, require_flow
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter
 
@@ -69,6 +69,8 @@ class ExportPlan:
     """Differences from the datasets."""
     sets: dict[str, ExportedFiles] = field(default_factory=dict)
     """By dataset."""
+    records: dict[str, str] = field(default_factory=dict)
+    """The text of each `inheritance.FolderRecord`, by its path."""
 
 
 def run(
@@ -86,6 +88,11 @@ def run(
         raise UsageError(f"{out} is inside the data root. Choose another folder.")
     plan = _plan_export(names, layout, root, reporter)
     existing = _check_existing(out, plan)
+    for path, text in plan.records.items():  # first, so that no frame is ever without its record
+        if text:
+            write_bytes(out / path, text.encode())
+        else:
+            (out / path).unlink(missing_ok=True)
     counts = _write_files(out, plan, existing, reporter)
     if counts["converted"]:
         plan.notes.append(f"{counts['converted']} masks are converted to 0/255 PNG")
@@ -105,6 +112,7 @@ def _plan_export(names: Sequence[str], layout: str, root: Path, reporter: Report
     cards = catalogue.load_cards(root)
     for name in names:
         source = open_source(name, reporter, data=root)
+        current.check_files_are_listed(source, reporter)
         for split in source.manifest.datasets:
             source = source.of(split)
             if source.store is not None:
@@ -244,6 +252,8 @@ class _DatasetPlanner:
     plan: ExportPlan
     changes: dict[str, list[str]] = field(default_factory=dict)
     """The names that are changed or left out, by reason."""
+    stems: dict[str, list[tuple[Video, dict[str, str]]]] = field(default_factory=dict)
+    """For each folder of frames, its videos with the new name of each frame."""
 
     def add_all(self) -> None:
         """Add every video, and notes about changes."""
@@ -269,7 +279,7 @@ class _DatasetPlanner:
                     reason = f"videos are renamed, because {self.layout.why}"
                     self._note_change(reason, f"{video.name} is {name}")
                 written[name] = frames
-                self._add_video(name, frames)
+                self._add_video(video, name, frames)
         if not written:
             raise DataError(
                 f"{split.dataset} has no masks, but {self.layout.title} needs them for all frames. "
@@ -281,10 +291,23 @@ class _DatasetPlanner:
         self.plan.sets[split.dataset] = ExportedFiles(folder, len(written), frames_written)
         if file := place.lists.get("train" if split.split == "train" else "test"):
             self.plan.texts[file.format(set=self.folder)] = list(written)
+        self._add_records()
         if place.note:
             self.plan.notes.append(f"{split.dataset}: {place.note}")
         for reason, names in self.changes.items():
             self.plan.notes.append(f"{split.dataset}: {len(names)} {reason} (first: {names[0]})")
+
+    def _add_records(self) -> None:
+        """Add what the layout cannot say, and note that its loader does not know it."""
+        for folder, videos in self.stems.items():
+            record = inheritance.describe_folder(self.split, videos)
+            self.plan.records[f"{folder}/{inheritance.FILE}"] = record.dump()
+        if self.split.selections:
+            self.plan.notes.append(
+                f"{self.split.dataset}: is a selection, which the loader takes for the whole"
+            )
+        if with_cuts := [video.name for video in self.split.videos if video.cuts]:
+            self._note_change("videos have cuts or gaps, which the loader ignores", *with_cuts)
 
     def _note_change(self, reason: str, *names: str) -> None:
         self.changes.setdefault(reason, []).extend(names)
@@ -305,12 +328,15 @@ class _DatasetPlanner:
             return [f"{name}_{number}" for number in padded_numbers]
         return stems if sorted(stems) == stems else padded_numbers
 
-    def _add_video(self, name: str, frames: Sequence[Frame]) -> None:
+    def _add_video(self, video: Video, name: str, frames: Sequence[Frame]) -> None:
         place = self.place
         values = {"set": self.folder, "video": name}
         if "{class}" in place.img:
             values["class"], _, values["video"] = name.partition("_")
-        for frame, stem in zip(frames, self._name_frames(name, frames), strict=True):
+        stems = dict(zip((f.name for f in frames), self._name_frames(name, frames), strict=True))
+        folder = posixpath.dirname(place.img).format_map(values)
+        self.stems.setdefault(folder, []).append((video, stems))
+        for frame, stem in zip(frames, stems.values(), strict=True):
             if stem != frame.name:
                 reason = "frames are renamed, because the loader sorts and pairs them by name"
                 self._note_change(reason, f"{frame.name} is {stem}")

@@ -5,21 +5,21 @@ other videos nor on the form of the dataset, and the held-out share only approac
 """
 
 import hashlib
-import re
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from typing import TypeVar
 
-from vsodpipe.errors import DataError, UsageError, counted, few, shell
+from vsodpipe.errors import DataError, UsageError, counted, few
+from vsodpipe.manifest import subset
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.stats.leaks import group_duplicates
+from vsodpipe.stats.leaks import RelatedVideos, VideoKey, find_related
+from vsodpipe.stats.recordings import name_recording
+
+T = TypeVar("T", bound=Hashable)
 
 SEEDS_TRIED = 20
 """Seeds among which a better one is proposed if the held-out share is far from the fraction."""
-_SHOT_NUMBER = re.compile(r"(?<=.)[-_ .](shot|scene)[-_ .]?\d+$", re.IGNORECASE)
-"""The end of the name of one shot of a video, as in `race_shot2` or `race-Scene-002`."""
-_SHOT_PATTERNS = {"YouTube-Objects": re.compile(r"_\d+$")}
-"""The same for published datasets, by their name."""
 
 
 @dataclass(frozen=True)
@@ -58,38 +58,46 @@ def split_source(
     source: Source,
     hold_out: HoldOut,
     reporter: Reporter,
+    format_command: Callable[[int], str],
     only: str | None = None,
 ) -> Source:
     """Return the manifest with each training dataset split into NAME_train and NAME_val.
 
-    Videos that share frames stay on one side, and so do the shots of a video.
+    Videos that share frames stay on one side, and so do the pieces of a recording, also if they are
+    in different datasets.
 
     Args:
         source: The manifest. Datasets without a split count as training data.
         hold_out: The fraction and the seed.
         reporter: Is told how many videos are held out.
+        format_command: Returns the user's command with another seed.
         only: The one dataset to split.
 
     Raises UsageError without training data and if a new name is taken, and DataError for a dataset
     that is too small.
     """
-    training = [s.dataset for s in source.manifest.datasets if s.split in ("train", None)]
-    training = [name for name in training if only in (None, name)]
+    training = [s for s in source.manifest.datasets if s.split in ("train", None)]
+    training = [split for split in training if only in (None, split.dataset)]
     if not training:
         raise UsageError(
             f"--hold-out splits training data, and there is only {', '.join(source.names())}. "
             "Name a training dataset."
         )
+    for split in training:
+        _check_names_are_free(split.dataset, source)
+    related = find_related(source, training, reporter)
+    _report_related(related, reporter, has_several=len(training) > 1)
+    splitter = _Splitter(training, related)
+    held_out = splitter.choose_all(hold_out, reporter)
     splits: list[Split] = []
     roots: dict[str, str] = {}
     for split in source.manifest.datasets:
         parts: Sequence[Split] = [split]
-        if split.dataset in training:
-            _check_names_are_free(split.dataset, source)
-            groups = group_duplicates(source, split, reporter)
-            parts = _split_dataset(split, hold_out, groups, reporter)
+        if split.dataset in held_out:
+            parts = _split_dataset(split, held_out[split.dataset], hold_out, reporter)
         splits += parts
         roots |= {part.dataset: source.of(split).root for part in parts}
+    _warn_of_share(splitter, held_out, hold_out.fraction, format_command, reporter)
     manifest = source.manifest.model_copy(update={"datasets": tuple(splits)})
     return replace(source, manifest=manifest, roots=roots if source.roots else {})
 
@@ -103,45 +111,120 @@ def _check_names_are_free(dataset: str, source: Source) -> None:
             )
 
 
+def _report_related(related: RelatedVideos, reporter: Reporter, has_several: bool) -> None:
+    for pairs, what in (
+        (related.copies, "videos that share frames"),
+        (related.pieces, "videos that continue each other"),
+    ):
+        keys = dict.fromkeys(key for pair in pairs for key in pair)
+        if groups := [sorted(group) for group in _merge_groups(keys, pairs)]:
+            names = [
+                ["/".join(key) if has_several else key[1] for key in group] for group in groups
+            ]
+            title = "" if has_several else f"{groups[0][0][0]}: "
+            reporter.say(f"{title}{what} stay on one side: {few(list(map(' + '.join, names)))}")
+    if related.common:
+        reporter.say(
+            f"note: {counted(len(related.common), 'video')} have some frames in common, as of an "
+            f"intro ({related.common[0]}). That does not keep them on one side."
+        )
+
+
+class _Splitter:
+    """Chooses the videos to hold out, dataset by dataset; later ones follow the earlier ones."""
+
+    def __init__(self, splits: Sequence[Split], related: RelatedVideos) -> None:
+        self.splits = splits
+        keys = [(split.dataset, video.name) for split in splits for video in split.videos]
+        by_name: dict[VideoKey, list[VideoKey]] = {}
+        for split in splits:
+            for video in split.videos:
+                recording = name_recording(split.original_name, video.name)
+                # the pieces of a recording have its name in any dataset
+                scope = split.dataset if recording == video.name else ""
+                for key in {(scope, recording), (split.dataset, recording)}:
+                    by_name.setdefault(key, []).append((split.dataset, video.name))
+        pieces = [*related.copies, *related.pieces, *by_name.values()]
+        self._copies = [unit for unit in _merge_groups(keys, related.copies) if len(unit) > 1]
+        self._pieces = [unit for unit in _merge_groups(keys, pieces) if len(unit) > 1]
+
+    def choose_all(self, hold_out: HoldOut, reporter: Reporter) -> dict[str, set[str]]:
+        """Return the videos to hold out of each dataset. Raises as `choose_videos`."""
+        sides: dict[VideoKey, bool] = {}
+        held_out = {}
+        for split in self.splits:
+            has_masks = {v.name: any(frame.gt for frame in v.frames) for v in split.videos}
+            decided: dict[str, bool] = {}
+            for unit in (*self._pieces, *self._copies):
+                if len(own := {sides[key] for key in unit if key in sides}) == 1:
+                    decided |= dict.fromkeys(_list_videos(unit, split), all(own))
+            chosen = choose_videos(
+                split.original_name,
+                has_masks,
+                hold_out,
+                [_list_videos(unit, split) for unit in self._copies],
+                reporter,
+                pieces=[_list_videos(unit, split) for unit in self._pieces],
+                decided=decided,
+            )
+            held_out[split.dataset] = chosen
+            sides |= {(split.dataset, video): video in chosen for video in has_masks}
+        return held_out
+
+
+def _list_videos(unit: Iterable[VideoKey], split: Split) -> list[str]:
+    return [video for dataset, video in unit if dataset == split.dataset]
+
+
 def _split_dataset(
-    split: Split, hold_out: HoldOut, groups: Sequence[Collection[str]], reporter: Reporter
+    split: Split, held_out: Collection[str], hold_out: HoldOut, reporter: Reporter
 ) -> list[Split]:
-    has_masks = {video.name: any(frame.gt for frame in video.frames) for video in split.videos}
-    held_out = choose_videos(split.original_name, has_masks, hold_out, groups, reporter)
-    parts = []
-    for name, side in zip(name_sides(split.dataset), ("train", "val"), strict=True):
-        videos = tuple(v for v in split.videos if (v.name in held_out) == (side == "val"))
-        origin = split.original_name if name != split.original_name else None
-        weight = split.weight if side == "train" else None
-        values = {"dataset": name, "split": side, "origin": origin, "weight": weight}
-        parts.append(split.model_copy(update={**values, "videos": videos}))
+    """Return the two parts of a dataset; one, if other datasets have decided all its videos."""
+    train_name, val_name = name_sides(split.dataset)
+    option = f"--hold-out {hold_out.fraction:g} --seed {hold_out.seed}"
+    train = subset.keep_videos(split, [v for v in split.videos if v.name not in held_out], option)
+    val = subset.keep_videos(split, [v for v in split.videos if v.name in held_out], option)
+    # its name tells that the validation data is a part; only an earlier step needs this one said
+    val = val.model_copy(update={"weight": None, "selections": split.selections and val.selections})
     reporter.say(
         f"{split.dataset}: {len(held_out)} of {counted(len(split.videos), 'video')} held out as "
-        f"{parts[1].dataset} (seed {hold_out.seed})"
+        f"{val_name} (seed {hold_out.seed})"
     )
-    if groups:
-        copies = few([" + ".join(group) for group in groups])
-        reporter.say(f"{split.dataset}: videos that share frames stay on one side: {copies}")
-    target = max(1, round(hold_out.fraction * len(has_masks)))
-    if abs(len(held_out) - target) > max(1, target / 2):
-        silent = Reporter(quiet=True)
-        silent.console.quiet = True
-
-        def measure_miss(seed: int) -> int:
-            settings = HoldOut(hold_out.fraction, seed)
-            videos = choose_videos(split.original_name, has_masks, settings, groups, silent)
-            return abs(len(videos) - target)
-
-        seed = min(range(SEEDS_TRIED), key=measure_miss)
-        is_closer = measure_miss(seed) < abs(len(held_out) - target)
-        command = shell(
-            "vsodpipe", "manifest", split.dataset, "--hold-out", hold_out.fraction, "--seed", seed
-        )
-        reporter.warn(
-            f"{split.dataset}: that is far from {hold_out.fraction:.0%}, as each video's side is "
-            f"chosen by itself.{f' {command} comes closer.' if is_closer else ''}"
-        )
+    parts = []
+    for part, name, side in ((train, train_name, "train"), (val, val_name, "val")):
+        origin = split.original_name if name != split.original_name else None
+        if part.videos:
+            parts.append(part.model_copy(update={"dataset": name, "split": side, "origin": origin}))
     return parts
+
+
+def _warn_of_share(
+    splitter: _Splitter,
+    held_out: Mapping[str, Collection[str]],
+    fraction: float,
+    format_command: Callable[[int], str],
+    reporter: Reporter,
+) -> None:
+    """Warn of datasets whose held-out share is far from `fraction`, and propose a better seed."""
+    targets = {s.dataset: max(1, round(fraction * len(s.videos))) for s in splitter.splits}
+
+    def measure_miss(videos: Mapping[str, Collection[str]]) -> int:
+        return sum(abs(len(videos[name]) - target) for name, target in targets.items())
+
+    far = [name for name, n in targets.items() if abs(len(held_out[name]) - n) > max(1, n / 2)]
+    if not far:
+        return
+    silent = Reporter(quiet=True)
+    silent.console.quiet = True
+    miss, seed = min(
+        (measure_miss(splitter.choose_all(HoldOut(fraction, seed), silent)), seed)
+        for seed in range(SEEDS_TRIED)
+    )
+    advice = f" {format_command(seed)} comes closer." if miss < measure_miss(held_out) else ""
+    reporter.warn(
+        f"{few(far)}: that is far from {fraction:.0%}, as each video's side is chosen by itself."
+        f"{advice}"
+    )
 
 
 def choose_videos(
@@ -150,60 +233,81 @@ def choose_videos(
     hold_out: HoldOut,
     groups: Iterable[Collection[str]],
     reporter: Reporter,
+    *,
+    pieces: Iterable[Collection[str]] = (),
+    decided: Mapping[str, bool] | None = None,
 ) -> set[str]:
-    """Return the videos to hold out; `has_masks` says of each whether it has ground truth.
+    """Return the videos to hold out.
 
-    Each side gets at least one video, with masks if the dataset has any. Raises DataError if the
-    dataset has too few for that.
+    Each side gets at least one video, with masks if the dataset has any, unless all are `decided`.
+    Raises DataError if the dataset has too few for that.
+
+    Args:
+        dataset: Its original name.
+        has_masks: Whether each of its videos has ground truth.
+        hold_out: The fraction and the seed.
+        groups: Videos that share frames, and are never parted.
+        reporter: Is warned if a recording has to be parted.
+        pieces: Videos of one recording, besides those whose names say so.
+        decided: Whether a video is held out, if a related one in another dataset decides that.
     """
     groups = list(groups)
+    decided = decided or {}
     is_usable = has_masks if any(has_masks.values()) else dict.fromkeys(has_masks, True)
 
     def list_usable(units: Iterable[frozenset[str]]) -> list[frozenset[str]]:
         return [unit for unit in units if any(is_usable[video] for video in unit)]
 
-    units = _merge_groups(has_masks, [*groups, *_group_shots(dataset, has_masks)])
-    if len(list_usable(units)) < 2:
+    units = _merge_groups(has_masks, [*groups, *pieces, *_group_by_name(dataset, has_masks)])
+    has_two_sides = any(len({decided[v] for v in unit if v in decided}) > 1 for unit in units)
+    if has_two_sides or (len(list_usable(units)) < 2 and not decided):
         units = _merge_groups(has_masks, groups)
-        if len(list_usable(units)) < 2:
-            what = "videos with masks" if any(has_masks.values()) else "videos"
-            raise DataError(
-                f"{dataset}: a hold-out needs at least two different {what}, one for each side. "
-                "Add videos, or train without validation."
-            )
-        reporter.warn(f"{dataset}: by their names, all videos are shots of one. They are split.")
+        if len(list_usable(units)) < 2 and not decided:
+            raise _make_too_few_error(dataset, has_masks, units)
+        reporter.warn(
+            f"{dataset}: by their names or frames, all videos are shots of one. They are split."
+        )
     ranks = {unit: _rank_unit(dataset, unit, hold_out.seed) for unit in units}
     earlier = hold_out.earlier.get(dataset, {})
     chosen = set()
     for unit in units:
-        sides = [earlier[video] for video in unit if video in earlier]
+        sides = [decided[video] for video in unit if video in decided]
+        sides = sides or [earlier[video] for video in unit if video in earlier]
         if all(sides) if sides else ranks[unit][0] < hold_out.fraction:
             chosen.add(unit)
     usable = sorted(list_usable(units), key=ranks.__getitem__)
-    if chosen.isdisjoint(usable):
-        chosen.add(usable[0])
-    elif chosen.issuperset(usable):
-        chosen.remove(usable[-1])
+    if len(usable) > 1 and (free := [unit for unit in usable if unit.isdisjoint(decided)]):
+        if chosen.isdisjoint(usable):
+            chosen.add(free[0])
+        elif chosen.issuperset(usable):
+            chosen.remove(free[-1])
     return {video for unit in chosen for video in unit}
 
 
-def _name_whole_video(dataset: str, video: str) -> str:
-    """Return the name of the video that `video` is a shot of; its own if it is none."""
-    return _SHOT_PATTERNS.get(dataset.rpartition("_")[0], _SHOT_NUMBER).sub("", video)
+def _make_too_few_error(
+    dataset: str, has_masks: Mapping[str, bool], units: Iterable[Collection[str]]
+) -> DataError:
+    what = "videos with masks" if any(has_masks.values()) else "videos"
+    copies = max(units, key=len)
+    reason = f", and these share frames: {few(sorted(copies))}" if len(copies) > 1 else ""
+    return DataError(
+        f"{dataset}: a hold-out needs at least two different {what}, one for each side{reason}. "
+        "Add videos, or train without validation."
+    )
 
 
-def _group_shots(dataset: str, videos: Iterable[str]) -> Iterator[list[str]]:
-    shots: dict[str, list[str]] = {}
+def _group_by_name(dataset: str, videos: Iterable[str]) -> list[list[str]]:
+    recordings: dict[str, list[str]] = {}
     for video in videos:
-        shots.setdefault(_name_whole_video(dataset, video), []).append(video)
-    yield from shots.values()
+        recordings.setdefault(name_recording(dataset, video), []).append(video)
+    return list(recordings.values())
 
 
-def _merge_groups(videos: Iterable[str], groups: Iterable[Collection[str]]) -> list[frozenset[str]]:
+def _merge_groups(videos: Iterable[T], groups: Iterable[Collection[T]]) -> list[frozenset[T]]:
     """Return the sets of videos that `groups` connect; a video in none is a set of its own."""
     unit_of = {video: frozenset([video]) for video in videos}
     for group in groups:
-        unit = frozenset[str]().union(*{unit_of[video] for video in group if video in unit_of})
+        unit = frozenset[T]().union(*{unit_of[video] for video in group if video in unit_of})
         unit_of |= dict.fromkeys(unit, unit)
     return list(dict.fromkeys(unit_of.values()))
 
@@ -214,5 +318,5 @@ def _rank_unit(dataset: str, unit: Collection[str], seed: int) -> tuple[float, s
     That name follows it, to order equal numbers.
     """
     first = min(unit)
-    digest = hashlib.sha256(f"{seed}/{_name_whole_video(dataset, first)}".encode()).digest()
+    digest = hashlib.sha256(f"{seed}/{name_recording(dataset, first)}".encode()).digest()
     return int.from_bytes(digest[:6], "big") / 2**48, first

@@ -8,8 +8,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from vsodpipe.curate import check, hold_out
-from vsodpipe.datasets import catalogue
-from vsodpipe.errors import DataError, UsageError, counted, shell
+from vsodpipe.datasets import catalogue, manifest_commands
+from vsodpipe.errors import DataError, UsageError, counted, few, shell
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io.text import LIST_SUFFIXES
 from vsodpipe.manifest import build, current, mask_reading, progress, subset
@@ -26,6 +26,7 @@ from vsodpipe.resolve.names import (
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import selection, where
+from vsodpipe.stats.leaks import find_named_leaks
 
 
 @dataclass(frozen=True)
@@ -94,7 +95,8 @@ def run(options: ManifestOptions, reporter: Reporter) -> Outcome:
             preview.write_preview(written[-1], source, options.preview)
         files[source.manifest.name] = [str(file) for file in written]
         _report_manifest(source, files[source.manifest.name], root, reporter)
-        next_steps.append(progress.propose_after(replace(source, file=written[0], is_built=False)))
+        saved = replace(source, file=written[0], is_built=False)
+        next_steps.append(progress.propose_after(saved, command=_format_unrecorded(options, saved)))
     return Outcome(files, next=next(filter(None, next_steps), ""))
 
 
@@ -260,7 +262,12 @@ def _build_mixture(
     """Return one manifest of the selected videos of all `names`."""
     weights = subset.parse_weights(options.weight)
     expression = None if options.where is None else where.parse_expression(options.where)
-    source = subset.join_sources(_open_names(options, names, root, reporter), name)
+    parts = _open_names(options, names, root, reporter)
+    for part in (part for part in parts if not part.is_built):
+        current.check_files_are_listed(part, reporter)
+        for split in part.manifest.datasets:
+            stores.open_store(part, split)
+    source = subset.join_sources(parts, name)
     if not options.selects_subset and _is_whole_group(source, root):
         return _sort_splits(source)
     subset.check_name_is_free(name, options.out)
@@ -272,18 +279,23 @@ def _build_mixture(
     subset.check_name_is_not_reserved(manifest, root)
     if expression is not None:
         selected = replace(source, manifest=manifest)
-        current.check_up_to_date(selected)
+        for part in parts:
+            current.check_up_to_date(part, selected.names())
         manifest = selection.select_frames(selected, expression, reporter)
     if options.sample is not None:
         manifest = subset.sample_videos(manifest, options.sample, options.seed or 0)
     manifest = subset.apply_weights(manifest, weights)
-    source = replace(
-        source, manifest=manifest.model_copy(update={"made_by": _format_command(options)})
-    )
+    made_by = _format_made_by(options, parts)
+    source = replace(source, manifest=manifest.model_copy(update={"made_by": made_by}))
     if options.hold_out is None:
         return source
     settings = hold_out.HoldOut(options.hold_out, options.seed or 0, _read_earlier_sides(options))
-    return hold_out.split_source(source, settings, reporter, only=options.hold_out_of)
+
+    def format_command(seed: int) -> str:
+        out = manifest_commands.list_out_option(options.out)
+        return shell(*_list_words(replace(options, seed=seed)), *out)
+
+    return hold_out.split_source(source, settings, reporter, format_command, options.hold_out_of)
 
 
 def _is_whole_group(source: Source, root: Path) -> bool:
@@ -317,15 +329,45 @@ def _list_split_options(options: ManifestOptions) -> list[object]:
     return words
 
 
-def _format_command(options: ManifestOptions) -> str:
-    """Return the command that makes the manifest again."""
-    words: list[object] = ["vsodpipe", "manifest", *options.names, "--name", options.name]
+def _format_made_by(options: ManifestOptions, parts: Sequence[Source]) -> str:
+    """Return the commands that make a selection again, which may replace one of its `parts`."""
+    file = os.path.realpath(options.out / f"{options.name}.json")
+    replaced = (part for part in parts if os.path.realpath(part.file) == file)
+    earlier = [part.manifest.made_by for part in replaced if part.manifest.made_by]
+    command = shell(*_list_words(options))
+    return " && ".join([*earlier, command])
+
+
+def _format_unrecorded(options: ManifestOptions, saved: Source) -> str:
+    """Return the command of a complete manifest if it has options that its file does not tell."""
+    if options.masks_as is None or saved.manifest.made_by is not None:
+        return ""
+    return shell(*_list_words(options), *manifest_commands.list_out_option(options.out))
+
+
+def _list_words(options: ManifestOptions) -> list[object]:
+    """Return the command line without `--out`, as a manifest may move to another folder."""
+    words: list[object] = ["vsodpipe", "manifest", *options.names]
+    words += [] if options.name is None else ["--name", options.name]
     words += [] if options.split is None else ["--split", options.split]
     words += [word for video in options.video for word in ("--video", video)]
     words += [] if options.where is None else ["--where", " ".join(options.where.splitlines())]
     words += [] if options.sample is None else ["--sample", options.sample]
     words += _list_split_options(options)
-    return shell(*words, *(word for weight in options.weight for word in ("--weight", weight)))
+    words += [word for weight in options.weight for word in ("--weight", weight)]
+    words += [] if options.start is None else ["--root", options.start]
+    words += [] if options.layout is None else ["--layout", options.layout]
+    words += [] if options.masks_as is None else ["--masks-as", options.masks_as]
+    return [*words, *catalogue.data_option(catalogue.data_root(options.data))]
+
+
+def _warn_of_named_leaks(source: Source, reporter: Reporter) -> None:
+    """Warn of the leaks between the splits that names show; `--check` compares the frames."""
+    splits = source.manifest.datasets
+    training = [split for split in splits if split.split == "train"]
+    evaluated = [split for split in splits if split.split in ("val", "test")]
+    if leaks := [str(leak) for leak in find_named_leaks(training, evaluated)]:
+        reporter.warn(f"{source.manifest.name}: its splits leak: {few(leaks, 3)}.")
 
 
 def _report_manifest(source: Source, files: Sequence[str], root: Path, reporter: Reporter) -> None:
@@ -339,6 +381,7 @@ def _report_manifest(source: Source, files: Sequence[str], root: Path, reporter:
     reporter.say(f"wrote {', '.join(files)}")
     if problem := subset.describe_mixed_flow(source.manifest):
         reporter.warn(problem)
+    _warn_of_named_leaks(source, reporter)
     if isinstance(source.file, Path) and source.file.is_dir():  # where no flow is written
         return
     for split in (split for split in source.manifest.datasets if split.flow is None):

@@ -5,8 +5,9 @@ by video and frame number, never by their position in a sorted list.
 """
 
 import os
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import numpy as np
@@ -70,6 +71,13 @@ class VideoFiles:
     def flow_folder(self) -> Path:
         """The folder of the flow images."""
         return self.flow_base if self.is_flat else self.flow_base / self.flow_inner
+
+    @property
+    def has_flow_images(self) -> bool:
+        """Whether it has any, also of other programs, which only a manifest matches to frames."""
+        if any(frame.flow for frame in self.frames):
+            return True
+        return not self.is_flat and bool(list_entries(self.flow_folder))
 
     def flow_beside(self, suffix: str) -> Path:
         """Return the folder of another flow format, given its `suffix`, such as `_FLO`."""
@@ -218,11 +226,14 @@ def has_videos(folder: Path) -> bool:
     return layout_of(folder) is not None or flat.find_frame_folder(folder) is not None
 
 
-def find(name: str, root: Path, *, matched: bool = True) -> Dataset:
+def find(
+    name: str, root: Path, *, matched: bool = True, faults: dict[str, str] | None = None
+) -> Dataset:
     """Return the dataset `name` in `root`, or else the folder or video file at this path.
 
     `./cam` is always the path. Unless masks are to be `matched` to frames, each video only has a
-    list of them. Raises UsageError if nothing is found, DataError if files do not match.
+    list of them. Raises UsageError if nothing is found, DataError if files do not match. With
+    `faults`, such videos of a dataset are left out instead, and it gets their errors by name.
     """
     if not name:
         raise UsageError("'': expected the name of a dataset, or a path.")
@@ -230,12 +241,12 @@ def find(name: str, root: Path, *, matched: bool = True) -> Dataset:
     if is_bare(name):
         folder = in_root(path.name, root)
         if is_folder(folder) and not folders.is_store(folder):
-            return _scan_folder(folder, path.name)
+            return _scan_folder(folder, path.name, faults=faults)
     if path.name in ("", ".."):  # these paths do not end in a name
         path = path.resolve()
     check_is_files(path)
     if is_folder(path):
-        return _scan_folder(path, path.name, matched)
+        return _scan_folder(path, path.name, matched, faults)
     if os.path.isfile(path):
         # keep the suffix, as clip.avi, clip.mp4 and a folder `clip` may be side by side
         flow = path.with_name(f"{path.name}_FLOW")
@@ -342,7 +353,9 @@ def _list_video_folders(folder: Path, layout: VideoLayout) -> list[str]:
     return sorted(names, key=io_images.natural_key)
 
 
-def _scan_folder(folder: Path, name: str, matched: bool = True) -> Dataset:
+def _scan_folder(
+    folder: Path, name: str, matched: bool = True, faults: dict[str, str] | None = None
+) -> Dataset:
     """Detect the layout of `folder` and return its videos. Raises DataError if it has none."""
     marker = folder / folders.UNFINISHED
     if marker.is_file():
@@ -353,12 +366,13 @@ def _scan_folder(folder: Path, name: str, matched: bool = True) -> Dataset:
     if is_of_pictures(folder, name):
         return Dataset(name, folder, pictures_of(folder))
     if frame_folder := flat.find_frame_folder(folder):
-        return Dataset(name, folder, _read_flat_videos(frame_folder, matched))
+        return Dataset(name, folder, _read_flat_videos(frame_folder, matched, faults))
     if layout := layout_of(folder):
         names = video_names(folder, layout)
         _check_is_one_dataset(folder, names)
         _check_single_layout(folder, layout, names)
-        return Dataset(name, folder, tuple(read_video(folder, layout, v, matched) for v in names))
+        read = partial(read_video, folder, layout, matched=matched)
+        return Dataset(name, folder, _read_each(names, read, faults))
     if frames := folders.list_frames(folder):
         return of_frames(folder, frames, name)
     for layout in LAYOUTS:  # one video of a dataset, such as DAVIS_train/bear
@@ -371,7 +385,24 @@ def _scan_folder(folder: Path, name: str, matched: bool = True) -> Dataset:
     )
 
 
-def _read_flat_videos(frame_folder: Path, matched: bool) -> tuple[VideoFiles, ...]:
+def _read_each(
+    names: Iterable[str], read: Callable[[str], VideoFiles], faults: dict[str, str] | None
+) -> tuple[VideoFiles, ...]:
+    """Return the videos with these `names`; see `find` for `faults`."""
+    videos = []
+    for name in names:
+        try:
+            videos.append(read(name))
+        except DataError as error:
+            if faults is None:
+                raise
+            faults[name] = str(error)
+    return tuple(videos)
+
+
+def _read_flat_videos(
+    frame_folder: Path, matched: bool, faults: dict[str, str] | None
+) -> tuple[VideoFiles, ...]:
     """Return the videos whose frames are all in `frame_folder`; see `flat`."""
     folder = frame_folder.parent
     if layout := layout_of(folder):
@@ -386,15 +417,16 @@ def _read_flat_videos(frame_folder: Path, matched: bool) -> tuple[VideoFiles, ..
     }
     flow_base = flat.find_flow_folder(folder)
     flows = flat.group_by_video(list_images(flow_base))
-    videos = []
-    for name, files in frames.items():
+
+    def read(name: str) -> VideoFiles:
         auxiliary = {kind: by_video.get(name, []) for kind, by_video in others.items()}
         masks = () if matched else tuple(auxiliary.pop("gt"))
         has_record = folders.locate_flow_record(flow_base, name).is_file()
         flow_files = flows.get(name, []) if has_record else []
-        paired = _pair_frame_files(frame_names.sort_frames(files), auxiliary, flow_files)
-        videos.append(VideoFiles(name, flow_base, name, paired, masks=masks, is_flat=True))
-    return tuple(videos)
+        paired = _pair_frame_files(frame_names.sort_frames(frames[name]), auxiliary, flow_files)
+        return VideoFiles(name, flow_base, name, paired, masks=masks, is_flat=True)
+
+    return _read_each(frames, read, faults)
 
 
 def of_frames(folder: Path, frames: dict[str, Path], name: str) -> Dataset:

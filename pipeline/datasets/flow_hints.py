@@ -1,17 +1,19 @@
-"""Propose `vsodpipe flow` with the settings of the flow that is already in the data root.
+"""From the record of flow back to its options, and `vsodpipe flow` as the data root has it.
 
 Flow of different settings cannot share a dataset, and should not be mixed in a training.
 """
 
+import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from vsodpipe.datasets import catalogue, flat, folders
 from vsodpipe.errors import DataError
 from vsodpipe.io import derived
-from vsodpipe.runtime import hints
+from vsodpipe.runtime import hints, own_code
 
 ENGINE_OPTIONS = {
     "engine": "raft_large",
@@ -33,13 +35,42 @@ OPTIONS = {
 """Options of `vsodpipe flow` that are in a record, with their defaults."""
 FILES = "files"
 """Key in a record's `made`: the paths that `--engine` and `--weights` had, if they were files."""
-_NUMBER_TYPES = {"updates": int, "tolerance": float, "max_side": int, "gap": int}
+_PUBLISHED_WEIGHTS = re.compile("[A-Z0-9_]+")
+"""The name of weights that can be downloaded, such as C_T_V2."""
 VECTOR_FOLDERS = ("_RAW", "_FLO", "_KITTI")
 """Endings of the folders with flow vectors, beside FLOW."""
 
 
-def propose_options(dataset: str, root: Path) -> tuple[str, ...]:
-    """Return the options with which to compute the flow of a dataset in `root`.
+@dataclass(frozen=True)
+class RecordedEngine:
+    """The engine that has computed some flow."""
+
+    options: dict[str, Any]
+    """Its name and options, as `EngineOptions` takes them."""
+    missing: tuple[str, ...]
+    """Those of `engine` and `weights` that were files, which only the user can name."""
+
+
+def read_engine(
+    fingerprint: Mapping[str, Any], files: Mapping[str, str] | None = None
+) -> RecordedEngine:
+    """Return the options that give an engine this `fingerprint` again.
+
+    `files` are the paths that the record has under FILES; those that still exist are used.
+    """
+    options = {key: fingerprint[key] for key in ENGINE_OPTIONS if fingerprint.get(key) is not None}
+    missing = []
+    if "source" in fingerprint or own_code.parse_file_spec(str(options.get("engine"))):
+        missing.append("engine")
+    if "weights" in options and not _PUBLISHED_WEIGHTS.fullmatch(str(options["weights"])):
+        missing.append("weights")
+    paths = files.items() if isinstance(files, Mapping) else ()
+    present = {key: path for key, path in paths if key in options and Path(str(path)).exists()}
+    return RecordedEngine(options | present, tuple(key for key in missing if key not in present))
+
+
+def propose_settings(dataset: str, root: Path) -> dict[str, Any]:
+    """Return the non-default options with which to compute the flow of a dataset in `root`.
 
     They reproduce the flow of its own videos, else that of its other splits, else that of any
     dataset. Without any flow, they suit this machine.
@@ -52,37 +83,44 @@ def propose_options(dataset: str, root: Path) -> tuple[str, ...]:
     for name in names:
         with suppress(DataError):  # commands that use this dataset report it
             for record in _read_records(root / name):
-                return reproduce_options(record.settings, record.made.get(FILES))
-    return hints.suggest_options("flow")
+                return _select_settings(record.settings, record.made.get(FILES))
+    words = hints.suggest_options("flow")
+    flags = (flag.removeprefix("--") for flag in words[::2])
+    return dict(zip(flags, words[1::2], strict=True))
+
+
+def propose_options(dataset: str, root: Path) -> tuple[str, ...]:
+    """Return `propose_settings` as the words of a command line."""
+    return format_settings(propose_settings(dataset, root))
 
 
 def propose_arguments(dataset: str, root: Path) -> dict[str, Any]:
-    """Return `propose_options` as the arguments of a job over HTTP."""
-    words = propose_options(dataset, root)
-    arguments: dict[str, Any] = {"names": [dataset]}
-    for flag, value in zip(words[::2], words[1::2], strict=True):
-        name = flag.removeprefix("--").replace("-", "_")
-        if name == "format":
-            arguments[name] = [value]
-        else:
-            arguments[name] = _NUMBER_TYPES.get(name, str)(value)
-    return arguments
+    """Return `propose_settings` as the arguments of a job over HTTP."""
+    settings = propose_settings(dataset, root)
+    formats = {"format": [settings["format"]]} if "format" in settings else {}
+    return {"names": [dataset], **settings, **formats}
 
 
-def reproduce_options(
-    settings: Mapping[str, Any], files: Mapping[str, str] | None = None
-) -> tuple[str, ...]:
+def reproduce_options(settings: Mapping[str, Any]) -> tuple[str, ...]:
     """Return the non-default options that give flow with the `settings` of a record."""
-    engine = settings.get("engine", {})
-    values = {**engine, **settings, "engine": engine.get("engine")}
-    if isinstance(files, Mapping):
-        values |= {name: file for name, file in files.items() if Path(str(file)).exists()}
+    return format_settings(_select_settings(settings))
+
+
+def _select_settings(
+    settings: Mapping[str, Any], files: Mapping[str, str] | None = None
+) -> dict[str, Any]:
+    values = {key: settings.get(key) for key in OPTIONS if key not in ENGINE_OPTIONS}
+    values |= read_engine(settings.get("engine", {}), files).options
+    chosen = {key: values[key] for key in OPTIONS if values.get(key) not in (None, OPTIONS[key])}
+    return chosen | ({"format": "png"} if settings.get("format") == "png" else {})
+
+
+def format_settings(settings: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return options by their names in Python as the words of a command line."""
     words = []
-    for name, default in OPTIONS.items():
-        if values.get(name) not in (None, default):
-            words += [f"--{name.replace('_', '-')}", str(values[name])]
-    if settings.get("format") == "png":
-        words += ["--format", "png"]
+    for key, value in settings.items():
+        flag = f"--{key.replace('_', '-')}"
+        words += [flag] if value is True else [flag, str(value)]
     return tuple(words)
 
 

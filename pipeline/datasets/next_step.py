@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-from vsodpipe.datasets import catalogue, flow_hints, folders
+from vsodpipe.datasets import catalogue, flow_hints, manifest_commands
 from vsodpipe.errors import shell
 from vsodpipe.runtime import hints
 
@@ -48,12 +48,14 @@ class ManifestProgress:
     """As --manifest takes it."""
     command: str = ""
     """The command that writes it; empty if that is unknown."""
+    is_selection: bool = False
+    """Whether it is a selection, a split or a mixture, which no dataset's name stands for."""
 
 
 def inspect_folder(name: str, root: Path) -> DatasetProgress:
     """Return the progress of a folder in the data root."""
     videos = catalogue.find(name, root).videos
-    has_images = all(_has_flow_images(video) for video in videos)
+    has_images = all(video.has_flow_images for video in videos)
     return DatasetProgress(
         name,
         catalogue.group_in(catalogue.load_cards(root), name)[1],
@@ -62,13 +64,6 @@ def inspect_folder(name: str, root: Path) -> DatasetProgress:
         flow="images" if has_images else "vectors" if _has_only_vectors(videos) else "none",
         root=root,
     )
-
-
-def _has_flow_images(video: catalogue.VideoFiles) -> bool:
-    if any(frame.flow for frame in video.frames):
-        return True
-    # those of other programs, which only `vsodpipe manifest` matches to the frames
-    return not video.is_flat and bool(folders.list_entries(video.flow_folder))
 
 
 def _has_only_vectors(videos: Sequence[catalogue.VideoFiles]) -> bool:
@@ -98,9 +93,9 @@ def propose_command(
     if run is not None and manifest is not None:
         return _propose_test(datasets, manifest, network[0], run)
     if not network and any(dataset.lacks_flow for dataset in datasets):
-        return _propose_flow([dataset for dataset in datasets if dataset.lacks_flow])
+        return _propose_missing_flow([d for d in datasets if d.lacks_flow], manifest)
     if manifest is None:
-        return shell("vsodpipe", "manifest", *_list_data_option(datasets[0]))
+        return _propose_manifest(datasets)
     if network := network or _choose_network(datasets):
         return shell("vsodpipe", "train", *network, "--manifest", manifest.name)
     return next(filter(None, map(_propose_viewing, datasets)), "")
@@ -110,22 +105,40 @@ def _list_data_option(dataset: DatasetProgress) -> tuple[str, ...]:
     return () if dataset.root is None else catalogue.data_option(dataset.root)
 
 
-def _propose_flow(datasets: Sequence[DatasetProgress]) -> str:
-    """Return the command that gives the first dataset flow, and those that need the same."""
+def _propose_manifest(datasets: Sequence[DatasetProgress]) -> str:
+    root = datasets[0].root or catalogue.data_root(None)
+    return manifest_commands.propose_update([dataset.name for dataset in datasets], root)
+
+
+def _propose_missing_flow(
+    datasets: Sequence[DatasetProgress], manifest: ManifestProgress | None
+) -> str:
+    """Return the command that gives `datasets` flow that a training can read."""
     first = datasets[0]
     if first.root is None:
         return _propose_viewing(first)
-    data = _list_data_option(first)
     if first.flow == "vectors":
-        return shell("vsodpipe", "pack", first.name, "--flow", "vectors", *data)
-    options = flow_hints.propose_options(first.name, first.root)
+        if manifest is not None and manifest.is_selection:
+            return shell("vsodpipe", "pack", manifest.name, "--flow", "vectors")
+        return shell("vsodpipe", "pack", first.name, "--flow", "vectors", *_list_data_option(first))
+    flow = _propose_flow(datasets, first.root)
+    # `flow` names the command that follows it, unless it cannot know the options of that
+    if manifest is None or manifest.command in ("", _propose_manifest(datasets)):
+        return flow
+    return f"{flow} && {manifest.command}"
+
+
+def _propose_flow(datasets: Sequence[DatasetProgress], root: Path) -> str:
+    """Return the command that gives the first dataset flow, and those that need the same."""
+    first = datasets[0]
+    options = flow_hints.propose_options(first.name, root)
     names = [
         dataset.name
         for dataset in datasets
-        if (dataset.root, dataset.flow) == (first.root, first.flow)
-        and flow_hints.propose_options(dataset.name, first.root) == options
+        if (dataset.root, dataset.flow) == (root, first.flow)
+        and flow_hints.propose_options(dataset.name, root) == options
     ]
-    return shell("vsodpipe", "flow", *dict.fromkeys(names), *options, *data)
+    return shell("vsodpipe", "flow", *dict.fromkeys(names), *options, *_list_data_option(first))
 
 
 def _choose_network(datasets: Sequence[DatasetProgress]) -> tuple[str, ...]:
@@ -165,6 +178,6 @@ def _propose_test(
     if not tested:
         return f"{test} {shell('--dataset', datasets[0].name)}"
     lacking = [d for d in tested if d.lacks_flow and d.flow == "none" and d.root is not None]
-    if not lacking or not manifest.command:
+    if not lacking or not manifest.command or lacking[0].root is None:
         return test
-    return f"{_propose_flow(lacking)} && {manifest.command} && {test}"
+    return f"{_propose_flow(lacking, lacking[0].root)} && {manifest.command} && {test}"

@@ -26,7 +26,7 @@ from vsodpipe.flows import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import replace_atomically, write_bytes
 from vsodpipe.io.text import make_name_key
-from vsodpipe.manifest import current, mask_reading, schema
+from vsodpipe.manifest import current, inheritance, mask_reading, schema
 from vsodpipe.runtime import locks
 from vsodpipe.runtime.progress import Reporter
 
@@ -271,7 +271,9 @@ def split_of(
         reporter.warn(f"{dataset.name} has no masks; {unused[0]} is not used. To use it: {command}")
     with schema.valid(f"{dataset.root}", "Rename the files."):
         split = entry(files, base, catalogue.load_cards(root), reporter, masks_as)
-    split = split.model_copy(update={"files": current.hash_file_names(dataset)})
+    cuts = {make_name_key(v.name): flow_record.read_cuts(v) or () for v in dataset.videos}
+    videos = tuple(inheritance.add_cuts(video, cuts[video.name]) for video in split.videos)
+    split = split.model_copy(update={"videos": videos, "files": current.hash_file_names(dataset)})
     if fault := current.find_flow_fault(split, root):
         raise DataError(fault)
     return split
@@ -377,13 +379,14 @@ def entry(
         )
     owner = dataset_card.find_card_among(dataset.name, cards)
     card = owner[0] if owner else None
-    return schema.Split(
+    split = schema.Split(
         dataset=dataset.name,
         split=group_in(cards, dataset.name)[1] or dataset.split,
         flow=dataset.flow,
         masks=mask_reading.choose_encoding(videos, root, masks_as, card, imported=dataset.imported),
         videos=tuple(videos),
     )
+    return inheritance.apply_records(split, root)
 
 
 def _build_frame(name: str, files: Files) -> schema.Frame:

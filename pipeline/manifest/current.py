@@ -9,7 +9,7 @@ import os
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 
-from vsodpipe.datasets import catalogue, mask_survey, masks
+from vsodpipe.datasets import catalogue, manifest_commands, mask_survey, masks
 from vsodpipe.errors import DataError, shell
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io import images
@@ -17,6 +17,7 @@ from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints
 from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest import mask_reading
 from vsodpipe.manifest.schema import KINDS, Manifest, Source, Split, Video
+from vsodpipe.runtime.progress import Reporter
 
 _COMPARED_MASKS = 4
 """Changed masks that are read with both the recorded and the detected encoding."""
@@ -104,6 +105,22 @@ def check_up_to_date(source: Source, datasets: Sequence[str] | None = None) -> N
         raise DataError(reason)
 
 
+def check_files_are_listed(source: Source, reporter: Reporter) -> None:
+    """Raise DataError if a copy of a manifest's files would not be what the manifest says.
+
+    If its datasets have only grown since it was written, this warns.
+    """
+    if source.is_built or not (reason := describe_outdated(source)):
+        return
+    for split in source.manifest.datasets:
+        own = source.of(split)
+        if "://" not in own.root:
+            files = (own.path(frame.img) for video in split.videos for frame in video.frames)
+            if not all(map(os.path.isfile, files)) or find_flow_fault(split, own.root):
+                raise DataError(reason)
+    reporter.warn(reason)
+
+
 def describe_outdated(source: Source, datasets: Sequence[str] | None = None) -> str | None:
     """Describe how the manifest is outdated for `datasets` (default: all), with a remedy.
 
@@ -119,7 +136,7 @@ def describe_outdated(source: Source, datasets: Sequence[str] | None = None) -> 
                 return f"{source.file}: {changed} since it was written. {remedy}"
             if encoding := _find_encoding_change(source, split):
                 return f"{source.file}: {encoding}. {_format_remedy(source, split)}"
-            if fault := find_flow_fault(split, source.root):
+            if fault := find_flow_fault(split, source.root, _format_remedy(source, split)):
                 return fault
     return None
 
@@ -165,10 +182,13 @@ def hash_file_names(dataset: catalogue.Dataset) -> str:
     return _hash_rows(rows)
 
 
-def find_flow_fault(split: Split, root: Path | str) -> str | None:
+def find_flow_fault(
+    split: Split, root: Path | str, remedy: str = "Run vsodpipe manifest."
+) -> str | None:
     """Describe a fault of the flow of `split` below folder `root`; None if it is fine.
 
-    Faults are flow with other settings than in the manifest, and flow of other frames.
+    Faults are flow with other settings than in the manifest, for which `remedy` is advised, and
+    flow of other frames.
     """
     if split.flow is None:
         return None
@@ -183,10 +203,7 @@ def find_flow_fault(split: Split, root: Path | str) -> str | None:
         if record["fingerprint"] != split.flow["fingerprint"]:
             actual = flow_record.describe_metadata(record)
             expected = flow_record.describe_metadata(split.flow)
-            return (
-                f"{place}: its flow is {actual}, the manifest says {expected}. "
-                "Run vsodpipe manifest."
-            )
+            return f"{place}: its flow is {actual}, the manifest says {expected}. {remedy}"
         made_from = {} if "made_from" in record else record["source"]
         if not made_from:
             continue
@@ -195,8 +212,8 @@ def find_flow_fault(split: Split, root: Path | str) -> str | None:
             if os.path.islink(file) and frame.flow:  # an export may have renamed it
                 file = os.path.realpath(file)
             if made_from.get(Path(file).stem) != digest_of[f"{root}/{frame.img}"]:
-                remedy = flow_record.format_remedy(split.original_name, root)
-                return f"the flow of {place} was made from other frames. {remedy}"
+                advice = flow_record.format_remedy(split.original_name, root)
+                return f"the flow of {place} was made from other frames. {advice}"
     return None
 
 
@@ -223,10 +240,13 @@ def _locate_dataset(source: Source, split: Split) -> Path:
 
 def _format_remedy(source: Source, split: Split) -> str:
     if source.manifest.made_by is not None:
-        return f"Run: {source.manifest.made_by}"
+        rewrite = manifest_commands.format_rewrite(Path(source.file))
+        return f"Run: {rewrite or source.manifest.made_by}"
     folder = _locate_dataset(source, split).parent
     data = catalogue.data_option(folder)
-    return f"Run: {shell('vsodpipe', 'manifest', source.manifest.name, *data)}"
+    file = Path(source.file)
+    out = manifest_commands.list_out_option(file.parent) if file.suffix == ".json" else ()
+    return f"Run: {shell('vsodpipe', 'manifest', source.manifest.name, *out, *data)}"
 
 
 def _hash_rows(rows: Iterable[str]) -> str:

@@ -148,7 +148,7 @@ class DatasetCheck:
                     "order", self.format_place(video), f"frame {second} comes after {first}"
                 )
                 return
-        if self.split.selections:  # its gaps are meant
+        if self.split.is_filtered:  # its gaps are meant
             return
         step = self.card.step if self.card else 1
         usual_step, gaps = frame_names.find_step_and_gaps(names, step)

@@ -1,22 +1,25 @@
 """Describe a manifest for `datasets.next_step`, which proposes the command that follows."""
 
-import shlex
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from vsodpipe.datasets import catalogue, next_step
+from vsodpipe.datasets import catalogue, manifest_commands, next_step
 from vsodpipe.datasets.next_step import DatasetProgress, ManifestProgress
 from vsodpipe.errors import shell
 from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest.schema import Source, Split
 
 
-def propose_after(source: Source, network: Sequence[str] = ()) -> str:
-    """Return the next command for the data of `source`; see `next_step.propose_command`."""
+def propose_after(source: Source, network: Sequence[str] = (), command: str = "") -> str:
+    """Return the next command for the data of `source`; see `next_step.propose_command`.
+
+    `command` has written the manifest, with options that this does not record.
+    """
     datasets = [describe_dataset(source, split) for split in source.manifest.datasets]
-    return next_step.propose_command(datasets, describe_manifest(source), network=network)
+    manifest = describe_manifest(source)
+    manifest = replace(manifest, command=command or manifest.command)
+    return next_step.propose_command(datasets, manifest, network=network)
 
 
 def describe_dataset(source: Source, split: Split) -> DatasetProgress:
@@ -54,11 +57,8 @@ def describe_manifest(source: Source) -> ManifestProgress:
     file = Path(source.file)
     if source.is_built or "://" in source.root or file.suffix != ".json":
         return ManifestProgress(str(source.file))
-    with suppress(ValueError):
-        words = shlex.split(source.manifest.made_by or "")
-        if words[:2] == ["vsodpipe", "manifest"]:  # never propose another command from a file
-            return ManifestProgress(str(source.file), shell(*words))
-    folder = shorten_path(file.parent)
-    out = () if folder == Path("manifests") else ("--out", folder)
+    if rewrite := manifest_commands.format_rewrite(file):
+        return ManifestProgress(str(source.file), rewrite, is_selection=True)
+    out = manifest_commands.list_out_option(file.parent)
     command = shell("vsodpipe", "manifest", *out, *catalogue.data_option(source.root))
     return ManifestProgress(str(source.file), command)

@@ -171,7 +171,16 @@ class Video(_StrictModel):
     """Fingerprints of the files by kind (`img`, `gt`, `flow`), when the manifest was written."""
     cuts: tuple[Annotated[int, Field(gt=0)], ...] | None = None
     """Positions of the frames that begin a new shot; absent if they were not searched for."""
+    ends: tuple[Name, ...] | None = None
+    """In a selection, those frames that are the first or last annotated one of the whole video."""
     frames: Annotated[tuple[Frame, ...], FailFast(), Field(min_length=1), _require_unique("name")]
+
+    def list_ends(self) -> tuple[str, ...]:
+        """Return its frames that are the first or last annotated one of the whole video."""
+        if self.ends is not None:
+            return self.ends
+        annotated = [frame.name for frame in self.frames if frame.gt is not None]
+        return tuple(dict.fromkeys(annotated[:1] + annotated[-1:]))
 
     @model_validator(mode="after")
     def _check_cuts(self) -> Self:
@@ -183,9 +192,12 @@ class Video(_StrictModel):
 
 
 class Selection(_StrictModel):
-    """An expression of `--where` that has selected the frames of a dataset."""
+    """A step that has selected frames or videos of a dataset."""
 
-    where: Text
+    where: Text | None = None
+    """An expression of `--where`."""
+    option: Text | None = None
+    """Any other option, such as `--sample 2 --seed 0`."""
     thresholds: dict[Text, Annotated[float, Field(allow_inf_nan=False)]] = {}
     """The values that its quantiles had, such as `p10 of motion`."""
     of_frames: Annotated[int, Field(gt=0)]
@@ -224,6 +236,11 @@ class Split(_StrictModel):
     def original_name(self) -> str:
         """The name of the whole dataset that it is a part of, else its own."""
         return self.origin or self.dataset
+
+    @property
+    def is_filtered(self) -> bool:
+        """Whether `--where` has selected its frames."""
+        return any(selection.where is not None for selection in self.selections or ())
 
     @property
     def frames(self) -> int:
@@ -283,10 +300,7 @@ class Source:
     @property
     def store(self) -> tuple[str, str] | None:
         """Path or URL and fingerprint of the store that is its root; None for a root of files."""
-        if not self.root.startswith(f"{STORE_SCHEME}://"):
-            return None
-        fingerprint, _, url = self.root.partition("://")[2].partition("@")
-        return unquote(url), fingerprint
+        return parse_store_root(self.root)
 
     def path(self, relative: str) -> str:
         """Return the full path or URL of the file `relative` of the manifest."""
@@ -366,6 +380,14 @@ def attach_roots(manifest: Manifest, file: Path | str) -> Source:
 def name_store_root(url: str, fingerprint: str) -> str:
     """Return the root below which the frames of a store are files; see `store.filesystem`."""
     return f"{STORE_SCHEME}://{fingerprint}@{quote(url, safe='')}"
+
+
+def parse_store_root(root: str) -> tuple[str, str] | None:
+    """Return the arguments of `name_store_root`; None for a root of files."""
+    if not root.startswith(f"{STORE_SCHEME}://"):
+        return None
+    fingerprint, _, url = root.partition("://")[2].partition("@")
+    return unquote(url), fingerprint
 
 
 def resolve_root(root: str, file: Path | str) -> str:

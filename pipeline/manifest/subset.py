@@ -13,12 +13,21 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 
 from vsodpipe.datasets import catalogue
-from vsodpipe.errors import DataError, UsageError, few, unknown, use_slashes
+from vsodpipe.errors import DataError, UsageError, few, shell, unknown, use_slashes
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io.files import remove
 from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest.build import group_in, row_files
-from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video, read_manifest, valid
+from vsodpipe.manifest.schema import (
+    Frame,
+    Manifest,
+    Selection,
+    Source,
+    Split,
+    Video,
+    read_manifest,
+    valid,
+)
 
 
 def select_split(manifest: Manifest, name: str) -> Manifest:
@@ -51,9 +60,18 @@ def select_videos(manifest: Manifest, patterns: Sequence[str]) -> Manifest:
         if pattern not in used_patterns:
             names = {video.name for split in manifest.datasets for video in split.videos}
             raise unknown("video", pattern, names)
+    option = f"--video {few([shell(pattern) for pattern in patterns])}"
     return _replace_splits(
-        manifest, [_replace_videos(split, videos) for split, videos in chosen if videos]
+        manifest, [keep_videos(split, videos, option) for split, videos in chosen if videos]
     )
+
+
+def keep_videos(split: Split, videos: Sequence[Video], option: str) -> Split:
+    """Return `split` with only `videos`, and marked as selected by `option` if it had others."""
+    if len(videos) == len(split.videos):
+        return split
+    selections = (*(split.selections or ()), Selection(option=option, of_frames=split.frames))
+    return split.model_copy(update={"videos": tuple(videos), "selections": selections})
 
 
 def sample_videos(manifest: Manifest, count: int, seed: int) -> Manifest:
@@ -63,7 +81,7 @@ def sample_videos(manifest: Manifest, count: int, seed: int) -> Manifest:
     same seed includes the smaller one. Raises UsageError if a dataset has fewer videos.
     """
 
-    def sample_split(split: Split) -> dict[str, tuple[Video, ...]]:
+    def sample_split(split: Split) -> Split:
         if not 1 <= count <= len(split.videos):
             raise UsageError(
                 f"--sample {count}: expected 1 to {len(split.videos)}, the number of videos of "
@@ -74,9 +92,10 @@ def sample_videos(manifest: Manifest, count: int, seed: int) -> Manifest:
             for video in split.videos
         }
         names = {digests[digest] for digest in sorted(digests)[:count]}
-        return {"videos": tuple(video for video in split.videos if video.name in names)}
+        videos = [video for video in split.videos if video.name in names]
+        return keep_videos(split, videos, f"--sample {count} --seed {seed}")
 
-    return manifest.updated(sample_split)
+    return _replace_splits(manifest, [sample_split(split) for split in manifest.datasets])
 
 
 def apply_weights(manifest: Manifest, weights: Mapping[str, float]) -> Manifest:

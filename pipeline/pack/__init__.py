@@ -1,7 +1,8 @@
-"""Writing stores. Sources differ; the writer does not.
+"""Writing stores. Sources differ; only the planner knows how.
 
-    job, request    from the options to a source, settings and a place
-    sources         list and read the videos: a dataset's files, or video files with their flow
+    planner         from the options to a `plan`: source, place, settings, and flow to compute
+    job             says the plan, and carries it out
+    sources         list and read the videos: a dataset's files, a store, or video files
     layout, tasks   the client assigns all frames to shards, and finds the missing work
     shard_writer    workers read, copy or compute the rows of these shards, and `encode` them
     commit          writes the `metadata`; the store then has its new content

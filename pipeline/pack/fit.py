@@ -1,17 +1,21 @@
 """Choosing a store that matches the files of a dataset."""
 
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from vsodpipe.datasets import catalogue
+from vsodpipe.datasets import catalogue, flow_hints
 from vsodpipe.errors import DataError, few, shell
 from vsodpipe.io import derived
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import KINDS, Source, Split
-from vsodpipe.pack.settings import FLOW_WORDS, PackSettings, format_size, parse_settings
-from vsodpipe.pack.sources.files import FileSource, list_inputs
-from vsodpipe.store import bounded_flow, schema
+from vsodpipe.pack import parts
+from vsodpipe.pack.settings import PackSettings
+from vsodpipe.pack.sources import originals
+from vsodpipe.pack.sources.files import has_vector_files
+from vsodpipe.pack.sources.settings import parse_settings
+from vsodpipe.store import schema, view
 from vsodpipe.store.reader import CACHE_BYTES, Store
 
 
@@ -20,18 +24,37 @@ def choose_store(
 ) -> Store:
     """Return the store that `vsodpipe pack` wrote beside a dataset, NAME.zarr or NAME.h5.
 
+    A selection or split without a valid store of its own gets its frames in that of the whole.
     `cache` and `cache_bytes` are as in `Store`. Raises DataError if there is no valid store, if the
     files have changed since, or if both stores are valid but were packed with different options.
     """
-    urls = [f"{source.root}/{split.dataset}{suffix}" for suffix in (".zarr", ".h5")]
+    try:
+        return _choose_own_store(source, split, cache, cache_bytes)
+    except DataError:
+        whole = parts.find_whole(source, split) if parts.is_part(source, split) else None
+        if whole is not None:
+            with suppress(DataError):  # the remedy for the part packs fewer frames
+                return view.select_frames(_choose_own_store(*whole, cache, cache_bytes), split)
+        raise
+
+
+def _choose_own_store(source: Source, split: Split, cache: Path | None, cache_bytes: int) -> Store:
+    own_name = parts.name_store(source, split)
+    names = dict.fromkeys([own_name, split.dataset])  # earlier versions had one for parts, too
+    urls = [f"{source.root}/{name}{suffix}" for name in names for suffix in (".zarr", ".h5")]
     existing = [url for url in urls if "://" not in url and Path(url).exists()]
+    if not existing and "://" not in source.root:
+        command = shell("vsodpipe", "pack", source.file)
+        raise DataError(f"{urls[0]}: no such store. Run: {command}")
     stores = [Store(url, cache, cache_bytes) for url in existing or urls[:1]]
     faults = [find_fault(store, source, split) for store in stores]
     fitting = [store for store, fault in zip(stores, faults, strict=True) if fault is None]
     if not fitting:
         # a manifest may set how masks are read, which packing by name would detect anew
-        name = str(source.file) if "reading of masks" in str(faults[0]) else split.dataset
-        command = _format_pack_command(stores[0], source.root, name)
+        is_own = own_name != split.dataset or "reading of masks" in str(faults[0])
+        command = _format_pack_command(
+            stores[0], source, str(source.file) if is_own else split.dataset
+        )
         raise DataError(f"{stores[0].url}: {faults[0]}. Run: {command}")
     if len({replace(read_options(store), container="zarr") for store in fitting}) > 1:
         raise DataError(
@@ -51,25 +74,13 @@ def find_fault(store: Store, source: Source, split: Split) -> str | None:
         or any(store.frames(n) != frames for n, frames in enumerate(names.values()))
     ):
         return f"holds other frames or another flow than {source.file}"
+    if any(set(video.cuts or ()) - set(store.cuts(n)) for n, video in enumerate(split.videos)):
+        return f"lacks cuts that {source.file} has"
     if ("://" in source.root and source.store is None) or not current.has_local_files(
         source, split
     ):
         return None
-    record = _read_record(store)
-    options = read_options(store)
-    if options.source == "videos":
-        return f"was packed from decoded videos, not from the files of {source.file}"
-    deleted: tuple[str, ...] = ()
-    try:
-        videos = FileSource(split, source.root, options).videos
-    except DataError:  # raw flow is large, and often deleted after packing
-        if options.flow == "picture":
-            raise
-        videos = FileSource(split, source.root, replace(options, flow="picture")).videos
-        deleted = ("/flow", "/flow (u, v)")
-    changed = derived.list_changed_keys(record.inputs, list_inputs(videos))
-    changed = [name for name in changed if not name.endswith(deleted)]
-    return f"these files have changed since packing: {few(changed)}" if changed else None
+    return originals.describe_changes(store, source, split)
 
 
 def _has_other_flow_images(store: Store, split: Split) -> bool:
@@ -86,16 +97,16 @@ def check_against_dataset(store: Store) -> None:
     """Raise DataError if a store no longer matches the dataset beside it.
 
     Only frames that the store holds are compared: it may have been packed from a part. A store that
-    came without its files, or is at a URL, is not checked.
+    came without its files, is the copy of another, or is at a URL, is not checked.
     """
     root = Path(store.url).parent
-    if "://" in store.url or not (root / store.dataset).is_dir():
+    if not originals.has_dataset_in(store, root):
         return
     try:
         videos = {video.name: video for video in catalogue.find(store.dataset, root).videos}
     except DataError:  # the frames were deleted once they were packed
         return
-    record = _read_record(store)
+    record = originals.read_record(store)
     groups: dict[str, dict[str, Path]] = {}
     for number, name in enumerate(store.videos):
         if name in videos:
@@ -109,9 +120,7 @@ def check_against_dataset(store: Store) -> None:
     packed_contents = {name: record.inputs[name] for name in packed}
     changed = derived.list_changed_keys(packed_contents, current_contents)
     if changed:
-        remedy = f"Run: {_format_pack_command(store, str(root), store.dataset)}"
-        if "engine" in record.settings:  # only the user knows all options of that command
-            remedy = "Run the vsodpipe pack command that made it again."
+        remedy = originals.format_update(store, root)
         raise DataError(f"{store.url}: was packed before these changed: {few(changed)}. {remedy}")
 
 
@@ -120,23 +129,33 @@ def read_options(store: Store) -> PackSettings:
     return parse_settings(store.attributes, store.url)
 
 
-def _read_record(store: Store) -> derived.Record:
-    remedy = f"Run: {shell('vsodpipe', 'pack', store.dataset, '--force')}"
-    return derived.parse_record(store.attributes.get("packed_from"), store.url, remedy)
+def _format_pack_command(store: Store, source: Source, name: str) -> str:
+    """Return the command that packs a dataset or manifest again; the store keeps its settings."""
+    container = ["--format", "hdf5"] if store.container == "hdf5" else []
+    return shell(
+        "vsodpipe", "pack", name, "--force", *container, *catalogue.data_option(source.root)
+    )
 
 
-def _format_pack_command(store: Store, root: str, name: str) -> str:
-    """Return the command that packs a dataset or manifest again with the same options."""
-    options = read_options(store)
-    defaults = PackSettings()
-    words = ["vsodpipe", "pack", name, "--force"]
-    if options.size != defaults.size:
-        words += ["--size", format_size(options.size)]
-    for option, key in (("--compression", "compression"), ("--format", "container")):
-        if getattr(options, key) != getattr(defaults, key):
-            words += [option, getattr(options, key)]
-    if options.flow != defaults.flow or options.compression == "video":
-        words += ["--flow", FLOW_WORDS[options.flow]]
-    if options.has_vectors and options.flow_error not in (None, bounded_flow.DEFAULT_ERROR):
-        words += ["--flow-error", str(options.flow_error)]
-    return shell(*words, *catalogue.data_option(root))
+def propose_vectors(source: Source, split: Split) -> str:
+    """Return a sentence on how image files get a store with flow vectors.
+
+    That is the store of their whole dataset, which also serves its selections and splits.
+    """
+    source = source.of(split)
+    root = Path(source.root)
+    name = split.original_name
+    if "://" in source.root or not (root / name).is_dir():
+        return "For vectors, pack its videos with --engine, such as dis or raft_large."
+    data = catalogue.data_option(root)
+    options = []
+    if (root / f"{name}.zarr").exists():
+        options = ["--force"]
+    elif (root / f"{name}.h5").exists():
+        options = ["--format", "hdf5", "--force"]
+    commands = [shell("vsodpipe", "pack", name, "--flow", "both", *options, *data)]
+    if not has_vector_files(split, source.root):
+        settings = flow_hints.propose_settings(name, root)
+        formats = flow_hints.format_settings(settings | {"format": "vectors"})
+        commands.insert(0, shell("vsodpipe", "flow", name, *formats, *data))
+    return f"For vectors, run: {' && '.join(commands)}"

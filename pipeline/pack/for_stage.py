@@ -1,7 +1,8 @@
 """The store that a training stage needs: its options, where it lies, and whether one fits.
 
 It is `NAME.zarr` in the data root. If that holds something else, such as another size or other
-videos, it stays, and the stage's store is `NAME.HEIGHTxWIDTH.zarr` beside it.
+videos, it stays, and the stage's store is `NAME.HEIGHTxWIDTH.zarr` beside it. A selection or a
+split reads these too, if they fit. Else it gets `NAME.MANIFEST.HEIGHTxWIDTH.zarr`.
 """
 
 import os
@@ -10,10 +11,15 @@ from pathlib import Path
 from vsodpipe.errors import DataError
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Data
-from vsodpipe.pack import destination, fit
-from vsodpipe.pack.settings import PackSettings, parse_settings
+from vsodpipe.pack import destination, fit, parts
+from vsodpipe.pack.settings import PackSettings
+from vsodpipe.pack.sources.settings import parse_settings
 from vsodpipe.store import filesystem
 from vsodpipe.store.reader import CACHE_BYTES, Store
+
+MIN_FEATURE_SHARE = 0.5
+"""Share of the frames from which a part reads the store of its whole dataset although it needs
+cached features, which are computed for all frames of a store."""
 
 
 def choose_options(data: Data) -> PackSettings:
@@ -46,7 +52,11 @@ def open_root_store(
 
 def name_sized_store(source: Source, split: Split, data: Data) -> str:
     """Return the place of a stage's store if the usual one is taken."""
-    return f"{locate_stores(source)}/{split.dataset}.{data.size[0]}x{data.size[1]}.zarr"
+    return _add_size(f"{locate_stores(source)}/{parts.name_store(source, split)}", data)
+
+
+def _add_size(stem: str, data: Data) -> str:
+    return f"{stem}.{data.size[0]}x{data.size[1]}.zarr"
 
 
 def name_decoded_store(usual: str, data: Data) -> str:
@@ -58,8 +68,7 @@ def choose_target(source: Source, split: Split, data: Data, options: PackSetting
     """Return where to pack a dataset for a stage, without replacing a store for another purpose."""
     usual = f"{source.root}/{split.dataset}.zarr"
     sized = name_sized_store(source, split, data)
-    is_part = split.origin is not None or split.selections  # the usual name is for the whole
-    if "://" in usual or is_part:
+    if "://" in usual or parts.is_part(source, split):  # the usual name is for the whole
         return sized
     if not Path(usual).exists():
         return sized if Path(sized).exists() else usual
@@ -74,12 +83,12 @@ def choose_target(source: Source, split: Split, data: Data, options: PackSetting
 
 
 def has_other_settings(target: str, options: PackSettings) -> bool:
-    """Return whether a stage has to replace the store of files that `choose_target` names."""
+    """Return whether a stage has to replace a store of its own that `choose_target` names."""
     try:
         stored = parse_settings(destination.read_attributes(target) or {}, target)
     except DataError:  # there is none, or `pack` says what is wrong with it
         return False
-    return stored.source == "files" and stored != options
+    return type(stored) is type(options) and stored != options
 
 
 def find_store(
@@ -91,17 +100,32 @@ def find_store(
 ) -> Store | None:
     """Return a store that is up to date and has what a stage reads, at its size; else None.
 
-    `cache` and `cache_bytes` are as in `Store`. Raises DataError for a damaged local store.
+    For a part of a dataset, that may be the store of the whole. `cache` and `cache_bytes` are as in
+    `Store`. Raises DataError for a damaged local store.
     """
-    urls = [name_sized_store(source, split, data)]
+    store = _find_own_store(source, split, data, cache, cache_bytes)
+    if store is not None or not parts.is_part(source, split):
+        return store
+    whole = parts.find_whole(source, split)
+    if whole is None or (data.features and split.frames < MIN_FEATURE_SHARE * whole[1].frames):
+        return None
+    return _find_own_store(*whole, data, cache, cache_bytes)
+
+
+def _find_own_store(
+    source: Source, split: Split, data: Data, cache: Path | None, cache_bytes: int
+) -> Store | None:
+    # earlier versions named the store of a part like that of the whole
+    names = dict.fromkeys([parts.name_store(source, split), split.dataset])
+    urls = [_add_size(f"{locate_stores(source)}/{name}", data) for name in names]
     root = open_root_store(source, cache, cache_bytes)
     if root is not None:
         if _has_inputs(root, split, data):
             return root
     else:
-        urls.insert(0, f"{source.root}/{split.dataset}.zarr")
+        urls[:0] = (f"{source.root}/{name}.zarr" for name in names)
         if not data.features:
-            urls.append(f"{source.root}/{split.dataset}.h5")
+            urls += (f"{source.root}/{name}.h5" for name in names)
     for url in urls:
         if "://" not in url and not Path(url).exists():
             continue

@@ -4,18 +4,19 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.datasets import catalogue, next_step
+from vsodpipe.datasets import next_step
 from vsodpipe.errors import UsageError
-from vsodpipe.flows import record as flow_record
-from vsodpipe.manifest.schema import MANIFEST_SUFFIXES, Split
+from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack import manifest, summary
 from vsodpipe.pack.estimate import estimate_pack
 from vsodpipe.pack.interrupted import open_after_finishing
 from vsodpipe.pack.options import PackOptions
-from vsodpipe.pack.request import plan_requests
+from vsodpipe.pack.plan import PackPlan
+from vsodpipe.pack.planner.choose import plan_packs
 from vsodpipe.pack.settings import PackSettings
-from vsodpipe.pack.sources.files import FileSource
+from vsodpipe.pack.source import PackSource
+from vsodpipe.pack.sources.copied import open_listed_source
 from vsodpipe.pack.write import PackRequest, PackResult, pack_store
 from vsodpipe.runtime.cluster import Cluster, check_cluster
 from vsodpipe.runtime.outcome import Outcome
@@ -28,25 +29,32 @@ def run(options: PackOptions, reporter: Reporter) -> Outcome:
     stage = _choose_stage(options)
     if stage is not None:
         reporter.say(f"packing for stage {stage.name} of {options.network}")
-    plan = partial(plan_requests, options, stage, reporter)
-    requests = plan() if options.dry_run else open_after_finishing(plan, reporter.say)
+    make_plans = partial(plan_packs, options, stage, reporter)
+    plans = make_plans() if options.dry_run else open_after_finishing(make_plans, reporter.say)
+    for plan in plans:
+        _report_plan(plan, reporter)
     lines = []
     values = {}
     command = ""
-    for request in requests:
+    for plan in plans:
         if options.dry_run:
-            value, own_lines = summary.summarize_estimate(
-                request.url, estimate_pack(request.source)
-            )
+            source = (plan.open_sample or plan.open_source)()
+            value, own_lines = summary.summarize_estimate(plan.url, estimate_pack(source))
         else:
+            source = plan.open_source()
+            request = PackRequest(
+                source, plan.url, options.force, options.remove, plan.root, plan.is_disposable
+            )
             with Cluster(options.cluster, reporter.say) as cluster:
                 result = pack_store(request, cluster, reporter)
-            value, own_lines = _report_result(request, result, reporter)
-            command = command or _propose_next(options, request, result, value["manifest"], stage)
+            value, own_lines = _report_result(plan, source, result, reporter)
+            name = str(plan.manifest or value["manifest"] or result.path)
+            command = command or _propose_next(options, source.dataset, result, name, stage)
+        value["plan"] = plan.as_record()
         if stage is not None and stage.data.features:
-            value["features"] = _pack_features(options, request.url, stage, reporter)
+            value["features"] = _pack_features(options, plan.url, stage, reporter)
             own_lines[0] += f", and {value['features'] or 'the features of the frozen encoder'}"
-        values[request.source.dataset] = value
+        values[source.dataset] = value
         lines += own_lines
     return Outcome(values if len(values) > 1 else value, tuple(lines), command)
 
@@ -66,25 +74,26 @@ def pack(
     This is for commands that pack a store for their own use. `where` is a cluster as in
     `cluster.map_unordered`. Errors as in `pack_store`.
     """
-    source = FileSource(split, root, settings)
+    source = open_listed_source(split, root, settings)
     with Cluster(where, reporter.say) as cluster:
         request = PackRequest(source, str(target), force, is_disposable=True)
         return pack_store(request, cluster, reporter)
 
 
+def _report_plan(plan: PackPlan, reporter: Reporter) -> None:
+    for line in (*plan.format_lines(), *(f"note: {note}" for note in plan.notes)):
+        reporter.say(line)
+    for warning in plan.warnings:
+        reporter.warn(warning)
+
+
 def _report_result(
-    request: PackRequest[Any], result: PackResult, reporter: Reporter
+    plan: PackPlan, source: PackSource[Any], result: PackResult, reporter: Reporter
 ) -> summary.Summary:
-    """Return the summary of a store. Decoded videos get a manifest, as they have no other."""
-    source = request.source
-    layout = result.layout
-    if isinstance(source, FileSource) and source.split.flow is None:
-        if layout.settings.flow == "picture":
-            remedy = flow_record.format_remedy(source.dataset, source.root)
-            reporter.warn(f"{source.dataset} has no flow, so its store has none. {remedy}")
-    if layout.settings.source == "files":
+    """Return the summary of a store, and write its manifest if it has no other."""
+    source.report_videos(result.layout.videos, reporter)
+    if plan.manifest is not None:
         return summary.summarize_result(result, None, reporter)
-    summary.report_masks(source.dataset, layout.videos, reporter)
     file = None
     line = f"no manifest, as it has over {manifest.MAX_FRAMES} frames: use VideoDataset"
     if result.frames <= manifest.MAX_FRAMES:
@@ -95,20 +104,12 @@ def _report_result(
 
 
 def _propose_next(
-    options: PackOptions,
-    request: PackRequest[Any],
-    result: PackResult,
-    file: Path | None,
-    stage: Stage | None,
+    options: PackOptions, dataset: str, result: PackResult, name: str, stage: Stage | None
 ) -> str:
-    """Return the command to run next: a training if the data allows one, else a preview."""
-    source = request.source
+    """Return the command to run next: a training on the manifest `name`, else a preview."""
     arrays = result.layout.arrays
-    name = str(file or result.path)
-    if isinstance(source, FileSource) and options.out is None and (stage or source.split.flow):
-        name = _name_manifest(options, source)
     progress = next_step.DatasetProgress(
-        source.dataset,
+        dataset,
         result.attributes["split"],
         has_videos=result.frames > len(result.layout.videos),
         has_masks="gt" in arrays,
@@ -119,19 +120,6 @@ def _propose_next(
     if stage is not None:
         network = [str(options.network), *(["--stage", stage.name] if options.stage else [])]
     return next_step.propose_command([progress], next_step.ManifestProgress(name), network=network)
-
-
-def _name_manifest(options: PackOptions, source: FileSource) -> str:
-    """Return what `--manifest` takes for the files that were packed."""
-    if options.name.endswith(MANIFEST_SUFFIXES) or not options.is_dataset:
-        return options.name
-    root = Path(source.root)
-    file = (
-        manifest.FOLDER / f"{catalogue.group_in(catalogue.load_cards(root), options.name)[0]}.json"
-    )
-    if file.is_file():
-        return str(file)
-    return str(root / options.name) if catalogue.data_option(root) else options.name
 
 
 def _choose_stage(options: PackOptions) -> Stage | None:

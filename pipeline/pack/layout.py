@@ -13,9 +13,6 @@ from vsodpipe.pack.settings import MAX_STORE_FRAMES, PackSettings, Size
 from vsodpipe.pack.source import V
 from vsodpipe.store import h264, schema, zarr_format
 
-MAX_SHARD_FRAMES = 256
-"""Maximum frames per shard of decoded videos, whose flow is computed at the native size."""
-
 
 class Span(NamedTuple):
     """The stored frames `start` to `stop` - 1 of video number `video`."""
@@ -55,7 +52,7 @@ def choose_capacity(settings: PackSettings, arrays: tuple[str, ...], size: Size)
     frames = schema.shard_frames(arrays, size)
     if settings.compression == "video":  # each shard begins a new group of frames
         frames = max(frames, h264.GROUP_FRAMES)
-    return min(MAX_SHARD_FRAMES, frames) if settings.source == "videos" else frames
+    return settings.limit_shard(frames)
 
 
 @dataclass(frozen=True)

@@ -14,6 +14,8 @@ from vsodpipe.pack.source import PackVideo
 
 MAX_NAMED_VIDEOS = 5
 """Videos that a remedy names."""
+_LABELS = ("gt", "depth", "thermal")
+_FLOW = ("flow", "flow_picture")
 
 
 class Removal:
@@ -84,3 +86,23 @@ def check_arrays(store: str, stored: ShardLayout[Any], layout: ShardLayout[Any])
             f"{store}: would lose all its {' and '.join(lost)}, whose files are gone. Restore "
             "them, or use --force to pack it without."
         )
+
+
+def find_lost_arrays(
+    attributes: Mapping[str, Any], stored: Sequence[PackVideo], layout: ShardLayout[Any]
+) -> list[str]:
+    """Return the arrays from files that a store with `attributes` loses if it is rebuilt.
+
+    `stored` are its videos; none if they cannot be read, or are of another kind of source.
+    """
+    names = {video.name for video in layout.videos}
+    if stored:
+        staying = [video for video in stored if video.name in names]
+        arrays = ShardLayout(staying, layout.settings).arrays
+    else:
+        has_all = names.issuperset(list_stored_names(attributes))
+        listed = attributes.get("arrays")
+        arrays = tuple(listed) if has_all and isinstance(listed, list) else ()
+    lost = [array for array in _LABELS if array in arrays and array not in layout.arrays]
+    has_flow, gets_flow = (any(a in own for a in _FLOW) for own in (arrays, layout.arrays))
+    return lost + (["flow"] if has_flow and not gets_flow else [])

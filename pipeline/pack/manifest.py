@@ -1,22 +1,21 @@
 """The manifest of a store made from videos. Its root is the store, whose frames are its files."""
 
 import json
-from contextlib import suppress
 from itertools import chain, count
 from pathlib import Path
 from typing import Any
 
+from vsodpipe.datasets import manifest_commands
 from vsodpipe.datasets.masks import WHITE_ON_BLACK
 from vsodpipe.io.files import replace_atomically
+from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.build import relative_root
 from vsodpipe.resolve import stores
 from vsodpipe.store.reader import Store
 
-FOLDER = Path("manifests")
+FOLDER = manifest_commands.MANIFESTS
 MAX_FRAMES = 2_000_000
 """Frames up to which a manifest is written; a larger one would take gigabytes to read."""
-_HEAD_BYTES = 8192
-"""Enough of a manifest to hold its root."""
 
 
 def write_manifest(url: str) -> Path:
@@ -39,6 +38,7 @@ def write_manifest(url: str) -> Path:
         "split": store.attributes["split"],
         "flow": store.attributes["flow"],
         "masks": str(WHITE_ON_BLACK) if "gt" in store.arrays else None,
+        "selections": store.attributes.get(inheritance.ATTRIBUTE, {}).get("selections"),
     }
     # `[:-1]` leaves an object open, so that the videos can be appended one by one
     with replace_atomically(file) as partial, open(partial, "w", encoding="utf-8") as opened:
@@ -53,11 +53,8 @@ def write_manifest(url: str) -> Path:
 
 def _read_head(file: Path) -> dict[str, Any]:
     """Return what a manifest of a whole store has before its datasets; empty for other files."""
-    with suppress(OSError, ValueError), open(file, "rb") as opened:
-        start = opened.read(_HEAD_BYTES).partition(b'"datasets":')[0]
-        head = json.loads(start.rstrip(b", \r\n") + b"}")
-        return dict(head) if "store" in head and "made_by" not in head else {}
-    return {}
+    head = manifest_commands.read_head(file)
+    return head if "store" in head and "made_by" not in head else {}
 
 
 def _dump_json(values: dict[str, Any]) -> str:

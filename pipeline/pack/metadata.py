@@ -13,6 +13,7 @@ from numpy.typing import NDArray
 from vsodpipe import __version__
 from vsodpipe.datasets import frame_names
 from vsodpipe.flows import raw as flow_raw
+from vsodpipe.manifest import inheritance
 from vsodpipe.pack.journal import Note
 from vsodpipe.pack.layout import ShardLayout
 from vsodpipe.pack.source import PackVideo, Provenance
@@ -58,8 +59,8 @@ def _list_attributes(
 ) -> dict[str, Any]:
     vectors = provenance.vectors
     compression = layout.settings.compression
-    flow_error = layout.settings.flow_error if "flow" in layout.arrays else None
-    is_colored_first = layout.settings.source == "files"
+    flow_error = provenance.flow_error if "flow" in layout.arrays else None
+    coloring = "before" if provenance.is_colored_first else "after"
     attributes: dict[str, Any] = {
         "schema": {"name": schema.SCHEMA, "version": schema.choose_version(compression)},
         "dataset": provenance.dataset,
@@ -71,7 +72,7 @@ def _list_attributes(
             "pictures": "area, linear where enlarged",
             "gt": "nearest",
             "flow": "as pictures, u and v scaled",
-            "flow_picture": f"made {'before' if is_colored_first else 'after'} the resize",
+            "flow_picture": f"made {coloring} the resize",
             "library": f"opencv {cv2.__version__}",
         },
         "videos": [video.name for video in layout.videos],
@@ -84,6 +85,7 @@ def _list_attributes(
             **({} if flow_error is None else {"max_error": flow_error}),
         },
         **({"has_cuts": True} if "cut" in tables else {}),
+        **({inheritance.ATTRIBUTE: provenance.part} if provenance.part else {}),
         "packed_from": asdict(provenance.record),
         "created_with": f"vsodpipe {__version__}",
     }

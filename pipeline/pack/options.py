@@ -1,16 +1,21 @@
 """The options of `vsodpipe pack`, which explains them with --help."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, fields, replace
 from pathlib import Path
+from typing import Any
 
 from vsodpipe.datasets import catalogue
+from vsodpipe.errors import shell
 from vsodpipe.flows import Engine, creation
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows.engine_options import EngineOptions
 from vsodpipe.flows.workers import EngineSpec
 from vsodpipe.pack.settings import FLOW_WORDS, Container, Flow
 from vsodpipe.runtime.progress import Reporter
+
+_FLAGS = {"container": "--format", "network": "--for"}
+"""The options whose flags differ from their names."""
 
 
 @dataclass(frozen=True)
@@ -70,6 +75,25 @@ class PackOptions(EngineOptions):
         has_choice = any(value is not None for value in (self.masks, self.stride, self.fps))
         return has_choice or self.occlusion or bool(self.more)
 
+    @property
+    def changes_settings(self) -> bool:
+        """Whether an option is given that a store has among its settings."""
+        values = (self.size, self.compression, self.flow, self.flow_error, self.network)
+        return self.needs_decoding or any(value is not None for value in values)
+
+    def format_command(self, **changes: Any) -> str:
+        """Return the command line of these options, with other values for some."""
+        options = replace(self, **changes)
+        words: list[object] = ["vsodpipe", "pack", *options.names]
+        for option in (option for option in fields(options) if option.name not in ("name", "more")):
+            flag = _FLAGS.get(option.name, f"--{option.name.replace('_', '-')}")
+            value = getattr(options, option.name)
+            if option.name == "remove":
+                words += [word for name in value for word in (flag, name)]
+            elif value != option.default:
+                words += [flag] if value is True else [flag, value]
+        return shell(*words)
+
     def create_engine(self, reporter: Reporter) -> tuple[Engine, EngineSpec | None]:
         """Return the engine of this process, and what workers create theirs from."""
         return creation.create_engine(
@@ -85,7 +109,7 @@ class PackOptions(EngineOptions):
         """Return the options of `vsodpipe flow` for the same engine."""
         return flow_job.JobOptions(
             names=self.names,
-            dry_run=self.dry_run,
+            data=self.data,
             cluster=self.cluster,
             device=self.device,
             **self.engine_arguments,

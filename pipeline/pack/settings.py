@@ -2,15 +2,10 @@
 
 import math
 import re
-from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Literal
 
-from pydantic import TypeAdapter, ValidationError
-
-from vsodpipe.errors import DataError, UsageError
-from vsodpipe.flows import record as flow_record
-from vsodpipe.flows.formats import FLOW_FORMATS
+from vsodpipe.errors import UsageError
 from vsodpipe.store import bounded_flow, schema, shards
 
 Size = tuple[int, int]
@@ -40,13 +35,6 @@ class PackSettings:
     compression: str = "raw"
     container: Container = "zarr"
     flow: Flow = "picture"
-    source: Literal["files", "videos"] = "files"
-    """Whether the files of a manifest are packed, or videos decoded, as the next four say."""
-    engine: Mapping[str, Any] | None = None
-    """Fingerprint of the flow engine; None for a store without flow."""
-    occlusion: bool = False
-    stride: int | None = None
-    fps: float | None = None
     flow_error: float | None = None
     """Bound of the error of vectors in stored pixels; None unless the compression is `video`."""
 
@@ -65,17 +53,13 @@ class PackSettings:
 
     @property
     def computed_arrays(self) -> tuple[str, ...]:
-        """The arrays that come from decoding a video."""
-        if self.engine is None:
-            return ("img",)
-        vectors = ("flow",) if self.flow != "picture" else ()
-        images = ("flow_picture",) if self.flow != "raw" else ()
-        return ("img", *vectors, *images, *(("occlusion",) if self.occlusion else ()))
+        """The arrays that are computed from a video, and not read from files."""
+        return ()
 
     @property
     def has_vectors(self) -> bool:
         """Whether the store gets flow vectors."""
-        return self.flow != "picture" and (self.source == "files" or self.engine is not None)
+        return self.flow != "picture"
 
     def choose_size(self, native: Size) -> Size:
         """Return the size at which frames of the size `native` are stored."""
@@ -91,34 +75,14 @@ class PackSettings:
     def as_record(self) -> dict[str, Any]:
         """Return the settings as the store's metadata has them."""
         keys: tuple[str, ...] = ("size", "compression", "container", "flow")
-        if self.source == "videos":
-            keys = ("container", *keys, "engine", "occlusion", "stride", "fps")
         if self.flow_error is not None:
             keys = (*keys, "flow_error")
         version = schema.choose_version(self.compression)
         return {"version": version, **{key: getattr(self, key) for key in keys}}
 
-    def describe_flow(self, form: str) -> dict[str, Any] | None:
-        """Return the metadata that `vsodpipe flow --format FORM` gives the engine's flow."""
-        if self.engine is None:
-            return None
-        colors = {"colour": "frame"} if FLOW_FORMATS[form].is_flow_image else {}
-        pairs = {"direction": "forward", "gap": 1, "tail": "backward"}
-        settings = {"version": 1, "engine": dict(self.engine), **pairs, **colors}
-        return flow_record.add_fingerprint({**settings, "format": FLOW_FORMATS[form].words})
-
-
-_SETTINGS = TypeAdapter(PackSettings)
-
-
-def parse_settings(attributes: Mapping[str, Any], url: str) -> PackSettings:
-    """Return the settings of the store at `url`, from its attributes. Raises DataError."""
-    try:
-        values = attributes["packed_from"]["settings"]
-        source = "videos" if "engine" in values else "files"
-        return _SETTINGS.validate_python({**values, "source": source})
-    except (KeyError, TypeError, ValidationError) as error:
-        raise DataError(f"{url}: its settings are corrupt. Use --force to replace it.") from error
+    def limit_shard(self, frames: int) -> int:
+        """Return the frames per shard, if this many would fit."""
+        return frames
 
 
 def parse_size(text: str) -> Size | int | None:

@@ -95,6 +95,12 @@ class Provenance:
     flow: Mapping[str, Any] | None
     """Metadata of the flow images, else of the vectors."""
     vectors: Mapping[str, Any] | None
+    flow_error: float | None
+    """Bound of the error of the vectors in stored pixels; None if they are exact."""
+    is_colored_first: bool
+    """Whether the flow images were rendered before the flow was resized."""
+    part: Mapping[str, Any] | None
+    """Which part of a dataset it holds; see `manifest.inheritance`. None for a whole one."""
     record: Record
     skipped: Sequence[BadVideo] | None
     """None if the store gets no such attribute."""
@@ -150,6 +156,9 @@ class PackSource(Protocol[V]):
 
     def describe(self, listing: Listing[V]) -> Provenance:
         """Return what the store of `listing` says about its source."""
+
+    def report_videos(self, videos: Sequence[V], reporter: Reporter) -> None:
+        """Say what was assumed about the `videos` of the finished store."""
 
     def take_sample(self, frames: int) -> SourceSample:
         """Return the extent of the source, and readers for up to this many frames."""

@@ -1,21 +1,18 @@
 """The store as it is before a job: what of it can stay, and what can be copied."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Generic
 
-from vsodpipe.errors import DataError
-from vsodpipe.io import derived
 from vsodpipe.pack.damage import Damage
 from vsodpipe.pack.layout import Shard, ShardLayout, read_capacities
-from vsodpipe.pack.settings import PackSettings, parse_settings
-from vsodpipe.pack.source import PackSource, V
+from vsodpipe.pack.settings import PackSettings
+from vsodpipe.pack.source import V
 from vsodpipe.store import schema
 
 SOURCES = "sources/zarr.json"
 """In a store of decoded videos, a zarr group whose attributes list them. Only `pack` reads it."""
-_ORIGINS = {"files": "the files of a dataset", "videos": "videos that were decoded for it"}
 
 
 @dataclass(frozen=True)
@@ -53,20 +50,3 @@ def describe_stored(
     layout = ShardLayout(videos, settings, read_capacities(groups if videos else ()))
     occupied = {group.path: group.shards for group in groups if settings.container == "zarr"}
     return StoredState(url, str(attributes.get("fingerprint")), layout, occupied)
-
-
-def check_settings(name: str, attributes: Mapping[str, Any], source: PackSource[Any]) -> None:
-    """Raise DataError unless the store `name` was made as `source` would make it."""
-    settings = source.context.settings
-    origin = parse_settings(attributes, name).source
-    if origin != settings.source:
-        raise DataError(
-            f"{name}: was made with other settings: from {_ORIGINS[origin]}, not from "
-            f"{_ORIGINS[settings.source]}. Use --force to replace it, or choose another with --out."
-        )
-    record = derived.parse_record(attributes["packed_from"], name, "Use --force to replace it.")
-    # a store of videos is named after its folder, which may have been renamed
-    dataset = source.dataset if origin == "files" else record.settings.get("dataset")
-    record = replace(record, inputs={})
-    wanted = replace(record, settings={"dataset": dataset, **settings.as_record()})
-    derived.can_reuse_record(name, record, wanted)

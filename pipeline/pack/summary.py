@@ -1,18 +1,14 @@
 """What `vsodpipe pack` says about a store: its lines, warnings and JSON values."""
 
 from collections import Counter
-from collections.abc import Sequence
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.datasets import mask_survey
-from vsodpipe.datasets.masks import MaskEncoding
 from vsodpipe.errors import counted, few, shell
 from vsodpipe.pack.estimate import PackEstimate
 from vsodpipe.pack.layout import ShardLayout
 from vsodpipe.pack.settings import format_size
-from vsodpipe.pack.sources.scanned import ScannedVideo
 from vsodpipe.pack.write import PackResult
 from vsodpipe.runtime.progress import Reporter, format_duration
 
@@ -99,21 +95,3 @@ def _describe_stretch(layout: ShardLayout[Any]) -> list[str]:
         f"{counted(stretched.total(), 'video')} stretched from {natives} (height x width); "
         f"--size short:{min(size)} keeps the aspect ratio"
     ]
-
-
-def report_masks(dataset: str, videos: Sequence[ScannedVideo], reporter: Reporter) -> None:
-    """Say how the masks of decoded videos were read and matched, and which have none."""
-    labels = [video.labels for video in videos if "gt" in video.labels.arrays]
-    surveys = [
-        mask_survey.Survey(MaskEncoding.parse(x.reading), x.foreground, 1, False) for x in labels
-    ]
-    mask_survey.report_surveys(dataset, surveys, reporter)
-    names: dict[str, list[str]] = {}
-    for video in videos:
-        if video.labels.note:
-            names.setdefault(video.labels.note, []).append(video.name)
-    for note in list(names)[:LISTED_FAULTS]:
-        reporter.say(f"note: {few(names[note])}: {note}")
-    unlabelled = [video.name for video in videos if "gt" not in video.labels.arrays]
-    if labels and unlabelled:
-        reporter.warn(f"no masks for {counted(len(unlabelled), 'video')}: {few(unlabelled)}.")

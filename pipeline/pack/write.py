@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Generic
 
-from vsodpipe.errors import DataError, UsageError, VsodpipeError, counted, few
+from vsodpipe.errors import DataError, UsageError, VsodpipeError, counted, few, shell
 from vsodpipe.io import derived
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.pack import claim, commit, damage, destination, losses
@@ -17,9 +17,9 @@ from vsodpipe.pack.destination import Destination
 from vsodpipe.pack.features import feature_index
 from vsodpipe.pack.journal import PackJournal
 from vsodpipe.pack.layout import ShardLayout
-from vsodpipe.pack.settings import check_video_count
 from vsodpipe.pack.shard_writer import ShardWriter
 from vsodpipe.pack.source import ListContext, Listing, PackSource, V
+from vsodpipe.pack.sources.settings import check_settings
 from vsodpipe.pack.stored import StoredState
 from vsodpipe.pack.tasks import TaskPlanner, split_tasks
 from vsodpipe.runtime.cluster import Cluster
@@ -145,7 +145,7 @@ class _StoreUpdate(Generic[V]):
         if not attributes:
             return [], nothing
         if not self._request.force:
-            stored_state.check_settings(name, attributes, self._source)
+            check_settings(name, attributes, self._source.dataset, self._settings)
         videos: list[V] = []
         try:
             videos = self._source.load_stored(url)
@@ -205,7 +205,6 @@ class _StoreUpdate(Generic[V]):
                 count = counted(len(listing.skipped), "video")
                 raise DataError(f"none of {count} can be packed: {listing.skipped[0].reason}")
             raise UsageError(f"{name}: would have no videos left. Delete the store instead.")
-        check_video_count(len(listing.videos) if self._settings.source == "videos" else 0)
         layout = ShardLayout(listing.videos, self._settings, stored.layout.capacities)
         layout.check_size()
         return layout
@@ -221,8 +220,26 @@ class _StoreUpdate(Generic[V]):
             if dropped:
                 root = request.root if request.force or dataset == self._source.dataset else None
                 losses.check_recoverable(self._place.name, dropped, dataset, root)
-            losses.check_arrays(self._place.name, stored.layout, layout)
+            if request.force:
+                self._check_rebuilt_arrays(previous, layout)
+            else:
+                losses.check_arrays(self._place.name, stored.layout, layout)
         return dropped
+
+    def _check_rebuilt_arrays(self, previous: list[V], layout: ShardLayout[V]) -> None:
+        """Warn of what `--force` loses. Raises DataError if it was given for another reason."""
+        name = self._place.name
+        if lost := losses.find_lost_arrays(self._attributes, previous, layout):
+            what = f"all its {' and '.join(lost)}, whose files are gone"
+            with suppress(DataError):
+                check_settings(name, self._attributes, self._source.dataset, self._settings)
+                self._reporter.warn(f"{name}: loses {what}.")
+                return
+            copy = shell("vsodpipe", "pack", name, "--out", "NEW.zarr")
+            raise DataError(
+                f"{name}: would lose {what}. Restore them, or give the new settings to a copy of "
+                f"the store: {copy}"
+            )
 
     def _write_store(
         self, listing: Listing[V], layout: ShardLayout[V], stored: StoredState[V]

@@ -1,12 +1,11 @@
 """The commands that reproduce the results in a report, from import to evaluation."""
 
-import shlex
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
 from vsodpipe import models
-from vsodpipe.datasets import card, catalogue, flow_hints
+from vsodpipe.datasets import card, catalogue, flow_hints, manifest_commands
 from vsodpipe.datasets.folders import find_run_folder
 from vsodpipe.errors import VsodpipeError, few, shell
 from vsodpipe.io.files import shorten_path
@@ -45,7 +44,9 @@ def list_commands(
         rows += _build_data_commands(source)
         file = locate_manifest(source)
         if isinstance(file, Path) and file.suffix == ".json":
-            rows.append((f"manifest {file}", _build_manifest_command(source, file)))
+            rows += (
+                (f"manifest {file}", words) for words in _build_manifest_commands(source, file)
+            )
     rows += map(_build_train_command, runs)
     maps = {}
     for root in dict.fromkeys(folder.root for folder in folders):
@@ -226,12 +227,17 @@ def _list_flow_options(split: Split, keys: Iterable[str]) -> list[str]:
     return words
 
 
-def _build_manifest_command(source: Source, file: Path) -> list[object]:
-    words = ["vsodpipe", "manifest", source.manifest.name]
-    with suppress(ValueError):
-        noted = shlex.split(source.manifest.made_by or "")
-        words = noted if noted[:2] == words[:2] else words  # do not trust the file
-    return [*words, "--out", str(file.parent), *_build_data_option(source)]
+def _build_manifest_commands(source: Source, file: Path) -> list[list[object]]:
+    noted = manifest_commands.split_commands(source.manifest.made_by)
+    return [
+        [
+            *words,
+            "--out",
+            str(file.parent),
+            *([] if "--data" in words else _build_data_option(source)),
+        ]
+        for words in noted or [["vsodpipe", "manifest", source.manifest.name]]
+    ]
 
 
 def _build_data_option(source: Source) -> list[str]:

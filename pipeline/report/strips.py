@@ -106,7 +106,8 @@ class _VideoReader:
         self._choice = choice
         self._maps = [folder.matched.files for folder in folders]
         trims = methods[folders[0].method]["protocol"]["frames"] == "trim"
-        frames = frames[1:-1] if trims else frames
+        ends = video.list_ends() if trims else ()
+        frames = [frame for frame in frames if frame.name not in ends]
         self.frames = [f for f in frames if all((video.name, f.name) in m for m in self._maps)]
         self.has_flow = any(frame.flow is not None for frame in self.frames)
         gt = mask_reading.get_mask_reading(split, source.root)

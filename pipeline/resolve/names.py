@@ -15,11 +15,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from vsodpipe.datasets import card, catalogue, folders
-from vsodpipe.errors import UsageError, shell
+from vsodpipe.datasets import card, catalogue, folders, manifest_commands
+from vsodpipe.errors import DataError, UsageError, shell
 from vsodpipe.io import images
 from vsodpipe.io.text import LIST_SUFFIXES, make_name_key
-from vsodpipe.manifest import build, mask_reading, subset
+from vsodpipe.manifest import build, inheritance, mask_reading, subset
 from vsodpipe.manifest import txt as manifest_txt
 from vsodpipe.manifest.layouts import read as layouts_read
 from vsodpipe.manifest.schema import MANIFEST_SUFFIXES, Source, read_manifest
@@ -29,7 +29,7 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.containers import detect_container
 from vsodpipe.store.reader import Store
 
-MANIFESTS = Path("manifests")
+MANIFESTS = manifest_commands.MANIFESTS
 """The default folder of manifests, in which a name is looked up last."""
 
 Place = str | os.PathLike[str]
@@ -67,7 +67,13 @@ def open_source(
         (source,) = open_groups([place], root, reporter, masks_as).values()
         return replace(source, file=_name_for_commands(source, place, root))
     if is_store(place):
-        return _describe_store(stores.open_named_store(place, root), root, masks_as)
+        store = stores.open_named_store(place, root)
+        if store.dataset != store.attributes["dataset"]:
+            packed_as = store.attributes["dataset"]
+            reporter.say(
+                f"note: {place} was packed as {packed_as}; its name makes it {store.dataset}"
+            )
+        return _describe_store(store, root, masks_as)
     if "://" in place:
         return mask_reading.override_encoding(read_manifest(place), masks_as)
     _refuse_video_files(place, root)
@@ -76,12 +82,55 @@ def open_source(
         return Source(manifest, path, manifest.root, is_built=True)
     if path.suffix.lower() in LIST_SUFFIXES:
         manifest = manifest_txt.read_txt_manifest(path, start, root, masks_as, reporter)
-        return Source(manifest, path, manifest.root)
+        return _mark_selection(Source(manifest, path, manifest.root), path)
     if catalogue.is_bare(place) and not path.is_file() and path.suffix.lower() != ".json":
         path = MANIFESTS / f"{place}.json"
         if not os.path.isfile(path):
             raise catalogue.make_not_found_error(place, root, list_datasets(root))
+    if path.suffix.lower() == ".json" and not os.path.lexists(path):
+        raise _make_missing_manifest_error(path, root)
     return mask_reading.override_encoding(read_manifest(path), masks_as)
+
+
+def _mark_selection(source: Source, file: Path) -> Source:
+    """Return the list `file` with the marks of the selection that it was written for, if any."""
+    stems = (file.name[:end] for end, sign in enumerate(file.stem) if sign == ".")
+    siblings = (file.with_name(f"{stem}.json") for stem in stems)
+    sibling = next((s for s in siblings if "made_by" in manifest_commands.read_head(s)), None)
+    if sibling is None or len(source.names()) > 1:
+        return source
+    (listed,) = source.manifest.datasets
+    selection = read_manifest(sibling).manifest
+    lists = build.row_files(selection, file.parent)
+    for split in (split for split in selection.datasets if lists.get(split.dataset) == file):
+        if [len(v.frames) for v in split.videos] == [len(v.frames) for v in listed.videos]:
+            marked = inheritance.copy_marks(split, listed)
+            return replace(
+                source, manifest=source.manifest.model_copy(update={"datasets": (marked,)})
+            )
+    return source
+
+
+def _make_missing_manifest_error(file: Path, root: Path) -> DataError:
+    """Return the error for a manifest that is not there, with the command that leads to it."""
+    name = file.stem
+    if is_in_data_root(name, root):
+        options = (*manifest_commands.list_out_option(file.parent), *catalogue.data_option(root))
+        remedy = f"Run: {shell('vsodpipe', 'manifest', name, *options)}"
+    elif name in card.load_cards(root):
+        remedy = f"The {catalogue.make_not_found_error(name, root, list_datasets(root))}"
+    else:
+        remedy = "Check the path, or write it with vsodpipe manifest."
+    return DataError(f"{file}: no such file. {remedy}")
+
+
+def locate_store(name: str, data: Path | None = None) -> str:
+    """Return the path or URL of the store `name`, which may be a name in the data root."""
+    if "://" in name or not catalogue.is_bare(name) or is_store(name) and os.path.exists(name):
+        return name
+    root = catalogue.data_root(data)
+    paths = (root / f"{name.rstrip('/')}{suffix}" for suffix in ("", *folders.STORE_SUFFIXES))
+    return next((str(path) for path in paths if path.exists() and is_store(path)), name)
 
 
 def list_datasets(root: Path) -> dict[str, Path]:

@@ -7,12 +7,12 @@ import re
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
-from vsodpipe.datasets import card, catalogue, folders
+from vsodpipe.datasets import card, catalogue, folders, manifest_commands
 from vsodpipe.datasets.masks import WHITE_ON_BLACK
 from vsodpipe.errors import DataError
 from vsodpipe.io import images
 from vsodpipe.io.text import make_name_key
-from vsodpipe.manifest import schema
+from vsodpipe.manifest import inheritance, schema
 from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video
 from vsodpipe.store import filesystem, view
 from vsodpipe.store.reader import CACHE_BYTES, Store
@@ -27,9 +27,9 @@ _STAGE_STORE = re.compile(r".+\.\d+x\d+(\.decoded)?")
 def open_stores(root: Path, only: Collection[str] = ()) -> dict[str, Store]:
     """Return the stores that are datasets of the data root `root`, by the names of their files.
 
-    A store that was packed from a folder of the data root, or for a stage, is only a faster copy
-    of another dataset. It is left out, and so are files that do not open as a store. `only` are
-    names of datasets or groups, to spare opening the others.
+    A store that was packed from a folder of the data root, for a stage, or for a selection or split
+    is only a faster copy of another dataset. It is left out, and so are files that do not open as a
+    store. `only` are names of datasets or groups, to spare opening the others.
     """
     cards = card.load_cards(root)
     keys = {make_name_key(name.rstrip("/")) for name in only}
@@ -66,28 +66,42 @@ def _open_dataset(name: str, path: Path) -> Store | None:
         raise
     except DataError:  # commands that name its path report this
         return None
-    if catalogue.is_dataset(path.with_name(store.dataset)):
+    is_part = inheritance.ATTRIBUTE in store.attributes and name.startswith(f"{store.dataset}.")
+    if is_part or catalogue.is_dataset(path.with_name(store.dataset)):
         return None
     store.dataset = name
     return store
 
 
 def open_named_store(url: str, root: Path) -> Store:
-    """Open the store at a path or URL. In the data root `root`, its file names the dataset."""
+    """Open the store at a path or URL.
+
+    Its file names the dataset in the data root `root`, and wherever it says another split than the
+    store was packed as, such as `cars_val.zarr`.
+    """
     if "://" not in url:
         for name, path in _list_candidates(root):
             is_same = os.path.abspath(path) == os.path.abspath(url)
             if is_same and (store := _open_dataset(name, path)) is not None:
                 return store
-    return Store(url)
+    store = Store(url)
+    name = re.split(r"[/\\]", store.url.partition("?")[0])[-1].partition(".")[0]
+    side = catalogue.group_in(card.load_cards(root), name)[1]
+    if side not in (None, find_split_name(store, root) or "train"):
+        store.dataset = name
+    return store
 
 
 def find_split_name(store: Store, root: Path) -> str | None:
-    """Return the split of a store, such as train: by its name, else as it was packed."""
+    """Return the split of a store, such as train: by its name, else as it was packed.
+
+    Under a name without a split, data for evaluation never turns into training data.
+    """
     by_name = catalogue.group_in(card.load_cards(root), store.dataset)[1]
     packed_as = store.attributes.get("split")
     is_renamed = store.dataset != store.attributes["dataset"]
-    return by_name or (packed_as if isinstance(packed_as, str) and not is_renamed else None)
+    is_kept = isinstance(packed_as, str) and not (is_renamed and packed_as == "train")
+    return by_name or (packed_as if is_kept else None)
 
 
 def describe_store(store: Store, data: Path | None = None) -> Source:
@@ -97,13 +111,16 @@ def describe_store(store: Store, data: Path | None = None) -> Source:
     """
     location = store.url if "://" in store.url else os.path.realpath(store.url)
     packed_as = store.attributes["dataset"]
+    part = inheritance.read_part(store.attributes, store.url)
+    origin = part.origin or packed_as
     with schema.valid(f"{store.url}: corrupt store", "Pack it again."):
         split = Split(
             dataset=store.dataset,
             split=find_split_name(store, catalogue.data_root(data)),
-            origin=packed_as if packed_as != store.dataset else None,
+            origin=origin if origin != store.dataset else None,
             flow=store.attributes["flow"] if store.holds("flow") else None,
             masks=str(WHITE_ON_BLACK) if "gt" in store.arrays else None,
+            selections=part.selections,
             videos=tuple(describe_videos(store)),
         )
         manifest = Manifest(
@@ -119,6 +136,7 @@ def describe_videos(store: Store) -> Iterator[Video]:
     if "flow_picture" in store.arrays:
         arrays["flow"] = "flow_picture"
     checksums = {kind: store.checksums(array) for kind, array in arrays.items()}
+    ends = inheritance.read_part(store.attributes, store.url).ends
     for number, video in enumerate(store.videos):
         rows = slice(int(store.offsets[number]), int(store.offsets[number + 1]))
         has = {kind: store.has(array)[rows].tolist() for kind, array in arrays.items()}
@@ -135,6 +153,7 @@ def describe_videos(store: Store) -> Iterator[Video]:
                 if any(has[kind])
             },
             cuts=tuple(store.cuts(number)) if store.attributes["has_cuts"] else None,
+            ends=ends.get(video),
             frames=tuple(frames),
         )
 
@@ -151,5 +170,12 @@ def open_store(
         return None
     url, fingerprint = place
     store = Store(url, cache, cache_bytes)
+    if store.fingerprint != fingerprint and (command := _format_rewrite(source)):
+        raise DataError(f"{url}: has changed since {source.file} was written. Run: {command}")
     filesystem.check_fingerprint(store, fingerprint)
     return view.select_frames(store, split)
+
+
+def _format_rewrite(source: Source) -> str:
+    is_file = not source.is_built and "://" not in str(source.file)
+    return manifest_commands.format_rewrite(Path(source.file)) if is_file else ""

@@ -71,8 +71,7 @@ def _count_videos_with_flow(dataset: Dataset) -> int:
 
 def _read_settings(dataset: Dataset, root: Path) -> dict[str, Any]:
     """Return the options of `vsodpipe flow` that reproduce the flow of `dataset`."""
-    settings = flow_hints.propose_arguments(dataset.name, root)
-    del settings["names"]
+    settings = flow_hints.propose_settings(dataset.name, root)
     if "format" in settings:
-        settings["formats"] = tuple(settings.pop("format"))
+        settings["formats"] = (settings.pop("format"),)
     return settings

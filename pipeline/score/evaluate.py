@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.datasets import mask_survey
+from vsodpipe.datasets import manifest_commands, mask_survey
 from vsodpipe.errors import DataError, few
 from vsodpipe.manifest import mask_reading
 from vsodpipe.manifest.schema import Video
@@ -153,10 +153,17 @@ def _list_frames(
         for video in split.videos
         for title, gt in _list_counted_masks(folder, video, protocol.frames)
     }
+    if not masks and any(video.ends for video in split.videos):
+        raise DataError(
+            f"{split.dataset}: the annotated frames of {source.file} are all the first or last of "
+            "their video, which the protocol skips. Use --frames all."
+        )
     if not masks:
         raise DataError(
             f"{split.dataset}: no frame of {source.file} has a mask. Evaluation needs ground truth."
         )
+    if protocol.frames == "trim" and split.is_filtered:
+        _warn_of_unknown_ends(folder, reporter)
     masks = _select_masks_with_maps(folder, masks, options.partial, reporter)
     _report_matching(folder, reporter)
     matched = folder.matched
@@ -175,13 +182,23 @@ def _list_frames(
         "coverage": saved.measure_coverage(folder, protocol.frames, masks),
         "card_protocol": usual if usual != protocol.name else None,
         "of_videos": saved.count_official_videos(folder),
-        "selections": [selection.model_dump() for selection in split.selections or ()],
+        "selections": [step.model_dump(exclude_none=True) for step in split.selections or ()],
         "selected_frames": split.frames if split.selections else None,
         "variant": saved.read_variant(folder),
         "notes": saved.collect_notes(folder, reporter),
         "record": saved.build_record(folder),
     }
     return frames, {key: value for key, value in details.items() if value}
+
+
+def _warn_of_unknown_ends(folder: Folder, reporter: Reporter) -> None:
+    """Warn if a selection is of a version that did not record where its videos begin and end."""
+    if all(video.ends is None for video in folder.split.videos):
+        command = manifest_commands.format_rewrite(Path(folder.source.file))
+        reporter.warn(
+            f"{folder.source.file}: does not say where its videos begin and end, so the first and "
+            f"last selected frames are skipped. {f'Run: {command}' if command else 'Select again.'}"
+        )
 
 
 def _select_masks_with_maps(
@@ -226,8 +243,9 @@ def _list_counted_masks(
 ) -> Iterator[tuple[Title, str]]:
     """Yield name and mask of the annotated frames that the protocol counts."""
     annotated = [((video.name, f.name), f.gt) for f in video.frames if f.gt is not None]
-    counted = annotated[1:-1] if frames == "trim" else annotated
-    if annotated and not counted:
+    ends = video.list_ends() if frames == "trim" else ()
+    counted = [(title, gt) for title, gt in annotated if title[1] not in ends]
+    if annotated and not counted and video.ends is None:
         raise DataError(
             f"{folder.split.dataset}/{video.name}: has only {len(annotated)} annotated frames, and "
             "the protocol skips the first and the last. Use --frames all."

@@ -23,7 +23,9 @@ class Scores:
         scores.compute()["jf"]
 
     Add the frames of a video in order: some protocols skip the first and last annotated frame, and
-    decay compares the beginning with the end.
+    decay compares the beginning with the end. The first and last frame that you add are taken for
+    those of the video. So evaluate a selection of frames with `vsodpipe eval`, which knows the
+    ends of its videos, or with a protocol that skips none, such as pysod.
 
     Args:
         protocol: davis16, davsod, pysod, a2s, fbms, ytobj or tmo; see the page on evaluation.

@@ -145,14 +145,17 @@ def measure_coverage(folder: Folder, rule: Frames, scored: Collection[Title]) ->
         masked = sum(frame.gt is not None for frame in video.frames)
         count = masked if sparse else len(video.frames)
         if masked or folder.card is None or not folder.card.masked_only:
-            sizes.append(max(0, count - 2) if rule == "trim" else count)
+            skipped = 2 if video.ends is None else len(video.ends)
+            sizes.append(max(0, count - skipped) if rule == "trim" else count)
     counts = {
         "videos": len({video for video, _ in scored}),
         "of_videos": len(sizes),
         "frames": len(scored),
         "of_frames": sum(sizes),
     }
-    complete = counts["videos"] >= counts["of_videos"] and counts["frames"] >= counts["of_frames"]
+    # a selection may have only frames of a video that the protocol skips
+    expected = len(sizes) - (sizes.count(0) if folder.split.selections else 0)
+    complete = counts["videos"] >= expected and counts["frames"] >= counts["of_frames"]
     return {} if complete else counts
 
 

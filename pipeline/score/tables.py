@@ -106,9 +106,9 @@ def describe_selection(scored: Row) -> str:
     selections = scored.get("selections")
     if not selections:
         return ""
-    conditions = ", then ".join(selection["where"] for selection in selections)
+    conditions = ", then ".join(step.get("where") or step["option"] for step in selections)
     frames = f"{scored['selected_frames']} of {selections[0]['of_frames']} frames"
-    return f"filtered to {frames} where {conditions}"
+    return f"filtered to {frames} {'where' if selections[0].get('where') else 'by'} {conditions}"
 
 
 def list_notes(scored: Row) -> list[str]:

@@ -6,7 +6,7 @@ have to be equal in every cell, and must not be the mere background of a video i
 happens.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -42,6 +42,10 @@ MIN_DISTINCT_CELLS = 16
 """Cells in which a single frame has to differ from its video's background to count by itself."""
 TIE = (1.1, 0.1)
 """Factor and squared grey levels up to which a squared distance counts as the smallest."""
+MIN_COMMON_VIDEOS = 3
+"""Videos that have to share some frames for these to be common footage, such as an intro."""
+MAX_COMMON_SHARE = 0.5
+"""Share of a video from which the frames that it has in common with another make it a copy."""
 
 FrameNumbers = NDArray[Any]
 """Positions of frames in a video, ascending."""
@@ -55,6 +59,11 @@ class Overlap:
     frames: FrameNumbers
     earlier_video: int
     earlier_frames: FrameNumbers
+
+    @property
+    def sides(self) -> tuple[tuple[int, FrameNumbers], ...]:
+        """Each of the two videos with its frames."""
+        return (self.video, self.frames), (self.earlier_video, self.earlier_frames)
 
 
 def find_overlaps(
@@ -87,18 +96,54 @@ def find_overlaps(
 
 def group_videos(count: int, overlaps: Iterable[Overlap]) -> list[int]:
     """Return for each of `count` videos the first one that overlaps link it to, or itself."""
+    return connect_items(count, ((overlap.video, overlap.earlier_video) for overlap in overlaps))
+
+
+def connect_items(count: int, links: Iterable[tuple[int, int]]) -> list[int]:
+    """Return for each of `count` items the first one that `links` connect it to, or itself."""
     parents = list(range(count))
 
-    def find_root(video: int) -> int:
-        while parents[video] != video:
-            parents[video] = parents[parents[video]]
-            video = parents[video]
-        return video
+    def find_root(item: int) -> int:
+        while parents[item] != item:
+            parents[item] = parents[parents[item]]
+            item = parents[item]
+        return item
 
-    for overlap in overlaps:
-        first, second = sorted((find_root(overlap.video), find_root(overlap.earlier_video)))
+    for link in links:
+        first, second = sorted(map(find_root, link))
         parents[second] = first
-    return [find_root(video) for video in range(count)]
+    return [find_root(item) for item in range(count)]
+
+
+def is_minor(overlap: Overlap, lengths: Sequence[int]) -> bool:
+    """Return whether an overlap is a small part of both videos, which have these `lengths`."""
+    return all(len(frames) < MAX_COMMON_SHARE * lengths[video] for video, frames in overlap.sides)
+
+
+def find_common_frames(overlaps: Iterable[Overlap], lengths: Sequence[int]) -> dict[int, set[int]]:
+    """Return by video the frames that many videos share, in each of which they are a small part."""
+    minor = [overlap for overlap in overlaps if is_minor(overlap, lengths)]
+    first_with: dict[tuple[int, int], int] = {}
+    links = {
+        (first_with.setdefault((video, frame), number), number)
+        for number, overlap in enumerate(minor)
+        for video, frames in overlap.sides
+        for frame in frames.tolist()
+    }
+    footage: dict[int, dict[int, set[int]]] = {}
+    for overlap, first in zip(minor, connect_items(len(minor), links), strict=True):
+        for video, frames in overlap.sides:
+            footage.setdefault(first, {}).setdefault(video, set()).update(frames.tolist())
+    common: dict[int, set[int]] = {}
+    for videos in footage.values():
+        for video, numbers in videos.items() if len(videos) >= MIN_COMMON_VIDEOS else ():
+            common.setdefault(video, set()).update(numbers)
+    return common
+
+
+def is_common(overlap: Overlap, common: Mapping[int, set[int]]) -> bool:
+    """Return whether an overlap has only frames that `find_common_frames` has returned."""
+    return any(common.get(video, set()) >= set(frames.tolist()) for video, frames in overlap.sides)
 
 
 def _is_still(thumbnails: Thumbnails) -> bool:

@@ -1,14 +1,20 @@
-"""Frames that are in the training data and also in the data that a network is evaluated on."""
+"""Frames and recordings that are in the training data, and also in the data for evaluation."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from vsodpipe.manifest.schema import Source, Split
+import numpy as np
+
+from vsodpipe.manifest.schema import Source, Split, Video
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.stats import duplicates
+from vsodpipe.stats import duplicates, recordings
 from vsodpipe.stats.readers import DatasetReader, open_reader
 from vsodpipe.stats.results import VideoResults
 from vsodpipe.stats.table import format_ranges
+from vsodpipe.stats.thumbnails import Thumbnails
+
+VideoKey = tuple[str, str]
+"""The names of a dataset and of one of its videos."""
 
 
 @dataclass(frozen=True)
@@ -35,6 +41,16 @@ class Leak:
 
     evaluated: SharedFrames
     trained: SharedFrames
+    is_copy: bool = True
+    """If not, they share no frame, but are of one recording."""
+
+    @property
+    def relation(self) -> str:
+        """What stands between the two sides in a message."""
+        return "=" if self.is_copy else "are of the same recording as"
+
+    def __str__(self) -> str:
+        return f"{self.evaluated} {self.relation} {self.trained}"
 
 
 class LeakSearch:
@@ -47,6 +63,7 @@ class LeakSearch:
         self, training: Sequence[DatasetReader], evaluated: Sequence[DatasetReader]
     ) -> None:
         self._results = VideoResults([*training, *evaluated], frames_only=True)
+        self._splits = [[reader.split for reader in side] for side in (training, evaluated)]
         self._training_videos = sum(len(reader.split.videos) for reader in training)
 
     @property
@@ -70,18 +87,99 @@ class LeakSearch:
             reader, video = videos[number]
             return SharedFrames(reader.split, video.name, format_ranges(video, frames))
 
-        return [
+        overlaps = duplicates.find_overlaps(thumbnails, sides)
+        lengths = [len(frames) for frames in thumbnails]
+        if any(duplicates.is_minor(overlap, lengths) for overlap in overlaps):
+            common = duplicates.find_common_frames(duplicates.find_overlaps(thumbnails), lengths)
+            overlaps = [
+                overlap for overlap in overlaps if not duplicates.is_common(overlap, common)
+            ]
+        leaks = [
             Leak(describe_side(o.video, o.frames), describe_side(o.earlier_video, o.earlier_frames))
-            for o in duplicates.find_overlaps(thumbnails, sides)
+            for o in overlaps
         ]
+        pieces = list(find_named_leaks(*self._splits))
+        for pair in recordings.find_continuations(thumbnails):
+            trained, evaluated = (
+                _describe_video(videos[n][0].split, videos[n][1]) for n in sorted(pair)
+            )
+            if sides[pair[0]] != sides[pair[1]]:
+                pieces.append(Leak(evaluated, trained, is_copy=False))
+        by_video = {leak.evaluated.place: leak for leak in pieces}
+        copied = {leak.evaluated.place for leak in leaks}
+        return leaks + [leak for place, leak in by_video.items() if place not in copied]
 
 
-def group_duplicates(source: Source, split: Split, reporter: Reporter) -> list[list[str]]:
-    """Return the sets of videos of a dataset that share frames, directly or through others."""
-    results = VideoResults([open_reader(source, split, frames_only=True)], frames_only=True)
-    thumbnails = [arrays["thumbnails"] for arrays in results.complete(reporter)]
-    firsts = duplicates.group_videos(len(thumbnails), duplicates.find_overlaps(thumbnails))
-    groups: dict[int, list[str]] = {}
-    for video, first in zip(split.videos, firsts, strict=True):
-        groups.setdefault(first, []).append(video.name)
-    return [names for names in groups.values() if len(names) > 1]
+def find_named_leaks(training: Sequence[Split], evaluated: Sequence[Split]) -> Iterator[Leak]:
+    """Yield a leak for each evaluated video whose name or frame numbers show one."""
+    by_recording: dict[str, list[tuple[Split, Video]]] = {}
+    for split in training:
+        for video in split.videos:
+            name = recordings.name_recording(split.original_name, video.name)
+            by_recording.setdefault(name, []).append((split, video))
+    for split in evaluated:
+        for video in split.videos:
+            name = recordings.name_recording(split.original_name, video.name)
+            for other_split, other in by_recording.get(name, ()):
+                is_copy = False
+                if (
+                    other.name != video.name
+                ):  # a name that all videos have, as my_scene_1, says little
+                    is_leak = (
+                        _name_family(split) == _name_family(other_split) and len(by_recording) > 1
+                    )
+                elif split.original_name == other_split.original_name:
+                    is_leak = is_copy = True
+                else:
+                    is_leak = recordings.are_numbered_as_one(video, other)
+                if is_leak:
+                    yield Leak(
+                        _describe_video(split, video), _describe_video(other_split, other), is_copy
+                    )
+                    break
+
+
+def _name_family(split: Split) -> str:
+    """Return what the names of the splits of a dataset share: davis for DAVIS_train."""
+    return split.original_name.lower().removesuffix(f"_{split.split}").removesuffix("_train")
+
+
+def _describe_video(split: Split, video: Video) -> SharedFrames:
+    return SharedFrames(split, video.name, format_ranges(video, np.arange(len(video.frames))))
+
+
+@dataclass(frozen=True)
+class RelatedVideos:
+    """Pairs of videos that a split should not part."""
+
+    copies: list[tuple[VideoKey, VideoKey]]
+    """They share frames."""
+    pieces: list[tuple[VideoKey, VideoKey]]
+    """One begins where the other ends."""
+    common: list[SharedFrames]
+    """Frames that many videos share, such as an intro. They relate no videos."""
+
+
+def find_related(source: Source, splits: Sequence[Split], reporter: Reporter) -> RelatedVideos:
+    """Return the related videos among those of `splits`, within and across these datasets."""
+    readers = [open_reader(source, split, frames_only=True) for split in splits]
+    results = VideoResults(readers, frames_only=True)
+    thumbnails: list[Thumbnails] = [arrays["thumbnails"] for arrays in results.complete(reporter)]
+    videos = [(reader.split, video) for reader, video in results.videos]
+    keys = [(split.dataset, video.name) for split, video in videos]
+    overlaps = duplicates.find_overlaps(thumbnails)
+    common = duplicates.find_common_frames(overlaps, [len(frames) for frames in thumbnails])
+    return RelatedVideos(
+        copies=[
+            (keys[overlap.earlier_video], keys[overlap.video])
+            for overlap in overlaps
+            if not duplicates.is_common(overlap, common)
+        ],
+        pieces=[(keys[a], keys[b]) for a, b in recordings.find_continuations(thumbnails)],
+        common=[
+            SharedFrames(
+                videos[n][0], keys[n][1], format_ranges(videos[n][1], np.array(sorted(frames)))
+            )
+            for n, frames in sorted(common.items())
+        ],
+    )

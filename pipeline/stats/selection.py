@@ -12,7 +12,8 @@ from vsodpipe.stats.table import FrameTable, compute_table
 def select_frames(source: Source, expression: where.Expression, reporter: Reporter) -> Manifest:
     """Return the manifest of the frames for which `expression` holds, and report each term.
 
-    A gap in a video becomes a cut. Raises DataError if no frame is left.
+    A gap in a video becomes a cut. A dataset that keeps all its frames is not marked as a
+    selection. Raises DataError if no frame is left.
     """
     table = compute_table(source, reporter)
     terms = list(where.evaluate_terms(expression, table))
@@ -30,27 +31,36 @@ def select_frames(source: Source, expression: where.Expression, reporter: Report
     all_rows = map(table.get_rows, range(len(table.videos)))
     splits = []
     for split in source.manifest.datasets:
+        pairs = list(zip(split.videos, all_rows, strict=False))
+        is_whole = all(is_selected[rows].all() for _, rows in pairs)
+        # selections of earlier versions have lost the ends of their videos
+        marks_ends = not is_whole and not split.is_filtered
         parts = (
-            _select_in_video(video, is_selected[rows], table.columns["cut"][rows])
-            for video, rows in zip(split.videos, all_rows, strict=False)
+            _select_in_video(video, is_selected[rows], table.columns["cut"][rows], marks_ends)
+            for video, rows in pairs
         )
         if not (videos := tuple(video for video in parts if video is not None)):
             reporter.warn(f"{split.dataset}: --where selects none of its frames, so it is left out")
             continue
         selection = Selection(where=expression.text, thresholds=thresholds, of_frames=split.frames)
-        selections = (*(split.selections or ()), selection)
+        selections = split.selections if is_whole else (*(split.selections or ()), selection)
         splits.append(split.model_copy(update={"videos": videos, "selections": selections}))
     return source.manifest.model_copy(update={"datasets": tuple(splits)})
 
 
-def _select_in_video(video: Video, is_selected: where.Rows, is_cut: where.Rows) -> Video | None:
+def _select_in_video(
+    video: Video, is_selected: where.Rows, is_cut: where.Rows, marks_ends: bool
+) -> Video | None:
     """Return a video with only the selected frames; None if there are none."""
     positions = np.flatnonzero(is_selected)
     if not len(positions):
         return None
     cuts = tuple((1 + np.flatnonzero((np.diff(positions) > 1) | is_cut[positions[1:]])).tolist())
     frames = tuple(video.frames[position] for position in positions)
-    return video.model_copy(update={"frames": frames, "cuts": cuts})
+    names = {frame.name for frame in frames}
+    knows_ends = marks_ends or video.ends is not None
+    ends = tuple(name for name in video.list_ends() if name in names) if knows_ends else None
+    return video.model_copy(update={"frames": frames, "cuts": cuts, "ends": ends})
 
 
 def _describe_term(term: where.TermResult, table: FrameTable) -> str:

@@ -9,6 +9,7 @@ from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.files import STEPS, write_flo
 from vsodpipe.flows.formats import FLOW_FORMATS
 from vsodpipe.io import derived, images
+from vsodpipe.manifest import inheritance
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 from vsodpipe.store.schema import KINDS
@@ -50,7 +51,26 @@ def unpack(store: Store, out: Path, reporter: Reporter, *, force: bool = False) 
                         place = folder / inner / (name if key.startswith("flow") else "")
                     _write_frames(store, video, key, place)
                 counter.advance(len(store.frames(video)))
+        _write_records(store, folder, stills)
     return target
+
+
+def _write_records(store: Store, folder: Path, stills: bool) -> None:
+    """Write beside the frames what they do not show: cuts, the split, and that they are a part."""
+    part = inheritance.read_part(store.attributes, store.url)
+    by_name = catalogue.group_in(catalogue.load_cards(folder.parent), store.dataset)[1]
+    packed_as = store.attributes.get("split")
+    side = packed_as if by_name is None and packed_as in ("val", "test") else None
+    for video, name in enumerate([""] if stills else store.videos):
+        frames = store.frames(video)
+        record = inheritance.FolderRecord(
+            split=side,
+            selections=part.selections,
+            cuts=tuple(frames[cut] for cut in store.cuts(video)),
+            ends=part.ends.get(name),
+        )
+        if text := record.dump():
+            (folder / name / KINDS["img"].folder / inheritance.FILE).write_bytes(text.encode())
 
 
 def _write_frames(store: Store, video: int, key: str, folder: Path) -> None:

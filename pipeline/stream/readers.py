@@ -153,9 +153,8 @@ def load_clip(
         read_stored(reader, rows, out, flow, soft=soft)
         return to_tensors(out)
     if flow == "vectors" and "flow" in keys and isinstance(reader, FileReader):
-        raise DataError(
-            f"{reader.dataset}: flow vectors need a store. Make one: vsodpipe pack --flow vectors"
-        )
+        remedy = fit.propose_vectors(reader.source, reader.split)
+        raise DataError(f"{reader.dataset}: flow vectors need a store. {remedy}")
     annotated = reader.annotated(video)
     arrays: dict[str, NDArray[Any]] = {}
     for key in keys:

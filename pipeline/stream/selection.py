@@ -1,16 +1,12 @@
 """Choosing the keys and videos of a VideoDataset from what its datasets have."""
 
 from collections.abc import Sequence
-from pathlib import Path
 from typing import Literal
 
-from vsodpipe import flows
-from vsodpipe.datasets import catalogue, flow_hints
 from vsodpipe.errors import DataError, UsageError, few, names_of, shell, unknown
 from vsodpipe.manifest.schema import require_flow
-from vsodpipe.pack.settings import format_size, parse_settings
+from vsodpipe.pack import fit
 from vsodpipe.store.reader import Store
-from vsodpipe.stream import packed
 from vsodpipe.stream.readers import FileReader, Reader, name_stored_array
 
 KEYS = ("img", "flow", "gt", "occlusion", "depth", "thermal")
@@ -72,7 +68,7 @@ def _check_flow(reader: Reader, flow: str) -> None:
         if flow == "vectors":
             raise UsageError(
                 f"flow vectors are read from a store, and {reader.dataset} has none with vectors. "
-                f"Use flow='images', or run: {_propose_packing(reader)}"
+                f"Use flow='images'. {fit.propose_vectors(reader.source, reader.split)}"
             )
         require_flow(reader.split, reader.source.root)
     elif isinstance(reader, Store):
@@ -82,25 +78,6 @@ def _check_flow(reader: Reader, flow: str) -> None:
                 f"{reader.url} has no flow {wanted}, only {stored}. Use flow={stored!r}, or pack "
                 "it again with --flow both."
             )
-
-
-def _propose_packing(reader: FileReader) -> str:
-    """Return the command that gives the files of a dataset a store with flow vectors."""
-    root = Path(reader.source.root)
-    name = reader.split.original_name
-    words: list[object] = ["--flow", "both"]
-    if (store := packed.locate_store(reader)) is not None:  # --force keeps none of its settings
-        settings = parse_settings(Store(str(store)).attributes, str(store))
-        words += ["--size", format_size(settings.size), "--compression", settings.compression]
-        words += ["--format", settings.container, "--force"]
-    if not catalogue.is_dataset(root / name):
-        return shell("vsodpipe", "pack", reader.source.file, "--engine", "raft_large", *words)
-    videos = catalogue.find(name, root).videos
-    folders = flow_hints.VECTOR_FOLDERS
-    if not any(all(video.flow_beside(suffix).is_dir() for video in videos) for suffix in folders):
-        engine = (reader.split.flow or {}).get("engine", {}).get("engine")
-        words += ["--engine", engine if engine in flows.names() else "raft_large"]
-    return shell("vsodpipe", "pack", name, *words, *catalogue.data_option(root))
 
 
 def has_key(reader: Reader, key: str) -> bool:

@@ -8,7 +8,7 @@ from vsodpipe.errors import DataError, counted, shell
 from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import Split
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.stats.leaks import Leak, LeakSearch
+from vsodpipe.stats.leaks import Leak, LeakSearch, find_named_leaks
 from vsodpipe.stats.readers import DatasetReader, open_reader, read_from_store
 from vsodpipe.store.reader import Store
 from vsodpipe.train.stage_run import StageRun
@@ -50,6 +50,7 @@ def report_leaks(run: StageRun, *, may_defer: bool) -> bool:
                 return False
     except DataError as error:
         reason = f"a frame cannot be read ({error})"
+    _warn_of_leaks(run, evaluated, list(find_named_leaks(training, evaluated)))
     check = shell("vsodpipe", "manifest", "--check", run.job.source.file)
     run.reporter.say(f"note: leaks between the splits were not searched, as {reason}. Run: {check}")
     return False
@@ -80,11 +81,12 @@ def _warn_of_leaks(run: StageRun, evaluated: list[Split], leaks: list[Leak]) -> 
         if not own:
             continue
         videos = len({leak.evaluated.video for leak in own})
-        lines = [f"{leak.evaluated} = {leak.trained}" for leak in own[:MAX_LISTED_LEAKS]]
+        lines = [str(leak) for leak in own[:MAX_LISTED_LEAKS]]
         if len(own) > MAX_LISTED_LEAKS:
             lines.append(f"and {len(own) - MAX_LISTED_LEAKS} more")
+        shared = "frames" if all(leak.is_copy for leak in own) else "frames or recordings"
         run.reporter.warn(
             f"stage {run.stage.name}: {videos} of {counted(len(split.videos), 'video')} of "
-            f"{split.dataset} have frames that are also training data, so its scores mean little:"
+            f"{split.dataset} have {shared} that are also training data, so its scores mean little:"
             + "".join(f"\n  {line}" for line in lines)
         )

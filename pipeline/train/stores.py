@@ -115,7 +115,7 @@ def _warn_of_lost_detail(store: Store, stage: Stage, reporter: Reporter) -> None
     if store.stored[0] < height or store.stored[1] < width:
         reporter.warn(
             f"{store.url} has {store.stored[1]}x{store.stored[0]} px, enlarged to "
-            f"{width}x{height}. Re-pack it with --size {height}x{width}."
+            f"{width}x{height}. Pack its source again with --size {height}x{width} --force."
         )
 
 

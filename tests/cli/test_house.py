@@ -175,6 +175,22 @@ def test_plug_ins_only_import_shared_modules(package: str) -> None:
             assert others <= allowed, f"{name} imports {others - allowed}"
 
 
+@pytest.mark.checkout
+def test_only_the_planner_knows_the_kinds_of_sources() -> None:
+    modules = sources()
+    inside = ("vsodpipe.pack.planner", "vsodpipe.pack.sources")
+    own = [node for name in modules if name.startswith(inside[1]) for node in nodes(modules[name])]
+    classes = {node.name for node in own if isinstance(node, ast.ClassDef)}
+    kinds = {name for name in classes if name.endswith("Source")}
+    kinds |= {"DecodeSettings", "FileVideo", "ScannedVideo", "is_copy"}
+    assert {"FileSource", "CopiedSource", "DecodedSource"} < kinds <= classes | {"is_copy"}
+    for name, file in modules.items():
+        if name.startswith(inside) or not any(m.startswith(inside) for m in imports(file, modules)):
+            continue
+        words = {getattr(node, key, "") for node in nodes(file) for key in ("id", "attr", "name")}
+        assert not words & kinds, f"{name} knows {words & kinds}"
+
+
 def tracked() -> list[str]:
     listed = ["git", "-C", str(ROOT), "ls-files", "--cached", "--others", "--exclude-standard"]
     names = subprocess.run(listed, capture_output=True, text=True, check=True).stdout.split()

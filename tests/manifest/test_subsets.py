@@ -262,9 +262,8 @@ def test_invalid_options_of_the_command(vsodpipe: Run, source: Source, tmp_path:
     refused(vsodpipe(*call, "all"), "has complete datasets")
 
 
-def test_two_kinds_of_flow_are_reported(vsodpipe: Run, source: Source, tmp_path: Path) -> None:
-    values = json.loads(source.file.read_text())  # type: ignore[union-attr]
-    values["datasets"][1]["flow"] |= {"fingerprint": "0" * 16, "tail": "zero"}
-    (tmp_path / "m.json").write_text(json.dumps({**values, "root": "datasets"}))
-    code, _, err = vsodpipe("manifest", "m.json", "--name", "mix", "-q")
+def test_two_kinds_of_flow_are_reported(vsodpipe: Run, source: Source) -> None:
+    assert vsodpipe("flow", "TINY_test", "--engine", "dis", "--tail", "zero", "--force")[0] == 0
+    refused(vsodpipe("manifest", source.file, "--name", "mix", "-q"), "the manifest says")
+    code, _, err = vsodpipe("manifest", "TINY_train", "TINY_test", "--name", "mix", "-q")
     assert code == 0 and "mix mixes flow with 2 different settings" in err and "tail=zero" in err

@@ -8,8 +8,9 @@ from helpers.stores import add_feature_array
 from helpers.videos import read_store, render_shot, write_file
 from vsodpipe.io import remote, remote_listing
 from vsodpipe.io.output import OutputFolder
-from vsodpipe.pack import commit, layout
+from vsodpipe.pack import commit
 from vsodpipe.pack.shard_writer import ShardWriter
+from vsodpipe.pack.sources import settings as decode_settings
 from vsodpipe.pack.sources.scan import Scanner
 
 pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore::ResourceWarning")
@@ -17,7 +18,7 @@ pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore::R
 
 @pytest.fixture
 def pack(vsodpipe, tmp_path, monkeypatch):
-    monkeypatch.setattr(layout, "MAX_SHARD_FRAMES", 2)
+    monkeypatch.setattr(decode_settings, "MAX_SHARD_FRAMES", 2)
     for seed, name in enumerate("ab"):
         write_file(tmp_path / f"{name}.mp4", render_shot(seed, 3))
     return lambda name, url: vsodpipe("pack", name, "--size", "32x40", "--out", url)

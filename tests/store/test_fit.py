@@ -35,7 +35,7 @@ def test_corrected_masks_have_to_be_packed(source: Source) -> None:
     pack_train(source, beside(source))
     opened(source)
     turn(beside(source, "") / "ball/GT/00001.png")
-    words = "changed since packing: ball/gt. Run: vsodpipe pack TINY_train --force --size 32x40"
+    words = "changed since packing: ball/gt. Run: vsodpipe pack TINY_train --force --data"
     with pytest.raises(DataError, match=words):
         opened(source)
     assert not pack_train(source, beside(source)).kept, "the store was kept without --force"

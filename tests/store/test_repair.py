@@ -9,15 +9,15 @@ import pytest
 from helpers.stores import use_small_shards
 from helpers.videos import read_store, render_shot, write_file, write_masks
 from vsodpipe.io.output import OutputFolder
-from vsodpipe.pack import layout
 from vsodpipe.pack.shard_writer import ShardWriter
+from vsodpipe.pack.sources import settings as decode_settings
 
 VIDEOS = ("a.mp4", "b.mp4", "--masks", "masks", "--engine", "dis", "--preset", "ultrafast")
 
 
 @pytest.fixture
 def clips(tmp_path, monkeypatch):
-    monkeypatch.setattr(layout, "MAX_SHARD_FRAMES", 4)
+    monkeypatch.setattr(decode_settings, "MAX_SHARD_FRAMES", 4)
     write_file(tmp_path / "a.mp4", render_shot(0, 5))
     write_file(tmp_path / "b.mp4", render_shot(2, 4))
     write_masks(tmp_path / "masks/a", [0, 4])

@@ -19,8 +19,9 @@ from vsodpipe.errors import DataError
 from vsodpipe.flows.files import STEPS
 from vsodpipe.io import images, video
 from vsodpipe.manifest.schema import read_manifest
-from vsodpipe.pack import fit, layout, shard_writer, summary
+from vsodpipe.pack import fit, shard_writer, summary
 from vsodpipe.pack.sources import decode
+from vsodpipe.pack.sources import settings as decode_settings
 from vsodpipe.store import h264
 from vsodpipe.store.reader import Store
 
@@ -43,7 +44,7 @@ def run(vsodpipe):
 @pytest.fixture
 def pack(run, tmp_path, monkeypatch):
     """Packs `a` with 11 frames and `b` with 19. Shards of 12 frames cut through `b`."""
-    monkeypatch.setattr(layout, "MAX_SHARD_FRAMES", 12)
+    monkeypatch.setattr(decode_settings, "MAX_SHARD_FRAMES", 12)
     write_file(tmp_path / "clips/a.mp4", render_shot(0, 11))
     write_file(tmp_path / "clips/b.mp4", render_shot(3, 19))
     write_masks(tmp_path / "masks/a", range(11))

@@ -202,7 +202,7 @@ def test_a_store_keeps_the_source_that_it_was_made_from(pack, vsodpipe, data_roo
     assert "up to date" in pack("TINY_test", *engine, out=None)
     assert "up to date" in pack("TINY_test", out=None)
     assert vsodpipe("flow", "TINY_test", "--engine", "dis", "--force")[0] == 0
-    assert "not from the files of a dataset" in pack("TINY_test", out=None, code=2)
+    assert "keeps its engine, though the flow files" in pack("TINY_test", out=None)
 
 
 def test_a_dataset_that_has_lost_files_does_not_take_them_from_its_store(pack, with_flow):

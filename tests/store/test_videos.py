@@ -25,6 +25,7 @@ from vsodpipe.io.output import OutputFolder
 from vsodpipe.pack import commit, layout, settings
 from vsodpipe.pack.features import encoder_worker
 from vsodpipe.pack.sources import decode, scan
+from vsodpipe.pack.sources import settings as decode_settings
 from vsodpipe.store import features
 from vsodpipe.store.reader import Store
 
@@ -35,7 +36,7 @@ NATIVE = ("--size", "x".join(map(str, SIZE)))
 @pytest.fixture(autouse=True)
 def clips(tmp_path, monkeypatch):
     """`a` has 11 frames; `b` has shots of 7 and 5. Shards have 4 frames."""
-    monkeypatch.setattr(layout, "MAX_SHARD_FRAMES", 4)
+    monkeypatch.setattr(decode_settings, "MAX_SHARD_FRAMES", 4)
     monkeypatch.setattr(video_index, "MIN_SEEK_DISTANCE", 4)
     write_file(tmp_path / "clips/a.mp4", render_shot(0, 11))
     write_file(tmp_path / "clips/b.mp4", [*render_shot(2, 7), *render_shot(3, 5)])
@@ -98,7 +99,7 @@ def test_vectors_are_in_pixels_of_the_stored_size(vsodpipe):
 @pytest.mark.slow
 @pytest.mark.parametrize("room", [1, 2, 3, 6, 7, 64])
 def test_flow_never_crosses_a_cut_wherever_shards_end(pack, monkeypatch, room):
-    monkeypatch.setattr(layout, "MAX_SHARD_FRAMES", room)
+    monkeypatch.setattr(decode_settings, "MAX_SHARD_FRAMES", room)
     pack("--occlusion", names=["clips/b.mp4"])
     store = Store("s.zarr")
     speeds = np.median(read_flow(store, 0)[:, 0], (1, 2))
@@ -124,7 +125,7 @@ def test_frames_are_selected_before_the_flow(pack, words):
 
 
 def test_fps_follows_the_timestamps_and_repeats_nothing():
-    two = settings.PackSettings(source="videos", fps=2)
+    two = decode_settings.DecodeSettings(fps=2)
     assert scan.select_frames([5, 5.1, 5.4999, 5.6, 8, 8.1, 8.5], two, "") == [0, 2, 4, 6]
 
 
@@ -525,8 +526,9 @@ def test_a_part_of_the_manifest_trains_behind_a_frozen_encoder(pack, vsodpipe, m
         "manifests/part.json",
     )
     code, _, err = vsodpipe("train", "dbsnet", "--stage", "cpu", *small)
-    assert code == 0 and "streams from s.32x64.zarr" in err, err
-    assert Store("s.32x64.zarr").videos == ["b"] and Store("s.32x64.zarr").cuts(0) == [7]
+    assert code == 0 and "streams from s.part.32x64.zarr" in err, err
+    part = Store("s.part.32x64.zarr")
+    assert part.videos == ["b"] and part.cuts(0) == [7]
 
 
 @pytest.mark.slow
@@ -535,7 +537,7 @@ def test_changed_frames_of_a_dataset_are_noticed(vsodpipe, data_root):
     assert len(vp.VideoDataset("datasets/TINY_train.zarr")) == 9
     first, second = sorted(data_root.glob("TINY_train/cube/GT/*"))[:2]
     first.write_bytes(second.read_bytes())
-    with pytest.raises(DataError, match="changed: cube/gt. Run the vsodpipe pack command"):
+    with pytest.raises(DataError, match="changed: cube/gt. Run: vsodpipe pack TINY_train"):
         vp.VideoDataset("datasets/TINY_train.zarr")
     assert vsodpipe("pack", "TINY_train", *ENGINE, *NATIVE)[0] == 0
     assert len(vp.VideoDataset("datasets/TINY_train.zarr")) == 9

@@ -107,9 +107,10 @@ def test_a_size_means_the_same_as_in_pack(root, size):
 @pytest.mark.slow
 def test_the_advice_for_vectors_leads_to_them_by_the_same_name(root, vsodpipe):
     vp.commands.pack(NAME, size=32, quiet=True)
-    with pytest.raises(UsageError, match="run: vsodpipe pack") as refusal:
+    with pytest.raises(UsageError, match="For vectors, run: ") as refusal:
         vp.VideoDataset(NAME, flow="vectors")
-    assert vsodpipe(*shlex.split(str(refusal.value).partition("run: vsodpipe ")[2]))[0] == 0
+    for advice in str(refusal.value).partition("run: ")[2].split(" && "):
+        assert vsodpipe(*shlex.split(advice)[1:])[0] == 0
     stored = read_all(f"datasets/{NAME}.zarr", flow="raw", size=32)
     assert_same(read_all(flow="vectors", size=32), stored)
     flip = v2.RandomHorizontalFlip(1)
@@ -167,8 +168,8 @@ def test_the_advice_for_vectors_keeps_the_settings_of_the_store(vsodpipe, with_f
     assert vsodpipe("pack", "TINY_test", "--size", "24x32", "--compression", "lossless")[0] == 0
     with pytest.raises(UsageError) as caught:
         vp.VideoDataset("TINY_test", flow="vectors", keys=("img", "flow"))
-    advice = str(caught.value).rpartition("run: vsodpipe ")[2].replace("raft_large", "dis")
-    code, _, err = vsodpipe(*shlex.split(advice))
-    assert code == 0, err
+    for advice in str(caught.value).rpartition("run: ")[2].split(" && "):
+        code, _, err = vsodpipe(*shlex.split(advice)[1:])
+        assert code == 0, err
     assert Store("datasets/TINY_test.zarr").attributes["compression"] == "lossless"
     assert vp.VideoDataset("TINY_test", flow="vectors")[0]["flow"].shape == (2, 24, 32)

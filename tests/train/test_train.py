@@ -201,7 +201,7 @@ def test_stages_of_different_networks_cannot_follow_each_other(
     [
         ('data.inputs=["img"]', "takes img, flow"),
         ("precision=fp16", "needs CUDA"),
-        ("data.source=store", "not a store"),
+        ("data.source=store", "no such store"),
     ],
 )
 def test_a_run_that_cannot_start_leaves_nothing(

@@ -43,7 +43,7 @@ def read_layout(
     if not folder.is_dir():
         raise DataError(f"{folder}: no such folder.")
     root = Path(os.path.abspath(folder))
-    if layout is None and _is_single_dataset(root, data):
+    if layout is None and is_single_dataset(root, data):
         split = split_of(catalogue.find(str(root), root.parent), root.parent, reporter, masks_as)
         with valid(f"{folder}", "Rename the folder."):
             return Manifest(name=root.name, root=str(root.parent), datasets=(split,))
@@ -103,7 +103,7 @@ def _check_pairs(datasets: Sequence[DatasetFiles], folder: Path) -> None:
                 )
 
 
-def _is_single_dataset(folder: Path, data: Path | None) -> bool:
+def is_single_dataset(folder: Path, data: Path | None) -> bool:
     """Return whether `folder` is a single dataset of our layout, `VIDEO/RGB/*`.
 
     DPA's layout looks similar: `DAVIS_train/RGB/VIDEO_00000.jpg`. There, folders are named like

@@ -1,4 +1,4 @@
-"""What a store is packed from: the `files` that a manifest lists, or `videos` that are decoded.
+"""What a store is packed from: listed `files`, a store that is `copied`, or decoded `videos`.
 
 Videos are scanned first, because a dense zarr array needs each video's exact length, which no
 header guarantees. The scan also finds every bad video before any flow is computed. Workers need the

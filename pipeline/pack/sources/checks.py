@@ -3,11 +3,15 @@
 import re
 from collections.abc import Sequence
 
+from vsodpipe.datasets import mask_survey
+from vsodpipe.datasets.masks import MaskEncoding
 from vsodpipe.errors import DataError, UsageError, counted, few, shell
 from vsodpipe.pack.sources import listing
 from vsodpipe.pack.sources.scanned import ScannedVideo
 from vsodpipe.runtime.progress import Reporter
 
+MAX_NOTES = 10
+"""Notes on the matching of masks that are shown."""
 _SPLIT = re.compile(
     r"(?i)(?:.*[_-])?(train|val|test)(?:ing|id|idation)?(?:[_-]?(?:set|videos|\d+))?"
 )
@@ -131,3 +135,21 @@ def report_left_out(videos: Sequence[ScannedVideo], reporter: Reporter) -> None:
         reporter.warn(
             f"{count} left out, as --stride or --fps skips their frames (in {few(names)})."
         )
+
+
+def report_masks(dataset: str, videos: Sequence[ScannedVideo], reporter: Reporter) -> None:
+    """Say how the masks of decoded videos were read and matched, and which have none."""
+    labels = [video.labels for video in videos if "gt" in video.labels.arrays]
+    surveys = [
+        mask_survey.Survey(MaskEncoding.parse(x.reading), x.foreground, 1, False) for x in labels
+    ]
+    mask_survey.report_surveys(dataset, surveys, reporter)
+    names: dict[str, list[str]] = {}
+    for video in videos:
+        if video.labels.note:
+            names.setdefault(video.labels.note, []).append(video.name)
+    for note in list(names)[:MAX_NOTES]:
+        reporter.say(f"note: {few(names[note])}: {note}")
+    unlabelled = [video.name for video in videos if "gt" not in video.labels.arrays]
+    if labels and unlabelled:
+        reporter.warn(f"no masks for {counted(len(unlabelled), 'video')}: {few(unlabelled)}.")

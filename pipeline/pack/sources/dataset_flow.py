@@ -1,19 +1,19 @@
-"""`vsodpipe pack DATASET --engine E`: whether its flow files serve, and what they lack."""
+"""The flow files of a dataset: what they are, whether they serve a store, and what they lack."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 from typing import Any
 
-from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.catalogue import VideoFiles
-from vsodpipe.errors import DataError
+from vsodpipe.datasets.catalogue import Dataset
+from vsodpipe.errors import few
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows import record as flow_record
+from vsodpipe.flows.compute_video import find_video_cuts
+from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.flows.formats import FLOW_FORMATS
-from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.settings import Flow
 from vsodpipe.pack.sources.files import VECTOR_FORMATS
-from vsodpipe.runtime.progress import Reporter
 
 IMAGE_FORMATS = tuple(name for name, form in FLOW_FORMATS.items() if form.is_flow_image)
 NEEDED_FORMATS = {
@@ -22,6 +22,8 @@ NEEDED_FORMATS = {
     "both": (IMAGE_FORMATS, VECTOR_FORMATS),
 }
 """For each value of `--flow` and each of its arrays, the file formats that can fill it."""
+_RULES = ("gap", "tail", "colour")
+"""Options of `vsodpipe flow` that `pack` does not have."""
 
 
 @dataclass(frozen=True)
@@ -43,83 +45,104 @@ class Completion:
     """Videos without flow."""
 
 
-def plan_completion(options: PackOptions, flow: Flow, reporter: Reporter) -> Completion | None:
-    """Return what the flow files of a dataset lack; None if the engine has to compute all flow.
+class DatasetFlow:
+    """Looks at the flow files of a `dataset`, and writes nothing."""
 
-    The files serve if they are of the engine of `options`, and hold what `flow` stores. Says why
-    if there are files that do not serve.
-    """
-    try:
-        videos = catalogue.find(options.name, catalogue.data_root(options.data)).videos
-    except DataError:  # listing the videos for the engine reports it
+    def __init__(self, dataset: Dataset) -> None:
+        self._videos = dataset.videos
+
+    @cached_property
+    def _record(self) -> dict[str, Any] | None:
+        files = self._find_files((*IMAGE_FORMATS, *VECTOR_FORMATS))
+        return files.records[0] if files else None
+
+    @property
+    def engine(self) -> Mapping[str, Any] | None:
+        """The fingerprint of their engine; None without flow, and for that of another program."""
+        engine = (self._record or {}).get("engine") or {}
+        return None if engine.get("engine", "unknown") == "unknown" else engine
+
+    @property
+    def exists(self) -> bool:
+        """Whether there is any flow, of whichever program."""
+        return self._record is not None or any(video.has_flow_images for video in self._videos)
+
+    @property
+    def is_partial(self) -> bool:
+        """Whether only some videos have flow images."""
+        return len({video.has_flow_images for video in self._videos}) > 1
+
+    def list_rules(self) -> dict[str, Any]:
+        """Return their options that `pack` does not have, as far as they are not the defaults."""
+        record = self._record or {}
+        values = {key: record[key] for key in _RULES if key in record}
+        return {key: value for key, value in values.items() if value != getattr(FlowOptions, key)}
+
+    def has_other_images(self, engine: Mapping[str, Any] | None) -> bool:
+        """Return whether there are flow images of another `engine` than this fingerprint."""
+        files = self._find_files(IMAGE_FORMATS)
+        if files is None:
+            return any(frame.flow for video in self._videos for frame in video.frames)
+        return any(record.get("engine") != engine for record in files.records)
+
+    def list_cut_videos(self) -> list[str]:
+        """Return the videos in which `vsodpipe flow` has found cuts."""
+        return [video.name for video in self._videos if flow_record.read_cuts(video)]
+
+    def describe_cuts(self) -> str:
+        """Return a misfit if videos have cuts. Those that no record tells of are read for it."""
+        names = []
+        for video in self._videos:
+            cuts = flow_record.read_cuts(video)
+            if find_video_cuts(video) if cuts is None else cuts:
+                names.append(video.name)
+        return f"cross the cuts of {few(names)}" if names else ""
+
+    def find_misfit(self, flow: Flow, engine: Mapping[str, Any]) -> str:
+        """Return why the files cannot give a store `flow` of this `engine`; empty if they can."""
+        for forms in reversed(NEEDED_FORMATS[flow]):
+            files = self._find_files(forms)
+            if files is None:
+                return (
+                    f"have no {'vectors' if forms == VECTOR_FORMATS else 'images of this engine'}"
+                )
+            if not all(_is_same_engine(r.get("engine", {}), engine) for r in files.records):
+                return "are of another engine, or of other options of it"
+            if len({record["fingerprint"] for record in files.records}) > 1:
+                return "differ in their settings"
+        return ""
+
+    def plan_completion(self, flow: Flow, options: flow_job.JobOptions) -> Completion:
+        """Return the jobs of `vsodpipe flow` that give all videos the files for `flow`.
+
+        Formats that hold the same flow share a job, so that the engine runs once.
+        """
+        jobs: dict[tuple[int, str], flow_job.JobOptions] = {}
+        lacking = 0
+        for forms in NEEDED_FORMATS[flow]:
+            files = self._find_files(forms) or FlowFiles(forms[0], [])
+            lacking = max(lacking, len(self._videos) - len(files.records))
+            record = files.records[0] if files.records else {}
+            rules = {key: record[key] for key in _RULES if key in record}
+            job = replace(options, formats=(files.form,), **rules)
+            if shared := jobs.get((job.gap, job.tail)):
+                job = replace(shared, formats=(*shared.formats, files.form))
+            jobs[job.gap, job.tail] = job
+        return Completion(tuple(jobs.values()), lacking)
+
+    def _find_files(self, forms: Sequence[str]) -> FlowFiles | None:
+        """Return the flow in the first of `forms` that any video has."""
+        for name in forms:
+            form = FLOW_FORMATS[name]
+            places = ((video.flow_beside(form.folder), video.name) for video in self._videos)
+            records = [r for place in places if (r := flow_record.read_metadata(*place))]
+            if any(record.get("format") == form.words for record in records):
+                return FlowFiles(name, records)
         return None
-    found = [_find_files(videos, forms) for forms in NEEDED_FORMATS[flow]]
-    needed = [files for files in found if files is not None]
-    if len(needed) < len(found):
-        if not needed and not any(frame.flow for video in videos for frame in video.frames):
-            return None
-        lacking = "vectors" if flow != "picture" and found[-1] is None else "images of this engine"
-        reason = f"have no {lacking}"
-    else:
-        engine, _ = options.create_engine(Reporter(quiet=True))
-        reason = next(filter(None, (_find_misfit(f, engine.fingerprint) for f in needed)), "")
-    if reason:
-        reporter.say(
-            f"note: the flow files of {options.name} {reason}, so the flow of all videos is "
-            "computed"
-        )
-        return None
-    return Completion(
-        _plan_jobs(options, needed),
-        len(videos) - min(len(files.records) for files in needed),
-    )
 
 
-def has_other_flow(options: PackOptions, engine: Mapping[str, Any] | None) -> bool:
-    """Return whether a dataset has flow files of another `engine` than this fingerprint."""
-    try:
-        videos = catalogue.find(options.name, catalogue.data_root(options.data)).videos
-    except DataError:  # listing the videos reports it
-        return False
-    files = _find_files(videos, IMAGE_FORMATS)
-    if files is None:
-        return any(frame.flow for video in videos for frame in video.frames)
-    return any(record.get("engine") != engine for record in files.records)
-
-
-def _find_files(videos: Sequence[VideoFiles], forms: Sequence[str]) -> FlowFiles | None:
-    """Return the flow in the first of `forms` that any video has."""
-    for name in forms:
-        form = FLOW_FORMATS[name]
-        found = (flow_record.read_metadata(v.flow_beside(form.folder), v.name) for v in videos)
-        records = [record for record in found if record is not None]
-        if any(record.get("format") == form.words for record in records):
-            return FlowFiles(name, records)
-    return None
-
-
-def _find_misfit(files: FlowFiles, engine: dict[str, object]) -> str:
-    """Return why `engine` cannot complete `files`; empty if it can."""
-    if any(record.get("engine") != engine for record in files.records):
-        return "are of another engine, or of other options of it"
-    if len({record["fingerprint"] for record in files.records}) > 1:
-        return "differ in their settings"
-    return ""
-
-
-def _plan_jobs(
-    options: PackOptions, needed: Sequence[FlowFiles]
-) -> tuple[flow_job.JobOptions, ...]:
-    """Return the jobs of `vsodpipe flow` that give other videos the same kinds of files.
-
-    Formats that hold the same flow share a job, so that the engine runs once.
-    """
-    jobs: dict[tuple[int, str], flow_job.JobOptions] = {}
-    for files in needed:
-        record = files.records[0]
-        settings = {key: record[key] for key in ("gap", "tail", "colour") if key in record}
-        job = replace(options.flow_options(), data=options.data, formats=(files.form,), **settings)
-        if shared := jobs.get((job.gap, job.tail)):
-            job = replace(shared, formats=(*shared.formats, files.form))
-        jobs[job.gap, job.tail] = job
-    return tuple(jobs.values())
+def _is_same_engine(recorded: Mapping[str, Any], engine: Mapping[str, Any]) -> bool:
+    """Compare fingerprints. Weights that are not downloaded have only a prefix of their hash."""
+    key = "weights_sha256"
+    is_same_hash = str(recorded.get(key)).startswith(str(engine.get(key)))
+    return is_same_hash and {**recorded, key: None} == {**engine, key: None}

@@ -17,17 +17,19 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.masks import MaskEncoding
 from vsodpipe.errors import DataError
 from vsodpipe.flows import record as flow_record
+from vsodpipe.flows.flow_options import name_format
 from vsodpipe.flows.formats import FLOW_FORMATS
 from vsodpipe.io import derived
 from vsodpipe.io.derived import Record
 from vsodpipe.io.fingerprints import compute_fingerprints
-from vsodpipe.manifest import current, mask_reading
+from vsodpipe.manifest import current, inheritance, mask_reading
 from vsodpipe.manifest.schema import KINDS, Manifest, Source, Split, Video
 from vsodpipe.pack.rows import ReadContext, RowReader
 from vsodpipe.pack.settings import PackSettings, Size
 from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
 from vsodpipe.pack.sources.file_rows import plan_file_rows
 from vsodpipe.pack.tasks import split_tasks
+from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import schema
 from vsodpipe.store.reader import Store
 
@@ -40,6 +42,7 @@ INPUT_KEYS = {
     "depth": "depth",
     "thermal": "thermal",
     "flow": "flow (u, v)",
+    "occlusion": "occlusion",
 }
 """Array -> what the record of a store calls its files, after the name of their video."""
 MASK_READING = "reading of masks"
@@ -108,6 +111,8 @@ class FileSource:
     root: str
     settings: PackSettings
     skip_bad: bool = False
+    unreadable: Mapping[str, BadVideo] = field(default_factory=dict)
+    """Videos of the dataset that `split` lacks as they could not even be listed, by name."""
     is_cheap: bool = field(default=True, init=False)
 
     @property
@@ -123,10 +128,7 @@ class FileSource:
     @cached_property
     def videos(self) -> list[FileVideo]:
         """The videos of the dataset, with the fingerprints of their files."""
-        shared = {
-            MASK_READING: str(self._mask_reading),
-            FLOW_KIND: str((self.split.flow or {}).get("fingerprint")),
-        }
+        shared = self._shared_inputs
         inputs = self._fingerprint_files()
         videos = []
         for video in self.split.videos:
@@ -140,6 +142,13 @@ class FileSource:
             )
         return videos
 
+    @property
+    def _shared_inputs(self) -> dict[str, str]:
+        return {
+            MASK_READING: str(self._mask_reading),
+            FLOW_KIND: str((self.split.flow or {}).get("fingerprint")),
+        }
+
     @cached_property
     def _by_name(self) -> dict[str, Video]:
         return {video.name: video for video in self.split.videos}
@@ -151,6 +160,10 @@ class FileSource:
     @cached_property
     def _vectors(self) -> VectorFolders | None:
         return None if self.settings.flow == "picture" else find_vectors(self.split, self.root)
+
+    @property
+    def _vector_record(self) -> dict[str, Any] | None:
+        return self._vectors.record if self._vectors else None
 
     @property
     def _kinds(self) -> list[str]:
@@ -203,13 +216,22 @@ class FileSource:
             for video in videos
             if video.name not in skipped or video.name in stored
         ]
+        for position, video in enumerate(stored.values()):
+            if video.name in self.unreadable and not context.is_removed(video.name):
+                videos.insert(position, video)
+        skipped |= self.unreadable
         records = [bad.as_record() for bad in skipped.values()]
         is_stored = (
             not context.is_rebuilt
             and self._summarize(videos) == self._summarize(context.stored)
             and records == context.attributes.get("skipped", [])
+            and self._part == context.attributes.get(inheritance.ATTRIBUTE)
         )
         return Listing(videos, list(skipped.values()), is_stored)
+
+    @cached_property
+    def _part(self) -> dict[str, Any] | None:
+        return inheritance.describe_part(self.split).as_attribute()
 
     def _summarize(self, videos: Sequence[FileVideo]) -> list[object]:
         return [list_inputs(videos), [video.cuts or () for video in videos]]
@@ -255,16 +277,22 @@ class FileSource:
 
     def describe(self, listing: Listing[FileVideo]) -> Provenance:
         """See `PackSource`."""
-        vectors = self._vectors.record if self._vectors else None
+        vectors = self._vector_record
         settings = {"dataset": self.dataset, **self.settings.as_record()}
         return Provenance(
             dataset=self.dataset,
             split=self.split.split,
             flow=self.split.flow or vectors,
             vectors=vectors,
+            flow_error=self.settings.flow_error,
+            is_colored_first=True,
+            part=self._part,
             record=Record("vsodpipe pack", settings, list_inputs(listing.videos)),
             skipped=listing.skipped or None,
         )
+
+    def report_videos(self, videos: Sequence[FileVideo], reporter: Reporter) -> None:
+        """See `PackSource`. The manifest has said how the files are read."""
 
     def take_sample(self, frames: int) -> SourceSample:
         """See `PackSource`."""
@@ -300,6 +328,11 @@ class _FileChecker:
                 faults[name] = str(error)
             advance()
         return faults
+
+
+def is_colored_first(store: Store) -> bool:
+    """Return `Provenance.is_colored_first` of a store."""
+    return "after" not in str(store.attributes.get("resize"))
 
 
 def load_file_videos(store: Store) -> list[FileVideo]:
@@ -351,7 +384,7 @@ def list_folder_files(folder: str) -> dict[str, Path]:
 
 def find_vectors(split: Split, root: str) -> VectorFolders:
     """Find flow vectors written by `vsodpipe flow --format vectors|flo|kitti`."""
-    remedy = flow_record.format_remedy(split.dataset, root, " --format vectors")
+    remedy = flow_record.format_remedy(split.original_name, root, " --format vectors")
     if "://" in root:
         raise DataError(f"{split.dataset}: raw flow needs a local data root. Copy the dataset.")
     videos = {video.name: video for video in catalogue.find(split.original_name, Path(root)).videos}
@@ -361,9 +394,18 @@ def find_vectors(split: Split, root: str) -> VectorFolders:
     for form in VECTOR_FORMATS:
         folders = {name: videos[name].flow_beside(FLOW_FORMATS[form].folder) for name in names}
         records = {name: flow_record.read_metadata(folder) for name, folder in folders.items()}
-        record = flow_record.get_common_metadata(split.dataset, records, root)
+        more = f" --format {name_format(form)}"
+        record = flow_record.get_common_metadata(split.original_name, records, root, more)
         # a flow folder chosen by the user may hold any format, whatever its name
         words = FLOW_FORMATS[form].words
         if record is not None and record.get("format", words) == words:
             return VectorFolders(form, record, {n: os.path.abspath(f) for n, f in folders.items()})
     raise DataError(f"{split.dataset}: no raw flow (u, v) found. {remedy}")
+
+
+def has_vector_files(split: Split, root: str) -> bool:
+    """Return whether all videos of a dataset have the vectors that its flow images show."""
+    try:
+        return schema.is_same_flow(split.flow, find_vectors(split, root).record)
+    except DataError:
+        return False

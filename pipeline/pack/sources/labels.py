@@ -127,6 +127,9 @@ def _read_labels(
         for array, urls in stored.items()
         if array != "gt" or not is_matched
     }
+    left_out = len(files["gt"]) - len(mask_files)
+    annotated = sorted(files["gt"], key=images.natural_key)
+    ends = tuple(name for name in annotated[:1] + annotated[-1:] if name in names)
     return Labels(
         content=_hash_json([checksums, str(survey.reading)]),
         arrays=tuple(stored),
@@ -134,7 +137,8 @@ def _read_labels(
         reading=str(survey.reading),
         foreground=survey.foreground,
         fingerprints=tuple(zip(beside, compute_fingerprints(beside.values()), strict=True)),
-        left_out=len(files["gt"]) - len(mask_files),
+        left_out=left_out,
+        ends=ends if left_out else None,
     )
 
 

@@ -25,6 +25,9 @@ from vsodpipe.pack.sources.scanned import ScannedVideo
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
 
+MAX_HEADER_ROWS = 10
+"""Rows of titles and headers that a list may have above its first video."""
+
 
 @dataclass(frozen=True, slots=True)
 class ListedVideo:
@@ -72,18 +75,24 @@ def _is_remote_video_folder(url: str) -> bool:
     return False
 
 
-def find_sources(names: Sequence[str], root: Path, reporter: Reporter) -> list[ListedVideo]:
+def find_sources(
+    names: Sequence[str], root: Path, reporter: Reporter, skip_bad: bool = False
+) -> list[ListedVideo]:
     """Return the videos that `names` stand for, each once; `root` is the data root.
+
+    Dangling links that are named are among them, for the scan to report. With `skip_bad`, so are
+    those in folders, and files that are missing.
 
     Raises UsageError for a name without videos, and for more than `MAX_VIDEOS`.
     """
     sources: list[ListedVideo] = []
     local = []
+    missing: list[str] = []
     for name in names:
         if _is_video_list(name):
             rows = _read_rows(name)
             check_video_count(len(sources) + len(rows))
-            sources += map(_make_source, _parse_list(name, rows))
+            sources += map(_make_source, _parse_list(name, rows, reporter))
         elif "://" in name:
             sources += _list_remote(name)
         elif (
@@ -94,15 +103,44 @@ def find_sources(names: Sequence[str], root: Path, reporter: Reporter) -> list[L
             datasets = select.find_at_paths(
                 [name], reporter, partial(choose_unpacked_folder, root=root)
             )
-            sources += _describe_local([video for dataset in datasets for video in dataset.videos])
+            sources += describe_local([video for dataset in datasets for video in dataset.videos])
         else:
-            local.append(name)
+            present, absent = _split_off_missing(name, skip_bad)
+            local += present
+            missing += absent
     matches = sum(len(glob.glob(name, recursive=True)) for name in local if glob.has_magic(name))
     check_video_count(len(sources) + matches)
     if local:
-        sources += _describe_local(select.find_videos(local, root, reporter).videos)
+        sources += describe_local(select.find_videos(local, root, reporter).videos)
+    sources += (_make_source(os.path.abspath(file)) for file in missing)
     check_video_count(len(sources))
     return list({redact(source.url): source for source in sources}.values())
+
+
+def _split_off_missing(name: str, skip_bad: bool) -> tuple[list[str], list[str]]:
+    """Return what a local argument names that is there, and the video files that are not."""
+
+    def is_missing(file: str) -> bool:
+        return is_video_file(file) and not os.path.exists(file)
+
+    if os.path.isdir(name):
+        entries = folders.list_entries(Path(name)) if skip_bad else []
+        entries += [path for entry in entries for path in folders.list_entries(entry)]
+        return [name], sorted(filter(is_missing, map(str, entries)))
+    if glob.has_magic(name) and not os.path.lexists(name):
+        matches = sorted(glob.glob(name, recursive=True), key=images.natural_key)
+        if dangling := list(filter(is_missing, matches)):
+            others = (file for file in matches if not folders.is_mask_or_result(Path(file)))
+            return [file for file in others if not is_missing(file)], dangling
+    elif is_missing(name) and (skip_bad or os.path.islink(name)):
+        return [], [name]
+    return [name], []
+
+
+def is_archive(name: str) -> bool:
+    """Return whether an argument is or matches an archive, which `find_sources` unpacks."""
+    files = map(Path, [name, *(glob.glob(name, recursive=True) if "://" not in name else ())])
+    return any(archive.is_archive(file) and file.is_file() for file in files)
 
 
 def choose_unpacked_folder(file: Path, root: Path) -> Path:
@@ -188,7 +226,7 @@ def _is_video_list(name: str) -> bool:
         raise UsageError(
             f"{name}: the list is empty. Write the path or URL of a video on each line."
         )
-    return any(_find_video(row) for _, row in rows[:2])  # the first may be a header
+    return any(_find_video(row) for _, row in rows[: MAX_HEADER_ROWS + 1])
 
 
 def _read_rows(name: str) -> list[tuple[int, str]]:
@@ -210,12 +248,15 @@ def _find_video(row: str) -> str | None:
     return next(filter(is_video_file, starts), None)
 
 
-def _parse_list(name: str, rows: Sequence[tuple[int, str]]) -> Iterator[str]:
+def _parse_list(name: str, rows: Sequence[tuple[int, str]], reporter: Reporter) -> Iterator[str]:
     """Yield the videos of a list as URLs or absolute paths; relative ones start at the list."""
-    for position, (number, row) in enumerate(rows):
+    first = next(position for position, (_, row) in enumerate(rows) if _find_video(row))
+    if first > 1:
+        reporter.say(
+            f"note: {name}: the {first} rows above line {rows[first][0]} are read as headers"
+        )
+    for number, row in rows[first:]:
         video = _find_video(row)
-        if video is None and not position:  # a header
-            continue
         is_ambiguous = video != row and is_video_file(row)  # `Surf, day 1.mp4`, or `surfing,a.mp4`
         if video is None and re.search(r"[\s,;]", row):
             raise DataError(
@@ -271,13 +312,9 @@ def _list_remote(url: str) -> list[ListedVideo]:
     return sources
 
 
-def _describe_local(videos: Sequence[VideoFiles]) -> Iterator[ListedVideo]:
-    folders_of_frames = [video for video in videos if video.file is None]
-    stamps = iter(
-        compute_fingerprints(
-            {str(n): f.img for n, f in enumerate(v.frames)} for v in folders_of_frames
-        )
-    )
+def describe_local(videos: Sequence[VideoFiles]) -> Iterator[ListedVideo]:
+    """Yield videos on this machine as the scan takes them."""
+    stamps = iter(_stamp_folders([video for video in videos if video.file is None]))
     for video in videos:
         if video.file is not None:
             url = os.path.abspath(video.file)
@@ -288,6 +325,16 @@ def _describe_local(videos: Sequence[VideoFiles]) -> Iterator[ListedVideo]:
         frames = tuple(_make_absolute(frame) for frame in video.frames)
         masks = tuple(mask.absolute() for mask in video.masks)
         yield ListedVideo(url, video.name, next(stamps), frames, masks)
+
+
+def _stamp_folders(videos: Sequence[VideoFiles]) -> list[str]:
+    """Return the fingerprint of the frames of each video."""
+    try:
+        return compute_fingerprints({str(n): f.img for n, f in enumerate(v.frames)} for v in videos)
+    except DataError:
+        if len(videos) == 1:
+            return ["unreadable"]  # the scan says why, or skips it
+        return [stamp for video in videos for stamp in _stamp_folders([video])]
 
 
 def _make_absolute(frame: FrameFiles) -> FrameFiles:

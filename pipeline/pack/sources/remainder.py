@@ -1,14 +1,16 @@
 """A store of a dataset's files as its own source, to remove videos without needing the files."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
 
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import derived
+from vsodpipe.manifest import inheritance
 from vsodpipe.pack.rows import ReadContext, RowReader
 from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
 from vsodpipe.pack.sources import files
 from vsodpipe.pack.sources.files import FileVideo
+from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import schema
 from vsodpipe.store.reader import Store
 
@@ -52,14 +54,22 @@ class RemainderSource:
         """See `PackSource`."""
         attributes = self.store.attributes
         record = derived.parse_record(attributes["packed_from"], self.store.url, schema.REPACK)
+        part = inheritance.read_part(attributes, self.store.url)
+        ends = {v.name: part.ends[v.name] for v in listing.videos if v.name in part.ends}
         return Provenance(
             dataset=self.dataset,
             split=attributes.get("split"),
             flow=attributes["flow"],
             vectors=attributes["flow_vectors"]["record"],
+            flow_error=attributes["flow_vectors"]["max_error"],
+            is_colored_first=files.is_colored_first(self.store),
+            part=part.model_copy(update={"ends": ends}).as_attribute(),
             record=replace(record, inputs=files.list_inputs(listing.videos)),
             skipped=listing.skipped or None,
         )
+
+    def report_videos(self, videos: Sequence[FileVideo], reporter: Reporter) -> None:
+        """See `PackSource`. Nothing was read."""
 
     def take_sample(self, frames: int) -> SourceSample:
         """See `PackSource`."""

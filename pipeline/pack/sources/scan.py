@@ -6,7 +6,7 @@ import math
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import NamedTuple
 
@@ -19,8 +19,9 @@ from vsodpipe.io.files import make_read_error
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.io.remote_file import RemoteFile
 from vsodpipe.io.video import Location
+from vsodpipe.manifest import inheritance
 from vsodpipe.pack.journal import PackJournal
-from vsodpipe.pack.settings import MAX_VIDEO_FRAMES, PackSettings
+from vsodpipe.pack.settings import MAX_VIDEO_FRAMES
 from vsodpipe.pack.source import BadVideo
 from vsodpipe.pack.sources import labels, listing
 from vsodpipe.pack.sources.credentials import redact_video
@@ -33,6 +34,7 @@ from vsodpipe.pack.sources.scanned import (
     compress,
     compress_numbers,
 )
+from vsodpipe.pack.sources.settings import DecodeSettings
 
 TIMESTAMP_TOLERANCE = 1e-3
 """Seconds by which a frame may precede its tick: containers round timestamps to a millisecond."""
@@ -53,7 +55,7 @@ class Scanner:
     """Scans batches of videos; the results are also kept in the journal."""
 
     journal: PackJournal
-    settings: PackSettings
+    settings: DecodeSettings
     masks: labels.MaskSettings
     skip_bad: bool
 
@@ -93,7 +95,7 @@ class Scanner:
 
 
 def load_scans(
-    journal: PackJournal, settings: PackSettings, files: Iterable[str]
+    journal: PackJournal, settings: DecodeSettings, files: Iterable[str]
 ) -> list[ScannedVideo]:
     """Return the scans of an interrupted job; `files` are those of the journal."""
     scans = []
@@ -103,11 +105,11 @@ def load_scans(
     return scans
 
 
-def _name_selection(settings: PackSettings) -> str:
+def _name_selection(settings: DecodeSettings) -> str:
     return f"{settings.stride}-{settings.fps}"
 
 
-def select_frames(times: Sequence[float], settings: PackSettings, url: str) -> list[int]:
+def select_frames(times: Sequence[float], settings: DecodeSettings, url: str) -> list[int]:
     """Return the numbers of the frames to store, given the time of each frame of a video.
 
     With `fps`, that is the first frame at or after each tick. No frame is repeated. Raises
@@ -122,13 +124,13 @@ def select_frames(times: Sequence[float], settings: PackSettings, url: str) -> l
     return [0, *(np.flatnonzero(np.diff(ticks)) + 1).tolist()]
 
 
-def _scan_file(location: Location, settings: PackSettings) -> Frames:
+def _scan_file(location: Location, settings: DecodeSettings) -> Frames:
     index = video_index.index_video(location, shots.THUMBNAIL, MAX_VIDEO_FRAMES)
     numbers = select_frames(index.times, settings, str(location))
     return _describe_frames(hash_file(location), index, numbers)
 
 
-def _scan_folder(source: ListedVideo, settings: PackSettings) -> Frames:
+def _scan_folder(source: ListedVideo, settings: DecodeSettings) -> Frames:
     if settings.fps is not None:
         raise UsageError(
             f"--fps: {source.url} is a folder of frames, without a frame rate. Use --stride."
@@ -141,14 +143,19 @@ def _scan_folder(source: ListedVideo, settings: PackSettings) -> Frames:
     numbers = select_frames(index.times, settings, source.url)
     files = [(source.frames[n].name, str(source.frames[n].img)) for n in numbers]
     (content,) = compute_fingerprints([{str(place): file for place, (_, file) in enumerate(files)}])
-    return _describe_frames(content, index, numbers, compress(files))
+    # the frames may be an unpacked selection, whose gaps are cuts
+    record = inheritance.read_folder(source.frames[0].img.parent)
+    gaps = [n for n, frame in enumerate(source.frames) if n and frame.img.stem in record.cuts]
+    marks = inheritance.FolderRecord(selections=record.selections, ends=record.ends)
+    scanned = _describe_frames(content, index, numbers, gaps)
+    return replace(scanned, files=compress(files), record=marks.dump())
 
 
 def _describe_frames(
-    content: str, index: video_index.VideoIndex, numbers: list[int], files: str = ""
+    content: str, index: video_index.VideoIndex, numbers: list[int], known_cuts: Sequence[int] = ()
 ) -> Frames:
     # cuts are found among all frames: with a stride, every change would look like one
-    cuts = {bisect_left(numbers, cut) for cut in shots.find_cuts(index.changes)}
+    cuts = {bisect_left(numbers, cut) for cut in (*shots.find_cuts(index.changes), *known_cuts)}
     return Frames(
         content=content,
         size=index.size,
@@ -157,7 +164,6 @@ def _describe_frames(
         numbers=compress_numbers(numbers),
         cuts=tuple(sorted(cuts - {len(numbers)})),
         seek_points=tuple(index.seek_points),
-        files=files,
     )
 
 

@@ -46,6 +46,8 @@ class Frames:
     seek_points: tuple[SeekPoint, ...] = ()
     files: str = ""
     """For a folder of frames, name and file of each stored one, compressed."""
+    record: str = ""
+    """If these are a part of a dataset, the JSON of their `inheritance.FolderRecord`."""
 
     def list_numbers(self) -> list[int]:
         """Return the number of each stored frame in its video."""
@@ -79,6 +81,8 @@ class Labels:
     """(array, fingerprint) of the files that lie beside the frames, as a manifest has them."""
     left_out: int = 0
     """Masks of frames that are not stored."""
+    ends: tuple[str, ...] | None = None
+    """If there are such masks: the stored frames that have the video's first or last mask."""
 
     def list_files(self) -> dict[str, list[str | list[str] | None]]:
         """Return array -> the file of each stored frame, the masks of its objects, or None."""

@@ -3,19 +3,22 @@
 import json
 import math
 from collections import defaultdict
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field, replace
 from functools import cached_property, lru_cache
 
 from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError
+from vsodpipe.flows import Engine
 from vsodpipe.io import images
 from vsodpipe.io import video as video_files
 from vsodpipe.io.derived import Record
 from vsodpipe.io.output import OutputFolder
+from vsodpipe.manifest import inheritance
+from vsodpipe.manifest.schema import Selection
 from vsodpipe.pack.rows import ReadContext, RowReader
-from vsodpipe.pack.settings import Size
+from vsodpipe.pack.settings import Size, check_video_count
 from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
 from vsodpipe.pack.sources import checks, decode, listing, naming, scan
 from vsodpipe.pack.sources.credentials import Credentials, redact_video
@@ -23,9 +26,11 @@ from vsodpipe.pack.sources.file_rows import plan_file_rows
 from vsodpipe.pack.sources.labels import MaskSettings
 from vsodpipe.pack.sources.listing import ListedVideo
 from vsodpipe.pack.sources.scanned import VIDEOS, Labels, ScannedVideo, compress
+from vsodpipe.pack.sources.settings import DecodeSettings
 from vsodpipe.pack.stored import SOURCES
 from vsodpipe.pack.tasks import split_tasks
 from vsodpipe.redaction import redact
+from vsodpipe.runtime.progress import Reporter
 
 MAX_VIDEOS_PER_TASK = 64
 """Maximum videos that one task scans."""
@@ -40,14 +45,23 @@ class DecodedSource:
     dataset: str
     split: str | None
     videos: Sequence[ListedVideo]
-    context: ReadContext
+    settings: DecodeSettings
+    get_engine: Callable[[], Engine] | None = None
+    """See `ReadContext`."""
     masks: MaskSettings = MaskSettings()
     keep_unlisted: bool = True
     """Whether to keep videos of the store that are not among the `videos`."""
     skip_bad: bool = False
+    unreadable: Mapping[str, BadVideo] = field(default_factory=dict)
+    """Videos of a dataset that could not even be listed, by name."""
     default_url: str | None = None
     """The store, if it is named after the videos and not by the user."""
     is_cheap: bool = field(default=False, init=False)
+
+    @property
+    def context(self) -> ReadContext:
+        """The settings and the engine."""
+        return ReadContext(self.settings, self.get_engine)
 
     @cached_property
     def _credentials(self) -> Credentials:
@@ -66,16 +80,18 @@ class DecodedSource:
         removed = {video.url for video in context.stored if context.is_removed(video.name)}
         listed = [video for video in self.videos if video.url not in removed]
         good, skipped = self._scan_videos(listed, context, self.skip_bad)
+        skipped += self.unreadable.values()
         if self.default_url is not None:
             checks.check_related(self.default_url, good, context.stored)
         videos = naming.merge_videos(context.stored, good, self.keep_unlisted)
         if not self.keep_unlisted and not context.is_rebuilt:
             bad_urls = {bad.url for bad in skipped}
-            videos += [video for video in context.stored if video.url in bad_urls]
+            videos += [v for v in context.stored if v.url in bad_urls or v.name in self.unreadable]
         videos = [video for video in videos if not context.is_removed(video.name)]
         if context.is_rebuilt:
             videos = self._rescan_unlisted(videos, context)
-        if not self.videos:
+        check_video_count(len(videos))
+        if not self.videos and not self.unreadable:
             skipped = [BadVideo(b["video"], b["reason"]) for b in context.attributes["skipped"]]
         skipped = [BadVideo(redact(bad.url), redact(bad.reason)) for bad in skipped]
         is_stored = (
@@ -102,7 +118,7 @@ class DecodedSource:
             return [], []
         journal = context.journal
         scans: dict[str, list[ScannedVideo]] = {}
-        saved = scan.load_scans(journal, self.context.settings, context.files)
+        saved = scan.load_scans(journal, self.settings, context.files)
         for video in map(self._credentials.restore_video, saved):
             scans.setdefault(video.url, []).append(video)
         stored = {}
@@ -124,7 +140,7 @@ class DecodedSource:
             else:
                 known = known or (earlier[-1] if earlier else None)
                 requests.append(scan.ScanRequest(source, known, old))
-        scanner = scan.Scanner(journal, self.context.settings, self.masks, skip_bad)
+        scanner = scan.Scanner(journal, self.settings, self.masks, skip_bad)
         batches = split_tasks(requests, MAX_VIDEOS_PER_TASK)
         title = f"scan {self.dataset}"
         with (
@@ -180,7 +196,7 @@ class DecodedSource:
 
     def describe(self, listing: Listing[ScannedVideo]) -> Provenance:
         """See `PackSource`."""
-        settings = self.context.settings
+        settings = self.settings
         arrays = settings.computed_arrays
         vectors = settings.describe_flow("raw") if "flow" in arrays else None
         # what lies in a data root, so that readers notice when it changes
@@ -197,12 +213,19 @@ class DecodedSource:
             split=self.split,
             flow=settings.describe_flow("png") if "flow_picture" in arrays else vectors,
             vectors=vectors,
+            flow_error=settings.flow_error,
+            is_colored_first=False,
+            part=_describe_part(listing.videos, settings).as_attribute(),
             record=Record(
                 "vsodpipe pack", {"dataset": self.dataset, **settings.as_record()}, inputs
             ),
             skipped=listing.skipped,
             files={SOURCES: json.dumps(group).encode()},
         )
+
+    def report_videos(self, videos: Sequence[ScannedVideo], reporter: Reporter) -> None:
+        """See `PackSource`."""
+        checks.report_masks(self.dataset, videos, reporter)
 
     def take_sample(self, frames: int) -> SourceSample:
         """See `PackSource`. It reads the headers of a few videos, and leaves out masks."""
@@ -225,11 +248,11 @@ class DecodedSource:
             raise faults[0]
         videos = round(len(self.videos) * len(measured) / len(sample))
         size, reader = measured[0]
-        return SourceSample(videos, counts, self.context.settings.computed_arrays, size, [reader])
+        return SourceSample(videos, counts, self.settings.computed_arrays, size, [reader])
 
     def _measure_video(self, video: ListedVideo, frames: int) -> tuple[float, Size, RowReader]:
         """Return about how many frames are stored, their native size, and a reader of the first."""
-        settings = self.context.settings
+        settings = self.settings
         step: float = settings.stride or 1
         stamp = video.stamp or listing.read_stamp(video.url)
         if video.frames:
@@ -248,6 +271,26 @@ class DecodedSource:
         arrays = settings.computed_arrays
         reader = decode.DecodedRows(video.url, stamp, arrays, (part,), compress(first), None)
         return length / step, size, reader
+
+
+def _describe_part(
+    videos: Sequence[ScannedVideo], settings: DecodeSettings
+) -> inheritance.StoredPart:
+    """Return how the frames were selected: before they were unpacked, and by the settings."""
+    selections: tuple[Selection, ...] = ()
+    ends = {}
+    for video in videos:
+        record = inheritance.FolderRecord.model_validate_json(video.frames.record or "{}")
+        selections = selections or record.selections or ()
+        if record.ends is not None:
+            ends[video.name] = tuple(name for name in video.list_names() if name in record.ends)
+        elif video.labels.ends is not None:
+            ends[video.name] = video.labels.ends
+    total = sum(video.frames.total for video in videos)
+    if total > sum(video.count for video in videos):
+        option = f"--stride {settings.stride}" if settings.stride else f"--fps {settings.fps:g}"
+        selections += (Selection(option=option, of_frames=total),)
+    return inheritance.StoredPart(selections=selections or None, ends=ends)
 
 
 def load_scanned_videos(url: str) -> list[ScannedVideo]:

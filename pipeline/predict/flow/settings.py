@@ -5,18 +5,17 @@ such as published weights, the defaults of `vsodpipe flow` are used.
 """
 
 from collections.abc import Mapping
-from dataclasses import fields
 from typing import Any
 
 from vsodpipe import flows, models
+from vsodpipe.datasets import flow_hints
 from vsodpipe.errors import UsageError, WeightsError, shell
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.creation import create_engine
-from vsodpipe.flows.engine_options import DEFAULT_ENGINE, EngineOptions, find_weights_file
+from vsodpipe.flows.engine_options import DEFAULT_ENGINE, find_weights_file
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.flows.formats import FLOW_FORMATS
 from vsodpipe.models.checkpoint import Checkpoint
-from vsodpipe.runtime import own_code
 
 
 def read_trained_flow(saved: Checkpoint) -> dict[str, Any]:
@@ -40,7 +39,7 @@ def format_flow_options(saved: Checkpoint) -> str:
     trained = read_trained_flow(saved)
     settings = dict(trained.get("engine", {}))
     name = str(settings.get("engine"))
-    if "source" in settings or own_code.parse_file_spec(name):
+    if "engine" in flow_hints.read_engine(settings).missing:
         settings = {"engine": "FILE.py"}  # never propose code because of a checkpoint
     elif name not in flows.names():
         return ""
@@ -109,29 +108,21 @@ def choose_engine(
             name = None  # with the options of the training
     if name is not None or not trained:
         return name or DEFAULT_ENGINE, dict(chosen)
-    name = str(trained.get("engine", DEFAULT_ENGINE))
-    if "source" in trained or own_code.parse_file_spec(
-        name
-    ):  # never run code because of a checkpoint
+    recorded = flow_hints.read_engine(trained)
+    own = dict(recorded.options)
+    name = str(own.pop("engine", DEFAULT_ENGINE))
+    if "engine" in recorded.missing:  # never run code because of a checkpoint
         raise UsageError(
             f"{saved.file}: was trained with flow from your own engine {name}. Add its file: "
             "--engine FILE.py."
         )
-    keys = (key.name for key in fields(EngineOptions) if key.name not in ("engine", "weights"))
-    own = {key: trained[key] for key in keys if key in trained}
+    if "weights" in recorded.missing and "weights" not in chosen:
+        raise UsageError(
+            f"{saved.file}: was trained with flow from {name} with the weights {own['weights']}. "
+            "Add that file with --weights, or choose another --engine."
+        )
     if own.get("precision") == "tf32":
         own["precision"] = "fp32"  # which every device supports
-    weights = trained.get("weights")
-    if weights is not None and "weights" not in chosen:
-        from vsodpipe.flows.engines.raft.weights import DEFAULT_WEIGHTS
-
-        records = type(DEFAULT_WEIGHTS[name]).__members__ if name in DEFAULT_WEIGHTS else ()
-        if str(weights) not in records:
-            raise UsageError(
-                f"{saved.file}: was trained with flow from {name} with the weights {weights}. "
-                "Add that file with --weights, or choose another --engine."
-            )
-        own["weights"] = weights
     return name, {**own, **chosen}
 
 

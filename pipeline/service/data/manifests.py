@@ -22,7 +22,7 @@ def _describe_manifest(file: Path) -> dict[str, Any]:
             "dataset": split.dataset,
             "origin": split.original_name,
             "split": split.split,
-            "where": [selection.where for selection in split.selections or ()],
+            "where": [step.where for step in split.selections or () if step.where is not None],
             "videos": [video.name for video in split.videos],
             "frames": split.frames,
         }

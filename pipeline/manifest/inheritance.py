@@ -1,0 +1,136 @@
+"""What a copy of a dataset has to remember, as its pixels do not show it.
+
+A store has a `StoredPart` among its attributes. Files that `unpack` and `export` write have a
+`FolderRecord` beside their frames, which is thus found in every layout and through every list.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from functools import cache
+from pathlib import Path, PurePosixPath
+from typing import Any
+
+from pydantic import BaseModel, ConfigDict
+
+from vsodpipe.io.files import read_json
+from vsodpipe.manifest.schema import Name, Selection, Split, Text, Video, valid
+
+ATTRIBUTE = "part"
+"""The attribute of a store that holds only a part of a dataset."""
+FILE = ".inherited.json"
+"""The file of a `FolderRecord`."""
+
+
+class StoredPart(BaseModel):
+    """Which part of a dataset a store holds. The fields are those of `Split` and `Video`."""
+
+    model_config = ConfigDict(frozen=True)
+
+    origin: Name | None = None
+    selections: tuple[Selection, ...] | None = None
+    ends: dict[Name, tuple[Name, ...]] = {}
+    """By video."""
+
+    def as_attribute(self) -> dict[str, Any] | None:
+        """Return the attribute of the store; None if it holds a whole dataset."""
+        return self.model_dump(mode="json", exclude_defaults=True) or None
+
+
+def describe_part(split: Split) -> StoredPart:
+    """Return what a store of `split` has to remember."""
+    ends = {video.name: video.ends for video in split.videos if video.ends is not None}
+    return StoredPart(origin=split.origin, selections=split.selections, ends=ends)
+
+
+def read_part(attributes: Mapping[str, Any], url: str) -> StoredPart:
+    """Return which part of a dataset the store at `url` holds. Raises DataError."""
+    with valid(f"{url}: corrupt store", "Pack it again with --force."):
+        return StoredPart.model_validate(attributes.get(ATTRIBUTE) or {})
+
+
+class FolderRecord(BaseModel):
+    """What is known about the frames in a folder, which it names by the stems of their files."""
+
+    model_config = ConfigDict(frozen=True)
+
+    split: Text | None = None
+    """Such as test, if the name of the dataset does not tell it."""
+    selections: tuple[Selection, ...] | None = None
+    cuts: tuple[Text, ...] = ()
+    ends: tuple[Text, ...] | None = None
+
+    def dump(self) -> str:
+        """Return the text of its file; empty if there is nothing to remember."""
+        is_empty = not self.model_dump(exclude_defaults=True)
+        return "" if is_empty else self.model_dump_json(exclude_defaults=True, indent=1) + "\n"
+
+
+def describe_folder(
+    split: Split, videos: Iterable[tuple[Video, Mapping[str, str]]]
+) -> FolderRecord:
+    """Return the record of a folder that gets some videos of `split`.
+
+    Each comes with the new stem of each frame that is written.
+    """
+    cuts: list[str] = []
+    ends = []
+    has_ends = False
+    for video, stems in videos:
+        for cut in video.cuts or ():
+            later = (stems[frame.name] for frame in video.frames[cut:] if frame.name in stems)
+            cuts += filter(None, [next(later, None)])
+        ends += [stems[name] for name in video.list_ends() if name in stems]
+        has_ends |= video.ends is not None
+    return FolderRecord(
+        selections=split.selections,
+        cuts=tuple(cuts),
+        ends=tuple(ends) if has_ends else None,
+    )
+
+
+def read_folder(folder: Path) -> FolderRecord:
+    """Return the record of a folder of frames; an empty one if it has none. Raises DataError."""
+    file = folder / FILE
+    if not file.is_file():
+        return FolderRecord()
+    with valid(f"{file}: corrupt", "Delete it."):
+        return FolderRecord.model_validate(read_json(file, "Delete it."))
+
+
+def apply_records(split: Split, root: Path) -> Split:
+    """Return `split`, whose files are below `root`, with what the records of its folders know."""
+    read_once = cache(read_folder)
+    records = [read_once((root / video.frames[0].img).parent) for video in split.videos]
+    videos = tuple(map(_apply_record, split.videos, records))
+    side = split.split or next(filter(None, (record.split for record in records)), None)
+    selections = next(filter(None, (record.selections for record in records)), None)
+    return split.model_copy(update={"videos": videos, "split": side, "selections": selections})
+
+
+def _apply_record(video: Video, record: FolderRecord) -> Video:
+    if not record.cuts and record.ends is None:
+        return video
+    names = {PurePosixPath(frame.img).stem: frame.name for frame in video.frames}
+    if record.ends is not None:
+        ends = tuple(names[stem] for stem in record.ends if stem in names)
+        video = video.model_copy(update={"ends": ends})
+    return add_cuts(video, [names[stem] for stem in record.cuts if stem in names])
+
+
+def copy_marks(split: Split, copy: Split) -> Split:
+    """Return `copy`, which has the frames of `split` under any names, with its cuts and marks."""
+    videos = []
+    for video, other in zip(split.videos, copy.videos, strict=True):
+        names = {a.name: b.name for a, b in zip(video.frames, other.frames, strict=True)}
+        ends = video.ends and tuple(names[name] for name in video.ends if name in names)
+        videos.append(other.model_copy(update={"cuts": video.cuts, "ends": ends}))
+    return copy.model_copy(update={"videos": tuple(videos), "selections": split.selections})
+
+
+def add_cuts(video: Video, frames: Sequence[str]) -> Video:
+    """Return `video` with further cuts, at those of the named `frames` that it has."""
+    if not frames:
+        return video
+    names = set(frames)
+    positions = {n for n, frame in enumerate(video.frames) if n and frame.name in names}
+    cuts = tuple(sorted(positions.union(video.cuts or ())))
+    return video.model_copy(update={"cuts": cuts}) if positions else video

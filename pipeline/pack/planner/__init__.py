@@ -1,0 +1,8 @@
+"""From the options of `vsodpipe pack` to its plans, without writing anything or computing flow.
+
+Besides the sources themselves, only this package knows their kinds.
+
+    choose             which kind of source serves the command
+    listed, decoded    the plan for what a manifest lists, and for videos that are decoded
+    inherit, engine    the settings and the flow engine that are not given
+"""

@@ -1,0 +1,77 @@
+"""What all steps of planning look at: the command, its dataset, and the place of a store."""
+
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+from typing import Any
+
+from vsodpipe.datasets import catalogue
+from vsodpipe.errors import DataError
+from vsodpipe.io import remote
+from vsodpipe.models.recipe import Stage
+from vsodpipe.pack import destination, plan
+from vsodpipe.pack.options import PackOptions
+from vsodpipe.pack.settings import PackSettings
+from vsodpipe.pack.sources import screening
+from vsodpipe.pack.sources.dataset_flow import DatasetFlow
+from vsodpipe.pack.sources.settings import parse_settings
+from vsodpipe.runtime.progress import Reporter
+
+
+class Context:
+    """One command. `reporter` gets the progress of reading. Raises UsageError for a bad size."""
+
+    def __init__(self, options: PackOptions, stage: Stage | None, reporter: Reporter) -> None:
+        self.options = options
+        self.stage = stage
+        self.reporter = reporter
+        self.root = catalogue.data_root(options.data)
+        self.given = plan.list_given(options)
+        """The settings among the options."""
+
+    @cached_property
+    def screened(self) -> screening.ScreenedDataset:
+        """The videos of the dataset that is named."""
+        return self.screen_folder(self.options.name, self.root)
+
+    def screen_folder(self, name: str, root: Path) -> screening.ScreenedDataset:
+        """Return the videos of a dataset in `root`; with `--skip-bad`, the good ones."""
+        options = self.options
+        if options.cluster is not None:  # its workers may have another working directory
+            root = root.absolute()
+        gets_flow = options.engine is not None
+        return screening.screen_folder(name, root, skip_bad=options.skip_bad, gets_flow=gets_flow)
+
+    @cached_property
+    def flow_files(self) -> DatasetFlow:
+        """The flow files of the dataset that is named."""
+        return DatasetFlow(self.screened.dataset)
+
+
+@dataclass(frozen=True)
+class Place:
+    """Where a store is written, and what is there."""
+
+    url: str
+    attributes: Mapping[str, Any]
+    """Empty if there is no store."""
+    settings: PackSettings | None
+    """None if there is no store, or a corrupt one."""
+
+    @property
+    def has_flow(self) -> bool:
+        """Whether there is a store with flow."""
+        return self.attributes.get("flow") is not None
+
+
+def inspect_place(url: str) -> Place:
+    """Return what is at a path or URL. Raises DataError for a protocol that is not known."""
+    url = url.rstrip("/")
+    if "://" in url:
+        remote.open_filesystem(url)
+    attributes = destination.read_attributes(url) or {}
+    with suppress(DataError):
+        return Place(url, attributes, parse_settings(attributes, url))
+    return Place(url, attributes, None)

@@ -1,0 +1,160 @@
+"""The plan for videos that are decoded, and get their flow without files in between."""
+
+import os
+from collections.abc import Callable, Sequence
+from functools import cache, partial
+from pathlib import Path, PurePath, PurePosixPath
+from typing import Any
+
+from vsodpipe.datasets import card, catalogue, flow_hints, manifest_commands
+from vsodpipe.errors import UsageError, few, shell
+from vsodpipe.manifest.schema import MANIFEST_SUFFIXES
+from vsodpipe.pack import for_stage, plan
+from vsodpipe.pack.options import PackOptions
+from vsodpipe.pack.plan import PackPlan
+from vsodpipe.pack.planner.context import Context, Place, inspect_place
+from vsodpipe.pack.planner.engine import attach_engine, choose_engine, warn_of_engine
+from vsodpipe.pack.planner.inherit import (
+    DECODE_KEYS,
+    check_settings,
+    choose_settings,
+    serves_stage,
+)
+from vsodpipe.pack.settings import PackSettings
+from vsodpipe.pack.source import PackSource
+from vsodpipe.pack.sources import listing, mask_search, naming
+from vsodpipe.pack.sources.labels import MaskSettings
+from vsodpipe.pack.sources.listing import ListedVideo
+from vsodpipe.pack.sources.settings import DecodeSettings
+from vsodpipe.pack.sources.videos import DecodedSource
+from vsodpipe.redaction import redact
+from vsodpipe.resolve import names
+from vsodpipe.store import hdf5_format
+
+
+def plan_decoding(context: Context) -> PackPlan:
+    """Return the plan that decodes videos and computes their flow, without files in between."""
+    _check_decoding(context)
+    is_dataset = context.options.is_dataset
+    list_videos = cache(partial(_list_videos, context))
+    usual = context.options.out or f"{context.root}/{_name_store(context, list_videos)}.zarr"
+    place = _choose_decoded_place(context, usual)
+    stored = place.settings if isinstance(place.settings, DecodeSettings) else None
+    options, engine_origin = choose_engine(context, stored, place.url)
+    has_engine = options.engine is not None
+    inherited = {} if place.settings is None else plan.list_stored(place.settings)
+    if has_engine and not place.has_flow:
+        inherited.pop("flow", None)
+    inherited |= plan.list_stored(stored, DECODE_KEYS) if stored else {}
+    # the engine computes the vectors anyway
+    defaults = plan.list_stored(PackSettings(flow="both" if has_engine else "picture"))
+    settings = choose_settings(context, place, defaults, {}, inherited, lambda: has_engine)
+    chosen = DecodeSettings(**plan.list_values(settings), engine={} if has_engine else None)
+    check_settings(context, chosen)
+    dataset = options.name if is_dataset else naming.clean_name(PurePosixPath(usual).stem)
+
+    def open_source() -> PackSource[Any]:
+        is_official = is_dataset and card.find_card(dataset, context.root) is not None
+        source = DecodedSource(
+            dataset=dataset,
+            split=catalogue.group_in(card.load_cards(context.root), dataset)[1],
+            videos=mask_search.attach_masks(
+                list_videos(), options.masks, context.root, context.reporter
+            ),
+            settings=chosen,
+            masks=MaskSettings(options.masks_as, is_official),
+            keep_unlisted=not is_dataset,
+            skip_bad=options.skip_bad,
+            unreadable=context.screened.unreadable if is_dataset else {},
+            default_url=place.url if options.out is None and not is_dataset else None,
+        )
+        return attach_engine(source, options, context.reporter) if has_engine else source
+
+    return PackPlan(
+        source=f"the frames of {dataset}"
+        if is_dataset
+        else f"the videos of {few(options.names, 3)}",
+        url=place.url,
+        settings=settings,
+        flow=f"computed by {options.engine} ({engine_origin})" if has_engine else "",
+        open_source=open_source,
+        warnings=warn_of_engine(context, options, stored, place.url),
+        root=context.root,
+    )
+
+
+def _list_videos(context: Context) -> list[ListedVideo]:
+    options = context.options
+    if options.is_dataset and options.skip_bad:
+        return list(listing.describe_local(context.screened.dataset.videos))
+    return listing.find_sources(options.names, context.root, context.reporter, options.skip_bad)
+
+
+def _check_decoding(context: Context) -> None:
+    options = context.options
+    for name in () if options.is_dataset else options.names:
+        if _is_manifest(name, context.root):
+            raise _make_manifest_error(context, name)
+    if options.container != "zarr" or (options.out or "").endswith(hdf5_format.SUFFIXES):
+        if options.is_dataset and options.container == "hdf5":
+            raise UsageError(
+                "--masks, --stride, --fps and --occlusion are for zarr stores. Remove --format "
+                "hdf5; the finished store can be packed again as HDF5."
+            )
+        raise UsageError("videos are packed into zarr stores only. Use --out NAME.zarr.")
+    if options.stride is not None and options.fps is not None:
+        raise UsageError("--stride and --fps both select frames. Remove one.")
+
+
+def _is_manifest(name: str, root: Path) -> bool:
+    if name.endswith(MANIFEST_SUFFIXES):
+        return not listing.is_video_argument(name)
+    if not catalogue.is_bare(name) or os.path.exists(name) or names.is_in_data_root(name, root):
+        return False
+    return (manifest_commands.MANIFESTS / f"{name}.json").is_file()
+
+
+def _make_manifest_error(context: Context, name: str) -> UsageError:
+    """Return the error for a manifest with options that decode, and the way to its flow."""
+    options = context.options
+    reason = f"{name}: a manifest is packed as it is."
+    source = names.open_source(name, data=options.data)
+    rewrite = manifest_commands.format_rewrite(Path(source.file))
+    if not rewrite:
+        return UsageError(f"{reason} Name its dataset instead.")
+    datasets = dict.fromkeys(split.original_name for split in source.manifest.datasets)
+    if options.needs_decoding or "://" in source.root:
+        return UsageError(
+            f"{reason} Pack {few(list(datasets))} with these options, and select from that store."
+        )
+    words = flow_hints.format_settings(options.engine_arguments)
+    flow = shell("vsodpipe", "flow", *datasets, *words, *catalogue.data_option(source.root))
+    unset = {key: getattr(PackOptions, key) for key in (*options.engine_arguments, "device")}
+    return UsageError(f"{reason} Run: {flow} && {rewrite} && {options.format_command(**unset)}")
+
+
+def _choose_decoded_place(context: Context, usual: str) -> Place:
+    """Return the `usual` place, or one beside it if what is there does not serve the stage."""
+    place = inspect_place(usual)
+    if context.stage is None or context.options.out is not None or place.settings is None:
+        return place
+    if isinstance(place.settings, DecodeSettings) and serves_stage(context, place.settings):
+        return place
+    return inspect_place(for_stage.name_decoded_store(place.url, context.stage.data))
+
+
+def _name_store(context: Context, list_videos: Callable[[], Sequence[ListedVideo]]) -> str:
+    """Return the name of the dataset, the archive, list or only video, or of their folder."""
+    options = context.options
+    if options.is_dataset:
+        return options.name
+    if not options.more and not any(sign in options.name for sign in "*?["):
+        name = redact(options.name).rstrip("/")
+        return naming.clean_name(Path(name if "://" in name else os.path.abspath(name)).stem)
+    if any(map(listing.is_archive, options.names)):  # listing would unpack them
+        places = [name if "://" in name else os.path.abspath(name) for name in options.names]
+    else:
+        places = [video.url for video in list_videos()]
+    folders = [PurePath(redact(place)).parent.parts for place in places]
+    shared = os.path.commonprefix([min(folders), max(folders)])
+    return naming.clean_name(shared[-1] if len(shared) > 1 else "videos")

@@ -1,0 +1,118 @@
+"""The flow engine of a store: the given one, else its own, else that of the flow files."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from vsodpipe.datasets import flow_hints
+from vsodpipe.errors import UsageError, few, shell
+from vsodpipe.flows import workers
+from vsodpipe.flows.engine_options import DEFAULT_ENGINE
+from vsodpipe.pack import plan
+from vsodpipe.pack.options import PackOptions
+from vsodpipe.pack.planner.context import Context
+from vsodpipe.pack.sources.settings import DecodeSettings
+from vsodpipe.pack.sources.videos import DecodedSource
+from vsodpipe.runtime.progress import Reporter
+
+_ADD_ENGINE = "Add --engine, such as dis or raft_large."
+
+
+def choose_engine(
+    context: Context, stored: DecodeSettings | None, url: str
+) -> tuple[PackOptions, str]:
+    """Return the options with an engine, if there is any to inherit, and where it comes from.
+
+    Raises UsageError if flow is needed and there is none, or only with a file of the user.
+    """
+    options = context.options
+    if stored is not None and stored.engine and not follows_flow_files(context, stored):
+        origin = plan.OPTION if options.engine_arguments else plan.STORE
+        return _inherit_engine(options, stored.engine, url), origin
+    if options.engine is not None:
+        return options, plan.OPTION
+    if options.is_dataset and context.flow_files.engine is not None:
+        return _inherit_engine(
+            options, context.flow_files.engine, options.name
+        ), "as the flow files"
+    if options.weights is not None:  # a file selects its network
+        return replace(options, engine=DEFAULT_ENGINE), "by --weights"
+    if options.needs_engine:
+        raise UsageError(f"these options are about flow. {_ADD_ENGINE}")
+    if options.is_dataset and context.flow_files.exists:
+        raise UsageError(
+            f"{options.name}: its flow is of another program, and cannot be computed for these "
+            f"options. {_ADD_ENGINE}"
+        )
+    if options.device != "auto" and context.stage is None:
+        raise make_device_error()
+    return options, ""
+
+
+def follows_flow_files(context: Context, stored: DecodeSettings) -> bool:
+    """Return whether a store of decoded videos is to get the other flow of its dataset."""
+    options = context.options
+    if not options.is_dataset or options.engine_arguments:
+        return False
+    is_asked = stored.engine is None or (options.force and not options.changes_settings)
+    return is_asked and context.flow_files.has_other_images(stored.engine)
+
+
+def _inherit_engine(
+    options: PackOptions, fingerprint: Mapping[str, Any], owner: str
+) -> PackOptions:
+    """Return `options` with the engine of `owner` and its options, as far as they are not given.
+
+    Raises UsageError if that takes a file, which only the user can name.
+    """
+    recorded = flow_hints.read_engine(fingerprint)
+    name = recorded.options.get("engine")
+    if options.engine not in (None, name):
+        return options
+    if options.engine is None and "weights" not in recorded.options and options.weights:
+        return replace(options, engine=DEFAULT_ENGINE)  # which a file of weights replaces
+    flags = {"engine": "--engine FILE.py", "weights": "--weights FILE"}
+    if needed := [flags[key] for key in recorded.missing if key == "engine" or not options.weights]:
+        raise UsageError(f"{owner}: its flow is of {name}, from a file. Add {few(needed)}.")
+    return replace(options, **{**recorded.options, **options.engine_arguments})
+
+
+def warn_of_engine(
+    context: Context, options: PackOptions, stored: DecodeSettings | None, url: str
+) -> list[str]:
+    """Return what the computed flow lacks, or how it differs from the dataset's files."""
+    if options.engine is None:
+        return [f"the store gets no flow. {_ADD_ENGINE}"]
+    if not options.is_dataset:
+        return []
+    files = context.flow_files
+    warnings = []
+    if rules := files.list_rules():
+        words = shell(*flow_hints.format_settings(rules))
+        warnings.append(f"the flow is computed without {words}, which the flow files have.")
+    if stored and stored.engine and not context.options.engine_arguments:
+        if follows_flow_files(context, stored):
+            warnings.append(f"{url}: gets the engine of the flow files instead of its own.")
+        elif files.has_other_images(stored.engine):
+            plain = PackOptions(options.name, out=options.out, data=options.data, force=True)
+            warnings.append(
+                f"{url}: keeps its engine, though the flow files of {options.name} are of "
+                f"another. To store their flow: {plain.format_command()}"
+            )
+    return warnings
+
+
+def attach_engine(source: DecodedSource, options: PackOptions, reporter: Reporter) -> DecodedSource:
+    """Return `source` with the engine's fingerprint, and a way for each worker to get it."""
+    engine, spec = options.create_engine(reporter)
+    fingerprint = dict(engine.fingerprint)
+    source = replace(source, settings=replace(source.settings, engine=fingerprint))
+    if spec is None:
+        return replace(source, get_engine=lambda: engine)
+    return replace(source, get_engine=partial(workers.require_engine, spec, fingerprint))
+
+
+def make_device_error() -> UsageError:
+    """Return the error for a `--device` that nothing runs on."""
+    return UsageError("--device is for --engine or --for. Add one, or remove --device.")

@@ -1,0 +1,205 @@
+"""The plans for what a manifest lists: files, or the frames of a store."""
+
+import os
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+from vsodpipe.datasets import card, catalogue, flow_hints, manifest_commands
+from vsodpipe.errors import DataError, UsageError, few
+from vsodpipe.flows import record as flow_record
+from vsodpipe.manifest import build, current
+from vsodpipe.manifest.layouts.read import is_single_dataset
+from vsodpipe.manifest.schema import Manifest, Source, Split
+from vsodpipe.pack import destination, for_stage, parts, plan
+from vsodpipe.pack.plan import PackPlan
+from vsodpipe.pack.planner.context import Context, Place, inspect_place
+from vsodpipe.pack.planner.engine import make_device_error
+from vsodpipe.pack.planner.inherit import (
+    check_settings,
+    choose_copy_settings,
+    choose_file_settings,
+)
+from vsodpipe.pack.settings import PackSettings
+from vsodpipe.pack.source import BadVideo
+from vsodpipe.pack.sources import screening
+from vsodpipe.pack.sources.copied import open_listed_source
+from vsodpipe.pack.sources.dataset_flow import DatasetFlow
+from vsodpipe.pack.sources.files import has_vector_files
+from vsodpipe.pack.sources.settings import DecodeSettings
+from vsodpipe.resolve import names, stores
+
+
+def plan_listed(context: Context) -> list[PackPlan]:
+    """Return a plan for each dataset that is named."""
+    options = context.options
+    if options.device != "auto" and context.stage is None:
+        raise make_device_error()
+    members = _list_members(context)
+    if context.stage is not None:
+        training = for_stage.select_training_splits(tuple(split for _, split, _ in members))
+        members = [member for member in members if any(member[1] is s for s in training)]
+    for flag, value in (("--out", options.out), ("--remove", options.remove)):
+        if value and len(members) > 1:
+            raise UsageError(
+                f"{flag}: {options.name} has {len(members)} datasets. Pack them one by one."
+            )
+    return [_plan_member(context, *member) for member in members]
+
+
+def _list_members(context: Context) -> list[tuple[Source, Split, dict[str, BadVideo]]]:
+    """Return each dataset that is named, without the bad videos that cannot be listed."""
+    options = context.options
+    if options.skip_bad and (folders := _list_folders(context)):
+        return [_open_folder(context, folder) for folder in folders]
+    whole = names.open_source(
+        options.name, context.reporter, data=options.data, masks_as=options.masks_as
+    )
+    members = []
+    for split in whole.manifest.datasets:
+        source = whole.of(split)
+        screened = screening.screen_split(source, split) if options.skip_bad else (split, {})
+        members.append((source, *screened))
+    if str(whole.file).endswith(".json"):
+        readable = whole.manifest.model_copy(update={"datasets": [m[1] for m in members]})
+        current.check_files_are_listed(replace(whole, manifest=readable), context.reporter)
+    return members
+
+
+def _list_folders(context: Context) -> list[Path]:
+    """Return the folders that are named, if each is a dataset: one, or the splits of a group."""
+    name = context.options.name
+    if context.options.is_dataset:
+        return [context.root / name]
+    if names.is_in_data_root(name, context.root):
+        has_stores = stores.open_stores(context.root, [name])
+        return (
+            []
+            if has_stores
+            else [context.root / n for n in catalogue.list_group(name, context.root)]
+        )
+    path = Path(os.path.abspath(name))
+    return [path] if path.is_dir() and is_single_dataset(path, context.root) else []
+
+
+def _open_folder(context: Context, folder: Path) -> tuple[Source, Split, dict[str, BadVideo]]:
+    options = context.options
+    screened = context.screen_folder(folder.name, folder.parent)
+    files = DatasetFlow(screened.dataset)
+    if screened.unreadable and files.is_partial and files.engine is not None:
+        engine = flow_hints.read_engine(files.engine).options
+        command = options.format_command(name=folder.name, data=folder.parent, **engine)
+        raise DataError(f"{folder}: some of its good videos have no flow. Run: {command}")
+    split = build.split_of(screened.dataset, folder.parent, context.reporter, options.masks_as)
+    return wrap_split(split, folder.parent, options.name), split, screened.unreadable
+
+
+def wrap_split(split: Split, root: Path, name: str) -> Source:
+    """Return the manifest of one folder in `root`, which the user calls `name`."""
+    manifest = Manifest.model_construct(
+        name=split.dataset, root=os.path.realpath(root), datasets=(split,)
+    )
+    return Source(manifest, name, manifest.root, is_built=True)
+
+
+def _plan_member(
+    context: Context, source: Source, split: Split, unreadable: dict[str, BadVideo]
+) -> PackPlan:
+    options = context.options
+    has_vectors = partial(has_vector_files, split, source.root)
+    place = inspect_place(choose_target(context, source, split, has_vectors))
+    if source.store and os.path.realpath(place.url) == os.path.realpath(source.store[0]):
+        raise UsageError(f"{place.url}: is the store to read from. Name another one with --out.")
+    _protect_whole(context, source, split, place)
+    warnings = []
+    store = stores.open_store(source, split)
+    if store is None:
+        settings = choose_file_settings(context, place, {}, has_vectors)
+    else:
+        settings = choose_copy_settings(context, place, store)
+    chosen = check_settings(context, PackSettings(**plan.list_values(settings)))
+    if split.flow is None and not chosen.has_vectors:
+        remedy = flow_record.format_remedy(split.original_name, source.root)
+        warnings.append(f"{split.dataset} has no flow, so its store has none. {remedy}")
+    elif options.is_dataset:
+        warnings += warn_of_cuts(context)
+    if isinstance(place.settings, DecodeSettings) and options.force and place.has_flow:
+        lost = " and loses its vectors" if place.settings.has_vectors > chosen.has_vectors else ""
+        warnings.append(f"{place.url}: gets the flow of the files instead of its engine's{lost}.")
+    origin = f"the files of {split.dataset}" if store is None else store.url
+    has_flow = split.flow is not None or chosen.has_vectors
+    return PackPlan(
+        source=f"a part of {origin}" if parts.is_part(source, split) else origin,
+        url=place.url,
+        settings=settings,
+        flow="" if not has_flow else "from the flow files" if store is None else "copied",
+        open_source=partial(
+            open_listed_source, split, source.root, chosen, options.skip_bad, unreadable
+        ),
+        warnings=warnings,
+        manifest=name_manifest(context, source, place, split.flow is not None),
+        root=None if "://" in source.root else Path(source.root),
+        is_disposable=context.stage is not None and options.out is None,
+    )
+
+
+def choose_target(
+    context: Context, source: Source, split: Split, has_vectors: Callable[[], bool]
+) -> str:
+    """Return the path or URL of the store of a dataset."""
+    options = context.options
+    name = parts.name_store(source, split)
+    if options.out is not None:
+        url = options.out.rstrip("/")
+    elif options.container == "hdf5":
+        url = f"{for_stage.locate_stores(source)}/{name}.h5"
+    elif context.stage is not None:
+        nowhere = Place("", {}, None)
+        values = plan.list_values(choose_file_settings(context, nowhere, {}, has_vectors))
+        url = for_stage.choose_target(source, split, context.stage.data, PackSettings(**values))
+    elif source.store is not None:
+        raise UsageError(f"{source.file}: is a store already. Name the new one with --out.")
+    else:
+        url = f"{source.root}/{name}.zarr"
+    destination.check_name(url, options.container)
+    return url
+
+
+def _protect_whole(context: Context, source: Source, split: Split, place: Place) -> None:
+    """Raise UsageError if a part is to go into the store of its whole, also with `--force`."""
+    if parts.is_part(source, split) and parts.holds_more(place.attributes, split):
+        raise UsageError(
+            f"{place.url}: holds more of {split.original_name} than {context.options.name}, "
+            "which must not replace it. Choose another store with --out, or delete that one."
+        )
+
+
+def warn_of_cuts(context: Context) -> list[str]:
+    """Return a warning if the flow files of the dataset cross cuts."""
+    options = context.options
+    files = context.flow_files
+    with_cuts = files.list_cut_videos()
+    if not with_cuts or files.engine is None:
+        return []
+    remedy = ""
+    if options.container == "zarr":
+        engine = flow_hints.read_engine(files.engine).options
+        remedy = f" For the flow of each shot: {options.format_command(**engine, force=True)}"
+    return [f"clips will not span the cuts of {few(with_cuts)}, but their flow files do.{remedy}"]
+
+
+def name_manifest(context: Context, source: Source, place: Place, has_flow: bool) -> str:
+    """Return what `--manifest` takes for the files that are packed."""
+    options = context.options
+    if options.out is not None or not (context.stage or has_flow):
+        return place.url
+    if not options.is_dataset:
+        return options.name
+    group = catalogue.group_in(card.load_cards(context.root), options.name)[0]
+    file = manifest_commands.MANIFESTS / f"{group}.json"
+    if manifest_commands.lists_any(file, [options.name], context.root):
+        return str(file)
+    return (
+        str(Path(source.root, options.name)) if catalogue.data_option(source.root) else options.name
+    )

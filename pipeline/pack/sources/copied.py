@@ -1,0 +1,195 @@
+"""A store, or the part of one that a manifest lists, as the source of another store.
+
+The copy has the record of a store of files. Frames that keep their size and codec are copied as
+they are, so that lossy ones do not get worse.
+"""
+
+import hashlib
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, replace
+from functools import cached_property, partial
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe.errors import DataError
+from vsodpipe.flows import Image
+from vsodpipe.flows.files import STEPS
+from vsodpipe.manifest.schema import Split, parse_store_root
+from vsodpipe.pack.rows import Cell, LazyRow, ReadContext, Row, RowReader, resize_frame, scale_flow
+from vsodpipe.pack.settings import PackSettings, Size
+from vsodpipe.pack.source import BadVideo, Listing, Provenance, SourceSample
+from vsodpipe.pack.sources.files import INPUT_KEYS, FileSource, FileVideo, is_colored_first
+from vsodpipe.pack.sources.settings import parse_settings
+from vsodpipe.store import filesystem, schema, view
+from vsodpipe.store.reader import Store
+
+COPY_OF = "copy_of"
+"""Key in the `made` of a store's record: the fingerprint of the store that it was packed from."""
+
+
+def open_listed_source(
+    split: Split,
+    root: str,
+    settings: PackSettings,
+    skip_bad: bool = False,
+    unreadable: Mapping[str, BadVideo] | None = None,
+) -> FileSource:
+    """Return the source of a dataset of a manifest, whose `root` is a folder, URL or store."""
+    source_class = FileSource if parse_store_root(root) is None else CopiedSource
+    return source_class(split, root, settings, skip_bad, unreadable or {})
+
+
+def is_copy(store: Store) -> bool:
+    """Return whether a store was packed from another one, and so not from files."""
+    record = store.attributes.get("packed_from")
+    return isinstance(record, dict) and COPY_OF in (record.get("made") or ())
+
+
+@dataclass(frozen=True)
+class CopiedSource(FileSource):
+    """A dataset of a manifest whose `root` is a store. Videos keep their native size on record."""
+
+    @cached_property
+    def _store(self) -> Store:
+        place = parse_store_root(self.root)
+        assert place is not None
+        return filesystem.open_store(*place)
+
+    @cached_property
+    def _indices(self) -> dict[str, NDArray[np.int64]]:
+        """The frames of each video in the store."""
+        ends = np.cumsum([len(video.frames) for video in self.split.videos])
+        parts = np.split(view.locate_frames(self._store, self.split), ends[:-1])
+        return dict(zip(self._by_name, parts, strict=True))
+
+    @cached_property
+    def _arrays(self) -> list[str]:
+        store = self._store
+        if self.settings.has_vectors and "flow" not in store.arrays:
+            raise DataError(
+                f"{store.url}: has no flow vectors to copy. Pack its videos or its dataset with "
+                "--engine, or use --flow images."
+            )
+        unwanted = {"picture": "flow", "raw": "flow_picture"}.get(self.settings.flow)
+        return [a for a in schema.KINDS if a != unwanted and store.name_source(a) in store.arrays]
+
+    @cached_property
+    def videos(self) -> list[FileVideo]:
+        """The videos, with fingerprints of their stored frames."""
+        store = self._store
+        numbers = {name: number for number, name in enumerate(store.videos)}
+        checksums = {array: store.checksums(store.name_source(array)) for array in self._arrays}
+        videos = []
+        for video in self.split.videos:
+            rows = self._indices[video.name]
+            present = {array: store.has(array)[rows].tolist() for array in self._arrays}
+            present = {array: flags for array, flags in present.items() if any(flags)}
+            inputs = {
+                INPUT_KEYS[array]: hashlib.sha256(checksums[array][rows].tobytes()).hexdigest()[:16]
+                for array in present
+            }
+            # frames are never enlarged to a native size that they no longer have
+            size = video.size if self.settings.size is None else store.size(numbers[video.name])
+            names = tuple(frame.name for frame in video.frames)
+            videos.append(
+                FileVideo(video.name, size, video.cuts, names, present, inputs, self._shared_inputs)
+            )
+        return videos
+
+    @cached_property
+    def _scales(self) -> list[float]:
+        """The factors by which the sides of the frames grow."""
+        pairs = zip(self.videos, self.split.videos, strict=True)
+        sizes = {(self.settings.choose_size(own.size), stored.size) for own, stored in pairs}
+        return [new[axis] / old[axis] for new, old in sizes for axis in (0, 1)]
+
+    @cached_property
+    def _keeps_vectors(self) -> bool:
+        """Whether the vectors need no encoding, which would add to their error."""
+        error = parse_settings(self._store.attributes, self._store.url).flow_error
+        return error == self.settings.flow_error and set(self._scales) == {1}
+
+    def plan_readers(
+        self, video: FileVideo, start: int, stop: int, arrays: Collection[str]
+    ) -> list[RowReader]:
+        """See `PackSource`."""
+        store = self._store
+        is_same_size = self.settings.choose_size(video.size) == self._by_name[video.name].size
+        unchanged = tuple(
+            array
+            for array in arrays
+            if is_same_size
+            and array in store.arrays
+            and store.codec(array) == self.settings.choose_codec(array)
+            and (array != "flow" or self._keeps_vectors)
+        )
+        indices = tuple(self._indices[video.name][start:stop].tolist())
+        return [CopiedRows(store.url, store.fingerprint, indices, tuple(arrays), unchanged)]
+
+    def check_unchanged(self, url: str) -> None:
+        """See `PackSource`. The readers compare the store's fingerprint."""
+
+    @property
+    def _vector_record(self) -> dict[str, Any] | None:
+        record = self._store.attributes["flow_vectors"]["record"]
+        return record if self.settings.has_vectors else None
+
+    def describe(self, listing: Listing[FileVideo]) -> Provenance:
+        """See `PackSource`."""
+        store = self._store
+        error = store.flow_error
+        if not self._keeps_vectors:
+            error = (error or 0) * max(self._scales) + (self.settings.flow_error or 0) or None
+        provenance = super().describe(listing)
+        return replace(
+            provenance,
+            flow_error=error,
+            is_colored_first=is_colored_first(store),
+            record=replace(provenance.record, made={COPY_OF: store.fingerprint}),
+        )
+
+    def take_sample(self, frames: int) -> SourceSample:
+        """See `PackSource`."""
+        counts: Counter[Size] = Counter()
+        for video in self.videos:
+            counts[video.size] += video.count
+        first = self.videos[0]
+        readers = self.plan_readers(first, 0, frames, first.present)
+        return SourceSample(len(self.videos), counts, tuple(self._arrays), first.size, readers)
+
+
+@dataclass(frozen=True, slots=True)
+class CopiedRows(RowReader):
+    """Reads frames of another store."""
+
+    url: str
+    fingerprint: str
+    indices: tuple[int, ...]
+    arrays: tuple[str, ...]
+    unchanged: tuple[str, ...]
+    """Those of the `arrays` whose chunks are copied without decoding."""
+
+    def read_rows(
+        self, context: ReadContext, size: Size, decoded: Iterator[Image]
+    ) -> Iterator[LazyRow]:
+        """See `RowReader`."""
+        store = filesystem.open_store(self.url, self.fingerprint)
+        return (partial(self._read_row, store, index, size) for index in self.indices)
+
+    def _read_row(self, store: Store, index: int, size: Size) -> Row:
+        arrays = (array for array in self.arrays if store.has(array)[index])
+        return {array: Cell(self._read_value(store, index, array, size)) for array in arrays}
+
+    def _read_value(self, store: Store, index: int, array: str, size: Size) -> NDArray[Any] | bytes:
+        if array in self.unchanged and (chunk := store.chunk(index, array)) is not None:
+            return chunk
+        shape, dtype = store.frame_shape(array, index)
+        pixels = np.empty((1, *shape), dtype)
+        store.read_into([index], array, pixels)
+        if array != "flow":
+            return resize_frame(pixels[0], size, is_mask=array in ("gt", "occlusion"))
+        flow = np.stack(pixels[0], axis=-1) / np.float32(STEPS)
+        return scale_flow(resize_frame(flow.astype(np.float32), size), store.stored_size(index))

@@ -1,0 +1,70 @@
+"""`--skip-bad` for datasets: leaving out the videos that would stop their listing or their flow."""
+
+import os
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.catalogue import Dataset, VideoFiles
+from vsodpipe.errors import DataError, counted
+from vsodpipe.io import images
+from vsodpipe.manifest.schema import KINDS, Source, Split
+from vsodpipe.pack.source import BadVideo
+
+
+@dataclass(frozen=True)
+class ScreenedDataset:
+    """The videos of a folder that can be used, and the others by name."""
+
+    dataset: Dataset
+    unreadable: dict[str, BadVideo]
+
+
+def screen_folder(name: str, root: Path, *, skip_bad: bool, gets_flow: bool) -> ScreenedDataset:
+    """Return a dataset of `root`. Raises DataError for a bad video; with `skip_bad`, if all are.
+
+    If it has or `gets_flow`, the videos that lack it are read whole: they may lack it for a reason.
+    """
+    if not skip_bad:
+        return ScreenedDataset(catalogue.find(name, root), {})
+    faults: dict[str, str] = {}
+    dataset = catalogue.find(name, root, faults=faults)
+    gets_flow = gets_flow or any(video.frames[0].flow for video in dataset.videos)
+    is_still = all(len(video.frames) == 1 for video in dataset.videos)
+    for video in dataset.videos:
+        try:
+            _check_video(video, gets_flow and not is_still)
+        except DataError as error:
+            faults[video.name] = str(error)
+    videos = tuple(video for video in dataset.videos if video.name not in faults)
+    unreadable = _describe_faults(dataset.name, faults, has_others=bool(videos))
+    return ScreenedDataset(replace(dataset, videos=videos), unreadable)
+
+
+def _check_video(video: VideoFiles, gets_flow: bool) -> None:
+    size = images.image_size(video.frames[0].img)
+    for file in filter(None, (getattr(frame, kind) for frame in video.frames for kind in KINDS)):
+        like = f"like the first frame of {video.name}"
+        images.check_size(file, images.image_size(file), size, like, "Resize the file.")
+    if gets_flow and not video.frames[0].flow:
+        if sum(1 for _ in video.images()) < 2:
+            raise DataError(f"{video.frames[0].img.parent}: has one frame, too few for flow.")
+
+
+def screen_split(source: Source, split: Split) -> tuple[Split, dict[str, BadVideo]]:
+    """Return a dataset of a manifest without the videos whose local files are gone, and these."""
+    faults = {}
+    for video in split.videos if "://" not in source.root else ():
+        files = (source.path(path) for frame in video.frames for path in frame.files().values())
+        if missing := next((file for file in files if not os.path.isfile(file)), None):
+            faults[video.name] = f"{missing}: no such file."
+    videos = tuple(video for video in split.videos if video.name not in faults)
+    unreadable = _describe_faults(split.dataset, faults, has_others=bool(videos))
+    return split.model_copy(update={"videos": videos}), unreadable
+
+
+def _describe_faults(dataset: str, faults: dict[str, str], has_others: bool) -> dict[str, BadVideo]:
+    if not has_others:
+        count = counted(len(faults), "video")
+        raise DataError(f"none of {count} can be packed: {next(iter(faults.values()))}")
+    return {name: BadVideo(f"{dataset}/{name}", reason) for name, reason in faults.items()}
