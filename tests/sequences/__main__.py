@@ -1,0 +1,45 @@
+"""Play random sequences of commands; see `python -m tests.sequences --help`."""
+
+from __future__ import annotations
+
+import argparse
+import random
+import sys
+import time
+from collections import Counter
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+
+from sequences.machine import play_sequences  # noqa: E402
+
+SEQUENCES_PER_SEED = 10
+
+
+def main() -> int:
+    """Play sequences until the time is up, and print each fault; return 1 if there was one."""
+    parser = argparse.ArgumentParser(prog="python -m tests.sequences", description=__doc__)
+    parser.add_argument("--minutes", type=float, default=5)
+    parser.add_argument("--seed", type=int, help="the first seed (default: a random one)")
+    asked = parser.parse_args()
+    first = random.randrange(10**9) if asked.seed is None else asked.seed
+    end = time.monotonic() + 60 * asked.minutes
+    faults: Counter[str] = Counter()
+    seed = first
+    while seed == first or time.monotonic() < end:
+        try:
+            play_sequences(seed, SEQUENCES_PER_SEED)
+        except Exception as error:
+            faults[getattr(error, "kind", type(error).__name__)] += 1
+            notes = getattr(error, "__notes__", ())
+            print(*notes, f"FAULT with --seed {seed}: {error!r}\n", sep="\n", flush=True)
+        seed += 1
+    print(f"seeds {first} to {seed - 1}, up to {SEQUENCES_PER_SEED} sequences each")
+    for kind, count in faults.most_common():
+        print(f"{count} x {kind}")
+    print(f"{faults.total()} faults")
+    return 1 if faults else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,76 @@
+"""A printed command runs as printed, keeps what the user typed, and gets them further."""
+
+import re
+import shlex
+from pathlib import Path
+
+import pytest
+
+from sequences import footage
+from sequences.model import LENGTH, Video
+from sequences.shell import refuse, succeed
+from vsodpipe import VideoDataset
+from vsodpipe.errors import UsageError
+from vsodpipe.manifest.schema import read_manifest
+from vsodpipe.store.reader import Store
+
+
+@pytest.mark.slow
+def test_a_selection_made_before_the_flow_reaches_the_training() -> None:
+    footage.add_dataset("datasets/A_train", 3)
+    last = succeed("""manifest A_train --where "video != 'v1'" --name chosen""")
+    for expected in ("flow", "manifest"):
+        (command,) = last.list_next()
+        assert command[0] == expected
+        last = succeed(shlex.join(command))
+    assert last.list_next() == [("train", "dbsnet", "--manifest", "manifests/chosen.json")]
+    (split,) = read_manifest(Path("manifests/chosen.json")).manifest.datasets
+    assert split.flow is not None
+    assert [video.name for video in split.videos] == ["v0", "v2"]
+
+
+@pytest.mark.slow
+def test_a_better_seed_keeps_the_selection() -> None:
+    footage.add_dataset("datasets/A_train", 10)
+    command = "manifest A_train --where 'frame > 1' --hold-out 0.3 --name mine --out lists"
+    results = (succeed(f"{command} --seed {seed}") for seed in range(20))
+    (better,) = next(filter(None, (result.list_better_seeds() for result in results)))
+    succeed(shlex.join(better))
+    train, val = read_manifest(Path("lists/mine.json")).manifest.datasets
+    assert (train.frames, val.frames) == (7 * (LENGTH - 2), 3 * (LENGTH - 2))
+
+
+def test_a_missing_manifest_names_the_command_that_writes_it() -> None:
+    footage.add_dataset("datasets/A_train", 1)
+    (remedy,) = refuse("stats lists/a.json").list_remedies()
+    succeed(shlex.join(remedy))
+    assert succeed("stats lists/a.json").value["frames"] == LENGTH
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "name, store", [("A_train", None), ("part", "--format zarr"), ("A_train", "--format hdf5")]
+)
+def test_the_advice_for_vectors_gives_vectors(name: str, store: str | None) -> None:
+    footage.add_dataset("datasets/A_train", 2)
+    succeed("flow A_train --engine dis --preset fast")
+    succeed("manifest A_train --sample 1 --name part")
+    if store is not None:
+        succeed(f"pack A_train --size 16x32 {store}")
+    with pytest.raises(UsageError) as refusal:
+        VideoDataset(name, flow="vectors")
+    for command in re.findall(r"vsodpipe ([^&]+)", str(refusal.value)):
+        succeed(command)
+    size = (384, 384) if store is None else (16, 32)
+    assert VideoDataset(name, flow="vectors")[0]["flow"].shape == (2, *size)
+    assert footage.read_preset("datasets/A_train") == "fast"
+
+
+def test_a_list_of_videos_may_have_a_title() -> None:
+    for number, name in enumerate("ab"):
+        footage.add_clip(name, Video(number))
+    Path("list.csv").write_text(
+        "Recordings of May,\npath,label\nclips/a.avi,cat\nclips/b.avi,dog\n"
+    )
+    succeed("pack list.csv --size 16 --out s.zarr")
+    assert Store("s.zarr").videos == ["a", "b"]

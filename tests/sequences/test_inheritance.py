@@ -1,0 +1,120 @@
+"""A store keeps what the user did not ask to change, and a part never replaces the whole."""
+
+import json
+import shlex
+from pathlib import Path
+
+import pytest
+
+from helpers import files_below
+from sequences import footage
+from sequences.model import CUT_FRAME, LENGTH, NATIVE, Video
+from sequences.shell import TRAIN, refuse, succeed
+from vsodpipe.store.reader import Store
+
+WHOLE = "datasets/A_train.zarr"
+
+
+@pytest.mark.slow
+def test_force_changes_only_what_is_given() -> None:
+    footage.add_clip("a", Video(1))
+    succeed("pack clips --engine dis --preset fast --masks clip_masks --stride 2 --size 16x32")
+    assert "--force" in refuse("pack ./clips --compression jpeg").error
+    succeed("pack ./clips --compression jpeg --force")
+    store = Store("datasets/clips.zarr")
+    assert (store.attributes["compression"], store.stored) == ("jpeg", (16, 32))
+    assert set(store.arrays) == {"img", "gt", "flow", "flow_picture"}
+    assert store.frames(0) == ["00000", "00002", "00004", "00006"]
+    assert store.attributes["flow"]["engine"]["preset"] == "fast"
+
+
+def test_a_copy_of_a_store_keeps_its_size_vectors_and_cuts() -> None:
+    footage.add_clip("a", Video(1, has_cut=True))
+    succeed("pack clips --engine dis --size native --out old.zarr")
+    succeed("pack old.zarr --compression lossless --out new.zarr")
+    old, new = Store("old.zarr"), Store("new.zarr")
+    assert (new.stored, new.arrays, new.cuts(0)) == (NATIVE, old.arrays, [CUT_FRAME])
+    assert (
+        new.read_clip(0, range(LENGTH), "flow") == old.read_clip(0, range(LENGTH), "flow")
+    ).all()
+
+
+@pytest.mark.parametrize(
+    "options, preset, frames, cuts",
+    [("--engine dis", "medium", LENGTH, [CUT_FRAME]), ("--stride 2", "fast", 4, [2])],
+)
+def test_a_dataset_with_flow_files_keeps_flow_and_cuts(
+    options: str, preset: str, frames: int, cuts: list[int]
+) -> None:
+    footage.add_video("datasets/A_train", "a", Video(1, has_cut=True))
+    succeed(f"flow A_train --engine dis --preset {preset}")
+    succeed(f"pack A_train --size native {options}")
+    store = Store(WHOLE)
+    assert (len(store), store.cuts(0)) == (frames, cuts)
+    assert store.attributes["flow"]["engine"]["preset"] == preset
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "selection, rate", [("--sample 2", "--stride 2"), ("--where 'frame > 1'", "")]
+)
+def test_a_part_never_replaces_the_whole(selection: str, rate: str) -> None:
+    footage.add_dataset("datasets/A_train", 3)
+    succeed(f"pack A_train --size native {rate}")
+    fingerprint = Store(WHOLE).fingerprint
+    succeed(f"manifest A_train {selection} --name part")
+    assert Path(succeed("pack part --size native").value["path"]).name == "A_train.part.zarr"
+    for force in ("", "--force"):
+        assert "must not replace it" in refuse(f"pack part --out {WHOLE} {force}").error
+    assert Store(WHOLE).fingerprint == fingerprint
+    assert list(succeed("manifest").value) == ["a"]
+
+
+@pytest.mark.slow
+def test_a_dry_run_shows_the_plan_and_writes_nothing() -> None:
+    footage.add_dataset("datasets/A_train", 1)
+    succeed("flow A_train --engine dis")
+    succeed("pack A_train --size 16x32")
+    footage.add_video("datasets/A_train", "new", Video(5))
+    command = "pack A_train --engine dis --compression lossless --force"
+    before = files_below(Path("datasets"))
+    plan = succeed(f"{command} --dry-run").value["plan"]
+    assert files_below(Path("datasets")) == before
+    assert plan["settings"]["size"] == {"value": [16, 32], "origin": "as the store"}
+    assert plan["settings"]["compression"] == {"value": "lossless", "origin": "option"}
+    assert plan["flow"] == "from the flow files; dis first computes those of 1 video"
+    assert succeed(command).value["plan"] == plan
+
+
+def test_a_store_is_named_by_its_file() -> None:
+    footage.add_dataset("datasets/A_train", 1)
+    succeed("pack A_train --size 16 --out datasets/cars.zarr")
+    assert "A_train" in succeed("store cars").text
+    Path("datasets/cars.zarr").rename("cars_val.zarr")
+    succeed("manifest cars_val.zarr --name mine")
+    (split,) = json.loads(Path("manifests/mine.json").read_text())["datasets"]
+    assert (split["dataset"], split["split"]) == ("cars_val", "val")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("source", ["auto", "store"])
+def test_a_split_trains_on_the_store_of_its_dataset(source: str) -> None:
+    footage.add_dataset("datasets/A_train", 4)
+    succeed("flow A_train --engine dis")
+    succeed("pack A_train --size 32x32")
+    succeed("manifest A_train --hold-out 0.3 --name split")
+    train = f"{shlex.join(TRAIN)} --manifest split"
+    said = succeed(f"{train} --set data.source={source} --run run").text
+    assert f"streams from {Path(WHOLE)}" in said
+    assert [path.name for path in Path("datasets").glob("*.zarr")] == ["A_train.zarr"]
+    training, _ = json.loads(Path("manifests/split.json").read_text())["datasets"]
+    assert len(training["videos"]) == 3
+    assert "12/12 steps" in said  # of two frames each
+
+    footage.add_video("datasets/A_train", training["videos"][0]["name"], Video(20))
+    succeed("flow A_train --engine dis")
+    succeed("manifest A_train --hold-out 0.3 --name split")
+    if source == "auto":
+        assert "streams from" not in succeed(f"{train} --run again").text
+    else:
+        assert "vsodpipe pack" in refuse(f"{train} --set data.source=store --run again").error
