@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 import numpy as np
 
-from vsodpipe.errors import DataError, RemoteError, shell
+from vsodpipe.errors import DataError, MissingFileError, RemoteError, shell
 from vsodpipe.io import remote
 from vsodpipe.io.files import summarise_error
 from vsodpipe.store import schema, shards
@@ -27,6 +27,7 @@ ROOT = "zarr.json"
 """The file with the attributes of a store."""
 COMMIT = ".pack/commit.json"
 """Exists while the last step of an update moves files into place; see `pack.journal`."""
+_COMMIT_START = b'{"keep":'
 STAGED = ".pack/staged"
 """The folder of the files that this step has yet to move. The root is the last of them."""
 
@@ -50,9 +51,17 @@ class UnfinishedUpdateError(DataError):
 
 def check_update_finished(url: str) -> None:
     """Raise UnfinishedUpdateError if the last step of an update has begun, but not ended."""
-    with suppress(RemoteError):  # a server may refuse what it does not have
-        exists = remote.is_file if "://" in url else os.path.isfile
-        if all(exists(remote.join_url(url, name)) for name in (COMMIT, f"{STAGED}/{ROOT}")):
+    commit, root = (remote.join_url(url, name) for name in (COMMIT, f"{STAGED}/{ROOT}"))
+    exists = remote.is_file if "://" in url else os.path.isfile
+    # a server may refuse what it does not have, and the update may end meanwhile
+    with suppress(RemoteError, MissingFileError):
+        if not (exists(commit) and exists(root)):
+            return
+        # some web servers answer every path, with a page of their own
+        if (
+            not remote.is_web_url(url)
+            or remote.read_file(commit, len(_COMMIT_START)) == _COMMIT_START
+        ):
             raise UnfinishedUpdateError(url)
 
 

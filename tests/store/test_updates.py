@@ -14,6 +14,7 @@ import torch
 
 from helpers.stores import add_feature_array, use_small_shards
 from helpers.videos import read_store, render_shot, write_file, write_masks
+from helpers.web import serve_site
 from vsodpipe.errors import DataError
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.pack import commit
@@ -316,3 +317,19 @@ def test_the_short_side_keeps_the_aspect_ratio(project):
     err = project.vsodpipe(*words, "--size", "short:12", "--force")[2]
     assert "at 12x16" in err and "stretched" not in err
     assert np.shape(Store(project.url).read(0, 0, "img")) == (12, 16, 3)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("project", [("videos", "disk")], indirect=True, ids="-".join)
+def test_a_web_server_that_answers_every_path_has_no_interrupted_update(project, monkeypatch):
+    project.create()
+    with serve_site(Path.cwd()) as site:
+        url = f"{site.url}/{project.url}"
+        site.fault = lambda request: 200 if "/.pack/" in request.path else None
+        assert len(Store(url)) == len(Store(project.url))
+        site.fault = lambda request: None
+        project.add("a", 5, seed=0)
+        interrupt_after(monkeypatch, "move", 1, f"staged/{FIRST_SHARD}")
+        project.pack(code=130)
+        with pytest.raises(DataError, match="an update was interrupted"):
+            Store(url)
