@@ -1,6 +1,6 @@
 """Compare the RAFT engine with a plain torchvision loop, `model(frame[t], frame[t + 1])[-1]`.
 
-    python benchmarks/flow.py [--engine raft_large] [--updates 12] [--size 480x856] [--frames 6]
+    python benchmarks/flow.py [--engine raft_large] [--updates 20] [--size 480x856] [--frames 6]
 
 All variants use the same random weights, clip and number of updates. The script first checks that
 the flow is equal (1e-3 px + 1e-5 of the largest motion). The variants then take turns in random
@@ -32,7 +32,7 @@ def parse_arguments() -> argparse.Namespace:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("--engine", choices=("raft_large", "raft_small"), default="raft_large")
-    parser.add_argument("--updates", type=int, default=12)
+    parser.add_argument("--updates", type=int, default=20)
     parser.add_argument("--size", default="480x856", help="HEIGHTxWIDTH, multiples of 8")
     parser.add_argument("--frames", type=int, default=6)
     parser.add_argument("--rounds", type=int, default=5, help="measured rounds, after a warm-up")
