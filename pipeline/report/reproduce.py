@@ -10,7 +10,11 @@ from vsodpipe.datasets.folders import find_run_folder
 from vsodpipe.errors import VsodpipeError, few, shell
 from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.pack import plan
+from vsodpipe.pack.settings import FLOW_WORDS, format_size
+from vsodpipe.pack.sources.settings import parse_settings
 from vsodpipe.report.runs import locate_manifest, read_run_record
+from vsodpipe.resolve import stores
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import escape_unprintable
 from vsodpipe.score import saved
@@ -107,10 +111,10 @@ def _build_data_commands(source: Source) -> Iterator[Row]:
             store = location if "://" in location else shorten_path(Path(location))
             engine = _list_flow_options(split, flow_hints.ENGINE_OPTIONS) if has_engine else []
             masks = ["--masks", "MASKS"] if split.masks else []
-            size = ["--size", _format_size(split)]
+            settings = _list_store_options(source, split)
             yield (
                 f"store of {name}",
-                ["vsodpipe", "pack", "VIDEOS", *masks, *engine, *size, "--out", store],
+                ["vsodpipe", "pack", "VIDEOS", *masks, *engine, *settings, "--out", store],
             )
         elif has_engine:
             options = _list_flow_options(split, flow_hints.OPTIONS)
@@ -120,9 +124,18 @@ def _build_data_commands(source: Source) -> Iterator[Row]:
             )
 
 
-def _format_size(split: Split) -> str:
-    sizes = {video.size for video in split.videos}
-    return "x".join(map(str, *sizes)) if len(sizes) == 1 else "native"
+def _list_store_options(source: Source, split: Split) -> list[str]:
+    """Return the options of `pack` that decide the frames and the flow in the store of `split`."""
+    store = stores.open_store(source, split)
+    assert store is not None
+    settings = parse_settings(store.attributes, store.url)
+    values = plan.list_stored(settings, ("stride", "fps", "occlusion"))
+    values = {"size": format_size(settings.size), "compression": settings.compression, **values}
+    if store.holds("flow"):
+        values["flow"] = FLOW_WORDS[settings.flow]
+    if settings.has_vectors:
+        values["flow_error"] = settings.flow_error
+    return [*flow_hints.format_settings({key: value for key, value in values.items() if value})]
 
 
 def _build_import_commands(source: Source, names: Sequence[str]) -> Iterator[Row]:
