@@ -1,6 +1,6 @@
 """The options of a flow engine, which `flow`, `pack`, `predict` and `run` share.
 
-A new option is a field here and a flag in `vsodpipe.cli.engine`.
+docs/architecture.md lists the steps for a new option.
 """
 
 from dataclasses import dataclass, fields

@@ -6,6 +6,7 @@ import pytest
 from typer.main import get_command
 
 from vsodpipe.cli.main import app
+from vsodpipe.datasets import flow_hints
 from vsodpipe.errors import UsageError
 from vsodpipe.flows.creation import create_engine
 from vsodpipe.flows.engine_options import EngineOptions
@@ -57,3 +58,9 @@ def test_the_format_vectors_has_an_older_name():
     with pytest.raises(UsageError, match="vectors") as error:
         FlowOptions(formats=("zarr",))
     assert "raw" not in str(error.value)
+
+
+def test_every_option_that_changes_the_flow_is_read_back_from_its_record():
+    same_flow = {"batch", "compile", "memory"}
+    names = {field.name for field in fields(EngineOptions)}
+    assert names - same_flow == set(flow_hints.ENGINE_OPTIONS)
