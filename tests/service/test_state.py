@@ -9,6 +9,7 @@ from contextlib import chdir
 from pathlib import Path
 from typing import Any
 
+import numpy as np
 import pytest
 
 pytest.importorskip("starlette", reason="the extra serve is not installed")
@@ -243,3 +244,17 @@ def test_nested_runs_are_listed(client: TestClient, settings: Settings) -> None:
     (maps,) = client.get("/api/data/TINY_train/frames?video=ball").json()["maps"]
     assert maps["run"] == "tiny/dpa"
     assert maps["files"][0] == "/runs/tiny/dpa/maps/TINY_train/ball/00000.png"
+
+
+def test_still_images_whose_names_look_like_frames(tmp_path: Path) -> None:
+    names = [f"ILSVRC2012_test_{number:08d}" for number in (4, 423, 770)]
+    for name in names:
+        for file in (f"RGB/{name}.png", f"GT/{name}.png"):
+            image = images.encode_png(np.full((8, 8), 255, np.uint8))
+            write_bytes(tmp_path / "datasets/DUTS_train" / file, image)
+    client = TestClient(Starlette(routes=data_state.create_routes(settings_of(tmp_path))))
+    (row,) = client.get("/api/data").json()["datasets"]
+    assert (row["videos"], row["frames"], row["masks"]) == (0, 3, 3)
+    (video,) = client.get("/api/data/DUTS_train").json()["videos"]
+    answer = client.get("/api/data/DUTS_train/frames", params={"video": video["name"]})
+    assert [frame["name"] for frame in answer.json()["frames"]] == names

@@ -61,6 +61,14 @@ def build_url(start: str, *parts: str) -> str:
     return "/".join((f"/{start}", *(quote(part, safe="/") for part in parts)))
 
 
+def find_flat_frames(folder: Path) -> Path | None:
+    """Return the folder that all videos of a flat dataset share; None for other datasets.
+
+    The names of still images can look like frames, as `ILSVRC2012_test_00000004` of DUTS does.
+    """
+    return None if catalogue.is_of_pictures(folder, folder.name) else flat.find_frame_folder(folder)
+
+
 def list_video_folders(folder: Path) -> list[VideoFolders]:
     """Return the folders of a dataset's videos. Raises DataError if there are none."""
     if catalogue.is_of_pictures(folder, folder.name):
@@ -183,7 +191,7 @@ class Inventory:
 
     def _count_folder(self, folder: Path) -> dict[str, Any]:
         """Return the counts of a dataset of image files. Raises DataError if it is invalid."""
-        if frame_folder := self.read_cached(folder, flat.find_frame_folder, FLAT_SECONDS):
+        if frame_folder := self.read_cached(folder, find_flat_frames, FLAT_SECONDS):
             counts = self.read_cached(frame_folder, _count_flat_dataset, FLAT_SECONDS)
             return counts or _count_flat_dataset(frame_folder)  # which says what is wrong
         videos = list_video_folders(folder)

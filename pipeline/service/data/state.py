@@ -12,13 +12,18 @@ from starlette.responses import JSONResponse, Response
 from starlette.routing import BaseRoute, Route
 
 from vsodpipe import models
-from vsodpipe.datasets import catalogue, flat, flow_hints
+from vsodpipe.datasets import catalogue, flow_hints
 from vsodpipe.io.text import read_toml
 from vsodpipe.report.runs import read_curves
 from vsodpipe.resolve import names
 from vsodpipe.runtime.hints import has_gpu
 from vsodpipe.service.data import selection, stores
-from vsodpipe.service.data.inventory import Inventory, build_url, list_video_folders
+from vsodpipe.service.data.inventory import (
+    Inventory,
+    build_url,
+    find_flat_frames,
+    list_video_folders,
+)
 from vsodpipe.service.data.manifests import describe_manifests
 from vsodpipe.service.data.runs import describe_runs, find_maps, list_result_folders
 from vsodpipe.service.server.settings import Settings
@@ -161,7 +166,7 @@ def _describe_stored_frames(store: Store, dataset: str, video: int) -> list[dict
 
 def _list_folder_videos(folder: Path, inventory: Inventory) -> list[dict[str, Any]]:
     """Return the name of each video, and its numbers of frames and masks."""
-    if flat.find_frame_folder(folder):
+    if find_flat_frames(folder):
         counts = [
             (video.name, len(video.frames), sum(frame.gt is not None for frame in video.frames))
             for video in catalogue.find(folder.name, folder.parent).videos
