@@ -429,6 +429,18 @@ def _read_flat_videos(
     return _read_each(frames, read, faults)
 
 
+def locate_in_layout(frames: Path) -> tuple[Path, VideoLayout, str] | None:
+    """Return the dataset folder, layout and name of a video by the path of its frames, if any."""
+    for layout in LAYOUTS:
+        pattern = layout.img.split("/")
+        if len(frames.parents) >= len(pattern):
+            folder = frames.parents[len(pattern) - 1]
+            name = frames.relative_to(folder).parts[pattern.index("{video}")]
+            if folder / layout.img.format(video=name) == frames:
+                return folder, layout, name
+    return None
+
+
 def of_frames(folder: Path, frames: dict[str, Path], name: str) -> Dataset:
     """Return the video called `name` with these `frames` of `folder`."""
     flow = folder.with_name(f"{folder.name}_FLOW")

@@ -43,7 +43,7 @@ def run(options: PackOptions, reporter: Reporter) -> Outcome:
         else:
             source = plan.open_source()
             request = PackRequest(
-                source, plan.url, options.force, options.remove, plan.root, plan.is_disposable
+                source, plan.url, options.force, plan.remove, plan.root, plan.is_disposable
             )
             with Cluster(options.cluster, reporter.say) as cluster:
                 result = pack_store(request, cluster, reporter)

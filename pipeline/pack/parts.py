@@ -1,14 +1,15 @@
 """A part of a dataset, such as a selection or one side of a split, never replaces the whole."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest import inheritance
-from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.manifest.schema import Selection, Source, Split
 from vsodpipe.resolve import names
 
 _RATE_OPTIONS = ("--stride", "--fps")
@@ -56,15 +57,38 @@ def name_store(source: Source, split: Split) -> str:
     return f"{split.dataset}.{source.manifest.name}" if is_part(source, split) else split.dataset
 
 
-def holds_more(attributes: Mapping[str, Any], split: Split) -> bool:
-    """Return whether a store with these `attributes` has the whole of which `split` is a part."""
-    if attributes.get("dataset") != split.original_name:
-        return False
+@dataclass(frozen=True)
+class Part:
+    """A part of a dataset that is to be packed."""
+
+    name: str
+    """What the user calls it."""
+    videos: Collection[str]
+    frames: int
+    selections: Sequence[Selection]
+
+
+def protect_whole(url: str, attributes: Mapping[str, Any], part: Part) -> None:
+    """Raise UsageError if `part` is to replace the store of its whole, also with `--force`.
+
+    The store at `url`, with these `attributes`, is of the same dataset.
+    """
     with suppress(DataError, KeyError, TypeError):  # a corrupt store can be replaced
-        part = inheritance.read_part(attributes, "")
-        steps = part.selections or ()
-        # a lower frame rate is a setting of the whole
-        if part.origin is None and all(str(s.option).startswith(_RATE_OPTIONS) for s in steps):
-            stored = sum(group["frames"] for group in attributes["groups"])
-            return bool((steps[0].of_frames if steps else stored) > split.frames)
-    return False
+        marks = inheritance.read_part(attributes, url)
+        steps = marks.selections or ()
+        if marks.origin or not _is_only_rate(steps):
+            return
+        if steps and part.selections and _is_only_rate(part.selections):  # a copy is updated
+            return
+        frames = steps[0].of_frames if steps else sum(g["frames"] for g in attributes["groups"])
+        # earlier versions did not mark the store of a part, which that part may still update
+        if frames > part.frames or not set(attributes["videos"]) <= set(part.videos):
+            raise UsageError(
+                f"{url}: holds more of {attributes['dataset']} than {part.name}, which must not "
+                "replace it. Choose another store with --out, or delete that one."
+            )
+
+
+def _is_only_rate(steps: Sequence[Selection]) -> bool:
+    """Return whether `steps` at most lower the frame rate, which is a setting of the whole."""
+    return all(str(step.option).startswith(_RATE_OPTIONS) for step in steps)

@@ -43,6 +43,8 @@ class PackPlan:
     """Computes the flow files that are missing, loads the engine, and returns the source."""
     open_sample: Callable[[], PackSource[Any]] | None = None
     """Returns what a dry run measures instead, as long as flow files are missing."""
+    remove: Sequence[str] = ()
+    """The videos to take out of the store, as `--remove` names them."""
     notes: Sequence[str] = ()
     warnings: Sequence[str] = ()
     """What the store will not keep."""

@@ -182,7 +182,7 @@ def _list_frames(
         "coverage": saved.measure_coverage(folder, protocol.frames, masks),
         "card_protocol": usual if usual != protocol.name else None,
         "of_videos": saved.count_official_videos(folder),
-        "selections": [step.model_dump(exclude_none=True) for step in split.selections or ()],
+        "selections": [step.model_dump() for step in split.selections or ()],
         "selected_frames": split.frames if split.selections else None,
         "variant": saved.read_variant(folder),
         "notes": saved.collect_notes(folder, reporter),

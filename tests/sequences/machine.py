@@ -17,7 +17,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition,
 from hypothesis.stateful import run_state_machine_as_test as run_machine
 
 from sequences import footage
-from sequences.model import LENGTH, WHERE, Dataset, Video
+from sequences.model import LENGTH, WHERE, Dataset, Video, count_frames
 from sequences.player import Player
 from vsodpipe.runtime import hints
 
@@ -134,7 +134,10 @@ class Commands(RuleBasedStateMachine):
 
     @rule(decoding=DECODE_OPTIONS, options=STORE_OPTIONS)
     def pack_clips(self, decoding: tuple, options: tuple) -> None:
-        masks = () if "datasets/clips.zarr" in self.model.stores else ("--masks", footage.MASKS)
+        stored = self.model.stores.get("datasets/clips.zarr")
+        # a store knows where the masks of its own videos are; no video file is ever removed
+        is_complete = stored is not None and len(stored.videos) == len(self.model.clips)
+        masks = () if is_complete else ("--masks", footage.MASKS)
         self.player.play("pack", "./clips", *masks, *decoding, *options)
 
     @precondition(lambda self: self.model.stores)
@@ -152,6 +155,25 @@ class Commands(RuleBasedStateMachine):
         first, *others = self.model.manifests[file].datasets
         out = ("--out", f"copy{next(self.numbers)}/{first.name}.zarr")
         self.player.play("pack", file, *options, *(out if first.store and not others else ()))
+
+    @precondition(lambda self: self._list_parts())
+    @rule(choice=CHOICE)
+    def pack_part_over_whole(self, choice: int) -> None:
+        parts = self._list_parts()
+        place = pick(parts, choice)
+        self.player.force_over_whole(place, parts[place])
+
+    def _list_parts(self) -> dict[str, str]:
+        """Return the path of each selection whose dataset has a store, and that of this store."""
+        manifests = self.model.manifests.items()
+        places = {file: own.datasets[0] for file, own in manifests if len(own.datasets) == 1}
+        parts = {}
+        for place, dataset in {**places, **self.model.folders, **self.model.stores}.items():
+            whole = self.model.stores.get(f"datasets/{dataset.name}.zarr")
+            if dataset.is_selection and whole is not None and not whole.is_selection:
+                if count_frames(dataset) < count_frames(whole):
+                    parts[place] = whole.store
+        return parts
 
     @rule(choice=CHOICE)
     def stats(self, choice: int) -> None:

@@ -123,6 +123,11 @@ def list_frames(dataset: Dataset) -> dict[str, tuple[int, ...]]:
     return {name: video.frames for name, video in dataset.videos.items()}
 
 
+def count_frames(dataset: Dataset) -> int:
+    """Return the number of its frames."""
+    return sum(len(video.frames) for video in dataset.videos.values())
+
+
 def count_evaluated(dataset: Dataset) -> int:
     """Return the frames that count if the first and the last one of each video do not."""
     return sum(0 < frame < LENGTH - 1 for v in dataset.videos.values() for frame in v.frames)

@@ -50,6 +50,13 @@ class Player:
             wanted = self._list_training_data(better, again)
         self._follow_next(result, wanted)
 
+    def force_over_whole(self, part: str, whole: str) -> None:
+        """Try to pack a selection into the store of its whole dataset."""
+        command = ("pack", part, "--out", whole, "--force")
+        self.log.append(f"vsodpipe {shlex.join(command)}")
+        result = shell.run_command(command)
+        require(result.value is None, "a part replaces the whole", result.text)
+
     def _follow_next(self, result: Result, wanted: set[tuple[str, str]] | None) -> None:
         followed: list[object] = []
         while commands := result.list_next():
@@ -290,7 +297,7 @@ class Player:
 
     def _check_stats(self, command: Words, options: dict[str, Any], result: Result) -> None:
         datasets = self._resolve(command[1], options["data"])
-        count = sum(len(video.frames) for d in datasets for video in d.videos.values())
+        count = sum(map(model.count_frames, datasets))
         require(result.value["frames"] == count, "frames differ", f"stats: not {count} frames")
 
     def _check_unpack(self, command: Words, options: dict[str, Any], result: Result) -> None:
@@ -305,7 +312,7 @@ class Player:
 
     def _check_export(self, command: Words, options: dict[str, Any], result: Result) -> None:
         for dataset in self._resolve(options["names"][0], options["data"]):
-            count = sum(len(video.frames) for video in dataset.videos.values())
+            count = model.count_frames(dataset)
             frames = result.value["sets"][dataset.name]["frames"]
             require(frames == count, "frames differ", f"export: {frames}, not {count}")
             if dataset.side == "test":

@@ -40,6 +40,18 @@ def test_a_better_seed_keeps_the_selection() -> None:
     assert (train.frames, val.frames) == (7 * (LENGTH - 2), 3 * (LENGTH - 2))
 
 
+@pytest.mark.slow
+def test_a_video_that_is_gone_can_be_removed_from_the_stores_of_a_group() -> None:
+    footage.add_dataset("datasets/A_train", 2)
+    footage.add_video("datasets/A_val", "other", Video(5))
+    succeed("pack a --size 16")
+    footage.remove_video("datasets/A_train", "v1")
+    assert "add --remove v1" in refuse("pack a").error
+    assert "--remove v7: a has no such video" in refuse("pack a --remove v1 --remove v7").error
+    stores = succeed("pack a --remove v1").value
+    assert [store["removed"] for store in stores.values()] == [["v1"], []]
+
+
 def test_a_missing_manifest_names_the_command_that_writes_it() -> None:
     footage.add_dataset("datasets/A_train", 1)
     (remedy,) = refuse("stats lists/a.json").list_remedies()

@@ -71,6 +71,61 @@ def test_a_part_never_replaces_the_whole(selection: str, rate: str) -> None:
 
 
 @pytest.mark.slow
+def test_no_copy_of_a_part_replaces_the_whole() -> None:
+    footage.add_dataset("datasets/A_train", 2)
+    succeed("pack A_train --size 16")
+    fingerprint = Store(WHOLE).fingerprint
+    succeed("manifest A_train --where 'frame > 1' --name part")
+    succeed("pack part --size 16 --out part.zarr")
+    succeed("unpack part.zarr --out unpacked")
+    for part in (
+        "part.zarr",
+        "unpacked/A_train",
+        "A_train --data unpacked --engine dis",
+        "datasets/A_train/v1 --engine dis",
+    ):
+        assert "must not replace it" in refuse(f"pack {part} --out {WHOLE} --force").error
+    assert Store(WHOLE).fingerprint == fingerprint
+
+
+def test_the_copy_of_a_strided_store_can_be_updated() -> None:
+    footage.add_dataset("datasets/A_train", 1)
+    succeed("pack A_train --size 16 --stride 2")
+    assert [succeed(f"pack {WHOLE} --out copy.zarr").value["kept"] for _ in "12"] == [False, True]
+
+
+@pytest.mark.parametrize("name", ["A_test", footage.FLAT])
+def test_videos_that_share_a_folder_are_all_decoded(name: str) -> None:
+    footage.add_dataset(footage.FLAT, 2)
+    succeed(f"pack {name} --size 16 --stride 2 --out s.zarr")
+    assert Store("s.zarr").videos == ["v0", "v1"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("folder", ["datasets/A_train", footage.FLAT])
+def test_force_finds_the_masks_of_videos_that_are_not_named(folder: str) -> None:
+    footage.add_dataset(folder, 2)
+    footage.add_video("more", "new", Video(5))
+    succeed(f"pack {Path(folder).name} --size 16 --stride 2 --out s.zarr")
+    succeed("pack more/new --stride 1 --force --out s.zarr")
+    store = Store("s.zarr")
+    assert store.videos == ["v0", "v1", "new"]
+    assert store.has("gt").tolist() == [True] * 3 * LENGTH
+
+
+@pytest.mark.slow
+def test_a_store_gets_a_stride_by_the_advised_commands() -> None:
+    footage.add_dataset("datasets/A_train", 1)
+    succeed("pack A_train --engine dis --preset fast --size 16x32 --compression jpeg")
+    for command in refuse(f"pack {WHOLE} --stride 2 --out s.zarr").list_remedies():
+        succeed(shlex.join(command))
+    store = Store("s.zarr")
+    assert (len(store), store.stored, store.attributes["compression"]) == (4, (16, 32), "jpeg")
+    assert store.attributes["flow"]["engine"]["preset"] == "fast"
+    assert store.arrays == Store(WHOLE).arrays
+
+
+@pytest.mark.slow
 def test_a_dry_run_shows_the_plan_and_writes_nothing() -> None:
     footage.add_dataset("datasets/A_train", 1)
     succeed("flow A_train --engine dis")

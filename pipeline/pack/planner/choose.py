@@ -39,7 +39,6 @@ from vsodpipe.pack.sources.dataset_flow import Completion
 from vsodpipe.pack.sources.remainder import RemainderSource
 from vsodpipe.pack.sources.settings import DecodeSettings, parse_settings
 from vsodpipe.pack.sources.videos import DecodedSource, load_scanned_videos
-from vsodpipe.resolve import names
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 
@@ -51,7 +50,7 @@ def plan_packs(options: PackOptions, stage: Stage | None, reporter: Reporter) ->
     """
     context = Context(options, stage, reporter)
     if options.remove and not options.more and options.out is None:
-        if (store := _find_named_store(context)) is not None:
+        if (store := context.find_named_store()) is not None:
             return [_plan_removal(context, store)]
     if options.is_dataset:
         return _plan_dataset(context)
@@ -59,13 +58,6 @@ def plan_packs(options: PackOptions, stage: Stage | None, reporter: Reporter) ->
     if options.needs_decoding or has_engine or listing.is_video_argument(options.name):
         return [plan_decoding(context)]
     return plan_listed(context)
-
-
-def _find_named_store(context: Context) -> Store | None:
-    name = context.options.name
-    if name.lower().endswith(".zip") or listing.is_video_argument(name):
-        return None
-    return names.find_store(name, context.options.data)
 
 
 def _plan_removal(context: Context, named: Store) -> PackPlan:
@@ -90,6 +82,7 @@ def _plan_removal(context: Context, named: Store) -> PackPlan:
         settings=plan.merge_layers([(plan.STORE, plan.list_stored(settings))]),
         flow="",
         open_source=lambda: source,
+        remove=options.remove,
         manifest=None if isinstance(settings, DecodeSettings) else store.url,
     )
 
@@ -187,6 +180,7 @@ def _plan_completed(context: Context, options: PackOptions, completion: Completi
         else "from the flow files",
         open_source=open_source,
         open_sample=open_sample if completion.videos else None,
+        remove=options.remove,
         notes=[note] if completion.videos else [],
         warnings=warn_of_cuts(context),
         manifest=name_manifest(context, source, place, has_flow=True),

@@ -14,10 +14,12 @@ from vsodpipe.models.recipe import Stage
 from vsodpipe.pack import destination, plan
 from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.settings import PackSettings
-from vsodpipe.pack.sources import screening
+from vsodpipe.pack.sources import listing, screening
 from vsodpipe.pack.sources.dataset_flow import DatasetFlow
 from vsodpipe.pack.sources.settings import parse_settings
+from vsodpipe.resolve import names
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store.reader import Store
 
 
 class Context:
@@ -30,6 +32,13 @@ class Context:
         self.root = catalogue.data_root(options.data)
         self.given = plan.list_given(options)
         """The settings among the options."""
+
+    def find_named_store(self) -> Store | None:
+        """Open the store that is named; None for anything else."""
+        name = self.options.name
+        if name.lower().endswith(".zip") or listing.is_video_argument(name):
+            return None
+        return names.find_store(name, self.options.data)
 
     @cached_property
     def screened(self) -> screening.ScreenedDataset:

@@ -2,14 +2,16 @@
 
 import os
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import cache, partial
 from pathlib import Path, PurePath, PurePosixPath
 from typing import Any
 
 from vsodpipe.datasets import card, catalogue, flow_hints, manifest_commands
 from vsodpipe.errors import UsageError, few, shell
+from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import MANIFEST_SUFFIXES
-from vsodpipe.pack import for_stage, plan
+from vsodpipe.pack import for_stage, parts, plan
 from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.plan import PackPlan
 from vsodpipe.pack.planner.context import Context, Place, inspect_place
@@ -20,16 +22,20 @@ from vsodpipe.pack.planner.inherit import (
     choose_settings,
     serves_stage,
 )
-from vsodpipe.pack.settings import PackSettings
+from vsodpipe.pack.settings import PackSettings, format_size
 from vsodpipe.pack.source import PackSource
 from vsodpipe.pack.sources import listing, mask_search, naming
 from vsodpipe.pack.sources.labels import MaskSettings
 from vsodpipe.pack.sources.listing import ListedVideo
-from vsodpipe.pack.sources.settings import DecodeSettings
+from vsodpipe.pack.sources.settings import DecodeSettings, parse_settings
 from vsodpipe.pack.sources.videos import DecodedSource
 from vsodpipe.redaction import redact
 from vsodpipe.resolve import names
 from vsodpipe.store import hdf5_format
+from vsodpipe.store.reader import Store
+
+UNPACKED = Path("unpacked")
+"""The data root into which a store is advised to be unpacked."""
 
 
 def plan_decoding(context: Context) -> PackPlan:
@@ -52,6 +58,8 @@ def plan_decoding(context: Context) -> PackPlan:
     chosen = DecodeSettings(**plan.list_values(settings), engine={} if has_engine else None)
     check_settings(context, chosen)
     dataset = options.name if is_dataset else naming.clean_name(PurePosixPath(usual).stem)
+    if is_dataset or stored is None:  # other videos are added to a store of decoded ones
+        _protect_whole(context, place, list_videos)
 
     def open_source() -> PackSource[Any]:
         is_official = is_dataset and card.find_card(dataset, context.root) is not None
@@ -78,9 +86,34 @@ def plan_decoding(context: Context) -> PackPlan:
         settings=settings,
         flow=f"computed by {options.engine} ({engine_origin})" if has_engine else "",
         open_source=open_source,
+        remove=options.remove,
         warnings=warn_of_engine(context, options, stored, place.url),
         root=context.root,
     )
+
+
+def _protect_whole(
+    context: Context, place: Place, list_videos: Callable[[], Sequence[ListedVideo]]
+) -> None:
+    """Raise UsageError if a selection or some videos of a dataset are to replace its store."""
+    options = context.options
+    dataset = place.attributes.get("dataset")
+    if not isinstance(dataset, str):
+        return
+    whole = Path(os.path.abspath(context.root / dataset))
+    paths = [Path(os.path.abspath(name)) for name in options.names]
+    is_inside = not options.is_dataset and all(whole in path.parents for path in paths)
+    is_namesake = len(paths) == 1 and paths[0].name == dataset
+    if not is_inside and not (is_namesake and (options.is_dataset or paths[0].is_dir())):
+        return
+    videos = list_videos()
+    folders = dict.fromkeys(video.frames[0].img.parent for video in videos if video.frames)
+    marks = (inheritance.read_folder(folder).selections for folder in folders)
+    selections = next(filter(None, marks), ())
+    if is_inside or selections:
+        frames = sum(len(video.frames) for video in videos)
+        part = parts.Part(few(options.names, 3), [v.name for v in videos], frames, selections)
+        parts.protect_whole(place.url, place.attributes, part)
 
 
 def _list_videos(context: Context) -> list[ListedVideo]:
@@ -95,6 +128,8 @@ def _check_decoding(context: Context) -> None:
     for name in () if options.is_dataset else options.names:
         if _is_manifest(name, context.root):
             raise _make_manifest_error(context, name)
+        if not options.more and (store := context.find_named_store()) is not None:
+            raise _make_store_error(options, store)
     if options.container != "zarr" or (options.out or "").endswith(hdf5_format.SUFFIXES):
         if options.is_dataset and options.container == "hdf5":
             raise UsageError(
@@ -131,6 +166,20 @@ def _make_manifest_error(context: Context, name: str) -> UsageError:
     flow = shell("vsodpipe", "flow", *datasets, *words, *catalogue.data_option(source.root))
     unset = {key: getattr(PackOptions, key) for key in (*options.engine_arguments, "device")}
     return UsageError(f"{reason} Run: {flow} && {rewrite} && {options.format_command(**unset)}")
+
+
+def _make_store_error(options: PackOptions, store: Store) -> UsageError:
+    """Return the error for a store with options that decode, and the way to apply them."""
+    stored = parse_settings(store.attributes, store.url)
+    changed = replace(options, name=store.dataset, data=UNPACKED)
+    if options.network is None:
+        size = options.size or format_size(stored.size)
+        changed = replace(changed, size=size, compression=options.compression or stored.compression)
+    unpack = shell("vsodpipe", "unpack", store.url, "--out", UNPACKED)
+    return UsageError(
+        f"{options.name}: is a store, and these options need files. Name its videos instead, or "
+        f"run: {unpack} && {changed.format_command()}"
+    )
 
 
 def _choose_decoded_place(context: Context, usual: str) -> Place:

@@ -1,7 +1,7 @@
 """The plans for what a manifest lists: files, or the frames of a store."""
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -12,7 +12,7 @@ from vsodpipe.flows import record as flow_record
 from vsodpipe.manifest import build, current
 from vsodpipe.manifest.layouts.read import is_single_dataset
 from vsodpipe.manifest.schema import Manifest, Source, Split
-from vsodpipe.pack import destination, for_stage, parts, plan
+from vsodpipe.pack import destination, for_stage, losses, parts, plan
 from vsodpipe.pack.plan import PackPlan
 from vsodpipe.pack.planner.context import Context, Place, inspect_place
 from vsodpipe.pack.planner.engine import make_device_error
@@ -40,12 +40,32 @@ def plan_listed(context: Context) -> list[PackPlan]:
     if context.stage is not None:
         training = for_stage.select_training_splits(tuple(split for _, split, _ in members))
         members = [member for member in members if any(member[1] is s for s in training)]
-    for flag, value in (("--out", options.out), ("--remove", options.remove)):
-        if value and len(members) > 1:
-            raise UsageError(
-                f"{flag}: {options.name} has {len(members)} datasets. Pack them one by one."
-            )
-    return [_plan_member(context, *member) for member in members]
+    if options.out and len(members) > 1:
+        raise UsageError(
+            f"--out: {options.name} has {len(members)} datasets. Pack them one by one."
+        )
+    plans = [_plan_member(context, *member) for member in members]
+    if options.remove and len(members) > 1:
+        return _assign_removals(context, plans, [split for _, split, _ in members])
+    return plans
+
+
+def _assign_removals(
+    context: Context, plans: Sequence[PackPlan], splits: Sequence[Split]
+) -> list[PackPlan]:
+    """Return `plans`, each with those patterns of `--remove` that match one of its videos."""
+    patterns = context.options.remove
+    assigned = []
+    all_names: list[str] = []
+    for own, split in zip(plans, splits, strict=True):
+        videos = losses.list_stored_names(inspect_place(own.url).attributes)
+        videos += [video.name for video in split.videos if video.name not in videos]
+        matching = [p for p in patterns if any(map(losses.Removal([p]).is_removed, videos))]
+        assigned.append(replace(own, remove=matching))
+        all_names += videos
+    unmatched = set(patterns).difference(*(own.remove for own in assigned))
+    losses.Removal(unmatched).check_used(context.options.name, all_names)
+    return assigned
 
 
 def _list_members(context: Context) -> list[tuple[Source, Split, dict[str, BadVideo]]]:
@@ -137,6 +157,7 @@ def _plan_member(
         open_source=partial(
             open_listed_source, split, source.root, chosen, options.skip_bad, unreadable
         ),
+        remove=options.remove,
         warnings=warnings,
         manifest=name_manifest(context, source, place, split.flow is not None),
         root=None if "://" in source.root else Path(source.root),
@@ -168,11 +189,13 @@ def choose_target(
 
 def _protect_whole(context: Context, source: Source, split: Split, place: Place) -> None:
     """Raise UsageError if a part is to go into the store of its whole, also with `--force`."""
-    if parts.is_part(source, split) and parts.holds_more(place.attributes, split):
-        raise UsageError(
-            f"{place.url}: holds more of {split.original_name} than {context.options.name}, "
-            "which must not replace it. Choose another store with --out, or delete that one."
-        )
+    if place.attributes.get("dataset") != split.original_name:
+        return
+    # a store or folder that was made from a selection is all there, and yet a part
+    if split.selections or split.origin or parts.is_part(source, split):
+        videos = [video.name for video in split.videos]
+        part = parts.Part(context.options.name, videos, split.frames, split.selections or ())
+        parts.protect_whole(place.url, place.attributes, part)
 
 
 def warn_of_cuts(context: Context) -> list[str]:

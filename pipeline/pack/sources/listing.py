@@ -6,8 +6,8 @@ import os
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
-from functools import partial
+from dataclasses import dataclass, replace
+from functools import cache, partial
 from pathlib import Path, PurePosixPath
 from urllib.parse import unquote, urlsplit
 
@@ -34,7 +34,10 @@ class ListedVideo:
     """A video file, or a folder of frames."""
 
     url: str
-    """An absolute path or a URL; redacted, it identifies the video in its store."""
+    """An absolute path or a URL; redacted, it identifies the video in its store.
+
+    For frames that share their folder with other videos, it is the file of the first.
+    """
     name: str
     stamp: str | None = None
     """Size and version of the file; None if a worker has to ask for them."""
@@ -46,6 +49,12 @@ class ListedVideo:
     """Path or URL of the folder with its masks, if they are elsewhere."""
     is_mask_folder_named: bool = True
     """Whether that is in `--masks`, and not just found beside the video."""
+
+    @property
+    def has_masks(self) -> bool:
+        """Whether masks came with its frames, or are in `--masks`."""
+        is_named = self.mask_folder is not None and self.is_mask_folder_named
+        return is_named or bool(self.masks) or any(frame.gt for frame in self.frames)
 
 
 def is_video_argument(name: str) -> bool:
@@ -160,14 +169,33 @@ def locate_file(url: str, stamp: str) -> Location:
     return RemoteFile.locate(url, stamp) if "://" in url else url
 
 
-def find_again(video: ScannedVideo) -> ListedVideo | None:
-    """Return a stored video as if it were named again; None if its frames are gone."""
-    if not video.frames.files:
-        return ListedVideo(video.url, video.name)
-    with suppress(DataError, UsageError):
-        (listed,) = find_sources([video.url], Path(), Reporter(quiet=True))
-        return listed
-    return None
+def find_again(videos: Sequence[ScannedVideo]) -> Iterator[ListedVideo]:
+    """Yield stored videos as if they were named again, except those whose frames are gone."""
+
+    @cache
+    def list_place(place: str) -> dict[str, ListedVideo]:
+        with suppress(DataError, UsageError):
+            return {v.url: v for v in find_sources([place], Path(), Reporter(quiet=True))}
+        return {}
+
+    for video in videos:
+        if not video.frames.files:
+            yield ListedVideo(video.url, video.name)
+            continue
+        is_flat = video.frames.total > 1 and os.path.isfile(video.url)
+        listed = list_place(str(Path(video.url).parents[1]) if is_flat else video.url)
+        if video.url in listed:
+            yield listed[video.url]
+
+
+def add_dataset_masks(video: ListedVideo) -> ListedVideo:
+    """Return a folder of frames with the masks that it has as a video of its dataset, if any."""
+    place = catalogue.locate_in_layout(Path(video.url))
+    if place is None:
+        return video
+    frames = tuple(map(_make_absolute, catalogue.read_video(*place).frames))
+    is_whole = [frame.img for frame in frames] == [frame.img for frame in video.frames]
+    return replace(video, frames=frames, mask_folder=None) if is_whole else video
 
 
 def read_stamp(url: str) -> str:
@@ -321,7 +349,8 @@ def describe_local(videos: Sequence[VideoFiles]) -> Iterator[ListedVideo]:
             yield ListedVideo(url, video.name, read_stamp(url))
             continue
         first = video.frames[0].img
-        url = os.path.abspath(first.parent if len(video.frames) > 1 else first)
+        has_own_folder = len(video.frames) > 1 and not video.is_flat
+        url = os.path.abspath(first.parent if has_own_folder else first)
         frames = tuple(_make_absolute(frame) for frame in video.frames)
         masks = tuple(mask.absolute() for mask in video.masks)
         yield ListedVideo(url, video.name, next(stamps), frames, masks)

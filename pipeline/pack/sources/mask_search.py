@@ -4,7 +4,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
 
-from vsodpipe.datasets import file_tree, folders
+from vsodpipe.datasets import catalogue, file_tree, folders
 from vsodpipe.datasets.importing import own_masks
 from vsodpipe.datasets.importing.mask_folders import MaskFolders
 from vsodpipe.errors import DataError, counted, few
@@ -60,7 +60,10 @@ def _locate_source(masks: str, root: Path, reporter: Reporter) -> str:
 def _attach_masks_beside(
     videos: Sequence[ListedVideo], reporter: Reporter
 ) -> Sequence[ListedVideo]:
-    """Return `videos`; local files get masks from a folder `masks` or so, beside or above them."""
+    """Return `videos`; local files get masks from a folder `masks` or so, beside or above them.
+
+    Frames in `VIDEO/RGB` get those in `VIDEO/GT`.
+    """
     by_parent: dict[str, list[ListedVideo]] = {}
     for video in videos:
         if not video.frames and "://" not in video.url:
@@ -70,7 +73,7 @@ def _attach_masks_beside(
         for source in own_masks.find_mask_sources(Path(siblings[0].url)):
             if folders.guess_kind(source) == "gt" and source.is_dir():
                 by_source.setdefault(source, []).extend(siblings)
-    chosen: dict[str, str] = {}
+    chosen = {video.url: own for video in videos if (own := _find_own_folder(video))}
     for source in sorted(by_source, key=lambda path: -len(path.parts)):  # the nearest first
         waiting = [video for video in by_source[source] if video.url not in chosen]
         files = [
@@ -88,6 +91,19 @@ def _attach_masks_beside(
         else video
         for video in videos
     ]
+
+
+def _find_own_folder(video: ListedVideo) -> str | None:
+    """Return the masks in the folder of a video that is named without its dataset, if any."""
+    if not video.frames or video.has_masks:
+        return None
+    frames = Path(video.url)
+    if (place := catalogue.locate_in_layout(frames)) is None:
+        return None
+    dataset, layout, name = place
+    masks = layout.mask_folder(dataset, name)
+    is_own = masks is not None and masks.parent == frames.parent and folders.list_images(masks)
+    return str(masks) if is_own else None
 
 
 def _choose_folders(source: str, videos: Sequence[ListedVideo], belongs: bool) -> dict[str, str]:

@@ -134,6 +134,8 @@ class DecodedSource:
             earlier = scans.get(source.url, [])
             known = next((old for old in reversed(earlier) if old.stamp == source.stamp), None)
             old = stored.get(source.url)
+            if old and "gt" in dict(old.labels.fingerprints) and not source.has_masks:
+                source = listing.add_dataset_masks(source)  # it was packed with its dataset
             has_files = source.mask_folder is not None or source.frames
             if known and not has_files and known.labels == (old.labels if old else Labels()):
                 results[source.url] = replace(known, name=source.name)
@@ -167,7 +169,7 @@ class DecodedSource:
         """Return `videos` with new scans of those that only the store knows, if they are there."""
         stored = {id(video) for video in context.stored}
         unlisted = [video for video in videos if id(video) in stored]
-        listed = [again for video in unlisted if (again := listing.find_again(video))]
+        listed = list(listing.find_again(unlisted))
         scans = {video.url: video for video in self._scan_videos(listed, context, True)[0]}
         return [
             replace(scans[video.url], name=video.name) if id(video) in stored else video
