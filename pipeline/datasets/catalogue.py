@@ -266,8 +266,8 @@ def check_is_files(path: Path) -> None:
 def make_store_error(url: str) -> UsageError:
     """Return the error for a store in a command that needs image or video files."""
     return UsageError(
-        f"{url}: is a store, and this command needs files. Name its videos, or unpack it and add "
-        f"--data unpacked: {shell('vsodpipe', 'unpack', url, '--out', 'unpacked')}"
+        f"{url}: is a store, and this command needs files. Name its videos instead, or the "
+        f"folder that this writes: {shell('vsodpipe', 'unpack', url, '--out', 'unpacked')}"
     )
 
 

@@ -11,6 +11,7 @@ from vsodpipe.errors import DataError, UsageError, counted, few, shell, similar
 from vsodpipe.io.text import make_name_key
 from vsodpipe.pack.layout import ShardLayout
 from vsodpipe.pack.source import PackVideo
+from vsodpipe.pack.sources.settings import has_computed_flow
 
 MAX_NAMED_VIDEOS = 5
 """Videos that a remedy names."""
@@ -105,4 +106,5 @@ def find_lost_arrays(
         arrays = tuple(listed) if has_all and isinstance(listed, list) else ()
     lost = [array for array in _LABELS if array in arrays and array not in layout.arrays]
     has_flow, gets_flow = (any(a in own for a in _FLOW) for own in (arrays, layout.arrays))
-    return lost + (["flow"] if has_flow and not gets_flow else [])
+    loses_flow = has_flow and not gets_flow and not has_computed_flow(attributes)
+    return lost + (["flow"] if loses_flow else [])

@@ -17,6 +17,7 @@ from vsodpipe.pack.destination import Destination
 from vsodpipe.pack.features import feature_index
 from vsodpipe.pack.journal import PackJournal
 from vsodpipe.pack.layout import ShardLayout
+from vsodpipe.pack.settings import format_size
 from vsodpipe.pack.shard_writer import ShardWriter
 from vsodpipe.pack.source import ListContext, Listing, PackSource, V
 from vsodpipe.pack.sources.settings import check_settings
@@ -235,7 +236,9 @@ class _StoreUpdate(Generic[V]):
                 check_settings(name, self._attributes, self._source.dataset, self._settings)
                 self._reporter.warn(f"{name}: loses {what}.")
                 return
-            copy = shell("vsodpipe", "pack", name, "--out", "NEW.zarr")
+            settings = self._settings
+            options = ("--size", format_size(settings.size), "--compression", settings.compression)
+            copy = shell("vsodpipe", "pack", name, *options, "--out", "NEW.zarr")
             raise DataError(
                 f"{name}: would lose {what}. Restore them, or give the new settings to a copy of "
                 f"the store: {copy}"

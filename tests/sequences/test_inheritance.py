@@ -2,6 +2,7 @@
 
 import json
 import shlex
+import shutil
 from pathlib import Path
 
 import pytest
@@ -123,6 +124,25 @@ def test_a_store_gets_a_stride_by_the_advised_commands() -> None:
     assert (len(store), store.stored, store.attributes["compression"]) == (4, (16, 32), "jpeg")
     assert store.attributes["flow"]["engine"]["preset"] == "fast"
     assert store.arrays == Store(WHOLE).arrays
+
+
+@pytest.mark.slow
+def test_what_files_cannot_give_a_decoded_store_is_named_first() -> None:
+    footage.add_dataset("datasets/A_train", 1)
+    succeed("pack A_train --engine dis --stride 2 --size 16")
+    assert refuse("pack a").names("drops --stride 2, all its flow, its vectors")
+    succeed("pack a --force")
+    assert Store(WHOLE).arrays == ("img", "gt")
+
+
+@pytest.mark.slow
+def test_a_store_whose_masks_are_gone_gets_new_settings_in_a_copy() -> None:
+    footage.add_dataset("datasets/A_train", 1)
+    succeed("pack A_train --size 16")
+    shutil.rmtree("datasets/A_train/v0/GT")
+    (remedy,) = refuse("pack A_train --compression jpeg --force").list_remedies()
+    copy = Store(succeed(shlex.join(remedy)).value["path"])
+    assert (copy.arrays, copy.attributes["compression"]) == (("img", "gt"), "jpeg")
 
 
 @pytest.mark.slow

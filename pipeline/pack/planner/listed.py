@@ -7,7 +7,7 @@ from functools import partial
 from pathlib import Path
 
 from vsodpipe.datasets import card, catalogue, flow_hints, manifest_commands
-from vsodpipe.errors import DataError, UsageError, few
+from vsodpipe.errors import DataError, UsageError, few, shell
 from vsodpipe.flows import record as flow_record
 from vsodpipe.manifest import build, current
 from vsodpipe.manifest.layouts.read import is_single_dataset
@@ -17,6 +17,7 @@ from vsodpipe.pack.plan import PackPlan
 from vsodpipe.pack.planner.context import Context, Place, inspect_place
 from vsodpipe.pack.planner.engine import make_device_error
 from vsodpipe.pack.planner.inherit import (
+    DECODE_KEYS,
     check_settings,
     choose_copy_settings,
     choose_file_settings,
@@ -144,9 +145,7 @@ def _plan_member(
         warnings.append(f"{split.dataset} has no flow, so its store has none. {remedy}")
     elif options.is_dataset:
         warnings += warn_of_cuts(context)
-    if isinstance(place.settings, DecodeSettings) and options.force and place.has_flow:
-        lost = " and loses its vectors" if place.settings.has_vectors > chosen.has_vectors else ""
-        warnings.append(f"{place.url}: gets the flow of the files instead of its engine's{lost}.")
+    warnings += _warn_of_decoded_store(place, split, chosen)
     origin = f"the files of {split.dataset}" if store is None else store.url
     has_flow = split.flow is not None or chosen.has_vectors
     return PackPlan(
@@ -163,6 +162,23 @@ def _plan_member(
         root=None if "://" in source.root else Path(source.root),
         is_disposable=context.stage is not None and options.out is None,
     )
+
+
+def _warn_of_decoded_store(place: Place, split: Split, chosen: PackSettings) -> list[str]:
+    """Return a warning of what a store of decoded videos loses if listed files replace it."""
+    stored = place.settings
+    if not isinstance(stored, DecodeSettings):
+        return []
+    own = {key: value for key, value in plan.list_stored(stored, DECODE_KEYS).items() if value}
+    lost = [shell(*flow_hints.format_settings(own))] if own else []
+    if place.has_flow:
+        has_flow = split.flow is not None or chosen.has_vectors
+        lost.append("the flow of its engine" if has_flow else "all its flow")
+    if stored.has_vectors and not chosen.has_vectors:
+        lost.append("its vectors")
+    if not lost:
+        return []
+    return [f"{place.url}: was made by decoding; replacing it by a copy drops {', '.join(lost)}."]
 
 
 def choose_target(

@@ -1,6 +1,7 @@
 """The settings of decoded videos, and reading those of any store."""
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -76,6 +77,14 @@ def parse_settings(attributes: Mapping[str, Any], url: str) -> PackSettings:
         return _FILE_SETTINGS.validate_python(values)
     except (KeyError, TypeError, ValidationError) as error:
         raise DataError(f"{url}: its settings are corrupt. Use --force to replace it.") from error
+
+
+def has_computed_flow(attributes: Mapping[str, Any]) -> bool:
+    """Return whether an engine has computed the flow for a store, so that it can do so again."""
+    with suppress(DataError):
+        settings = parse_settings(attributes, "")
+        return isinstance(settings, DecodeSettings) and settings.engine is not None
+    return False
 
 
 def check_settings(
