@@ -113,11 +113,13 @@ def get_common_metadata(
     return {key: value for key, value in record.items() if key != "source"}
 
 
-def format_remedy(dataset: str, root: str | Path, more: str = "") -> str:
+def format_remedy(
+    dataset: str, root: str | Path, more: str = "", manifest: Path | None = None
+) -> str:
     """Return the command that computes the flow of a dataset in `root`, a folder or URL.
 
     It has the settings of the flow that is already there. `more` are further options, which replace
-    those of the same name.
+    those of the same name. `manifest` is the file that has to be written again then, if known.
     """
     if str(root).startswith(f"{STORE_SCHEME}://"):
         engine = hints.suggest_options("flow") or ("--engine", "raft_large")
@@ -136,8 +138,11 @@ def format_remedy(dataset: str, root: str | Path, more: str = "") -> str:
     settings = [word for pair in pairs if pair[0] not in more.split() for word in pair]
     data = data_option(dataset_root)
     flow = shell("vsodpipe", "flow", dataset, *data, *settings)
-    manifest = manifest_commands.propose_update([dataset], dataset_root)
-    return f"Run: {flow}{more}, then {manifest}{'.' if manifest == 'vsodpipe manifest' else ''}"
+    if manifest is None:
+        update = manifest_commands.propose_update([dataset], dataset_root)
+    else:
+        update = manifest_commands.format_update(manifest, dataset_root)
+    return f"Run: {flow}{more}, then {update}{'.' if update == 'vsodpipe manifest' else ''}"
 
 
 def format_options(record: Mapping[str, Any]) -> str:

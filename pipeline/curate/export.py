@@ -124,6 +124,8 @@ def _plan_export(names: Sequence[str], layout: str, root: Path, reporter: Report
                 )
             if split.dataset not in plan.sets:
                 place = _choose_place(layout, split, cards)
+                if place.flow is not None:
+                    require_flow(split, source.root, source.local_file)
                 folder = _name_folder(place, split.dataset, LAYOUTS[layout], cards)
                 reading = mask_reading.get_mask_reading(split, source.root)
                 base = Path(source.root)
@@ -259,8 +261,6 @@ class _DatasetPlanner:
         """Add every video, and notes about changes."""
         place = self.place
         split = self.split
-        if place.flow is not None:
-            require_flow(split, self.root)
         written = {}
         for video in split.videos:
             frames = [frame for frame in video.frames if frame.gt or not place.every_mask]

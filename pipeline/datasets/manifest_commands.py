@@ -60,6 +60,12 @@ def format_rewrite(file: Path) -> str:
     return " && ".join(_list_commands(file, set()))
 
 
+def format_update(file: Path, root: Path) -> str:
+    """Return the commands that write any manifest again, whose datasets are in the data `root`."""
+    out = list_out_option(file.parent) if file.suffix == ".json" else ()
+    return format_rewrite(file) or shell(*_PROGRAM, *out, *catalogue.data_option(root))
+
+
 def _list_commands(file: Path, visited: set[str]) -> Iterator[str]:
     if os.path.realpath(file) in visited:
         return

@@ -136,7 +136,7 @@ def describe_outdated(source: Source, datasets: Sequence[str] | None = None) -> 
                 return f"{source.file}: {changed} since it was written. {remedy}"
             if encoding := _find_encoding_change(source, split):
                 return f"{source.file}: {encoding}. {_format_remedy(source, split)}"
-            if fault := find_flow_fault(split, source.root, _format_remedy(source, split)):
+            if fault := find_flow_fault(split, source.root, source):
                 return fault
     return None
 
@@ -182,13 +182,11 @@ def hash_file_names(dataset: catalogue.Dataset) -> str:
     return _hash_rows(rows)
 
 
-def find_flow_fault(
-    split: Split, root: Path | str, remedy: str = "Run vsodpipe manifest."
-) -> str | None:
+def find_flow_fault(split: Split, root: Path | str, source: Source | None = None) -> str | None:
     """Describe a fault of the flow of `split` below folder `root`; None if it is fine.
 
-    Faults are flow with other settings than in the manifest, for which `remedy` is advised, and
-    flow of other frames.
+    Faults are flow with other settings than in the manifest, and flow of other frames. The
+    remedies write `source` again, if `split` was read from it.
     """
     if split.flow is None:
         return None
@@ -203,6 +201,7 @@ def find_flow_fault(
         if record["fingerprint"] != split.flow["fingerprint"]:
             actual = flow_record.describe_metadata(record)
             expected = flow_record.describe_metadata(split.flow)
+            remedy = _format_remedy(source, split) if source else "Run vsodpipe manifest."
             return f"{place}: its flow is {actual}, the manifest says {expected}. {remedy}"
         made_from = {} if "made_from" in record else record["source"]
         if not made_from:
@@ -212,7 +211,8 @@ def find_flow_fault(
             if os.path.islink(file) and frame.flow:  # an export may have renamed it
                 file = os.path.realpath(file)
             if made_from.get(Path(file).stem) != digest_of[f"{root}/{frame.img}"]:
-                advice = flow_record.format_remedy(split.original_name, root)
+                manifest = source.local_file if source else None
+                advice = flow_record.format_remedy(split.original_name, root, manifest=manifest)
                 return f"the flow of {place} was made from other frames. {advice}"
     return None
 

@@ -293,6 +293,11 @@ class Source:
         return replace(self, root=self.roots[split.dataset]) if self.roots else self
 
     @property
+    def local_file(self) -> Path | None:
+        """The file that the manifest was read from; None if it was built, or is at a URL."""
+        return None if self.is_built or "://" in str(self.file) else Path(self.file)
+
+    @property
     def location(self) -> str:
         """The folder, or the path or URL of the store, that is its root, as users know it."""
         return self.store[0] if self.store else self.root
@@ -334,14 +339,18 @@ def full_path(root: str, relative: str) -> str:
     return f"{use_slashes(root)}/{relative}"
 
 
-def require_flow(split: Split, root: str | Path) -> None:
-    """Raise DataError unless every frame of `split` below `root` has flow."""
+def require_flow(split: Split, root: str | Path, manifest: Path | None = None) -> None:
+    """Raise DataError unless every frame of `split` below `root` has flow.
+
+    The remedy writes `manifest` again, the file that lists `split`.
+    """
     if split.flow is None:
-        command = flow_record.format_remedy(split.original_name, root)
+        command = flow_record.format_remedy(split.original_name, root, manifest=manifest)
         raise DataError(f"{split.dataset} has no flow in its manifest. {command}")
     missing = next((f for v in split.videos for f in v.frames if f.flow is None), None)
     if missing is not None:
-        command = flow_record.format_remedy(split.original_name, root, " --tail backward --force")
+        more = " --tail backward --force"
+        command = flow_record.format_remedy(split.original_name, root, more, manifest)
         raise DataError(
             f"{split.dataset}: frame {missing.name} has no flow (tail {split.flow.get('tail')}). "
             f"{command}"

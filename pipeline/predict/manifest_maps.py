@@ -18,7 +18,7 @@ from typing import Any
 
 import torch
 
-from vsodpipe.datasets import folders
+from vsodpipe.datasets import folders, manifest_commands
 from vsodpipe.datasets.catalogue import FrameFiles, VideoFiles, data_option, data_root
 from vsodpipe.errors import DataError, UsageError, few, shell
 from vsodpipe.io import derived, images
@@ -135,7 +135,7 @@ def _check_manifest(saved: checkpoint.Checkpoint, source: Source, datasets: Sequ
                 remedy = _suggest_flow_commands(saved, source, split.original_name)
                 if remedy:
                     raise DataError(f"{split.dataset} has no flow in its manifest. {remedy}")
-            require_flow(split, source.root)
+            require_flow(split, source.root, source.local_file)
             splits.append(split)
         else:
             splits.append(split.model_copy(update={"flow": None}))
@@ -152,7 +152,10 @@ def _suggest_flow_commands(saved: checkpoint.Checkpoint, source: Source, dataset
         return ""
     data = data_option(root)
     flow = shell("vsodpipe", "flow", dataset, *data)
-    return f"Run: {flow}{options}, then {shell('vsodpipe', 'manifest', *data)}"
+    update = shell("vsodpipe", "manifest", *data)
+    if source.local_file is not None:
+        update = manifest_commands.format_update(source.local_file, root)
+    return f"Run: {flow}{options}, then {update}"
 
 
 def _make_records(

@@ -177,5 +177,4 @@ def open_store(
 
 
 def _format_rewrite(source: Source) -> str:
-    is_file = not source.is_built and "://" not in str(source.file)
-    return manifest_commands.format_rewrite(Path(source.file)) if is_file else ""
+    return manifest_commands.format_rewrite(source.local_file) if source.local_file else ""

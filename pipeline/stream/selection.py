@@ -70,7 +70,7 @@ def _check_flow(reader: Reader, flow: str) -> None:
                 f"flow vectors are read from a store, and {reader.dataset} has none with vectors. "
                 f"Use flow='images'. {fit.propose_vectors(reader.source, reader.split)}"
             )
-        require_flow(reader.split, reader.source.root)
+        require_flow(reader.split, reader.source.root, reader.source.local_file)
     elif isinstance(reader, Store):
         if reader.name_source(name_stored_array("flow", flow)) not in reader.arrays:
             wanted, stored = ("vectors", "images") if flow == "vectors" else ("images", "vectors")

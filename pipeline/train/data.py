@@ -66,7 +66,7 @@ def select_data(stage: Stage, source: Source, *, strict: bool = False) -> StageD
         )
     for split in (*splits, *validation):
         if loader.needs_flow(stage, split) or split in aux_splits.get("flow", ()):
-            require_flow(split, source.of(split).root)
+            require_flow(split, source.of(split).root, source.local_file)
     used = {*datasets, *(split.dataset for split in validation)}
     left_out = tuple(
         split.dataset

@@ -52,6 +52,19 @@ def test_a_video_that_is_gone_can_be_removed_from_the_stores_of_a_group() -> Non
     assert [store["removed"] for store in stores.values()] == [["v1"], []]
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("file", ["lists/a.json", "lists/part.json"])
+def test_the_advice_for_flow_writes_the_manifest_that_lacks_it(file: str) -> None:
+    footage.add_dataset("datasets/A_train", 2)
+    succeed("manifest --out lists")
+    succeed("manifest A_train --sample 1 --name part --out lists")
+    succeed("manifest A_train --video v0 --name latest")
+    export = f"export {file} --layout dpa --out exported"
+    for command in refuse(export).list_remedies():
+        succeed(shlex.join(command))
+    succeed(export)
+
+
 def test_a_missing_manifest_names_the_command_that_writes_it() -> None:
     footage.add_dataset("datasets/A_train", 1)
     (remedy,) = refuse("stats lists/a.json").list_remedies()

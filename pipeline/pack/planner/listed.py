@@ -141,7 +141,7 @@ def _plan_member(
         settings = choose_copy_settings(context, place, store)
     chosen = check_settings(context, PackSettings(**plan.list_values(settings)))
     if split.flow is None and not chosen.has_vectors:
-        remedy = flow_record.format_remedy(split.original_name, source.root)
+        remedy = flow_record.format_remedy(split.original_name, source.root, "", source.local_file)
         warnings.append(f"{split.dataset} has no flow, so its store has none. {remedy}")
     elif options.is_dataset:
         warnings += warn_of_cuts(context)

@@ -295,7 +295,7 @@ def _check_second_input(chain: Chain, letter: str) -> None:
     names = (*_list_training_sets(chain.options, letter), *task.test)
     for split in (source.split(name) for name in names if name in source.names()):
         if task.second == "flow":
-            require_flow(split, source.of(split).root)
+            require_flow(split, source.of(split).root, source.local_file)
         frames = ((video.name, frame) for video in split.videos for frame in video.frames)
         if lacking := next((f"{v}/{f.name}" for v, f in frames if not getattr(f, task.second)), ""):
             raise DataError(
