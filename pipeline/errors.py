@@ -122,6 +122,11 @@ def unwritable(path: object, error: OSError) -> VsodpipeError:
     return DataError(f"{message} {remedy} another folder.")
 
 
+def format_notes(error: BaseException) -> str:
+    """Return the notes of `error`, such as where it was raised, each after a comma."""
+    return "".join(f", {note}" for note in getattr(error, "__notes__", ()))
+
+
 def is_in_use(error: OSError) -> bool:
     """Return whether `error` is one that Windows gives for a file that a program has open."""
     return getattr(error, "winerror", None) in _IN_USE_WINERRORS

@@ -10,7 +10,7 @@ import typer
 from vsodpipe import environment
 from vsodpipe.cli import data, download, predict, run, score, stats, store, train  # noqa: F401  (register commands)
 from vsodpipe.cli.app import app
-from vsodpipe.errors import VsodpipeError, unwritable
+from vsodpipe.errors import VsodpipeError, format_notes, unwritable
 from vsodpipe.runtime import allocator, own_code
 from vsodpipe.runtime.progress import escape_unprintable
 from vsodpipe.runtime.signals import InterruptHandler
@@ -59,7 +59,8 @@ def _run_command() -> tuple[int, str]:
         return _describe_usage_error(error)
     except OSError as error:
         code = unwritable("", error).exit_code
-        return code, f"{error.filename or 'a file'}: {error.strerror or error}."
+        reason = f"{error.strerror or error}{format_notes(error)}"
+        return code, f"{error.filename or 'a file'}: {reason}."
     except Exception as error:
         if environment.DEBUG.read():
             traceback.print_exc()
@@ -83,7 +84,8 @@ def _describe_unexpected_error(error: Exception) -> str:
     """Return the message for a bug, with its place if that is in the user's own code."""
     if "operator torchvision::" in str(error):
         return TORCHVISION_MISMATCH
-    reason = f"{type(error).__name__}: {error} (VSODPIPE_DEBUG=1 shows the traceback)."
+    reason = f"{type(error).__name__}: {error}{format_notes(error)}"
+    reason += " (VSODPIPE_DEBUG=1 shows the traceback)."
     place = own_code.locate_error(error)
     return f"{place}: {reason}" if place else f"unexpected {reason} Please report it."
 

@@ -296,5 +296,8 @@ class _StoreUpdate(Generic[V]):
         finished_frames = total - sum(shard.frames for shard in missing)
         title = f"pack {self._source.dataset}"
         with self._reporter.task(title, total, "frame", finished_frames) as counter:
-            for _ in self._cluster.map_unordered(writer, batches, advance=counter.advance):
+            owner = f"{journal.output.url}/{claim.OWNER}"  # a local store has to be shared
+            for _ in self._cluster.map_unordered(
+                writer, batches, advance=counter.advance, list_files=lambda _: [owner]
+            ):
                 pass

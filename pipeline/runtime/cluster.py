@@ -18,8 +18,8 @@ from contextlib import ExitStack, contextmanager
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from vsodpipe.errors import UsageError, VsodpipeError
-from vsodpipe.runtime import allocator
+from vsodpipe.errors import UsageError, VsodpipeError, format_notes
+from vsodpipe.runtime import allocator, worker_errors
 from vsodpipe.runtime.cluster_watch import ClusterWatch, describe_workers
 from vsodpipe.runtime.cores import count_cores
 from vsodpipe.runtime.signals import ignore_interrupt
@@ -80,9 +80,18 @@ class Cluster(ExitStack):
         self._connection: tuple[Client, ClusterWatch] | None = None
 
     def map_unordered(
-        self, function: Callable[..., R], items: Iterable[T], *, advance: Advance | None = None
+        self,
+        function: Callable[..., R],
+        items: Iterable[T],
+        *,
+        advance: Advance | None = None,
+        list_files: Callable[[T], Iterable[object]] = lambda _: (),
     ) -> Generator[R, None, None]:
-        """Yield `function(item)` for each item; see the function `map_unordered`."""
+        """Yield `function(item)` for each item; see the function `map_unordered`.
+
+        `list_files` gives the files and folders that a task reads. Raises UsageError if this
+        process has one that its worker lacks, which the task might take for bad or absent data.
+        """
         if self._where is None:
             for item in items:
                 yield function(item) if advance is None else function(item, advance)
@@ -95,14 +104,18 @@ class Cluster(ExitStack):
             address = None if parse_local_workers(self._where) else self._where
             self._connection = client, ClusterWatch(client, address, self._say)
         client, watch = self._connection
+        files: list[list[str] | None] = [None] * len(tasks)
+        if not parse_local_workers(self._where):
+            files = [worker_errors.select_local_files(list_files(task)) for task in tasks]
         with _translate_cluster_errors(client, self._where), watch.keep_watching():
-            yield from _run_tasks(client, function, tasks, advance, watch)
+            yield from _run_tasks(client, function, tasks, files, advance, watch)
 
 
 def _run_tasks(
     client: Client,
     function: Callable[..., R],
     items: list[T],
+    files: list[list[str] | None],
     advance: Advance | None,
     watch: ClusterWatch,
 ) -> Iterator[R]:
@@ -113,6 +126,7 @@ def _run_tasks(
         _run_on_worker,
         range(len(items)),  # tells whose progress is reported
         items,
+        files,
         function=_send_function(client, function),
         topic=_subscribe_to_reports(client, advance, watch),
         has_progress=advance is not None,
@@ -121,7 +135,10 @@ def _run_tasks(
     )
     try:
         for future in as_completed(futures):
-            yield future.result()
+            result = future.result()
+            if isinstance(result, worker_errors.Failure):
+                raise result.explain()
+            yield result
         watch.report_devices()
     except BaseException:
         if client.status == "running":
@@ -157,8 +174,8 @@ def _translate_cluster_errors(client: Client, cluster: str) -> Iterator[None]:
     except KilledWorker as error:
         limit = "" if parse_local_workers(cluster) else ", and start them with --memory-limit 0"
         raise VsodpipeError(
-            "cluster: four workers died running the same task; they may be out of memory. "
-            f"Use fewer workers{limit}."
+            f"cluster: four workers died running the same task, the last at "
+            f"{error.last_worker.address}; they may be out of memory. Use fewer workers{limit}."
         ) from error
     except (Exception, CancelledError) as error:
         if client.status != "running" and not isinstance(error, VsodpipeError):
@@ -168,8 +185,8 @@ def _translate_cluster_errors(client: Client, cluster: str) -> Iterator[None]:
             ) from error
         if isinstance(error, ImportError):
             raise VsodpipeError(
-                f"--cluster {cluster}: a module is missing on a worker ({error}). Install the same "
-                "version of vsodpipe there."
+                f"--cluster {cluster}: a module is missing on a worker ({error})"
+                f"{format_notes(error)}. Install the same version of vsodpipe there."
             ) from error
         raise
 
@@ -195,7 +212,13 @@ def _subscribe_to_reports(client: Client, advance: Advance | None, watch: Cluste
     return topic
 
 
-def _run_on_worker(
+def _run_on_worker(number: int, item: Any, files: list[str] | None, **options: Any) -> Any:
+    """Run a task that reads `files` of the client; these are None on a worker of `local:N`."""
+    task = partial(_run_and_report, number, item, **options)
+    return task() if files is None else worker_errors.run_checked(task, files)
+
+
+def _run_and_report(
     number: int, item: Any, *, function: bytes, topic: str, has_progress: bool
 ) -> Any:
     """Run a task on a worker, and report its progress from there."""

@@ -1,16 +1,21 @@
 """The client says when workers are missing, paused or of another version, and their devices."""
 
 import logging
+import os
 import queue
+import socket
 import threading
 from functools import partial
+from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from distributed import LocalCluster, Worker
 from distributed.core import Status
 
-from vsodpipe.errors import VsodpipeError
-from vsodpipe.runtime import cluster, cluster_watch
+from helpers.videos import render_shot, write_file, write_masks
+from vsodpipe.errors import UsageError, VsodpipeError, WeightsError, format_notes
+from vsodpipe.runtime import cluster, cluster_watch, worker_errors
 
 
 @pytest.fixture
@@ -92,3 +97,57 @@ def test_shared_gpus_and_a_worker_without_one_show(warnings_queue):
     watch.report_changes()
     assert said == ["computing with 1 worker on the CPU, 3 workers on 2 cuda devices"]
     assert "workers on c compute on the CPU" in warnings_queue.get_nowait()
+
+
+def raise_error(error):
+    raise error
+
+
+@pytest.mark.slow
+def test_errors_name_their_worker_and_the_files_that_it_lacks(scheduler, tmp_path, monkeypatch):
+    scheduler.scale(1)
+    address = scheduler.scheduler_address
+    worker = f"worker 0 ({socket.gethostname()})"
+    weights = tmp_path / "raft.pth"
+
+    def fail(error):
+        with pytest.raises(Exception) as caught:
+            list(cluster.map_unordered(raise_error, [error], address))
+        return caught.value
+
+    error = fail(WeightsError(f"{weights}: no such file."))
+    assert type(error) is WeightsError and str(error) == f"{worker}: {weights}: no such file."
+    assert format_notes(fail(ValueError("a bug"))) == f", on {worker}"
+    assert f"(numpy), on {worker}. Install" in str(fail(ImportError("numpy")))
+    weights.touch()
+    assert str(fail(WeightsError(f"{weights}: corrupt."))) == f"{worker}: {weights}: corrupt."
+    hide_from_workers(monkeypatch, weights)
+    error = fail(WeightsError(f"{weights}: no such file."))
+    assert type(error) is UsageError and f"{weights}: is here, but not on {worker}." in str(error)
+
+
+def hide_from_workers(monkeypatch, path):
+    """Let `path` seem absent to the checks of workers, which are threads of this process."""
+
+    def exists(name):
+        is_client = threading.current_thread() is threading.main_thread()
+        return os.path.exists(name) and (is_client or not Path(name).is_relative_to(path))
+
+    monkeypatch.setattr(worker_errors, "os", SimpleNamespace(path=SimpleNamespace(exists=exists)))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "hidden", ["raw/a.mp4", "masks/a", ".out.zarr.partial", "datasets/TINY_train/ball/GT"]
+)
+def test_a_file_that_a_worker_lacks_is_no_bad_video(
+    scheduler, source, vsodpipe, tmp_path, monkeypatch, hidden
+):
+    scheduler.scale(1)
+    write_file("raw/a.mp4", render_shot(0, 3))
+    write_masks("masks/a", [0])
+    hide_from_workers(monkeypatch, tmp_path / hidden)
+    names = ["TINY_train"] if "TINY" in hidden else ["raw", "--masks", "masks"]
+    options = ("--out", "out.zarr", "--skip-bad", "--cluster", scheduler.scheduler_address)
+    code, _, err = vsodpipe("pack", *names, *options)
+    assert code == 2 and hidden in err and "is here, but not on worker 0" in err, err

@@ -249,11 +249,18 @@ class FileSource:
             if video.name not in stored or stored[video.name].inputs != video.inputs
         ]
         batches = split_tasks(requests, MAX_VIDEOS_PER_TASK)
+
+        def list_files(batch: Sequence[tuple[str, Size, list[RowReader]]]) -> list[str | None]:
+            arrays = (files for name, _, _ in batch for files in self.list_files(name).values())
+            return [file for files in arrays for file in files]
+
         reasons: dict[str, str] = {}
         title = f"scan {self.dataset}"
         with context.reporter.task(title, len(requests), "video") as counter:
             check = _FileChecker(self.context)
-            for faults in context.cluster.map_unordered(check, batches, advance=counter.advance):
+            for faults in context.cluster.map_unordered(
+                check, batches, advance=counter.advance, list_files=list_files
+            ):
                 reasons |= faults
         return {
             video.name: BadVideo(f"{self.dataset}/{video.name}", reasons[video.name])

@@ -4,7 +4,7 @@ import hashlib
 import json
 import math
 from bisect import bisect_left
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -92,6 +92,16 @@ class Scanner:
         cached = known.labels if known else Labels()
         scanned_labels = labels.scan_labels(source, frames, self.masks, stored, cached)
         return ScannedVideo(source.url, source.name, stamp, frames, scanned_labels)
+
+
+def list_files(batch: Sequence[ScanRequest]) -> Iterator[object]:
+    """Yield the files and folders that a scan reads; None for what a video does not have."""
+    for source, _, stored in batch:
+        yield from (source.url, source.mask_folder, *source.masks)
+        for frame in source.frames:
+            yield from (frame.img, *(getattr(frame, array) for array in labels.FILE_ARRAYS))
+        for files in stored.labels.list_files().get("gt", ()) if stored else ():
+            yield from files if isinstance(files, list) else [files]
 
 
 def load_scans(

@@ -148,7 +148,9 @@ class DecodedSource:
         with (
             context.reporter.task(title, len(listed), "video", len(results)) as counter,
             closing(
-                context.cluster.map_unordered(scanner, batches, advance=counter.advance)
+                context.cluster.map_unordered(
+                    scanner, batches, advance=counter.advance, list_files=scan.list_files
+                )
             ) as scanned,
         ):
             for batch in scanned:
