@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 from vsodpipe.flows import Image
 from vsodpipe.flows.files import to_steps
 from vsodpipe.flows.motion_limit import MotionLimiter
-from vsodpipe.pack.rows import LazyRow, ReadContext, Row, RowReader
+from vsodpipe.pack.rows import LazyRow, ReadContext, Row, RowReader, StoredRows, fetch_stored_rows
 from vsodpipe.pack.settings import PackSettings, Size
 from vsodpipe.runtime.background import map_ahead, read_ahead, run_behind
 from vsodpipe.store import bounded_flow, h264, shards
@@ -39,7 +39,8 @@ class Segment:
 
     video: str
     readers: Sequence[RowReader]
-    """Each array is read by one of them."""
+    stored: Sequence[StoredRows] = ()
+    """Each array is read by one of the `readers`, or copied with one of these."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,15 +90,17 @@ def _decode_frames(segments: Iterable[Segment]) -> Generator[Image, None, None]:
 
 
 def _plan_frames(
-    segments: Iterable[Segment],
+    segments: Sequence[Segment],
     limiters: Sequence[MotionLimiter],
     context: ReadContext,
     size: Size,
     decoded: Iterator[Image],
 ) -> Iterator[Callable[[], _Frame]]:
     """Yield for each frame the function that reads and encodes it."""
+    fetched = fetch_stored_rows([part for segment in segments for part in segment.stored])
     for number, segment in enumerate(segments):
-        columns = [reader.read_rows(context, size, decoded) for reader in segment.readers]
+        readers = [*segment.readers, *(fetched[part] for part in segment.stored)]
+        columns = [reader.read_rows(context, size, decoded) for reader in readers]
         for position, parts in enumerate(zip(*columns, strict=True)):
             frame = _Frame((number, position // h264.GROUP_FRAMES))
             yield partial(_encode_frame, parts, context.settings, limiters[number], frame)

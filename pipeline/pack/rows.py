@@ -1,8 +1,8 @@
 """Rows: the arrays of one frame at the stored size, on their way into a shard."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
-from functools import lru_cache, partial
+from functools import lru_cache
 from typing import Any, NamedTuple
 
 import cv2
@@ -54,27 +54,47 @@ class RowReader:
 
 
 @dataclass(frozen=True, slots=True)
-class StoredRows(RowReader):
-    """Copies encoded frames from the store that is being replaced."""
+class StoredRows:
+    """Encoded frames that are copied from the store that is being replaced."""
 
     url: str
     fingerprint: str
     arrays: tuple[str, ...]
     indices: range
 
+
+@dataclass(frozen=True, slots=True)
+class FetchedRows(RowReader):
+    """Rows that are in memory."""
+
+    rows: Sequence[Row]
+
     def read_rows(
         self, context: ReadContext, size: Size, decoded: Iterator[Image]
     ) -> Iterator[LazyRow]:
         """See `RowReader`."""
-        store = _open_store(self.url, self.fingerprint)
-        return (partial(self._copy_row, store, index) for index in self.indices)
+        return (row.copy for row in self.rows)
 
-    def _copy_row(self, store: Store, index: int) -> Row:
+
+def fetch_stored_rows(parts: Sequence[StoredRows]) -> dict[StoredRows, FetchedRows]:
+    """Read `parts` of one store together, which takes few requests however short they are."""
+    if not parts:
+        return {}
+    store = _open_store(parts[0].url, parts[0].fingerprint)
+    wanted: dict[str, set[int]] = {}
+    for part in parts:
+        for array in part.arrays:
+            wanted.setdefault(array, set()).update(part.indices)
+    chunks = store.read_chunks({array: sorted(indices) for array, indices in wanted.items()})
+
+    def copy_row(index: int, arrays: Sequence[str]) -> Row:
         return {
             array: Cell(chunk, int(store.source_crc32c[index, store.arrays.index(array)]))
-            for array in self.arrays
-            if (chunk := store.chunk(index, array)) is not None
+            for array in arrays
+            if (chunk := chunks.get((array, index))) is not None
         }
+
+    return {p: FetchedRows([copy_row(index, p.arrays) for index in p.indices]) for p in parts}
 
 
 @lru_cache(maxsize=1)

@@ -62,13 +62,14 @@ class TaskPlanner(Generic[V]):
             by_offset.setdefault(offset, []).append(array)
         stored = self._stored
         readers: list[RowReader] = []
+        copies = []
         for offset, arrays in by_offset.items():
             if offset is None:
                 readers += self._source.plan_readers(video, span.start, span.stop, arrays)
             else:
                 indices = range(offset + span.start, offset + span.stop)
-                readers.append(StoredRows(stored.url, stored.fingerprint, tuple(arrays), indices))
-        return Segment(video.name, readers)
+                copies.append(StoredRows(stored.url, stored.fingerprint, tuple(arrays), indices))
+        return Segment(video.name, readers, copies)
 
 
 def split_tasks(items: Sequence[T], most: int) -> list[Sequence[T]]:

@@ -29,6 +29,7 @@ from vsodpipe.manifest.schema import Manifest, Source, Split, Video, full_path
 from vsodpipe.pack.sources.file_rows import VectorFiles
 from vsodpipe.pack.sources.files import find_vectors, list_folder_files
 from vsodpipe.store import filesystem
+from vsodpipe.store.read_ahead import ReadAhead
 from vsodpipe.store.reader import Store
 
 
@@ -50,6 +51,10 @@ class DatasetReader(ABC):
     def select(self, videos: Sequence[Video]) -> Self:
         """Return a reader of some of the videos."""
         return replace(self, split=self.split.model_copy(update={"videos": tuple(videos)}))
+
+    def read_ahead(self, *, frames_only: bool) -> Self:
+        """Return a reader for one pass over all frames in order, in one thread."""
+        return self
 
     @property
     @abstractmethod
@@ -143,6 +148,15 @@ class StoreReader(DatasetReader):
 
     url: str
     fingerprint: str
+    ahead: ReadAhead | None = None
+
+    def read_ahead(self, *, frames_only: bool) -> Self:
+        """See `DatasetReader.read_ahead`."""
+        if not self.is_remote:
+            return self
+        indices = np.concatenate([self._locate_frames(video) for video in self.split.videos])
+        ahead = ReadAhead(self._open(), indices.tolist(), self._list_arrays(frames_only))
+        return replace(self, ahead=ahead)
 
     @property
     def is_remote(self) -> bool:
@@ -152,14 +166,11 @@ class StoreReader(DatasetReader):
     def fingerprint_videos(self, *, frames_only: bool) -> list[dict[str, str]]:
         """See `DatasetReader.fingerprint_videos`."""
         store = self._open()
-        kinds = (
-            ["img"] if frames_only else ["img", "gt", *(["flow"] if self.flow.is_stored else [])]
-        )
-        checksums = {kind: store.checksums(kind) for kind in kinds if kind in store.arrays}
+        checksums = {kind: store.checksums(kind) for kind in self._list_arrays(frames_only)}
         contents = []
         for video in self.split.videos:
-            number, positions = _locate_video(store, video.name)
-            rows = store.rows(number, [positions[frame.name] for frame in video.frames])
+            number, _ = _locate_video(store, video.name)
+            rows = self._locate_frames(video)
             inputs = {kind: _hash_texts(*values[rows]) for kind, values in checksums.items()}
             contents.append({**inputs, "size": str(store.size(number))})
         return contents
@@ -183,7 +194,21 @@ class StoreReader(DatasetReader):
     def _read(self, video: Video, frame: int, key: str) -> NDArray[Any]:
         store = self._open()
         number, positions = _locate_video(store, video.name)
-        return store.read(number, positions[video.frames[frame].name], key)
+        position = positions[video.frames[frame].name]
+        if self.ahead is None:
+            return store.read(number, position, key)
+        return self.ahead.read(int(store.offsets[number]) + position, key)
+
+    def _list_arrays(self, frames_only: bool) -> list[str]:
+        """Return the arrays that are read."""
+        labels = [] if frames_only else ["gt", *(["flow"] if self.flow.is_stored else [])]
+        return [array for array in ("img", *labels) if array in self._open().arrays]
+
+    def _locate_frames(self, video: Video) -> NDArray[np.int64]:
+        """Return the indices of a video's frames in the store."""
+        store = self._open()
+        number, positions = _locate_video(store, video.name)
+        return store.rows(number, [positions[frame.name] for frame in video.frames])
 
 
 def open_readers(source: Source) -> list[DatasetReader]:

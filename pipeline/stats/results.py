@@ -167,7 +167,7 @@ def _locate_file(record: derived.Record) -> Path:
 
 def _measure_batch(batch: _Batch, advance: Callable[[], None]) -> tuple[_Batch, list[Arrays]]:
     function = measure.make_thumbnails if batch.frames_only else measure.measure_video
-    reader = batch.reader
+    reader = batch.reader.read_ahead(frames_only=batch.frames_only)
     threads = cv2.getNumThreads()
     cv2.setNumThreads(1)  # on images this small, more threads only cost time
     try:

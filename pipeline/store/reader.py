@@ -11,7 +11,7 @@ read, for a remote store on every read, and a store that was packed anew since i
 refused. Stores can be pickled, and used after a fork.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
@@ -33,6 +33,8 @@ T = TypeVar("T")
 
 CACHE_BYTES = 16 * 2**30
 """Default size limit of the local cache of a remote store."""
+MAX_RUN_FRAMES = 64
+"""Frames that `read_chunks` fetches with one request, at most; a single connection is slow."""
 Indices = Sequence[int] | NDArray[np.int64]
 """Frame numbers, counted over all videos of a store."""
 
@@ -64,10 +66,11 @@ class _Run:
     parts: list[slice] = field(default_factory=list)
     """Their bytes within the run."""
 
-    def is_continued_by(self, key: str, file: str, start: int) -> bool:
-        """Return whether the chunk at byte `start` of `file` can be read with this run."""
+    def is_continued_by(self, key: str, file: str, start: int, most: int) -> bool:
+        """Return whether the chunk at byte `start` of `file` fits into this run of `most`."""
         first = self.start if self.codec == "h264" else self.end
-        return (key, file) == (self.key, self.file) and first <= start <= self.end
+        is_adjacent = (key, file) == (self.key, self.file) and first <= start <= self.end
+        return is_adjacent and len(self.slots) < most
 
 
 @cache
@@ -235,7 +238,8 @@ class Store(StoreTables):
     ) -> None:
         """Read raw frames on a disk directly into `outs`; fetch all others at once and decode."""
         coded = []
-        for run in self._plan_reads(outs, group, frames):
+        chunks = [chunk for key in outs for chunk in self._locate_chunks(key, group, frames)]
+        for run in self._plan_reads(chunks, len(frames)):
             if run.codec != "raw" or run.key not in self.arrays or not self._files.is_on_disk:
                 coded.append(run)
                 continue
@@ -276,29 +280,28 @@ class Store(StoreTables):
         if video not in self._longest_motions:
             indices = range(self.offsets[video], self.offsets[video + 1])
             sizes = self.stored_size(indices[0]), self.size(video)
-            chunks = filter(None, (self._read_chunk(index, "flow") for index in indices))
+            chunks = (c for index in indices for c in self._read_chunks({"flow": [index]}).values())
             self._longest_motions[video] = max(
                 colour.measure_longest(shards.decode_motion(chunk, self.codec("flow"), *sizes))
                 for chunk in chunks
             )
         return self._longest_motions[video]
 
-    def _plan_reads(self, keys: Iterable[str], group: int, frames: NDArray[np.int64]) -> list[_Run]:
-        """Return the byte ranges to read for `frames` of one group; those without a key have none.
+    def _plan_reads(self, wanted: Sequence[_Chunk], most: int) -> list[_Run]:
+        """Return the byte ranges to read for some chunks, with at `most` so many in each.
 
         Raises DataError if one is missing from its shard.
         """
-        wanted = [chunk for key in keys for chunk in self._locate_chunks(key, group, frames)]
         self._load_shard_indices(wanted)
         runs: list[_Run] = []
         for key, pixels, slot, shard, row in wanted:
             file = pixels.files[shard]
             start = pixels.index[shard].item(row, 0)
             length = pixels.index[shard].item(row, 1)
-            size = schema.KINDS[self.name_source(key)].frame_bytes(self.groups[group].size)
+            size = pixels.frame_bytes
             if start == shards.ABSENT or not shards.is_plausible_length(length, pixels.codec, size):
                 raise shards.corruption_error(self._files.path(file), "a frame is missing")
-            if not runs or not runs[-1].is_continued_by(key, file, start):
+            if not (runs and runs[-1].is_continued_by(key, file, start, most)):
                 runs.append(_Run(key, pixels.codec, file, start, end=start))
             run = runs[-1]
             run.end = max(run.end, start + length)
@@ -321,7 +324,7 @@ class Store(StoreTables):
     def _load_shard_indices(self, chunks: Sequence[_Chunk]) -> None:
         """Read the index of each shard that `chunks` need for the first time, all at once."""
         unread = {
-            (chunk.key, chunk.shard): chunk.pixels
+            (id(chunk.pixels), chunk.shard): chunk.pixels
             for chunk in chunks
             if chunk.shard not in chunk.pixels.index
         }
@@ -338,15 +341,32 @@ class Store(StoreTables):
 
     def chunk(self, index: int, key: str) -> bytes | None:
         """Return a frame encoded as `codec(key)`, None without `key`. Raises DataError."""
-        return self._read_checked(lambda: self._read_chunk(index, self.name_source(key)))
+        return self.read_chunks({key: [index]}).get((key, index))
 
-    def _read_chunk(self, index: int, key: str) -> bytes | None:
-        for run in self._plan_reads([key], int(self._group[index]), np.array([index])):
-            (data,) = self._files.read_ranges([(run.file, run.start, run.end)])
-            self._checked[key][index] = False
-            self._verify_checksum(run, index, data)
-            return bytes(data)
-        return None
+    def read_chunks(self, wanted: Mapping[str, Indices]) -> dict[tuple[str, int], bytes]:
+        """Return the `chunk` of each (key, index) that exists, given the indices for each key.
+
+        Consecutive frames share a request, and all requests run in parallel.
+        """
+        return self._read_checked(lambda: self._read_chunks(wanted))
+
+    def _read_chunks(self, wanted: Mapping[str, Indices]) -> dict[tuple[str, int], bytes]:
+        indices = {key: np.asarray(frames, np.int64) for key, frames in wanted.items()}
+        located = []
+        for key, frames in indices.items():
+            for group in set(self._group[frames].tolist()):
+                slots = np.flatnonzero(self._group[frames] == group)
+                chunks = self._locate_chunks(key, group, frames[slots])
+                located += [chunk._replace(slot=slots.item(chunk.slot)) for chunk in chunks]
+        runs = self._plan_reads(located, MAX_RUN_FRAMES)
+        parts = self._files.read_ranges([(run.file, run.start, run.end) for run in runs])
+        encoded = {}
+        for run, data in zip(runs, parts, strict=True):
+            for index, part in zip(indices[run.key][run.slots].tolist(), run.parts, strict=True):
+                self._checked[self.name_source(run.key)][index] = False
+                self._verify_checksum(run, index, data[part])
+                encoded[run.key, index] = bytes(data[part])
+        return encoded
 
     def codec(self, key: str) -> shards.Codec:
         """Return the encoding of array `key`."""

@@ -3,6 +3,7 @@
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -218,6 +219,11 @@ class Pixels:
     """Their sizes in bytes."""
     index: dict[int, NDArray[np.uint64]]
     """Offset and length of each frame, by shard; loaded on first use."""
+
+    @cached_property
+    def frame_bytes(self) -> int:
+        """Size of a decoded frame in bytes."""
+        return math.prod(self.shape) * np.dtype(self.dtype).itemsize
 
 
 @dataclass(frozen=True)

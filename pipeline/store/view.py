@@ -80,9 +80,16 @@ class StoreView(Store):
         """Read several arrays of the same frames; see `Store.read_arrays`."""
         self.whole.read_arrays(self._indices[np.asarray(indices, np.int64)], outs)
 
-    def chunk(self, index: int, key: str) -> bytes | None:
-        """Return an encoded frame; see `Store.chunk`."""
-        return self.whole.chunk(int(self._indices[index]), key)
+    def read_chunks(self, wanted: Mapping[str, Indices]) -> dict[tuple[str, int], bytes]:
+        """Return encoded frames; see `Store.read_chunks`."""
+        in_whole = {key: self._indices[np.asarray(own, np.int64)] for key, own in wanted.items()}
+        chunks = self.whole.read_chunks(in_whole)
+        return {
+            (key, int(index)): chunk
+            for key, own in wanted.items()
+            for index in own
+            if (chunk := chunks.get((key, self._indices[index]))) is not None
+        }
 
     def prefetch(self, indices: Sequence[int], keys: Sequence[str]) -> None:
         """Download the shards with these frames to the cache, if there is one."""
