@@ -35,10 +35,7 @@ def fingerprint_videos(
     """
     source = source.of(split)
     pairs = [
-        (video, key)
-        for video in split.videos
-        for key in keys
-        if any(getattr(frame, key) for frame in video.frames)
+        (video, key) for video in split.videos for key in keys if video.list_present(key).any()
     ]
 
     def list_paths(video: Video, key: str, resolve: Callable[[str], str]) -> dict[str, str]:

@@ -25,13 +25,13 @@ def propose_after(source: Source, network: Sequence[str] = (), command: str = ""
 def describe_dataset(source: Source, split: Split) -> DatasetProgress:
     """Return what one dataset of a manifest has."""
     source = source.of(split)
-    frames = [frame for video in split.videos for frame in video.frames]
+    has_all_flow = all(video.list_present("flow").all() for video in split.videos)
     progress = DatasetProgress(
         split.dataset,
         split.split,
-        has_videos=len(frames) > len(split.videos),
-        has_masks=any(frame.gt for frame in frames),
-        flow="images" if all(frame.flow for frame in frames) else "partial",
+        has_videos=split.frames > len(split.videos),
+        has_masks=split.has_any("gt"),
+        flow="images" if has_all_flow else "partial",
         store=_shorten_location(source.location) if source.store else None,
     )
     # lists and published layouts have no `files`

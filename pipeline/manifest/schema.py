@@ -5,22 +5,28 @@ import json
 import os
 import posixpath
 import re
+from abc import abstractmethod
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
+from itertools import compress
 from pathlib import Path
-from typing import Annotated, Any, Literal, Self
+from typing import TYPE_CHECKING, Annotated, Any, Literal, Self
 from urllib.parse import quote, unquote
 
+import numpy as np
+from numpy.typing import NDArray
 from pydantic import (
     AfterValidator,
     BaseModel,
     ConfigDict,
     FailFast,
     Field,
+    SerializerFunctionWrapHandler,
     TypeAdapter,
     ValidationError,
+    field_serializer,
     model_validator,
 )
 from pydantic.dataclasses import dataclass as pydantic_dataclass
@@ -162,6 +168,30 @@ class Frame:
         return {kind: path for kind in KINDS if (path := getattr(self, kind)) is not None}
 
 
+class FrameColumns(Sequence[Frame]):
+    """The frames of a video as arrays, which become objects only when they are asked for."""
+
+    __slots__ = ()
+
+    @abstractmethod
+    def list_names(self) -> list[str]:
+        """See `Video.list_names`."""
+
+    @abstractmethod
+    def list_present(self, kind: str) -> NDArray[np.bool_]:
+        """See `Video.list_present`."""
+
+    @abstractmethod
+    def list_rows(self) -> list[dict[str, str]]:
+        """Return the fields of each frame that are not None."""
+
+
+if TYPE_CHECKING:  # `model_copy` may put in `FrameColumns`
+    Frames = Sequence[Frame]
+else:
+    Frames = Annotated[tuple[Frame, ...], FailFast(), Field(min_length=1), _require_unique("name")]
+
+
 class Video(_StrictModel):
     """A video: native (height, width) in pixels and its frames in order."""
 
@@ -173,13 +203,29 @@ class Video(_StrictModel):
     """Positions of the frames that begin a new shot; absent if they were not searched for."""
     ends: tuple[Name, ...] | None = None
     """In a selection, those frames that are the first or last annotated one of the whole video."""
-    frames: Annotated[tuple[Frame, ...], FailFast(), Field(min_length=1), _require_unique("name")]
+    frames: Frames
+
+    def list_names(self) -> list[str]:
+        """Return the names of its frames."""
+        if isinstance(self.frames, FrameColumns):
+            return self.frames.list_names()
+        return [frame.name for frame in self.frames]
+
+    def list_present(self, kind: str) -> NDArray[np.bool_]:
+        """Return whether each frame has a file of this kind."""
+        if isinstance(self.frames, FrameColumns):
+            return self.frames.list_present(kind)
+        return np.array([getattr(frame, kind, None) is not None for frame in self.frames], bool)
+
+    @field_serializer("frames", mode="wrap")
+    def _dump_frames(self, frames: Sequence[Frame], dump: SerializerFunctionWrapHandler) -> Any:
+        return frames.list_rows() if isinstance(frames, FrameColumns) else dump(frames)
 
     def list_ends(self) -> tuple[str, ...]:
         """Return its frames that are the first or last annotated one of the whole video."""
         if self.ends is not None:
             return self.ends
-        annotated = [frame.name for frame in self.frames if frame.gt is not None]
+        annotated = list(compress(self.list_names(), self.list_present("gt")))
         return tuple(dict.fromkeys(annotated[:1] + annotated[-1:]))
 
     @model_validator(mode="after")
@@ -246,6 +292,10 @@ class Split(_StrictModel):
     def frames(self) -> int:
         """Number of frames of all videos."""
         return sum(len(video.frames) for video in self.videos)
+
+    def has_any(self, kind: str) -> bool:
+        """Return whether a frame has a file of this kind."""
+        return any(video.list_present(kind).any() for video in self.videos)
 
     @property
     def is_still(self) -> bool:
@@ -347,7 +397,8 @@ def require_flow(split: Split, root: str | Path, manifest: Path | None = None) -
     if split.flow is None:
         command = flow_record.format_remedy(split.original_name, root, manifest=manifest)
         raise DataError(f"{split.dataset} has no flow in its manifest. {command}")
-    missing = next((f for v in split.videos for f in v.frames if f.flow is None), None)
+    incomplete = (video for video in split.videos if not video.list_present("flow").all())
+    missing = next((f for v in incomplete for f in v.frames if f.flow is None), None)
     if missing is not None:
         more = " --tail backward --force"
         command = flow_record.format_remedy(split.original_name, root, more, manifest)

@@ -5,7 +5,10 @@ import logging
 import os
 import re
 from collections.abc import Collection, Iterator
+from itertools import pairwise
 from pathlib import Path
+
+import numpy as np
 
 from vsodpipe.datasets import card, catalogue, folders, manifest_commands
 from vsodpipe.datasets.masks import WHITE_ON_BLACK
@@ -13,9 +16,10 @@ from vsodpipe.errors import DataError
 from vsodpipe.io import images
 from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest import inheritance, schema
-from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video
+from vsodpipe.manifest.schema import Manifest, Source, Split, Video
 from vsodpipe.store import filesystem, view
 from vsodpipe.store.reader import CACHE_BYTES, Store
+from vsodpipe.store.stored_frames import StoredFrames
 from vsodpipe.store.zarr_format import UnfinishedUpdateError
 
 log = logging.getLogger(__name__)
@@ -137,24 +141,24 @@ def describe_videos(store: Store) -> Iterator[Video]:
         arrays["flow"] = "flow_picture"
     checksums = {kind: store.checksums(array) for kind, array in arrays.items()}
     ends = inheritance.read_part(store.attributes, store.url).ends
-    for number, video in enumerate(store.videos):
-        rows = slice(int(store.offsets[number]), int(store.offsets[number + 1]))
-        has = {kind: store.has(array)[rows].tolist() for kind, array in arrays.items()}
-        frames = (
-            Frame(name=name, **{k: f"{video}/{k}/{name}.png" for k in has if has[k][position]})
-            for position, name in enumerate(store.frames(number))
-        )
-        yield Video(
-            name=video,
-            size=store.stored_size(rows.start),
+    present = {kind: store.has(array) for kind, array in arrays.items()}
+    starts = store.offsets[:-1]
+    has_any = {kind: np.logical_or.reduceat(present[kind], starts).tolist() for kind in arrays}
+    for number, (start, stop) in enumerate(pairwise(store.offsets.tolist())):
+        video = store.videos[number]
+        has = {kind: present[kind][start:stop] for kind in arrays if has_any[kind][number]}
+        frames = StoredFrames(video, store.slice_names(number), has)
+        # the store has checked the names; only a colon may yet make their paths invalid
+        yield Video.model_construct(
+            name=make_name_key(video),
+            size=store.stored_size(start),
             contents={
-                kind: hashlib.sha256(checksums[kind][rows].tobytes()).hexdigest()[:16]
+                kind: hashlib.sha256(checksums[kind][start:stop].tobytes()).hexdigest()[:16]
                 for kind in has
-                if any(has[kind])
             },
             cuts=tuple(store.cuts(number)) if store.attributes["has_cuts"] else None,
             ends=ends.get(video),
-            frames=tuple(frames),
+            frames=tuple(frames) if ":" in video else frames,
         )
 
 

@@ -1,6 +1,7 @@
 """The names of a store's frames, which stay in their table until they are asked for."""
 
 from collections.abc import Iterator, Sequence
+from itertools import pairwise
 from typing import Self, overload
 
 import numpy as np
@@ -8,10 +9,8 @@ from numpy.typing import NDArray
 
 from vsodpipe.manifest.schema import MAX_NAME, one_part, plain
 
-_IS_UNUSUAL = np.ones(256, bool)
-"""For each byte, whether a name that has it may be invalid. Zeros pad the names."""
-_IS_UNUSUAL[[0, *range(ord(" "), ord("~") + 1)]] = False
-_IS_UNUSUAL[[ord("/"), ord("\\")]] = True
+_USUAL = bytes([0, *range(ord(" "), ord("~") + 1)]).translate(None, b"/\\")
+"""The bytes that make no name invalid, except for dots at its start. Zeros pad the names."""
 
 
 class FrameNames(Sequence[str]):
@@ -36,18 +35,17 @@ class FrameNames(Sequence[str]):
 
     def __iter__(self) -> Iterator[str]:
         rows = np.ascontiguousarray(self.table).view(f"S{self.table.shape[1]}")
-        return (name.decode(errors="replace") for name in rows.ravel().tolist())
+        text = b"\0".join([*rows.ravel().tolist(), b""]).decode(errors="replace")
+        return iter(text.split("\0")[:-1])
 
     def check(self) -> None:
         """Raise ValueError unless every name can be that of a file, as `unpack` makes it one."""
         table = self.table
-        width = table.shape[1]
-        if not 0 < width <= MAX_NAME:
-            suspects = np.arange(len(table))
-        else:
-            is_suspect = _IS_UNUSUAL[table]
-            is_suspect[:, 0] |= (table[:, 0] == 0) | (table[:, 0] == ord("."))
-            is_suspect[:, 1:] |= (table[:, :-1] == 0) & (table[:, 1:] != 0)
-            suspects = np.unique(np.flatnonzero(is_suspect) // width)
-        for index in suspects.tolist():
+        is_usual = (
+            0 < table.shape[1] <= MAX_NAME
+            and not table.tobytes().translate(None, _USUAL)
+            and not np.isin(table[:, 0], [0, ord(".")]).any()
+            and not any((before < after).any() for before, after in pairwise(table.T != 0))
+        )
+        for index in () if is_usual else range(len(table)):
             one_part(plain(self[index]))

@@ -39,7 +39,7 @@ class StoreTables:
         edges = [self.offsets[0], self.offsets[-1]]
         if edges != [0, about.frames] or (np.diff(self.offsets) <= 0).any():
             raise schema.corrupt(self.url, "invalid offsets of videos")
-        self._cut = tables.get("cut")
+        self._cuts = self._group_cuts(tables["cut"]) if "cut" in tables else {}
         self._sizes = tables["video_size"]
         self._numbers = tables["source_frame"]
         self._crc = tables["stored_crc32c"]
@@ -98,6 +98,15 @@ class StoreTables:
         """Return the names of a video's frames, without decoding them yet."""
         return self._names[self.offsets[video] : self.offsets[video + 1]]
 
+    def slice_tables(self, video: int) -> schema.Tables:
+        """Return the rows of a video in the tables of names, numbers, and arrays that it has."""
+        rows = slice(*self.offsets[video : video + 2].tolist())
+        return {
+            "frame_name": self._names.table[rows],
+            "source_frame": self._numbers[rows],
+            **{f"has_{array}": has[rows] for array, has in self._has.items()},
+        }
+
     def numbers(self, video: int) -> list[int]:
         """Return the frame numbers of a video, which may have gaps."""
         return [int(n) for n in self._numbers[self.offsets[video] : self.offsets[video + 1]]]
@@ -130,10 +139,17 @@ class StoreTables:
 
     def cuts(self, video: int) -> list[int]:
         """Return the frames of a video that begin a new shot."""
-        if self._cut is None:
-            return []
-        later = self._cut[self.offsets[video] + 1 : self.offsets[video + 1]]
-        return [int(frame) + 1 for frame in np.flatnonzero(later)]
+        return list(self._cuts.get(video, ()))
+
+    def _group_cuts(self, is_cut: NDArray[np.bool_]) -> dict[int, list[int]]:
+        """Return the cuts of the videos that have any."""
+        indices = np.flatnonzero(is_cut)
+        videos = np.searchsorted(self.offsets, indices, "right") - 1
+        cuts: dict[int, list[int]] = {}
+        for video, frame in np.stack([videos, indices - self.offsets[videos]], 1).tolist():
+            if frame:
+                cuts.setdefault(video, []).append(frame)
+        return cuts
 
     def masked(self) -> list[tuple[int, int]]:
         """Return the numbers of video and frame of all frames with ground truth."""

@@ -7,9 +7,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.errors import DataError
-from vsodpipe.manifest.schema import Split
+from vsodpipe.manifest.schema import Split, Video
 from vsodpipe.store.frame_names import FrameNames
 from vsodpipe.store.reader import Indices, Store
+from vsodpipe.store.stored_frames import StoredFrames
 
 
 def select_frames(store: Store, split: Split) -> Store:
@@ -18,7 +19,7 @@ def select_frames(store: Store, split: Split) -> Store:
     Cached features have to be opened before. Raises DataError for a frame that is not in the store.
     """
     indices = locate_frames(store, split)
-    is_whole = np.array_equal(indices, np.arange(len(store)))
+    is_whole = len(indices) == len(store) and bool((indices[1:] > indices[:-1]).all())
     is_same = is_whole and store.dataset == split.dataset and split.weight is None
     return store if is_same else StoreView(store, split, indices)
 
@@ -26,19 +27,30 @@ def select_frames(store: Store, split: Split) -> Store:
 def locate_frames(store: Store, split: Split) -> NDArray[np.int64]:
     """Return the index in `store` of every frame of `split`. Raises DataError if one is missing."""
     video_numbers = {name: number for number, name in enumerate(store.videos)}
-    indices = []
+    indices = np.empty(split.frames, np.int64)
+    row = 0
     for video in split.videos:
         try:
-            number = video_numbers[video.name]
-            start = int(store.offsets[number])
-            index_of = {name: index for index, name in enumerate(store.frames(number), start)}
-            indices += [index_of[frame.name] for frame in video.frames]
+            own = _locate_in_video(store, video_numbers[video.name], video)
         except KeyError as error:
             raise DataError(
                 f"{store.url}: lacks frames of {split.dataset}/{video.name}. Write the manifest "
                 "again with vsodpipe manifest."
             ) from error
-    return np.array(indices, np.int64)
+        indices[row : row + len(own)] = own
+        row += len(own)
+    return indices
+
+
+def _locate_in_video(store: Store, number: int, video: Video) -> Indices:
+    """Return the indices of the frames of `video`, the store's `number`. Raises KeyError."""
+    start = int(store.offsets[number])
+    names = store.slice_names(number)
+    frames = video.frames
+    if isinstance(frames, StoredFrames) and np.array_equal(frames.names.table, names.table):
+        return np.arange(start, start + len(names))
+    index_of = {name: index for index, name in enumerate(names, start)}
+    return [index_of[name] for name in video.list_names()]
 
 
 class StoreView(Store):

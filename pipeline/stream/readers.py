@@ -77,15 +77,15 @@ class FileReader:
         """Return whether the dataset has `flow`, `depth` or `thermal`."""
         if key == "flow":
             return self.split.flow is not None
-        return any(getattr(f, key, None) is not None for v in self.split.videos for f in v.frames)
+        return self.split.has_any(key)
 
     def frames(self, video: int) -> list[str]:
         """Return the names of a video's frames."""
-        return [frame.name for frame in self.split.videos[video].frames]
+        return self.split.videos[video].list_names()
 
     def annotated(self, video: int) -> list[bool]:
         """Return whether each frame of a video has ground truth."""
-        return [frame.gt is not None for frame in self.split.videos[video].frames]
+        return self.split.videos[video].list_present("gt").tolist()
 
     def size(self, video: int) -> tuple[int, int]:
         """Return the (height, width) of a video."""

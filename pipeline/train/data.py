@@ -106,8 +106,7 @@ def _propose_datasets(stage: Stage, source: Source) -> str:
 
 def _is_usable(stage: Stage, split: Split) -> bool:
     """Return whether a dataset has the flow and masks that `stage` needs."""
-    has_masks = any(frame.gt for video in split.videos for frame in video.frames)
-    if stage.data.labels and not has_masks:
+    if stage.data.labels and not split.has_any("gt"):
         return False
     return split.flow is not None or not loader.needs_flow(stage, split)
 
@@ -166,9 +165,11 @@ def report_masks(stage: Stage, clips: Clips, data: StageData, reporter: Reporter
         if not isinstance(reader, Store):
             mask_reading.report_masks(split, data.training.of(split).root, reporter)
             continue
-        annotated = reader.masked()
-        chosen = images.spaced(annotated, mask_survey.SAMPLE_SIZE)
-        shares = [float(np.mean(reader.read(*place, "gt"))) for place in chosen]
+        annotated = np.flatnonzero(reader.has("gt"))
+        chosen = annotated[images.spaced(range(len(annotated)), mask_survey.SAMPLE_SIZE)]
+        videos = np.searchsorted(reader.offsets, chosen, "right") - 1
+        places = zip(videos.tolist(), (chosen - reader.offsets[videos]).tolist(), strict=True)
+        shares = [float(np.mean(reader.read(*place, "gt"))) for place in places]
         reading = MaskEncoding.parse(split.masks) if split.masks else WHITE_ON_BLACK
         exact = len(chosen) == len(annotated)
         survey = mask_survey.Survey(reading, float(np.mean(shares)), len(chosen), exact)

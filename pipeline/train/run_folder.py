@@ -11,7 +11,7 @@ bad_batch.json   the samples of a batch with a NaN or infinite loss
 import hashlib
 import json
 import os
-from collections.abc import Container, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -33,6 +33,7 @@ from vsodpipe.runtime import locks
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import CACHE_BYTES, Store
 from vsodpipe.stream.loader import Clips
+from vsodpipe.train import data_hashes
 from vsodpipe.train.distributed import Distributed
 from vsodpipe.train.splits import StageData
 
@@ -159,8 +160,7 @@ def build_provenance(
     return {
         **({"network": own} if own else {}),
         "manifest": redact(str(job.source.file)),
-        "manifest_sha256": job.source.sha256(),
-        **_hash_data(job.source, job.stages),
+        **data_hashes.record_hashes(job.source, job.stages),
         "flow": {name: record["fingerprint"] for name, record in flows.items() if record},
         "flow_records": {name: record for name, record in flows.items() if record},
         "initial_weights": init,
@@ -204,7 +204,7 @@ def identify_data(job: Job, selections: Sequence[StageData]) -> dict[str, Any]:
     files = _hash_frames_and_masks(job.source, selections)
     return {
         "datasets": ", ".join(sorted(names)),
-        **_hash_data(job.source, job.stages),
+        **data_hashes.hash_data(job.source, job.stages),
         **{f"frames and masks of {name}": digest for name, digest in files.items()},
     }
 
@@ -320,47 +320,18 @@ def read_saved_stages(run: Path, model: str, source: Source) -> tuple[recipe.Sta
     recipes = read_toml(file)
     try:
         trained_model = started["model"]
-        digest = started["manifest_sha256"]
         chosen = [recipes[name] for name in started["stages"]]
     except (TypeError, KeyError) as error:
         raise DataError(f"{run}: run.json or recipe.toml is corrupt. Start a new run.") from error
     if trained_model != model:
         raise DataError(f"{run} is a run of {trained_model}, not {model}. {_NEW_RUN_REMEDY}")
     stages = tuple(recipe.stage_from_dict(s, models.load(model).Options) for s in chosen)
-    if digest != source.sha256() and not _has_same_data(run, started, source, stages):
+    is_finished = bool(stages) and (run / "checkpoints" / f"{stages[-1].name}.pt").is_file()
+    if not data_hashes.has_same_data(started, source, stages, is_finished):
         raise OtherDataError(
             f"{source.file} is not the manifest that {run} was started with. {_NEW_RUN_REMEDY}"
         )
     return stages
-
-
-def _has_same_data(
-    run: Path, started: Mapping[str, Any], source: Source, stages: Sequence[recipe.Stage]
-) -> bool:
-    """Return whether `source` has the data that the run `started` with, as far as it matters."""
-    hashes = _hash_data(source, stages)
-    if stages and (run / "checkpoints" / f"{stages[-1].name}.pt").is_file():
-        del hashes["validation_data_sha256"]
-    return all(started.get(key) == digest for key, digest in hashes.items())
-
-
-def _hash_data(source: Source, stages: Sequence[recipe.Stage]) -> dict[str, str]:
-    """Return hashes of the datasets that `stages` may train on, and may validate on."""
-
-    def hash_splits(kinds: Container[str | None], names: Container[str]) -> str:
-        digest = hashlib.sha256()
-        for split in source.manifest.datasets:
-            if split.split in kinds or split.dataset in names:
-                # `files` and `store` also cover videos that the dataset does not list
-                text = split.model_dump_json(exclude={"root", "store", "files"}, exclude_none=True)
-                digest.update(text.encode())
-        return digest.hexdigest()
-
-    trained_names = {name for stage in stages for name in stage.data.datasets}
-    return {
-        "training_data_sha256": hash_splits(("train", None), trained_names),
-        "validation_data_sha256": hash_splits(("val",), {s.validate.split for s in stages}),
-    }
 
 
 @contextmanager

@@ -104,10 +104,9 @@ def choose_previews(
     """Return name and sample of the first training clip of a few videos, without augmentation."""
     unaugmented = replace(stage, augment=Augment(), data=replace(stage.data, features=False))
     clips = train_data.open_clips(unaugmented, data, job, Distributed(), reporter)
-    firsts: dict[tuple[int, int], int] = {}
-    for number, (reader, video, _) in enumerate(np.asarray(clips.anchors).tolist()):
-        firsts.setdefault((reader, video), number)
-    samples = [clips.batch([(0, 0, number)]) for number in list(firsts.values())[:PREVIEWS]]
+    videos = clips.anchors[:, :2]
+    firsts = [0, *(np.flatnonzero((videos[1:] != videos[:-1]).any(axis=1)) + 1).tolist()]
+    samples = [clips.batch([(0, 0, number)]) for number in firsts[:PREVIEWS]]
     return [("/".join(sample["key"][0][:2]), sample) for sample in samples]
 
 

@@ -1,5 +1,6 @@
 """Training: data of a stage, exact resuming, weights passed between stages, and errors."""
 
+import hashlib
 import json
 import re
 import signal
@@ -17,16 +18,18 @@ from helpers.stores import pack_train
 from vsodpipe import models
 from vsodpipe.errors import DataError, UsageError, VsodpipeError, WeightsError
 from vsodpipe.manifest.build import build_manifests, write_manifest
-from vsodpipe.manifest.schema import Source, read_manifest
+from vsodpipe.manifest.schema import Manifest, Source, dump, read_manifest
 from vsodpipe.models import checkpoint, recipe
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.recipe import Optim
+from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store.stored_frames import StoredFrames
 from vsodpipe.stream import lanes, order
 from vsodpipe.stream.loader import Clips
 from vsodpipe.stream.readers import FileReader
+from vsodpipe.train import data_hashes, run_folder, stores
 from vsodpipe.train import loop as train_loop
-from vsodpipe.train import run_folder, stores
 
 
 def losses(run: Path) -> list[float]:
@@ -437,3 +440,29 @@ def test_batch_norm_on_few_lanes_gets_a_warning(source: Source, tmp_path: Path, 
     for network in (torch.nn.BatchNorm2d(1), torch.nn.Conv2d(1, 1, 1)):
         stores.warn_of_narrow_batch_norm(run, network)
     assert [line.endswith("--set data.window=8.") for line in warnings] == [True] * warns
+
+
+@pytest.mark.slow
+def test_training_on_a_store_makes_no_object_for_its_frames(source, tmp_path, monkeypatch):
+    pack_train(source, tmp_path / "t.zarr", size=(32, 32))
+    source = open_source(tmp_path / "t.zarr")
+    monkeypatch.setattr(StoredFrames, "list_rows", None)
+    begun = job(source, tmp_path / "run", "steps_per_epoch=1", "validate.split=train")
+    train_loop.train(begun, Reporter(quiet=True))
+    assert (begun.run / "checkpoints/best.pt").is_file()
+    assert run_folder.read_saved_stages(begun.run, NETWORK, source) == begun.stages
+
+
+def test_a_run_recognises_the_frames_of_its_store(packed):
+    source = open_source(packed)
+    listed = replace(source, manifest=Manifest.model_validate_json(dump(source.manifest)))
+    (split,) = listed.manifest.datasets
+    first, *others = split.videos
+    fewer = (first.model_copy(update={"frames": first.frames[1:]}), *others)
+    changed = replace(listed, manifest=listed.manifest.updated(lambda _: {"videos": fewer}))
+    text = split.model_dump_json(exclude={"root", "store", "files"}, exclude_none=True)
+    by_text = {"training_data_sha256": hashlib.sha256(text.encode()).hexdigest()}
+    by_manifest = {"manifest_sha256": listed.sha256()}
+    for started in (data_hashes.record_hashes(source, stages()), by_text, by_manifest):
+        for data, is_same in ((source, True), (listed, True), (changed, False)):
+            assert data_hashes.has_same_data(started, data, stages(), True) == is_same

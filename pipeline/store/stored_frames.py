@@ -1,0 +1,62 @@
+"""The frames of a stored video as a manifest lists them, without an object for each."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import overload
+
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe.manifest.schema import Frame, FrameColumns
+from vsodpipe.store.frame_names import FrameNames
+
+
+class StoredFrames(FrameColumns):
+    """The frames `names` of a `video`. `present` says for each kind which of them have it."""
+
+    __slots__ = ("_present", "_video", "names")
+
+    def __init__(
+        self, video: str, names: FrameNames, present: Mapping[str, NDArray[np.bool_]]
+    ) -> None:
+        self._video = video
+        self.names = names
+        self._present = present
+
+    def __len__(self) -> int:
+        return len(self.names)
+
+    @overload
+    def __getitem__(self, index: int) -> Frame: ...
+    @overload
+    def __getitem__(self, index: slice) -> tuple[Frame, ...]: ...
+    def __getitem__(self, index: int | slice) -> Frame | tuple[Frame, ...]:
+        if isinstance(index, slice):
+            return tuple(self[position] for position in range(len(self))[index])
+        name = self.names[index]
+        kinds = (kind for kind, flags in self._present.items() if flags[index])
+        return Frame(name=name, **{kind: f"{self._video}/{kind}/{name}.png" for kind in kinds})
+
+    def __iter__(self) -> Iterator[Frame]:
+        return (Frame(**row) for row in self.list_rows())
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Sequence) and tuple(self) == tuple(other)
+
+    def list_names(self) -> list[str]:
+        """See `FrameColumns`."""
+        return list(self.names)
+
+    def list_present(self, kind: str) -> NDArray[np.bool_]:
+        """See `FrameColumns`."""
+        return self._present[kind] if kind in self._present else np.zeros(len(self), bool)
+
+    def list_rows(self) -> list[dict[str, str]]:
+        """See `FrameColumns`."""
+        names = self.list_names()
+        rows = [{"name": name} for name in names]
+        for kind, flags in self._present.items():
+            folder = f"{self._video}/{kind}"
+            for row, name, is_present in zip(rows, names, flags.tolist(), strict=True):
+                if is_present:
+                    row[kind] = f"{folder}/{name}.png"
+        return rows
