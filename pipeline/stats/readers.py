@@ -208,7 +208,7 @@ class StoreReader(DatasetReader):
         """Return the indices of a video's frames in the store."""
         store = self._open()
         number, positions = _locate_video(store, video.name)
-        return store.rows(number, [positions[frame.name] for frame in video.frames])
+        return store.rows(number, [positions[name] for name in video.list_names()])
 
 
 def open_readers(source: Source) -> list[DatasetReader]:
@@ -247,7 +247,7 @@ def read_from_store(store: Store, split: Split) -> DatasetReader:
     videos = []
     for video in split.videos:
         number, positions = _locate_video(store, video.name)
-        if missing := next((f.name for f in video.frames if f.name not in positions), None):
+        if missing := next((name for name in video.list_names() if name not in positions), None):
             raise _make_missing_error(store, f"{video.name}/{missing}")
         videos.append(video.model_copy(update={"size": store.size(number)}))
     flow = FlowChoice()
@@ -280,7 +280,7 @@ def _fits_vectors(video: Video, root: str, folder: str) -> bool:
 
 def _is_consecutive(video: Video, positions: Mapping[str, int]) -> bool:
     """Return whether a video skips frames only at its cuts, given the position of every frame."""
-    steps = np.diff([positions[frame.name] for frame in video.frames])
+    steps = np.diff([positions[name] for name in video.list_names()])
     return set((np.flatnonzero(steps != 1) + 1).tolist()) <= set(video.cuts or ())
 
 

@@ -18,6 +18,7 @@ from vsodpipe.errors import VsodpipeError
 from vsodpipe.io import derived
 from vsodpipe.io.files import write_bytes
 from vsodpipe.io.fingerprints import locate_cache
+from vsodpipe.manifest.schema import Video
 from vsodpipe.runtime import cluster as clusters
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import measure
@@ -69,7 +70,7 @@ class VideoResults:
     def compute_fingerprint(self) -> str:
         """Return a hash of the names, the cuts and the content of all videos."""
         names = [
-            (reader.split.dataset, video.name, video.cuts, [frame.name for frame in video.frames])
+            (reader.split.dataset, video.name, video.cuts, video.list_names())
             for reader, video in self.videos
         ]
         return hashlib.sha256(ascii((names, self._inputs)).encode()).hexdigest()[:16]
@@ -96,7 +97,7 @@ class VideoResults:
                 self._check_unchanged(batch)
                 for number, arrays in zip(batch.numbers, results, strict=True):
                     self._arrays[number] = arrays
-                    is_writable = is_writable and self._save(number, arrays, reporter)
+                    is_writable = is_writable and self.save(number, arrays, reporter)
 
     def _form_batches(self) -> Iterator[_Batch]:
         numbers: list[int] = []
@@ -141,7 +142,7 @@ class VideoResults:
         frames = len(self.videos[number][1].frames)
         return arrays if {len(values) for values in arrays.values()} == {frames} else None
 
-    def _save(self, number: int, arrays: Arrays, reporter: Reporter) -> bool:
+    def save(self, number: int, arrays: Arrays, reporter: Reporter) -> bool:
         """Keep the arrays of a video. Warns and returns False if that is not possible."""
         try:
             for part, record in self._make_records(number).items():
@@ -153,6 +154,21 @@ class VideoResults:
             reporter.warn(f"the statistics are not kept; XDG_CACHE_HOME sets the folder. {error}")
             return False
         return True
+
+
+def keep_part(
+    reader: DatasetReader, video: Video, positions: Sequence[int], reporter: Reporter
+) -> bool:
+    """Keep the thumbnails of some frames of `video` as those of a video, if all are kept.
+
+    Warns and returns False if they cannot be written.
+    """
+    part = video.model_copy(update={"frames": tuple(video.frames[n] for n in positions)})
+    whole, own = (VideoResults([reader.select([v])], frames_only=True) for v in (video, part))
+    if whole.missing or not own.missing:
+        return True
+    (arrays,) = whole.complete(reporter)
+    return own.save(0, {"thumbnails": arrays["thumbnails"][positions]}, reporter)
 
 
 def locate_results() -> Path:

@@ -6,7 +6,8 @@ from vsodpipe.errors import DataError, counted, few
 from vsodpipe.manifest.schema import Manifest, Selection, Source, Video
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import where
-from vsodpipe.stats.table import FrameTable, compute_table
+from vsodpipe.stats.results import keep_part
+from vsodpipe.stats.table import FrameTable, compute_table, list_frames
 
 
 def select_frames(source: Source, expression: where.Expression, reporter: Reporter) -> Manifest:
@@ -15,7 +16,11 @@ def select_frames(source: Source, expression: where.Expression, reporter: Report
     A gap in a video becomes a cut. A dataset that keeps all its frames is not marked as a
     selection. Raises DataError if no frame is left.
     """
-    table = compute_table(source, reporter)
+    knows_cuts = all(v.cuts is not None for s in source.manifest.datasets for v in s.videos)
+    if knows_cuts and not where.needs_measures(expression):
+        table = list_frames(source)
+    else:
+        table = compute_table(source, reporter)
     terms = list(where.evaluate_terms(expression, table))
     reports = [_describe_term(term, table) for term in terms]
     is_selected = np.logical_and.reduce([term.rows for term in terms])
@@ -45,7 +50,17 @@ def select_frames(source: Source, expression: where.Expression, reporter: Report
         selection = Selection(where=expression.text, thresholds=thresholds, of_frames=split.frames)
         selections = split.selections if is_whole else (*(split.selections or ()), selection)
         splits.append(split.model_copy(update={"videos": videos, "selections": selections}))
+    _keep_thumbnails(table, is_selected, reporter)
     return source.manifest.model_copy(update={"datasets": tuple(splits)})
+
+
+def _keep_thumbnails(table: FrameTable, is_selected: where.Rows, reporter: Reporter) -> None:
+    """Keep the thumbnails of videos that lose some frames, so that splitting reads none again."""
+    for number, (reader, video) in enumerate(table.videos):
+        positions = np.flatnonzero(is_selected[table.get_rows(number)])
+        if 0 < len(positions) < len(video.frames):
+            if not keep_part(reader, video, positions.tolist(), reporter):
+                return
 
 
 def _select_in_video(
@@ -56,8 +71,11 @@ def _select_in_video(
     if not len(positions):
         return None
     cuts = tuple((1 + np.flatnonzero((np.diff(positions) > 1) | is_cut[positions[1:]])).tolist())
-    frames = tuple(video.frames[position] for position in positions)
-    names = {frame.name for frame in frames}
+    frames = video.frames
+    if len(positions) < len(frames):
+        frames = tuple(frames[position] for position in positions.tolist())
+    all_names = video.list_names()
+    names = {all_names[position] for position in positions.tolist()}
     knows_ends = marks_ends or video.ends is not None
     ends = tuple(name for name in video.list_ends() if name in names) if knows_ends else None
     return video.model_copy(update={"frames": frames, "cuts": cuts, "ends": ends})

@@ -79,7 +79,7 @@ class FrameTable:
             pairs = zip(self.originals.tolist(), self.video_of_row.tolist(), strict=True)
             return ["" if first < 0 else self.name_video(first, video) for first, video in pairs]
         if column == "frame":
-            return [frame.name for _, video in self.videos for frame in video.frames]
+            return [name for _, video in self.videos for name in video.list_names()]
         names = [r.split.dataset if column == "dataset" else v.name for r, v in self.videos]
         return [names[video] for video in self.video_of_row.tolist()]
 
@@ -126,6 +126,16 @@ def compute_table(
         new = f", measuring {len(results.missing)} more" if results.missing else ""
         reporter.say(f"reusing the statistics of {counted(reused, 'video')}{new}")
     return assemble_table(results, results.complete(reporter, cluster))
+
+
+def list_frames(source: Source) -> FrameTable:
+    """Return a table with only the names and the listed cuts, for which no frame is read."""
+    videos = [(reader, video) for reader in open_readers(source) for video in reader.split.videos]
+    offsets = np.cumsum([0, *(len(video.frames) for _, video in videos)])
+    is_cut = np.zeros(offsets[-1], bool)
+    for start, (_, video) in zip(offsets, videos, strict=False):
+        is_cut[start + np.array(video.cuts or (), np.int64)] = True
+    return FrameTable(videos, offsets, {"cut": is_cut}, np.full(offsets[-1], -1), (), 0)
 
 
 def assemble_table(results: VideoResults, arrays: Sequence[Arrays]) -> FrameTable:

@@ -222,6 +222,18 @@ def evaluate_terms(expression: Expression, table: FrameTable) -> Iterator[TermRe
         yield TermResult(text, rows, evaluator.undefined, evaluator.thresholds)
 
 
+def needs_measures(expression: Expression) -> bool:
+    """Return whether an expression has a column besides the names of dataset, video and frame."""
+
+    def is_measured(condition: _Condition) -> bool:
+        if isinstance(condition, _Combination):
+            return any(map(is_measured, condition.parts))
+        columns = (side.value for side in (condition.left, condition.right) if side.is_column)
+        return not set(columns) <= {"dataset", "video", "frame"}
+
+    return any(is_measured(condition) for _, condition in expression.terms)
+
+
 def enclose_term(text: str, condition: _Condition) -> str:
     """Return the text of a term in a form that `and` can join with others."""
     is_choice = isinstance(condition, _Combination) and condition.kind == "or"

@@ -80,3 +80,20 @@ def test_stats_and_an_update_read_many_short_videos_with_few_requests(vsodpipe, 
     assert rounds == [2, 3], "all videos have the same masks, which are read once"
     assert vsodpipe(*pack, "anew.zarr")[0] == 0
     assert read_store(URL) == read_store("anew.zarr")
+
+
+@pytest.mark.slow
+def test_selecting_and_splitting_after_stats_read_no_frame(vsodpipe, rounds):
+    for number in range(3):
+        write_file(f"raw/{number}.mp4", render_shot(number, 4, SIZE))
+    assert vsodpipe("pack", "raw", "--out", URL)[0] == 0
+    assert vsodpipe("stats", URL)[0] == 0
+    rounds.clear()
+    where = ("--where", "brightness > 0 and frame != 2")
+    for words in (
+        (URL, *where, "--hold-out", "0.3", "--name", "split"),
+        (URL, "--where", "frame > 0", "--name", "later"),
+        ("manifests/later.json", "--hold-out", "0.3", "--name", "later_split"),
+    ):
+        code, _, err = vsodpipe("manifest", *words)
+        assert code == 0 and not rounds, err
