@@ -61,9 +61,10 @@ class OutputFolder:
         The names include the subfolder. In a bucket, a thousand files cost one request.
         """
         if folder := self._local_folder:
+            start = len(os.path.join(folder, ""))
             return sorted(
-                Path(parent, name).relative_to(folder).as_posix()
-                for parent, _, names in os.walk(folder / subfolder)
+                os.path.join(parent, name)[start:].replace(os.sep, "/")
+                for parent, _, names in os.walk(os.path.join(folder, subfolder))
                 for name in names
             )
         urls = remote_listing.list_tree(remote.join_url(self.url, subfolder))
@@ -80,8 +81,8 @@ class OutputFolder:
     def measure_files(self) -> dict[str, int | None]:
         """Return the size in bytes of each file in all subfolders, None if it is not known."""
         if folder := self._local_folder:
-            paths = {name: folder / name for name in self.list_files()}
-            return {name: path.stat().st_size for name, path in paths.items() if path.exists()}
+            paths = {name: os.path.join(folder, name) for name in self.list_files()}
+            return {name: os.path.getsize(p) for name, p in paths.items() if os.path.exists(p)}
         statuses = remote_listing.list_tree(self.url).items()
         return {self._name_file(url): status.size if status else None for url, status in statuses}
 
@@ -96,9 +97,12 @@ class OutputFolder:
     def remove_empty_folders(self) -> None:
         """Delete the empty folders below a local one, which zarr would take for broken arrays."""
         if root := self._local_folder:
-            for folder, _, _ in os.walk(root, topdown=False):
-                if Path(folder) != root and not os.listdir(folder):
-                    os.rmdir(folder)
+            removed = set()
+            for folder, subfolders, names in os.walk(root, topdown=False):
+                if not names and all(os.path.join(folder, name) in removed for name in subfolders):
+                    if Path(folder) != root:
+                        os.rmdir(folder)
+                        removed.add(folder)
 
     def move(self, name: str, target: str) -> None:
         """Replace the file `target` with the file `name`."""

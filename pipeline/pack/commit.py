@@ -55,7 +55,8 @@ def commit_store(commit: Commit) -> None:
     stored = commit.stored
     old = Store(stored.url, allow_damage=True) if stored.layout.videos and stored.occupied else None
     notes = _collect_notes(journal, layout, stored, old)
-    attributes, tables = metadata.describe_store(layout, commit.provenance, notes)
+    stored_rows = {} if old is None else _slice_unchanged(old, stored.layout, layout)
+    attributes, tables = metadata.describe_store(layout, commit.provenance, notes, stored_rows)
     if layout.settings.container == "hdf5":
         folder = Path(output.url)
         hdf5_format.assemble(folder / HDF5_FILE, attributes, tables, folder)
@@ -114,13 +115,25 @@ def abandon_work(journal: PackJournal, attributes: Mapping[str, Any]) -> None:
     journal.discard([name for name in files if _is_shard_file(name) and name not in shards])
 
 
+def _slice_unchanged(
+    store: Store, old: ShardLayout[Any], new: ShardLayout[Any]
+) -> dict[str, schema.Tables]:
+    """Return the rows in the tables of `store` of each video that both layouts have."""
+    videos = {video.name: video for video in new.videos}
+    return {
+        video.name: store.slice_tables(number)
+        for number, video in enumerate(old.videos)
+        if videos.get(video.name) == video
+    }
+
+
 def _is_appended(old: ShardLayout[Any], new: ShardLayout[Any]) -> bool:
     """Return whether `new` has all frames and arrays of `old` in the same places."""
     paths = {group.path for group, _ in new.groups}
     if old.arrays != new.arrays or any(group.path not in paths for group, _ in old.groups):
         return False
     return len(old.videos) <= len(new.videos) and all(
-        before.hash_arrays(old.settings) == after.hash_arrays(new.settings)
+        before is after or before.hash_arrays(old.settings) == after.hash_arrays(new.settings)
         for before, after in zip(old.videos, new.videos, strict=False)
     )
 

@@ -95,7 +95,7 @@ def _report_result(
     if plan.manifest is not None:
         return summary.summarize_result(result, None, reporter)
     file = None
-    line = f"no manifest, as it has over {manifest.MAX_FRAMES} frames: use VideoDataset"
+    line = f"no manifest, as it has over {manifest.MAX_FRAMES} frames: name the store itself"
     if result.frames <= manifest.MAX_FRAMES:
         file = manifest.write_manifest(result.path)
         line = f"wrote {file}"

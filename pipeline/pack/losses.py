@@ -1,5 +1,6 @@
 """Nothing that a store holds is lost without being asked for."""
 
+import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from fnmatch import fnmatchcase
@@ -41,6 +42,23 @@ class Removal:
                 f"--remove {pattern}: {store} has no such video.{similar(pattern, names)} It has "
                 f"{few(names) or 'none'}."
             )
+
+
+def describe_rewrite(
+    store: str, attributes: Mapping[str, Any], removed: Sequence[str], frames: int
+) -> str:
+    """Return a note that removing videos writes `frames` again, and how to do without."""
+    groups = attributes["groups"]
+    size = sum(sum(sizes) for group in groups for sizes in group["bytes"].values())
+    total = sum(group["frames"] for group in groups)
+    where = " and ".join(f"video != {name!r}" for name in removed[:MAX_NAMED_VIDEOS])
+    command = shell("vsodpipe", "manifest", store, "--where", where, "--name", "selection")
+    some = f" (for the first {MAX_NAMED_VIDEOS})" if len(removed) > MAX_NAMED_VIDEOS else ""
+    return (
+        f"{store}: --remove writes {frames} of {counted(total, 'frame')} again, about "
+        f"{math.ceil(size * frames / total / 1e6)} MB. A manifest leaves videos out without "
+        f"copying any{some}: {command}"
+    )
 
 
 def list_stored_names(attributes: Mapping[str, Any]) -> list[str]:

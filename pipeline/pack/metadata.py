@@ -4,11 +4,11 @@ import hashlib
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict
+from itertools import pairwise
 from typing import Any
 
 import cv2
 import numpy as np
-from numpy.typing import NDArray
 
 from vsodpipe import __version__
 from vsodpipe.datasets import frame_names
@@ -24,10 +24,16 @@ NOT_CONTENT = ("packed_from", "created_with")
 
 
 def describe_store(
-    layout: ShardLayout[Any], provenance: Provenance, notes: Iterable[Note]
+    layout: ShardLayout[Any],
+    provenance: Provenance,
+    notes: Iterable[Note],
+    stored_rows: Mapping[str, schema.Tables],
 ) -> tuple[dict[str, Any], schema.Tables]:
-    """Return attributes and tables; `notes` are those of all shards, group by group."""
-    tables = _tabulate_videos(layout)
+    """Return attributes and tables; `notes` are those of all shards, group by group.
+
+    `stored_rows` has the result of `Store.slice_tables` for the videos that stay as they are.
+    """
+    tables = _tabulate_videos(layout, stored_rows)
     groups = []
     remaining = iter(notes)
     offsets = layout.offsets
@@ -116,30 +122,39 @@ def _number_frames(names: Sequence[str]) -> list[int]:
     return [numbers[name] for name in names]
 
 
-def _tabulate_videos(layout: ShardLayout[Any]) -> schema.Tables:
-    """Return the tables of the videos, with the frames of one video in memory at a time."""
+def _tabulate_videos(
+    layout: ShardLayout[Any], stored_rows: Mapping[str, schema.Tables]
+) -> schema.Tables:
+    """Return the tables of the videos, with objects for the frames of one video at a time."""
     videos: Sequence[PackVideo] = layout.videos
-    sizes = [video.size for video in videos]
-    encoded_names = []
-    columns: dict[str, list[NDArray[Any]]] = {}
-    has_cuts = any(video.cuts is not None for video in videos)
-    for video in videos:
-        names = list(video.list_names())
-        encoded_names.append(flow_raw.encode_names(names))
-        cut = np.zeros(video.count, bool)
-        cut[list(video.cuts or ())] = True
-        rows = {f"has_{a}": np.zeros(video.count, bool) for a in layout.arrays if a != "img"}
-        for array in video.hash_arrays(layout.settings).keys() - {"img"}:
-            rows[f"has_{array}"][:] = video.list_present(array)
-        rows |= {"source_frame": np.array(_number_frames(names)).astype(np.int32)}
-        for name, values in {**rows, "cut": cut}.items():
-            columns.setdefault(name, []).append(values)
-    offsets = np.cumsum([0, *map(len, encoded_names)], dtype=np.int64)
-    frame_name = np.zeros((offsets[-1], max(part.shape[1] for part in encoded_names)), np.uint8)
-    for start, part in zip(offsets, encoded_names, strict=False):
-        frame_name[start : start + len(part), : part.shape[1]] = part
-    tables = {name: np.concatenate(parts) for name, parts in columns.items()}
-    if not has_cuts:
-        del tables["cut"]
-    tables |= {"video_offset": offsets, "video_size": np.array(sizes, np.int32)}
-    return {**tables, "frame_name": frame_name}
+    parts = [stored_rows.get(video.name) or _tabulate_frames(video, layout) for video in videos]
+    count = layout.offsets[-1]
+    width = max(part["frame_name"].shape[1] for part in parts)
+    tables = {f"has_{array}": np.zeros(count, bool) for array in layout.arrays if array != "img"}
+    tables["source_frame"] = np.zeros(count, np.int32)
+    names = np.zeros((count, width), np.uint8)
+    cut = np.zeros(count, bool)
+    for video, part, (start, stop) in zip(videos, parts, pairwise(layout.offsets), strict=True):
+        for name in tables.keys() & part.keys():
+            tables[name][start:stop] = part[name]
+        names[start:stop, : part["frame_name"].shape[1]] = part["frame_name"]
+        for frame in video.cuts or ():
+            cut[start + frame] = True
+    while not names[:, -1].any():  # the longest names were those of a video that is gone
+        names = names[:, :-1]
+    if any(video.cuts is not None for video in videos):
+        tables["cut"] = cut
+    tables["video_offset"] = np.array(layout.offsets, np.int64)
+    tables["video_size"] = np.array([video.size for video in videos], np.int32)
+    return {**tables, "frame_name": np.ascontiguousarray(names)}
+
+
+def _tabulate_frames(video: PackVideo, layout: ShardLayout[Any]) -> schema.Tables:
+    """Return the rows of a video in the tables of names, numbers, and arrays that it has."""
+    names = list(video.list_names())
+    arrays = video.hash_arrays(layout.settings).keys() - {"img"}
+    return {
+        "frame_name": flow_raw.encode_names(names),
+        "source_frame": np.array(_number_frames(names)).astype(np.int32),
+        **{f"has_{array}": np.array(video.list_present(array), bool) for array in arrays},
+    }

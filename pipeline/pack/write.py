@@ -125,6 +125,8 @@ class _StoreUpdate(Generic[V]):
         stored = self._find_damage(stored, listing.is_stored or self._place.output.is_local)
         is_kept = listing.is_stored and not stored.damage.shards
         if not is_kept:
+            if self._request.remove:
+                self._report_rewrite(removed, stored, layout)
             attributes = self._write_store(listing, layout, stored)
         elif any(map(journal_files.is_journal_file, self._files)):  # of an interrupted job
             commit.abandon_work(self._claim_store(), attributes)
@@ -136,6 +138,19 @@ class _StoreUpdate(Generic[V]):
         computed = len(after - before)
         path = self._place.name
         return PackResult(path, attributes, layout, listing, computed, removed, is_kept)
+
+    def _report_rewrite(
+        self, removed: Sequence[str], stored: StoredState[V], layout: ShardLayout[V]
+    ) -> None:
+        """Say how much `--remove` copies, if that is more than the rest of one shard."""
+        names = {video.name for video in stored.layout.videos}
+        shards = [shard for shard in layout.shards if shard.key not in stored.shards]
+        spans = (span for shard in shards for span in shard.spans)
+        frames = sum(s.stop - s.start for s in spans if layout.videos[s.video].name in names)
+        if removed and frames and len(shards) > 1:
+            self._reporter.say(
+                losses.describe_rewrite(self._place.name, self._attributes, removed, frames)
+            )
 
     def _load_stored(self) -> tuple[list[V], StoredState[V]]:
         """Return the videos of the store as far as they are known, and what can be kept of it."""

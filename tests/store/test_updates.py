@@ -17,9 +17,11 @@ from helpers.videos import read_store, render_shot, write_file, write_masks
 from helpers.web import serve_site
 from vsodpipe.errors import DataError
 from vsodpipe.io.output import OutputFolder
+from vsodpipe.manifest.schema import read_manifest
 from vsodpipe.pack import commit
 from vsodpipe.pack.features import encoder_worker
 from vsodpipe.pack.sources import decode, file_rows
+from vsodpipe.stats import measure
 from vsodpipe.store import features
 from vsodpipe.store.reader import Store
 
@@ -333,3 +335,18 @@ def test_a_web_server_that_answers_every_path_has_no_interrupted_update(project,
         project.pack(code=130)
         with pytest.raises(DataError, match="an update was interrupted"):
             Store(url)
+
+
+@pytest.mark.slow
+def test_remove_says_what_it_copies_and_how_to_do_without(vsodpipe, monkeypatch):
+    use_small_shards(monkeypatch)
+    project = Project("videos", "s.zarr", vsodpipe)
+    project.pack("--size", "32x40")
+    shutil.copytree("s.zarr", "copy.zarr")
+    code, _, err = vsodpipe("pack", "s.zarr", "--remove", "a")
+    assert code == 0 and "s.zarr: --remove writes 6 of 11 frames again, about 1 MB." in err
+    command = err.partition("without copying any: ")[2].splitlines()[0]
+    monkeypatch.delattr(measure, "measure_video")
+    assert vsodpipe(*shlex.split(command.replace("s.zarr", "copy.zarr"))[1:])[0] == 0
+    (split,) = read_manifest("manifests/selection.json").manifest.datasets
+    assert [video.name for video in split.videos] == ["b"]

@@ -21,6 +21,7 @@ _SPLIT = re.compile(
 def check_masks(videos: Sequence[ScannedVideo], stored: Sequence[ScannedVideo]) -> None:
     """Raise DataError if two different videos would get the same masks, or one would lose its."""
     before = {video.name: video.labels for video in stored}
+    has_new_masks = any(v.labels.arrays and before.get(v.name) != v.labels for v in videos)
     owners: dict[str, ScannedVideo] = {}
     for video in videos:
         labels = video.labels
@@ -32,6 +33,8 @@ def check_masks(videos: Sequence[ScannedVideo], stored: Sequence[ScannedVideo]) 
                     f"{video.url}: its stored masks would be lost. Name their folder with --masks, "
                     "or first take the video out with --remove."
                 )
+            continue
+        if not has_new_masks:
             continue
         first = str(next(filter(None, labels.list_files()["gt"])))
         owner = owners.setdefault(first, video)

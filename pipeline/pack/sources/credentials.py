@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import Any
 
 from vsodpipe.pack.sources.listing import ListedVideo
-from vsodpipe.pack.sources.scanned import ScannedVideo, compress
+from vsodpipe.pack.sources.scanned import ScannedVideo, compress, inflate
 from vsodpipe.redaction import redact
 
 
@@ -21,6 +21,7 @@ class Credentials:
         self._urls = {redact(url): url for url in urls if "://" in url}
         origins = dict.fromkeys(map(_get_origin, self._urls.values()))
         self._origins = {redact(origin): origin for origin in origins if "@" in origin}
+        self._has_secrets = any(public != url for public, url in self._urls.items())
 
     def restore_url(self, url: str) -> str:
         """Return a stored `url` as this job has it, or with this job's password for its server."""
@@ -32,12 +33,19 @@ class Credentials:
 
     def restore_video(self, video: ScannedVideo) -> ScannedVideo:
         """Return a stored `video` with `restore_url` applied to it and to its masks."""
-        return _map_urls(video, self.restore_url) if self._urls else video
+        is_affected = self._has_secrets or (self._urls and _may_have_secrets(video))
+        return _map_urls(video, self.restore_url) if is_affected else video
 
 
 def redact_video(video: ScannedVideo) -> ScannedVideo:
     """Return `video` without the secrets in its URL and in those of its masks."""
-    return _map_urls(video, redact)
+    return _map_urls(video, redact) if _may_have_secrets(video) else video
+
+
+def _may_have_secrets(video: ScannedVideo) -> bool:
+    """Return whether one of its URLs has a user or a query; this does not look at each mask."""
+    files = inflate(video.labels.files).decode() if video.labels.files else ""
+    return any(sign in text for sign in "@?" for text in (video.url, files))
 
 
 def _get_origin(url: str) -> str:
