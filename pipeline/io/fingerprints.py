@@ -18,6 +18,7 @@ from pathlib import Path
 
 from vsodpipe import environment
 from vsodpipe.io.files import make_read_error
+from vsodpipe.runtime.background import map_ahead
 
 Stamp = list[int]
 """Size, inode, and the modification and status change times in nanoseconds."""
@@ -29,6 +30,8 @@ SETTLE_SECONDS = 2.0
 within that time may leave the same stamp."""
 HASH_THREADS = 4
 """Files that are hashed in parallel."""
+WAITING_FILES = 64
+"""Files that wait for these threads; each takes more memory than a row of a manifest."""
 FILES_PER_BATCH = 10_000
 """Files looked up at once, to bound the memory."""
 
@@ -78,7 +81,8 @@ def _digest_batch(files: Sequence[Path | str]) -> list[str]:
         settled_before = (time.time() - SETTLE_SECONDS) * 1e9
         new: DigestCache = {}
         with ThreadPoolExecutor(HASH_THREADS) as pool:
-            computed = pool.map(_hash_file, [files[number] for number in missing])
+            unread = (files[number] for number in missing)
+            computed = map_ahead(_hash_file, unread, pool, WAITING_FILES)
             for number, digest in zip(missing, computed, strict=True):
                 contents[number] = digest
                 if max(stamps[number][2:]) < settled_before:

@@ -177,12 +177,20 @@ def write_manifest(manifest: schema.Manifest, out: Path, root: Path | str) -> li
 def write_files(manifest: schema.Manifest, out: Path, root: Path | str) -> list[Path]:
     """Do the same as `write_manifest` for a folder that this process has locked."""
     file = out / f"{manifest.name}.json"
+    data = schema.dump(manifest)
+    if len(data) > schema.MAX_BYTES:
+        frames = sum(split.frames for split in manifest.datasets)
+        raise UsageError(
+            f"{file}: {frames} frames are too many for a manifest, which holds "
+            f"{schema.MAX_BYTES // 2**20} MB. Select fewer, or give a store itself to train "
+            "--manifest, and hold out videos with --set validate.split=train."
+        )
     files = row_files(manifest, out)
     for split in (split for split in manifest.datasets if split.dataset in files):
         rows = _format_rows(split, schema.resolve_root(split.root, file) if split.root else root)
         with replace_atomically(files[split.dataset]) as partial, open(partial, "wb") as opened:
             opened.writelines(row.encode(errors="surrogateescape") for row in rows)
-    write_bytes(file, schema.dump(manifest))
+    write_bytes(file, data)
     return [file, *files.values()]
 
 
@@ -269,11 +277,14 @@ def split_of(
     if not files.paths("gt") and (unused := own_masks.find_mask_sources(frame_folder)):
         command = shell("vsodpipe", "import", "--own", "NAME", dataset.root)
         reporter.warn(f"{dataset.name} has no masks; {unused[0]} is not used. To use it: {command}")
-    with schema.valid(f"{dataset.root}", "Rename the files."):
-        split = entry(files, base, catalogue.load_cards(root), reporter, masks_as)
     cuts = {make_name_key(v.name): flow_record.read_cuts(v) or () for v in dataset.videos}
+    names_hash = current.hash_file_names(dataset)
+    place = str(dataset.root)
+    del dataset, flow  # their paths take twice the memory of the entry, which can now reuse it
+    with schema.valid(place, "Rename the files."):
+        split = entry(files, base, catalogue.load_cards(root), reporter, masks_as)
     videos = tuple(inheritance.add_cuts(video, cuts[video.name]) for video in split.videos)
-    split = split.model_copy(update={"videos": videos, "files": current.hash_file_names(dataset)})
+    split = split.model_copy(update={"videos": videos, "files": names_hash})
     if fault := current.find_flow_fault(split, root):
         raise DataError(fault)
     return split

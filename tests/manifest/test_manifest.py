@@ -377,3 +377,10 @@ def test_raw_flow_is_flow_and_leads_to_a_store(
     command = shlex.split(err.split("Next: vsodpipe ")[1])
     assert command[-2:] == ["--data", "datasets"]
     assert vsodpipe(*command)[0] == 0
+
+
+def test_a_manifest_that_could_not_be_read_is_not_written(source, tmp_path, monkeypatch):
+    monkeypatch.setattr("vsodpipe.manifest.schema.MAX_BYTES", 1000)
+    with pytest.raises(UsageError, match="14 frames are too many for a manifest"):
+        write_manifest(source.manifest, tmp_path / "out", source.root)
+    assert not list((tmp_path / "out").glob("*.*"))
