@@ -12,25 +12,32 @@ import json
 import os
 import platform
 import resource
+import shutil
 import statistics
 import subprocess
 import sys
 import tempfile
 import time
 import tracemalloc
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import chdir
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
+from unittest import mock
 
 import large_store
 
 import vsodpipe as vp
+from vsodpipe.io import remote
 from vsodpipe.store.reader import Store
 
 LENGTH = 100
 """Frames of a video."""
 BASELINE_VIDEOS = 64
 """Videos of the store whose costs are subtracted."""
+REQUEST_VIDEOS = 20
+"""Videos of the store whose requests are counted."""
 NETWORK = """
 from torch import nn
 
@@ -102,6 +109,17 @@ def measure_cached_epoch(store: Path) -> Costs:
     return {"s": seconds, "MB": tracemalloc.get_traced_memory()[1] / 1e6}
 
 
+def measure_update(store: Path) -> Costs:
+    """Add a video of eight frames to a copy of the store, and write its manifest."""
+    shutil.copytree(store, store.name, copy_function=os.link)
+    large_store.write_clip(Path("new.mp4"), 8, seed=100)
+    start = time.process_time()
+    vp.commands.pack("new.mp4", out=store.name, quiet=True)
+    costs = {**read_usage(), "s": time.process_time() - start}
+    assert Store(store.name).videos[-1] == "new"
+    return costs
+
+
 class Task(NamedTuple):
     """A row of the table."""
 
@@ -115,6 +133,7 @@ TASKS = {
     "train": Task("`train` of one step", measure_training),
     "held-out": Task("the same with videos held out for validation", measure_held_out),
     "epoch": Task("starting an epoch with a shard cache", measure_cached_epoch),
+    "add": Task("adding a video", measure_update),
 }
 
 
@@ -136,6 +155,36 @@ def measure_store(videos: int, names: list[str], rounds: int) -> dict[str, Costs
         store = Path(work, "clips.zarr")
         large_store.write_large_store(store, videos, LENGTH)
         return {name: run_task(name, store, rounds) for name in names}
+
+
+def count_requests() -> Iterator[str]:
+    """Yield how `stats` and an update read the frames of a store at a URL, whatever its size."""
+    rounds: list[int] = []
+    read_ranges = remote.read_ranges
+
+    def count_round(ranges: list[tuple[str, int | None, int | None]]) -> list[bytes]:
+        if count := sum("/img/" in url or "/gt/" in url for url, _, _ in ranges):
+            rounds.append(count)
+        return read_ranges(ranges)
+
+    with (
+        tempfile.TemporaryDirectory() as work,
+        chdir(work),
+        mock.patch.dict(os.environ, XDG_CACHE_HOME=work),
+        mock.patch.object(remote, "read_ranges", count_round),
+    ):
+        store = Path(work, "clips.zarr")
+        large_store.write_large_store(store, REQUEST_VIDEOS, LENGTH)
+        for title, command in {
+            "`stats`": partial(vp.commands.stats, store.as_uri()),
+            "`--remove` of the first video": partial(
+                vp.commands.pack, store.as_uri(), remove=Store(str(store)).videos[:1]
+            ),
+        }.items():
+            rounds.clear()
+            command(quiet=True)
+            frames = len(Store(str(store))) / sum(rounds)
+            yield f"{title}: a request for {frames:.0f} frames, up to {max(rounds)} at a time"
 
 
 def format_growth(costs: Costs, baseline: Costs, videos: int) -> str:
@@ -167,6 +216,7 @@ def main() -> None:
     header = ["for each million frames", *(f"at {size:g} million" for size in options.millions)]
     for row in (header, ["---", *["---:"] * len(options.millions)], *rows.values()):
         print(f"| {' | '.join(row)} |")
+    print("", *count_requests(), sep="\n")
 
 
 if __name__ == "__main__":

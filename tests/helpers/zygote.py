@@ -363,12 +363,14 @@ class Zygote:
         """Run a command in `number` processes that train together, as `torchrun` starts them."""
         return self.nodes([(options.pop("cwd", self.cwd), argv)] * number, **options)
 
-    def nodes(self, commands: list[tuple[Path, Any]], **options: Any) -> list[Ended]:
+    def nodes(
+        self, commands: list[tuple[Path, Any]], env: dict[str, str] | None = None, **options: Any
+    ) -> list[Ended]:
         """Like `ranks`, with a working directory and the words of a command for each rank."""
         from torch.distributed import TCPStore
 
         store = TCPStore("127.0.0.1", 0, is_master=True, wait_for_workers=False)
-        shared = {"MASTER_ADDR": "127.0.0.1", "MASTER_PORT": str(store.port)}
+        shared = {**(env or {}), "MASTER_ADDR": "127.0.0.1", "MASTER_PORT": str(store.port)}
         shared |= {"TORCHELASTIC_USE_AGENT_STORE": "True", "WORLD_SIZE": str(len(commands))}
         shared |= {"LOCAL_WORLD_SIZE": str(len(commands)), "GROUP_RANK": "0"}
         ranks = [
