@@ -38,7 +38,7 @@ def _encode_compactly(source: Source, split: Split) -> Iterator[bytes]:
 def record_hashes(source: Source, stages: Sequence[Stage]) -> dict[str, Any]:
     """Return the provenance of the data; without a manifest file, stores have no text to hash."""
     hashes = hash_data(source, stages)
-    if source.is_built and any(source.of(split).store for split in source.manifest.datasets):
+    if _is_built_from_stores(source):
         manifest = hashlib.sha256("".join(hashes.values()).encode()).hexdigest()
     else:
         manifest = source.sha256()
@@ -67,10 +67,15 @@ def has_same_data(
     """Return whether `source` has the data that a run `started` with, as far as it matters."""
     keys = ["training_data_sha256", *([] if is_finished else ["validation_data_sha256"])]
     is_compact = bool(started.get(COMPACT))
-    if not is_compact and started.get("manifest_sha256") == source.sha256():
+    has_hash_of_text = not (is_compact and _is_built_from_stores(source))
+    if has_hash_of_text and started.get("manifest_sha256") == source.sha256():
         return True
     hashes = hash_data(source, stages, _encode_compactly if is_compact else _encode_text)
     return all(started.get(key) == hashes[key] for key in keys)
+
+
+def _is_built_from_stores(source: Source) -> bool:
+    return source.is_built and any(source.of(split).store for split in source.manifest.datasets)
 
 
 def _hash_splits(source: Source, splits: Sequence[Split], encode: Encoder) -> str:
