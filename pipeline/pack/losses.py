@@ -56,8 +56,8 @@ def describe_rewrite(
     some = f" (for the first {MAX_NAMED_VIDEOS})" if len(removed) > MAX_NAMED_VIDEOS else ""
     return (
         f"{store}: --remove writes {frames} of {counted(total, 'frame')} again, about "
-        f"{math.ceil(size * frames / total / 1e6)} MB. A manifest leaves videos out without "
-        f"copying any{some}: {command}"
+        f"{math.ceil(size * frames / total / 1e6)} MB. To copy nothing, stop this and leave the "
+        f"videos out of a manifest{some}: {command}"
     )
 
 

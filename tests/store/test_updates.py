@@ -345,7 +345,7 @@ def test_remove_says_what_it_copies_and_how_to_do_without(vsodpipe, monkeypatch)
     shutil.copytree("s.zarr", "copy.zarr")
     code, _, err = vsodpipe("pack", "s.zarr", "--remove", "a")
     assert code == 0 and "s.zarr: --remove writes 6 of 11 frames again, about 1 MB." in err
-    command = err.partition("without copying any: ")[2].splitlines()[0]
+    command = err.partition("out of a manifest: ")[2].splitlines()[0]
     monkeypatch.delattr(measure, "measure_video")
     assert vsodpipe(*shlex.split(command.replace("s.zarr", "copy.zarr"))[1:])[0] == 0
     (split,) = read_manifest("manifests/selection.json").manifest.datasets
