@@ -69,9 +69,9 @@ def add_clip(name: str, video: Video) -> None:
     writer.release()
 
 
-def read_preset(folder: str) -> str | None:
-    """Return the DIS preset of the flow images of a dataset; None if it has none."""
-    for pattern in ("*/FLOW/flow.json", "FLOW/*.flow.json"):
+def read_preset(folder: str, kind: str = "FLOW") -> str | None:
+    """Return the DIS preset of a dataset's flow in the folders `kind`; None if it has none."""
+    for pattern in (f"*/{kind}/flow.json", f"{kind}/*/flow.json", f"{kind}/*.flow.json"):
         for file in sorted(Path(folder).glob(pattern)):
             return json.loads(file.read_text())["settings"]["engine"]["preset"]
     return None

@@ -246,6 +246,8 @@ class Player:
                 is_replaced = is_cut and is_whole_store and is_selection
                 require(not is_replaced, "a part replaces the whole", path)
             expected = self._expect_store(source, stored, options)
+            if expected.preset is None and source.folder and "flow" in Store(path).arrays:
+                expected = replace(expected, preset=footage.read_preset(source.folder, "FLOW_RAW"))
             self.model.stores[path] = replace(
                 compare.compare_store(Store(path), expected, result), folder="", store=path
             )

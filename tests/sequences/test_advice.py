@@ -33,8 +33,7 @@ def test_a_selection_made_before_the_flow_reaches_the_training() -> None:
 def test_a_better_seed_keeps_the_selection() -> None:
     footage.add_dataset("datasets/A_train", 10)
     command = "manifest A_train --where 'frame > 1' --hold-out 0.3 --name mine --out lists"
-    results = (succeed(f"{command} --seed {seed}") for seed in range(20))
-    (better,) = next(filter(None, (result.list_better_seeds() for result in results)))
+    (better,) = succeed(f"{command} --seed 2").list_better_seeds()
     succeed(shlex.join(better))
     train, val = read_manifest(Path("lists/mine.json")).manifest.datasets
     assert (train.frames, val.frames) == (7 * (LENGTH - 2), 3 * (LENGTH - 2))

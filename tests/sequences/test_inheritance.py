@@ -161,6 +161,13 @@ def test_a_dry_run_shows_the_plan_and_writes_nothing() -> None:
     assert succeed(command).value["plan"] == plan
 
 
+def test_the_plan_says_that_flow_images_are_only_rendered() -> None:
+    footage.add_dataset("datasets/A_train", 1)
+    succeed("flow A_train --engine dis --format vectors")
+    assert succeed("pack A_train --size 16 --flow both").names("has no flow images")
+    assert Store(WHOLE).arrays == ("img", "gt", "flow")
+
+
 def test_a_store_is_named_by_its_file() -> None:
     footage.add_dataset("datasets/A_train", 1)
     succeed("pack A_train --size 16 --out datasets/cars.zarr")

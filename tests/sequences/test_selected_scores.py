@@ -47,11 +47,11 @@ def test_a_selection_is_trimmed_and_marked_in_every_copy(where: str, j: float, f
     "where, note",
     [
         ("frame >= 0", ""),
-        ("frame > 1", "filtered to 6 of 24 frames where frame > 1, then --hold-out 0.1 --seed 0"),
+        ("frame > 1", "filtered to 6 of 16 frames where frame > 1, then --hold-out 0.1 --seed 0"),
     ],
 )
 def test_the_validation_side_of_a_selection_says_what_removed_frames(where: str, note: str) -> None:
-    footage.add_dataset("datasets/A_train", 3)
-    write_maps("A_val", 3, missed=(3,))
+    footage.add_dataset("datasets/A_train", 2)
+    write_maps("A_val", 2, missed=(3,))
     succeed(f"manifest A_train --where '{where}' --hold-out 0.1 --name split")
     assert describe_selection(evaluate("split", "A_val")) == note

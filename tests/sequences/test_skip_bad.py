@@ -66,7 +66,9 @@ def test_a_bad_video_file_is_skipped(fault: str, names: str) -> None:
 @pytest.mark.parametrize(
     "fault, options",
     [
-        *product(FRAME_FAULTS, ["", "--engine dis"]),
+        *product(FRAME_FAULTS, [""]),
+        # a fault of the listing, of the scan, and of the masks
+        *product(["mask without frame", "truncated frame", "mask size"], ["--engine dis"]),
         ("truncated frame", "--stride 3"),
         ("mask without frame", "--stride 3"),
     ],

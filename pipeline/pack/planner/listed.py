@@ -146,6 +146,9 @@ def _plan_member(
     elif options.is_dataset:
         warnings += warn_of_cuts(context)
     warnings += _warn_of_decoded_store(place, split, chosen)
+    notes = []
+    if store is None and split.flow is None and chosen.flow == "both":
+        notes.append(f"{split.dataset} has no flow images; readers render them from the vectors")
     origin = f"the files of {split.dataset}" if store is None else store.url
     has_flow = split.flow is not None or chosen.has_vectors
     return PackPlan(
@@ -157,6 +160,7 @@ def _plan_member(
             open_listed_source, split, source.root, chosen, options.skip_bad, unreadable
         ),
         remove=options.remove,
+        notes=notes,
         warnings=warnings,
         manifest=name_manifest(context, source, place, split.flow is not None),
         root=None if "://" in source.root else Path(source.root),
