@@ -246,7 +246,7 @@ def test_a_file_that_vanishes_under_the_job(
     ("name", "words"),
     [
         ("flow", "00000 changed while it was made. Run again."),
-        ("pack", "TINY_train.zarr: ball/img changed while it was made. Run again."),
+        ("pack", "TINY_train.zarr: ball/gt changed while it was made. Run again."),
         ("predict", "RGB_maps: 00000 changed while it was made. Run again."),
     ],
 )
@@ -256,11 +256,10 @@ def test_a_file_that_changes_after_it_was_read(
     """A byte after the end of the image is removed, so the pixels stay the same."""
     world.reset(zygote, COMMANDS[name].after)
     video = "TINY_test/dice" if name == "predict" else "TINY_train/ball"
-    file = world.folder / f"data/{video}/RGB/00000.jpg"
+    # pack would refuse a changed frame at once, as the flow is of the earlier one
+    image = "GT/00000.png" if name == "pack" else "RGB/00000.jpg"
+    file = world.folder / "data" / video / image
     file.write_bytes(file.read_bytes() + b"\0")
-    if name == "pack":  # its flow is of that file
-        world.reset(zygote, COMMANDS[name].after)
-        file.write_bytes(file.read_bytes() + b"\0")
     at = {"flow": 8, "pack": 60, "predict": 26}[name]
     fault = Fault(str(world.folder), at, "shorten", target=str(file))
     ended = zygote.run(*COMMANDS[name].argv, fault=fault)

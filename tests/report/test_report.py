@@ -388,7 +388,7 @@ def test_missing_inputs_give_one_line(vsodpipe: Run, made: Source, tmp_path: Pat
     for call, words in (
         (("none", "--manifest", made.file), "none: no such folder"),
         (("all/good",), "--manifest"),
-        (("all/good", "--manifest", "none.json"), "none.json: cannot be read"),
+        (("all/good", "--manifest", "none.json"), "none.json: no such file"),
         (("all/good", "--manifest", made.file, "--out", "r.pdf"), "ending in .html"),
     ):
         code, out, err = vsodpipe("report", *call)
