@@ -414,7 +414,7 @@ def store(
     """Show the contents of a store, or verify its checksums.
 
     Args:
-        url: Path or URL of a .zarr or .h5 store.
+        url: Name, path or URL of a .zarr or .h5 store.
         check: Verify all checksums, also those of the source files.
         preview: Write a contact sheet of its frames: .jpg or .png.
         data: Data root (default: $VSODPIPE_DATA or ./datasets).
@@ -429,7 +429,7 @@ def unpack(
     """Turn a store back into image files.
 
     Args:
-        url: Path or URL of a .zarr or .h5 store.
+        url: Name, path or URL of a .zarr or .h5 store.
         out: Data root to write to.
         force: Replace existing results.
         quiet: Print warnings and errors only.
