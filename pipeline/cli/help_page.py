@@ -9,7 +9,7 @@ import inspect
 from collections.abc import Iterator, Mapping, Sequence
 from enum import Enum
 from pathlib import Path
-from typing import Any, Literal, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, Literal, get_args, get_origin
 
 from rich.console import Console
 from rich.padding import Padding
@@ -68,7 +68,7 @@ def print_page(command: Any, ctx: Any, usage: str, sections: Mapping[str, Sequen
 
 def describe_parameters(command: Any, ctx: Any) -> dict[str, list[Row]]:
     """Return the rows of the arguments and options by the titles of their sections."""
-    annotations = get_type_hints(command.callback)
+    annotations = read_types(command)
     sections: dict[str, list[Row]] = {"Arguments": [], "Options": []}
     for parameter in command.get_params(ctx):
         if parameter.hidden:
@@ -82,6 +82,19 @@ def describe_parameters(command: Any, ctx: Any) -> dict[str, list[Row]]:
             term = _format_option(parameter, annotation)
         sections.setdefault(title, []).append((term, _describe_parameter(parameter, annotation)))
     return {title: rows for title, rows in sections.items() if rows}
+
+
+def read_types(command: Any) -> dict[str, Any]:
+    """Return the type of each parameter of a command.
+
+    They come from its signature: from Python 3.14 on, typer's wrapper has no `__annotations__`.
+    """
+    parameters = inspect.signature(command.callback, eval_str=True).parameters
+    annotations = {name: parameter.annotation for name, parameter in parameters.items()}
+    return {
+        name: get_args(annotation)[0] if get_origin(annotation) is Annotated else annotation
+        for name, annotation in annotations.items()
+    }
 
 
 def _is_argument(parameter: Any) -> bool:

@@ -6,7 +6,7 @@ those in `LOCAL_TEXTS`.
 
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, get_type_hints
+from typing import Any
 
 from vsodpipe import errors
 from vsodpipe.cli import help_page
@@ -28,7 +28,7 @@ _REMEDIES = {
 
 def refuse_urls(command: Any, values: Mapping[str, Any]) -> None:
     """Raise UsageError if the parsed `values` of `command` have a URL in place of a local path."""
-    types = get_type_hints(command.callback)
+    types = help_page.read_types(command)
     for parameter in command.params:
         is_path = Path in help_page.walk_type(types.get(parameter.name))
         if not is_path and parameter.name not in LOCAL_TEXTS:

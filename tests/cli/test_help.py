@@ -89,3 +89,9 @@ def test_color_works_wherever_colour_does() -> None:
     assert all(option.opts == ["--colour", "--color"] for option in options)
     context = COMMANDS["flow"].make_context("flow", ["clip.mp4", "--color", "video"])
     assert context.params["colour"] == "video"
+
+
+def test_placeholders_and_choices_follow_from_the_types(vsodpipe: Run) -> None:
+    rows = parse_rows(vsodpipe("eval", "--help")[1])
+    assert {"--truth PATH", "--workers N"} < set(rows)
+    assert "Choices: davis16, davsod" in rows["--protocol NAME"]
