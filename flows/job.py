@@ -88,7 +88,7 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
         dataset = flow_video.redirect_flow(dataset, out, has_several_outputs)
     if options.video:  # after --out, so that output paths do not depend on --video
         dataset = select.keep_videos(dataset, options.video)
-    engine, spec = _create_engine(options, reporter)
+    engine, spec = create_job_engine(options, reporter)
     if options.dry_run:
         plan = estimate.estimate_job(dataset, engine, options, force=options.force)
         return Outcome(
@@ -108,11 +108,12 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
 
 def complete_flow(dataset: Dataset, options: JobOptions, reporter: Reporter) -> None:
     """Compute the flow that the videos of `dataset` lack, as a step of another job."""
-    engine, spec = _create_engine(options, reporter)
+    engine, spec = create_job_engine(options, reporter)
     compute_dataset_flow(dataset, engine, options, reporter, where=options.cluster, spec=spec)
 
 
-def _create_engine(options: JobOptions, reporter: Reporter) -> tuple[Engine, EngineSpec | None]:
+def create_job_engine(options: JobOptions, reporter: Reporter) -> tuple[Engine, EngineSpec | None]:
+    """Return the engine of this process, and what workers create theirs from."""
     return create_engine(
         options.engine,
         options.engine_settings,

@@ -8,13 +8,13 @@ from vsodpipe.io import remote
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.pack import damage
 from vsodpipe.pack.journal import PackJournal
-from vsodpipe.pack.sources.originals import Comparison, Originals
+from vsodpipe.pack.sources.originals import Originals, SourceComparison
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 
 
 @dataclass
-class CheckResult(Comparison):
+class CheckResult(SourceComparison):
     """Result of a check."""
 
     chunks: int = 0

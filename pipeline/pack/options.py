@@ -7,7 +7,7 @@ from typing import Any
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import shell
-from vsodpipe.flows import Engine, creation
+from vsodpipe.flows import Engine
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows.engine_options import EngineOptions
 from vsodpipe.flows.workers import EngineSpec
@@ -96,14 +96,7 @@ class PackOptions(EngineOptions):
 
     def create_engine(self, reporter: Reporter) -> tuple[Engine, EngineSpec | None]:
         """Return the engine of this process, and what workers create theirs from."""
-        return creation.create_engine(
-            self.engine,
-            self.engine_settings,
-            device=self.device,
-            cluster=self.cluster,
-            dry_run=self.dry_run,
-            say=reporter.say,
-        )
+        return flow_job.create_job_engine(self.flow_options(), reporter)
 
     def flow_options(self) -> flow_job.JobOptions:
         """Return the options of `vsodpipe flow` for the same engine."""
@@ -112,5 +105,6 @@ class PackOptions(EngineOptions):
             data=self.data,
             cluster=self.cluster,
             device=self.device,
+            dry_run=self.dry_run,
             **self.engine_arguments,
         )

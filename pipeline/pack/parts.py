@@ -58,7 +58,7 @@ def name_store(source: Source, split: Split) -> str:
 
 
 @dataclass(frozen=True)
-class Part:
+class DatasetPart:
     """A part of a dataset that is to be packed."""
 
     name: str
@@ -68,7 +68,7 @@ class Part:
     selections: Sequence[Selection]
 
 
-def protect_whole(url: str, attributes: Mapping[str, Any], part: Part) -> None:
+def protect_whole(url: str, attributes: Mapping[str, Any], part: DatasetPart) -> None:
     """Raise UsageError if `part` is to replace the store of its whole, also with `--force`.
 
     The store at `url`, with these `attributes`, is of the same dataset.

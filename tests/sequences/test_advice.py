@@ -62,6 +62,8 @@ def test_the_advice_for_flow_writes_the_manifest_that_lacks_it(file: str) -> Non
     for command in refuse(export).list_remedies():
         succeed(shlex.join(command))
     succeed(export)
+    (split,) = read_manifest(Path(file)).manifest.datasets
+    assert split.flow is not None and len(split.videos) == (1 if "part" in file else 2)
 
 
 def test_a_missing_manifest_names_the_command_that_writes_it() -> None:

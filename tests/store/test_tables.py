@@ -1,16 +1,13 @@
 """What is kept for each frame of a store stays in arrays, and equals the objects it stands for."""
 
-import base64
 import json
 import pickle
-import zlib
 
 import numpy as np
 import pytest
 
 from vsodpipe.flows.raw import encode_names
 from vsodpipe.manifest import schema
-from vsodpipe.pack.sources import scanned
 from vsodpipe.resolve import stores
 from vsodpipe.store.frame_names import FrameNames
 from vsodpipe.store.reader import Store
@@ -54,10 +51,3 @@ def test_the_manifest_of_a_store_is_valid(packed):
     text = schema.dump(manifest)
     validated = schema.Manifest.model_validate(json.loads(text))
     assert validated.datasets == manifest.datasets and schema.dump(validated) == text
-
-
-def test_compressed_lists_of_any_length_are_read_back():
-    texts = [scanned.compress(list(range(count))) for count in range(20)]
-    assert len({len(text) % 5 for text in texts}) == 4
-    for text in texts:
-        assert scanned.inflate(text) == zlib.decompress(base64.b85decode(text))

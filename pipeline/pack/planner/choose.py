@@ -14,7 +14,7 @@ from vsodpipe.models.recipe import Stage
 from vsodpipe.pack import plan
 from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.plan import PackPlan
-from vsodpipe.pack.planner.context import Context, Place, inspect_place
+from vsodpipe.pack.planner.context import Place, PlanContext, inspect_place
 from vsodpipe.pack.planner.decoded import plan_decoding
 from vsodpipe.pack.planner.engine import choose_engine, follows_flow_files
 from vsodpipe.pack.planner.inherit import (
@@ -48,7 +48,7 @@ def plan_packs(options: PackOptions, stage: Stage | None, reporter: Reporter) ->
 
     Raises UsageError for options that do not fit the source, and DataError for bad data.
     """
-    context = Context(options, stage, reporter)
+    context = PlanContext(options, stage, reporter)
     if options.remove and not options.more and options.out is None:
         if (store := context.find_named_store()) is not None:
             return [_plan_removal(context, store)]
@@ -60,7 +60,7 @@ def plan_packs(options: PackOptions, stage: Stage | None, reporter: Reporter) ->
     return plan_listed(context)
 
 
-def _plan_removal(context: Context, named: Store) -> PackPlan:
+def _plan_removal(context: PlanContext, named: Store) -> PackPlan:
     options = context.options
     plain = PackOptions(
         options.name, remove=options.remove, cluster=options.cluster, data=options.data
@@ -87,7 +87,7 @@ def _plan_removal(context: Context, named: Store) -> PackPlan:
     )
 
 
-def _plan_dataset(context: Context) -> list[PackPlan]:
+def _plan_dataset(context: PlanContext) -> list[PackPlan]:
     """Return the plan for a dataset. Its store keeps the kind of source that it was made of."""
     options = context.options
     suffix = ".h5" if options.container == "hdf5" else ".zarr"
@@ -118,7 +118,7 @@ def _plan_dataset(context: Context) -> list[PackPlan]:
     return [_plan_completed(context, options, files.plan_completion(flow, options.flow_options()))]
 
 
-def _stays_decoded(context: Context, place: Place) -> bool:
+def _stays_decoded(context: PlanContext, place: Place) -> bool:
     stored = place.settings
     if not isinstance(stored, DecodeSettings):
         return False
@@ -139,7 +139,7 @@ def _has_own_content(url: str, settings: DecodeSettings) -> bool:
     return False
 
 
-def _plan_completed(context: Context, options: PackOptions, completion: Completion) -> PackPlan:
+def _plan_completed(context: PlanContext, options: PackOptions, completion: Completion) -> PackPlan:
     """Return the plan for the files of a dataset, once the engine has completed their flow."""
     dataset = context.screened.dataset
     split = _outline_split(dataset)

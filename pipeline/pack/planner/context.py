@@ -22,7 +22,7 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 
 
-class Context:
+class PlanContext:
     """One command. `reporter` gets the progress of reading. Raises UsageError for a bad size."""
 
     def __init__(self, options: PackOptions, stage: Stage | None, reporter: Reporter) -> None:

@@ -14,7 +14,7 @@ from vsodpipe.manifest.schema import MANIFEST_SUFFIXES
 from vsodpipe.pack import for_stage, parts, plan
 from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.plan import PackPlan
-from vsodpipe.pack.planner.context import Context, Place, inspect_place
+from vsodpipe.pack.planner.context import Place, PlanContext, inspect_place
 from vsodpipe.pack.planner.engine import attach_engine, choose_engine, warn_of_engine
 from vsodpipe.pack.planner.inherit import (
     DECODE_KEYS,
@@ -38,7 +38,7 @@ UNPACKED = Path("unpacked")
 """The data root into which a store is advised to be unpacked."""
 
 
-def plan_decoding(context: Context) -> PackPlan:
+def plan_decoding(context: PlanContext) -> PackPlan:
     """Return the plan that decodes videos and computes their flow, without files in between."""
     _check_decoding(context)
     is_dataset = context.options.is_dataset
@@ -93,7 +93,7 @@ def plan_decoding(context: Context) -> PackPlan:
 
 
 def _protect_whole(
-    context: Context, place: Place, list_videos: Callable[[], Sequence[ListedVideo]]
+    context: PlanContext, place: Place, list_videos: Callable[[], Sequence[ListedVideo]]
 ) -> None:
     """Raise UsageError if a selection or some videos of a dataset are to replace its store."""
     options = context.options
@@ -112,18 +112,20 @@ def _protect_whole(
     selections = next(filter(None, marks), ())
     if is_inside or selections:
         frames = sum(len(video.frames) for video in videos)
-        part = parts.Part(few(options.names, 3), [v.name for v in videos], frames, selections)
+        part = parts.DatasetPart(
+            few(options.names, 3), [v.name for v in videos], frames, selections
+        )
         parts.protect_whole(place.url, place.attributes, part)
 
 
-def _list_videos(context: Context) -> list[ListedVideo]:
+def _list_videos(context: PlanContext) -> list[ListedVideo]:
     options = context.options
     if options.is_dataset and options.skip_bad:
         return list(listing.describe_local(context.screened.dataset.videos))
     return listing.find_sources(options.names, context.root, context.reporter, options.skip_bad)
 
 
-def _check_decoding(context: Context) -> None:
+def _check_decoding(context: PlanContext) -> None:
     options = context.options
     for name in () if options.is_dataset else options.names:
         if _is_manifest(name, context.root):
@@ -149,7 +151,7 @@ def _is_manifest(name: str, root: Path) -> bool:
     return (manifest_commands.MANIFESTS / f"{name}.json").is_file()
 
 
-def _make_manifest_error(context: Context, name: str) -> UsageError:
+def _make_manifest_error(context: PlanContext, name: str) -> UsageError:
     """Return the error for a manifest with options that decode, and the way to its flow."""
     options = context.options
     reason = f"{name}: a manifest is packed as it is."
@@ -182,7 +184,7 @@ def _make_store_error(options: PackOptions, store: Store) -> UsageError:
     )
 
 
-def _choose_decoded_place(context: Context, usual: str) -> Place:
+def _choose_decoded_place(context: PlanContext, usual: str) -> Place:
     """Return the `usual` place, or one beside it if what is there does not serve the stage."""
     place = inspect_place(usual)
     if context.stage is None or context.options.out is not None or place.settings is None:
@@ -192,7 +194,7 @@ def _choose_decoded_place(context: Context, usual: str) -> Place:
     return inspect_place(for_stage.name_decoded_store(place.url, context.stage.data))
 
 
-def _name_store(context: Context, list_videos: Callable[[], Sequence[ListedVideo]]) -> str:
+def _name_store(context: PlanContext, list_videos: Callable[[], Sequence[ListedVideo]]) -> str:
     """Return the name of the dataset, the archive, list or only video, or of their folder."""
     options = context.options
     if options.is_dataset:

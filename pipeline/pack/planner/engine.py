@@ -11,7 +11,7 @@ from vsodpipe.flows import workers
 from vsodpipe.flows.engine_options import DEFAULT_ENGINE
 from vsodpipe.pack import plan
 from vsodpipe.pack.options import PackOptions
-from vsodpipe.pack.planner.context import Context
+from vsodpipe.pack.planner.context import PlanContext
 from vsodpipe.pack.sources.settings import DecodeSettings
 from vsodpipe.pack.sources.videos import DecodedSource
 from vsodpipe.runtime.progress import Reporter
@@ -20,7 +20,7 @@ _ADD_ENGINE = "Add --engine, such as dis or raft_large."
 
 
 def choose_engine(
-    context: Context, stored: DecodeSettings | None, url: str
+    context: PlanContext, stored: DecodeSettings | None, url: str
 ) -> tuple[PackOptions, str]:
     """Return the options with an engine, if there is any to inherit, and where it comes from.
 
@@ -50,7 +50,7 @@ def choose_engine(
     return options, ""
 
 
-def follows_flow_files(context: Context, stored: DecodeSettings) -> bool:
+def follows_flow_files(context: PlanContext, stored: DecodeSettings) -> bool:
     """Return whether a store of decoded videos is to get the other flow of its dataset."""
     options = context.options
     if not options.is_dataset or options.engine_arguments:
@@ -79,7 +79,7 @@ def _inherit_engine(
 
 
 def warn_of_engine(
-    context: Context, options: PackOptions, stored: DecodeSettings | None, url: str
+    context: PlanContext, options: PackOptions, stored: DecodeSettings | None, url: str
 ) -> list[str]:
     """Return what the computed flow lacks, or how it differs from the dataset's files."""
     if options.engine is None:

@@ -9,7 +9,7 @@ from typing import Any
 from vsodpipe.errors import UsageError
 from vsodpipe.pack import for_stage, plan
 from vsodpipe.pack.plan import Setting
-from vsodpipe.pack.planner.context import Context, Place
+from vsodpipe.pack.planner.context import Place, PlanContext
 from vsodpipe.pack.settings import PackSettings
 from vsodpipe.pack.sources.settings import DecodeSettings, parse_settings
 from vsodpipe.store import schema
@@ -20,7 +20,10 @@ DECODE_KEYS = ("occlusion", "stride", "fps")
 
 
 def choose_file_settings(
-    context: Context, place: Place, of_source: Mapping[str, Any], has_vectors: Callable[[], bool]
+    context: PlanContext,
+    place: Place,
+    of_source: Mapping[str, Any],
+    has_vectors: Callable[[], bool],
 ) -> dict[str, Setting]:
     """Return the settings for listed files; `has_vectors` tells whether there are any to store."""
     stored = {} if place.settings is None else plan.list_stored(place.settings)
@@ -30,7 +33,7 @@ def choose_file_settings(
     return choose_settings(context, place, defaults, of_source, stored, has_vectors)
 
 
-def choose_copy_settings(context: Context, place: Place, store: Store) -> dict[str, Setting]:
+def choose_copy_settings(context: PlanContext, place: Place, store: Store) -> dict[str, Setting]:
     """Return the settings for a copy of `store`."""
     inherited = plan.list_stored(parse_settings(store.attributes, store.url))
     has_vectors = "flow" in store.arrays
@@ -49,7 +52,7 @@ def choose_copy_settings(context: Context, place: Place, store: Store) -> dict[s
 
 
 def choose_settings(
-    context: Context,
+    context: PlanContext,
     place: Place,
     defaults: Mapping[str, Any],
     of_source: Mapping[str, Any],
@@ -74,7 +77,7 @@ def choose_settings(
     return settings
 
 
-def serves_stage(context: Context, stored: PackSettings) -> bool:
+def serves_stage(context: PlanContext, stored: PackSettings) -> bool:
     """Return whether a store with these settings has what the stage of `--for` reads."""
     assert context.stage is not None
     wanted = for_stage.choose_options(context.stage.data)
@@ -82,7 +85,7 @@ def serves_stage(context: Context, stored: PackSettings) -> bool:
     return stored.size == wanted.size and (wanted.flow == "picture" or stored.flow != "picture")
 
 
-def check_settings(context: Context, settings: PackSettings) -> PackSettings:
+def check_settings(context: PlanContext, settings: PackSettings) -> PackSettings:
     """Return `settings`. Raises UsageError unless they have vectors for a `--flow-error`."""
     if context.options.flow_error is not None and settings.compression != "video":
         raise UsageError("--flow-error is for --compression video. Add that, or remove it.")

@@ -14,7 +14,7 @@ from vsodpipe.manifest.layouts.read import is_single_dataset
 from vsodpipe.manifest.schema import Manifest, Source, Split
 from vsodpipe.pack import destination, for_stage, losses, parts, plan
 from vsodpipe.pack.plan import PackPlan
-from vsodpipe.pack.planner.context import Context, Place, inspect_place
+from vsodpipe.pack.planner.context import Place, PlanContext, inspect_place
 from vsodpipe.pack.planner.engine import make_device_error
 from vsodpipe.pack.planner.inherit import (
     DECODE_KEYS,
@@ -32,7 +32,7 @@ from vsodpipe.pack.sources.settings import DecodeSettings
 from vsodpipe.resolve import names, stores
 
 
-def plan_listed(context: Context) -> list[PackPlan]:
+def plan_listed(context: PlanContext) -> list[PackPlan]:
     """Return a plan for each dataset that is named."""
     options = context.options
     if options.device != "auto" and context.stage is None:
@@ -43,7 +43,9 @@ def plan_listed(context: Context) -> list[PackPlan]:
         members = [member for member in members if any(member[1] is s for s in training)]
     if options.out and len(members) > 1:
         raise UsageError(
-            f"--out: {options.name} has {len(members)} datasets. Pack them one by one."
+            f"--out names one store, but {options.name} has {len(members)} datasets: "
+            f"{few([split.dataset for _, split, _ in members])}. Pack them one by one; to select "
+            "one from a manifest, use vsodpipe manifest with --split and --name."
         )
     plans = [_plan_member(context, *member) for member in members]
     if options.remove and len(members) > 1:
@@ -52,7 +54,7 @@ def plan_listed(context: Context) -> list[PackPlan]:
 
 
 def _assign_removals(
-    context: Context, plans: Sequence[PackPlan], splits: Sequence[Split]
+    context: PlanContext, plans: Sequence[PackPlan], splits: Sequence[Split]
 ) -> list[PackPlan]:
     """Return `plans`, each with those patterns of `--remove` that match one of its videos."""
     patterns = context.options.remove
@@ -69,7 +71,7 @@ def _assign_removals(
     return assigned
 
 
-def _list_members(context: Context) -> list[tuple[Source, Split, dict[str, BadVideo]]]:
+def _list_members(context: PlanContext) -> list[tuple[Source, Split, dict[str, BadVideo]]]:
     """Return each dataset that is named, without the bad videos that cannot be listed."""
     options = context.options
     if options.skip_bad and (folders := _list_folders(context)):
@@ -88,7 +90,7 @@ def _list_members(context: Context) -> list[tuple[Source, Split, dict[str, BadVi
     return members
 
 
-def _list_folders(context: Context) -> list[Path]:
+def _list_folders(context: PlanContext) -> list[Path]:
     """Return the folders that are named, if each is a dataset: one, or the splits of a group."""
     name = context.options.name
     if context.options.is_dataset:
@@ -104,7 +106,7 @@ def _list_folders(context: Context) -> list[Path]:
     return [path] if path.is_dir() and is_single_dataset(path, context.root) else []
 
 
-def _open_folder(context: Context, folder: Path) -> tuple[Source, Split, dict[str, BadVideo]]:
+def _open_folder(context: PlanContext, folder: Path) -> tuple[Source, Split, dict[str, BadVideo]]:
     options = context.options
     screened = context.screen_folder(folder.name, folder.parent)
     files = DatasetFlow(screened.dataset)
@@ -125,7 +127,7 @@ def wrap_split(split: Split, root: Path, name: str) -> Source:
 
 
 def _plan_member(
-    context: Context, source: Source, split: Split, unreadable: dict[str, BadVideo]
+    context: PlanContext, source: Source, split: Split, unreadable: dict[str, BadVideo]
 ) -> PackPlan:
     options = context.options
     has_vectors = partial(has_vector_files, split, source.root)
@@ -186,7 +188,7 @@ def _warn_of_decoded_store(place: Place, split: Split, chosen: PackSettings) -> 
 
 
 def choose_target(
-    context: Context, source: Source, split: Split, has_vectors: Callable[[], bool]
+    context: PlanContext, source: Source, split: Split, has_vectors: Callable[[], bool]
 ) -> str:
     """Return the path or URL of the store of a dataset."""
     options = context.options
@@ -207,18 +209,18 @@ def choose_target(
     return url
 
 
-def _protect_whole(context: Context, source: Source, split: Split, place: Place) -> None:
+def _protect_whole(context: PlanContext, source: Source, split: Split, place: Place) -> None:
     """Raise UsageError if a part is to go into the store of its whole, also with `--force`."""
     if place.attributes.get("dataset") != split.original_name:
         return
     # a store or folder that was made from a selection is all there, and yet a part
     if split.selections or split.origin or parts.is_part(source, split):
         videos = [video.name for video in split.videos]
-        part = parts.Part(context.options.name, videos, split.frames, split.selections or ())
+        part = parts.DatasetPart(context.options.name, videos, split.frames, split.selections or ())
         parts.protect_whole(place.url, place.attributes, part)
 
 
-def warn_of_cuts(context: Context) -> list[str]:
+def warn_of_cuts(context: PlanContext) -> list[str]:
     """Return a warning if the flow files of the dataset cross cuts."""
     options = context.options
     files = context.flow_files
@@ -232,7 +234,7 @@ def warn_of_cuts(context: Context) -> list[str]:
     return [f"clips will not span the cuts of {few(with_cuts)}, but their flow files do.{remedy}"]
 
 
-def name_manifest(context: Context, source: Source, place: Place, has_flow: bool) -> str:
+def name_manifest(context: PlanContext, source: Source, place: Place, has_flow: bool) -> str:
     """Return what `--manifest` takes for the files that are packed."""
     options = context.options
     if options.out is not None or not (context.stage or has_flow):

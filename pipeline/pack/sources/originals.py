@@ -26,7 +26,7 @@ FrameSources = Mapping[str, Sequence[file_rows.FrameFile]]
 
 
 @dataclass
-class Comparison:
+class SourceComparison:
     """What comparing a store with its sources has found so far."""
 
     sources: int = 0
@@ -51,7 +51,7 @@ class Originals:
         else:
             self._files = _find_file_source(store, root, reporter)
 
-    def compare_video(self, number: int, result: Comparison) -> None:
+    def compare_video(self, number: int, result: SourceComparison) -> None:
         """Compare the sources of a video of the store with their checksums."""
         store = self._store
         name = store.videos[number]
@@ -94,7 +94,7 @@ def read_record(store: Store) -> derived.Record:
 
 
 def _compare_frame_sources(
-    store: Store, video: int, files: FrameSources, result: Comparison
+    store: Store, video: int, files: FrameSources, result: SourceComparison
 ) -> None:
     """Compare the checksums of the source `files` of a video with those in the store."""
     vectors = file_rows.VectorFiles(files.get("flow", ()))
@@ -114,7 +114,7 @@ def _compare_frame_sources(
                 result.faults.append(f"{place}: {array} has changed since packing.")
 
 
-def _compare_video(video: ScannedVideo, result: Comparison) -> FrameSources:
+def _compare_video(video: ScannedVideo, result: SourceComparison) -> FrameSources:
     """Compare the file or the frames of a decoded video; return its labels on this machine."""
     frames = [file for _, file in decompress(video.frames.files)] if video.frames.files else []
     try:

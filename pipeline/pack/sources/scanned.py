@@ -8,15 +8,10 @@ from dataclasses import dataclass
 from itertools import accumulate
 from typing import Any
 
-import numpy as np
 from pydantic import TypeAdapter
 
 from vsodpipe.io.video_index import SeekPoint
 from vsodpipe.pack.settings import PackSettings, Size
-
-_BASE85_DIGITS = b"".join(base64.b85encode(bytes([0, 0, 0, value]))[-1:] for value in range(85))
-_BASE85_VALUES = bytes.maketrans(_BASE85_DIGITS, bytes(range(85)))
-_BASE85_POWERS = 85 ** np.arange(4, -1, -1, dtype=np.int64)
 
 
 def compress(values: Any) -> str:
@@ -30,14 +25,8 @@ def decompress(text: str) -> Any:
 
 
 def inflate(text: str) -> bytes:
-    """Return the JSON of the values that `compress` was given.
-
-    `base64.b85decode` would take five times as long, which an update pays for each stored video.
-    """
-    padding = -len(text) % len(_BASE85_POWERS)
-    digits = np.frombuffer((text + "~" * padding).encode().translate(_BASE85_VALUES), np.uint8)
-    words = digits.reshape(-1, len(_BASE85_POWERS)) @ _BASE85_POWERS
-    return zlib.decompress(words.astype(">u4").tobytes()[: -padding or None])
+    """Return the JSON of the values that `compress` was given."""
+    return zlib.decompress(base64.b85decode(text))
 
 
 def compress_numbers(numbers: Sequence[int]) -> str:
