@@ -47,6 +47,17 @@ def test_maps_get_a_folder_of_their_own(settings: Settings, name: str, inside: s
     assert f"--out={settings.runs}/mine" in requests.build_command_line(job, settings)
 
 
+def test_shipped_weights_are_named_as_in_a_shell(settings: Settings) -> None:
+    def confine(kind, **arguments):
+        return requests.validate_request(kind, arguments, settings).values["checkpoint"]
+
+    named = ["motion", "mine=objects"]
+    assert confine("predict", names=["a"], checkpoint=named) == named
+    assert confine("test", model="motion", manifest="a.json", checkpoint="motion") == "motion"
+    (settings.runs / "motion").mkdir(parents=True)
+    assert confine("predict", names=["a"], checkpoint=["motion"]) == [f"{settings.runs}/motion"]
+
+
 def test_results_are_at_urls(settings: Settings) -> None:
     maps, overlay = settings.runs / "p" / "a b_maps", settings.runs / "p" / "a b.vsod.mp4"
     for file in (overlay, maps / "0.png", maps / ".drafts" / "1.png", settings.data / "x"):

@@ -10,6 +10,7 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum
+from importlib import resources
 from pathlib import Path
 from typing import Any
 
@@ -30,8 +31,9 @@ class Rule(Enum):
     MANIFEST = "a manifest, such as manifests/davis.json"
     RUN = "a path inside the folder of runs"
     FILE = "a path inside the folder of runs or the data root"
-    NAMED = "such a path, or NAME=PATH"
-    WORD = "a plain word, or such a path"
+    CHECKPOINT = "such a path, or the name of weights that come with vsodpipe"
+    NAMED = "a checkpoint, or NAME=CHECKPOINT"
+    WORD = "a plain word, or a path inside the folder of runs or the data root"
     NAME = "a name with letters, digits, `_`, `-` and `.`"
     KNOWN = "the name of a network or engine, not a file"  # whose code would run here
     KEYS = "KEY=VALUE, without a path"
@@ -128,18 +130,24 @@ def confine_value(text: Any, rule: Rule, settings: Settings) -> Any:
             return _resolve_inside(text, settings, [settings.manifests])
         case Rule.RUN:
             return _resolve_inside(text, settings, [settings.runs])
-        case Rule.FILE:
+        case Rule.CHECKPOINT if _names_shipped_weights(text, settings):
+            return text
+        case Rule.FILE | Rule.CHECKPOINT:
             return _resolve_inside(text, settings, [settings.runs, settings.data])
         case Rule.NAMED:
             name = _LABEL.match(text)
             start = name.end() if name else 0
-            return text[:start] + _resolve_inside(
-                text[start:], settings, [settings.runs, settings.data]
-            )
+            return text[:start] + confine_value(text[start:], Rule.CHECKPOINT, settings)
         case Rule.WORD if not re.fullmatch(_PATTERNS[Rule.NAME], text) or "." in text:
             return _resolve_inside(text, settings, [settings.runs, settings.data])
         case _:
             return text
+
+
+def _names_shipped_weights(text: str, settings: Settings) -> bool:
+    """Return whether `text` is a name such as `motion`, and no run has it."""
+    files = (resources.files("vsodpipe.models") / "networks").iterdir()
+    return f"{text}.pt" in {file.name for file in files} and not (settings.runs / text).exists()
 
 
 def _names_files(text: str, data: Path) -> bool:
