@@ -20,8 +20,12 @@ const isInScope = (operand) => operand.startsWith("video.") === isByVideo();
 const isSettled = () => shown?.selection?.text === readExpression();
 
 // The expression on the page, if the chosen manifest of this dataset does not have it.
-export const findUnsavedExpression = (dataset, manifest) =>
-  (adopted.dataset === dataset && readExpression() !== findExpression(manifest, dataset) ? readExpression() : "");
+export const findUnsavedExpression = (dataset, manifest) => {
+  const saved = findExpression(manifest, dataset);
+  // a manifest does not record an expression that keeps every frame
+  const keepsAll = isSettled() && shown.selection.frames === shown.stats.frames;
+  return adopted.dataset === dataset && readExpression() !== saved && !(keepsAll && !saved) ? readExpression() : "";
+};
 
 const drawHistograms = () => {
   const visible = [...shown.histograms].filter(([operand]) => isInScope(operand));
