@@ -129,10 +129,10 @@ def describe_outdated(source: Source, datasets: Sequence[str] | None = None) -> 
         source = source.of(split)
         if "://" not in source.root and (datasets is None or split.dataset in datasets):
             if changed := _find_file_changes(source, split):
-                remedy = _format_remedy(source, split)
+                remedy = format_remedy(source, split)
                 return f"{source.file}: {changed} since it was written. {remedy}"
             if encoding := _find_encoding_change(source, split):
-                return f"{source.file}: {encoding}. {_format_remedy(source, split)}"
+                return f"{source.file}: {encoding}. {format_remedy(source, split)}"
             if fault := find_flow_fault(split, source.root, source):
                 return fault
     return None
@@ -198,7 +198,7 @@ def find_flow_fault(split: Split, root: Path | str, source: Source | None = None
         if record["fingerprint"] != split.flow["fingerprint"]:
             actual = flow_record.describe_metadata(record)
             expected = flow_record.describe_metadata(split.flow)
-            remedy = _format_remedy(source, split) if source else "Run vsodpipe manifest."
+            remedy = format_remedy(source, split) if source else "Run vsodpipe manifest."
             return f"{place}: its flow is {actual}, the manifest says {expected}. {remedy}"
         made_from = {} if "made_from" in record else record["source"]
         if not made_from:
@@ -235,7 +235,8 @@ def _locate_dataset(source: Source, split: Split) -> Path:
     return Path(source.root, *([name] if inner is None else parts[: inner + 1]))
 
 
-def _format_remedy(source: Source, split: Split) -> str:
+def format_remedy(source: Source, split: Split) -> str:
+    """Return the advice to write the manifest of `source` again, with the options that it had."""
     if source.manifest.made_by is not None:
         rewrite = manifest_commands.format_rewrite(Path(source.file))
         return f"Run: {rewrite or source.manifest.made_by}"

@@ -52,6 +52,9 @@ MAX_NAME = 255
 MAX_PATH = 4096
 """Maximum length of a path or any other text."""
 
+REWRITE = "Write the manifest again, with the command that made it."
+"""The remedy where its file is not known. A plain `vsodpipe manifest` rewrites no selection."""
+
 _MIN_CHARS_PER_VALUE = 6
 """Minimum characters per JSON value: `[[],[],...` would take forty times its size in memory."""
 _MAX_UNCHECKED_CHARS = 2**20

@@ -25,7 +25,7 @@ from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints
 from vsodpipe.manifest import current, mask_reading
-from vsodpipe.manifest.schema import Manifest, Source, Split, Video, full_path
+from vsodpipe.manifest.schema import REWRITE, Manifest, Source, Split, Video, full_path
 from vsodpipe.pack.sources.file_rows import VectorFiles
 from vsodpipe.pack.sources.files import find_vectors, list_folder_files
 from vsodpipe.store import filesystem
@@ -299,7 +299,7 @@ def _locate_video(store: Store, name: str) -> tuple[int, dict[str, int]]:
 
 
 def _make_missing_error(store: Store, name: str) -> DataError:
-    return DataError(f"{store.url}: has no {name}. Write the manifest again: vsodpipe manifest")
+    return DataError(f"{store.url}: has no {name}. {REWRITE}")
 
 
 @lru_cache(maxsize=2)
@@ -308,7 +308,7 @@ def _open_vectors(folder: Path, _mtime_ns: int) -> VectorFiles:
 
 
 def _check_size(path: object, array: NDArray[Any], video: Video) -> NDArray[Any]:
-    remedy = "Give all files of the video one size, and run vsodpipe manifest."
+    remedy = f"Give all files of the video one size. {REWRITE}"
     images.check_size(path, array.shape[:2], video.size, f"like the video {video.name}", remedy)
     return array
 

@@ -7,7 +7,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.errors import DataError
-from vsodpipe.manifest.schema import Split, Video
+from vsodpipe.manifest.schema import REWRITE, Split, Video
 from vsodpipe.store.frame_names import FrameNames
 from vsodpipe.store.reader import Indices, Store
 from vsodpipe.store.stored_frames import StoredFrames
@@ -34,8 +34,7 @@ def locate_frames(store: Store, split: Split) -> NDArray[np.int64]:
             own = _locate_in_video(store, video_numbers[video.name], video)
         except KeyError as error:
             raise DataError(
-                f"{store.url}: lacks frames of {split.dataset}/{video.name}. Write the manifest "
-                "again with vsodpipe manifest."
+                f"{store.url}: lacks frames of {split.dataset}/{video.name}. {REWRITE}"
             ) from error
         indices[row : row + len(own)] = own
         row += len(own)

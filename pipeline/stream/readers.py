@@ -13,7 +13,7 @@ from vsodpipe.datasets import masks
 from vsodpipe.errors import DataError
 from vsodpipe.flows.files import STEPS
 from vsodpipe.io import images
-from vsodpipe.manifest import mask_reading
+from vsodpipe.manifest import current, mask_reading
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Data
 from vsodpipe.pack import fit
@@ -108,9 +108,13 @@ class FileReader:
         else:
             levels = masks.read_soft_mask(path, self._reading)
             array = levels if soft else (levels > masks.THRESHOLD).view(np.uint8)
-        like = f"as in {self.source.file}"
-        remedy = "Update the manifest: vsodpipe manifest."
-        images.check_size(path, array.shape[:2], self.size(video), like, remedy)
+        if array.shape[:2] != self.size(video):
+            remedy = "Give all files of the video one size."
+            if self.source.local_file:
+                rewrite = current.format_remedy(self.source, self.split)
+                remedy += f" Then write the manifest again. {rewrite}"
+            like = f"as in {self.source.file}"
+            images.check_size(path, array.shape[:2], self.size(video), like, remedy)
         return array
 
 

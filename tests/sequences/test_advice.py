@@ -4,13 +4,14 @@ import re
 import shlex
 from pathlib import Path
 
+import cv2
 import pytest
 
 from sequences import footage
-from sequences.model import LENGTH, Video
+from sequences.model import LENGTH, NATIVE, Video
 from sequences.shell import refuse, succeed
 from vsodpipe import VideoDataset
-from vsodpipe.errors import UsageError
+from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest.schema import read_manifest
 from vsodpipe.store.reader import Store
 
@@ -64,6 +65,19 @@ def test_the_advice_for_flow_writes_the_manifest_that_lacks_it(file: str) -> Non
     succeed(export)
     (split,) = read_manifest(Path(file)).manifest.datasets
     assert split.flow is not None and len(split.videos) == (1 if "part" in file else 2)
+
+
+def test_frames_of_another_size_name_the_command_of_the_selection() -> None:
+    footage.add_dataset("datasets/A_train", 2)
+    succeed("manifest A_train --video v0 --name part")
+    samples = VideoDataset("manifests/part.json", keys=("img",))
+    for file in Path("datasets/A_train/v0").glob("*/*.png"):
+        cv2.imwrite(str(file), cv2.imread(str(file))[:-2])
+    with pytest.raises(DataError, match="Run: vsodpipe manifest") as error:
+        samples[0]
+    succeed(str(error.value).partition("Run: vsodpipe ")[2])
+    samples = VideoDataset("manifests/part.json", keys=("img",))
+    assert len(samples) == LENGTH and samples[0]["img"].shape[-2] == NATIVE[0] - 2
 
 
 def test_a_missing_manifest_names_the_command_that_writes_it() -> None:

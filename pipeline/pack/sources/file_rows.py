@@ -17,6 +17,7 @@ from vsodpipe.flows import raw as flow_raw
 from vsodpipe.flows.files import STEPS, read_flo, read_kitti
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
+from vsodpipe.manifest.schema import REWRITE
 from vsodpipe.pack.rows import Cell, LazyRow, ReadContext, Row, RowReader, resize_frame, scale_flow
 from vsodpipe.pack.settings import Size
 from vsodpipe.pack.sources.scanned import compress, decompress
@@ -79,7 +80,7 @@ class FileRows(RowReader):
             images.decode_image(file, data)  # raises DataError for a damaged file
             return Cell(data, crc)
         image = decode_file(array, data, file, self.reading)
-        remedy = "Update the manifest: vsodpipe manifest."
+        remedy = f"Give all files of the video one size. {REWRITE}"
         images.check_size(file, image.shape[:2], self.native, "as in the manifest", remedy)
         return Cell(resize_frame(image, size, array == "gt"), crc)
 

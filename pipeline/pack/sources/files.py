@@ -23,7 +23,7 @@ from vsodpipe.io import derived
 from vsodpipe.io.derived import Record
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.manifest import current, inheritance, mask_reading
-from vsodpipe.manifest.schema import KINDS, Manifest, Source, Split, Video
+from vsodpipe.manifest.schema import KINDS, REWRITE, Manifest, Source, Split, Video
 from vsodpipe.pack.rows import ReadContext, RowReader
 from vsodpipe.pack.settings import PackSettings, Size
 from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
@@ -397,7 +397,7 @@ def find_vectors(split: Split, root: str) -> VectorFolders:
     videos = {video.name: video for video in catalogue.find(split.original_name, Path(root)).videos}
     names = [video.name for video in split.videos]
     if missing := [name for name in names if name not in videos]:
-        raise DataError(f"{split.dataset}: {missing[0]} is not in {root}. Run vsodpipe manifest.")
+        raise DataError(f"{split.dataset}: {missing[0]} is not in {root}. {REWRITE}")
     for form in VECTOR_FORMATS:
         folders = {name: videos[name].flow_beside(FLOW_FORMATS[form].folder) for name in names}
         records = {name: flow_record.read_metadata(folder) for name, folder in folders.items()}
