@@ -94,7 +94,9 @@ def measure_training(store: Path, *settings: str) -> Costs:
 def measure_held_out(store: Path) -> Costs:
     """The same with eight videos held out, which are evaluated after the step."""
     videos = len(json.loads((store / "zarr.json").read_bytes())["attributes"]["videos"])
-    return measure_training(store, "validate.split=train", f"validate.held_out={8 / videos}")
+    # only the small store would be searched for leaks, and that would be subtracted from the others
+    with mock.patch("vsodpipe.train.leaks.MAX_FRAMES", 0):
+        return measure_training(store, "validate.split=train", f"validate.held_out={8 / videos}")
 
 
 def measure_cached_epoch(store: Path) -> Costs:
