@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 from PIL import Image
 
-from helpers import backbone, write_video
+from helpers import ROOT, backbone, write_video
 from vsodpipe import flows, models, synthetic
 from vsodpipe.datasets import synthetic_dataset
 from vsodpipe.io.video_writer import VideoWriter
@@ -77,6 +77,16 @@ def blocks(text: str) -> Iterator[Block]:
             joined = re.sub(r"\s*\\\n\s*", " ", "\n".join(code))
             yield Block(language, joined, start + 1, comment["not run"], comment["file"])
             comment = {"not run": "", "file": ""}
+
+
+def read_commands(page: str, heading: str, changes: dict[str, str], block: int = 0) -> list[str]:
+    """Return the lines of a block below `heading`, with the words in `changes` replaced."""
+    text = (ROOT / "docs" / page).read_text(encoding="utf-8")
+    code = list(blocks(text.partition(f"# {heading}\n")[2]))[block].text
+    for old, new in changes.items():
+        assert old in code, f"{page}, {heading}: has no {old}"
+        code = code.replace(old, new)
+    return code.splitlines()
 
 
 def small(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -189,6 +199,18 @@ def write_labels(file: Path) -> None:
     file.write_text(json.dumps(labels))
 
 
+def write_network(file: Path) -> None:
+    page = (ROOT / "docs/own_network.md").read_text(encoding="utf-8")
+    file.write_text(next(block.text for block in blocks(page) if block.file == file.name))
+
+
+def write_method(file: Path) -> None:
+    """Write an archive of another method's saliency maps for the test video of DAVIS."""
+    with tempfile.TemporaryDirectory() as scratch:
+        write_clip(3, Path(scratch), "frames/dog", "maps/dog")
+        shutil.make_archive(str(file.with_suffix("")), "zip", Path(scratch, "maps"))
+
+
 MATERIAL = {
     "~/Downloads/DAVIS": write_davis,
     "~/Downloads/DUTS": write_duts,
@@ -199,6 +221,8 @@ MATERIAL = {
     "clips/": write_clips,
     "masks/": write_masks_of_clips,
     "labels.json": write_labels,
+    "my_network.py": write_network,
+    "MATNet.zip": write_method,
 }
 """What a page can ask its reader for -> the function that writes it."""
 

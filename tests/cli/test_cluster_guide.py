@@ -1,0 +1,134 @@
+"""The commands of docs/clusters.md, with tiny videos, a bucket, a dask scheduler and CPU ranks."""
+
+import logging
+import re
+import shlex
+import shutil
+import sys
+from pathlib import Path
+
+import pytest
+from distributed import LocalCluster, Worker
+
+from helpers import guides, write_video
+from helpers.videos import render_shot, write_file, write_masks
+from vsodpipe import VideoDataset, commands, models
+
+s3fs = pytest.importorskip("s3fs", reason="s3fs is not installed (pip install s3fs)")
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore::ResourceWarning"),
+]
+NETWORK = """
+from torch import nn
+
+class Tiny(nn.Conv2d):
+    def __init__(self):
+        super().__init__(3, 1, 1)
+
+    def forward(self, img, flow):
+        return super().forward(img + flow)
+"""
+SHORT = ("--device", "cpu", "--set", "epochs=1", "--set", "batch=2", "--set", "data.size=[32,32]")
+
+
+@pytest.fixture(autouse=True)
+def network(tmp_path, monkeypatch):
+    monkeypatch.setattr(models, "_registered", {})
+    monkeypatch.setattr(sys, "path", [*sys.path])
+    (tmp_path / "my_network.py").write_text(NETWORK)
+
+
+@pytest.fixture
+def on_cluster():
+    """The changes that lead a command to a scheduler on loopback, and to a quick engine."""
+    loopback = {"host": "127.0.0.1", "dashboard_address": "127.0.0.1:0", "protocol": "tcp://"}
+    options = {"processes": False, "silence_logs": logging.CRITICAL, "worker_class": Worker}
+    with LocalCluster(
+        n_workers=1, threads_per_worker=1, memory_limit=0, **loopback, **options
+    ) as cluster:
+        yield {"raft_large": "dis", "tcp://HOST:8786": cluster.scheduler_address}
+
+
+@pytest.fixture
+def run(vsodpipe):
+    """Return a function that runs a line of the page, and returns its stdout."""
+
+    def run_line(line, *more):
+        program, *words = shlex.split(line)
+        code, out, err = vsodpipe(*words, *more)
+        assert (program, code) == ("vsodpipe", 0), err
+        return out
+
+    return run_line
+
+
+def read_commands(heading, changes):
+    return guides.read_commands("clusters.md", heading, changes)
+
+
+def read_training(line):
+    """Return the words that torchrun passes to each rank, for a short training."""
+    words = shlex.split(line)
+    return [*words[words.index("train") :], *SHORT]
+
+
+def write_davis():
+    for seed, video in enumerate(("DAVIS_train/bear", "DAVIS_train/boat", "DAVIS_test/dog")):
+        write_video(Path("datasets", video), seed, 3)
+
+
+def test_ranks_train_on_the_flow_of_local_workers(run, forks, tmp_path):
+    write_davis()
+    run(*read_commands("Flow and packing with dask", {}))
+    commands.flow("DAVIS_test", engine="dis")
+    commands.manifest()
+    changes = {"dbsnet": "my_network.py", "cuda:0,cuda:1": "cpu"}
+    train, test = read_commands("Multi-GPU training with DDP", changes)
+    ranks = forks.ranks(2, *read_training(train), cwd=tmp_path)
+    assert [rank.code for rank in ranks] == [0, 0], ranks
+    run(test)
+    assert len(list(Path("runs/first/maps/DAVIS_test/dog").glob("*.png"))) == 3
+
+
+def test_the_job_leads_from_a_bucket_to_metrics(s3_server, on_cluster, run, forks, tmp_path):
+    for number, name in enumerate(("city/a", "city/b", "wild/c", "wild/d")):
+        write_file(f"upload/{name}.mp4", render_shot(number, 3))
+        write_masks(f"upload/masks/{name[-1]}", range(3))
+    s3fs.S3FileSystem().put("upload/", "bucket", recursive=True)
+    other = tmp_path / "node1"
+    for line in read_commands("A job from beginning to end", {"size 384": "size 32", **on_cluster}):
+        if not line.startswith("torchrun"):
+            out = run(line, "--json")
+            continue
+        shutil.copytree(tmp_path / "manifests", other / "manifests")
+        shutil.copy(tmp_path / "my_network.py", other)
+        train = read_training(line)
+        ranks = forks.nodes([(tmp_path, train), (other, train)], s3_server.environment)
+        assert [rank.code for rank in ranks] == [0, 0], ranks
+    assert (other / "shards").is_dir() and not (other / "runs").exists()
+    assert (tmp_path / "runs/all/checkpoints/best.pt").is_file()
+    assert all(name in out for name in ("city_val", "wild_val"))
+
+
+def test_the_loop_packs_stores_that_stream_as_one_dataset(s3_server, on_cluster, run):
+    head, command, _ = read_commands("Pack a million clips", on_cluster)
+    parts = re.findall(r"\d", head)[:2]
+    for part in parts:
+        write_file(f"upload/raw/{part}/clip.mp4", render_shot(int(part), 3))
+    s3fs.S3FileSystem().put("upload/", "bucket", recursive=True)
+    for part in parts:
+        run(command.replace("$part", part))
+    samples = VideoDataset([f"s3://bucket/clips{part}.zarr" for part in parts])
+    assert len(samples) == 6 and samples[5]["flow"].any()
+
+
+def test_training_reads_a_bucket_through_a_cache(s3_server, run):
+    write_davis()
+    commands.flow("DAVIS_train", engine="dis")
+    changes = {"dbsnet": "my_network.py", "/scratch/": ""}
+    _, pack, train = read_commands("Train from a bucket or a web server", changes)
+    run(pack)
+    run(train, *SHORT)
+    assert list(Path("runs").glob("*/checkpoints/last.pt")) and list(Path("shards").iterdir())
