@@ -338,6 +338,7 @@ def test_dis_does_not_depend_on_threads() -> None:
     assert all(np.array_equal(flow, found[0]) for flow in found)
 
 
+@pytest.mark.slow
 def test_dis_survives_flat_frames(forks: Zygote) -> None:
     """OpenCV 5.0 reads beyond such frames and may crash, so this runs in a separate process."""
     code = (

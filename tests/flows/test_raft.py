@@ -205,6 +205,7 @@ def test_threads_share_the_features_and_contexts(
     assert len(calls) == 16
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("length", "gap"), [(2, 1), (2, 3), (3, 3), (4, 3), (5, 1), (10, 1)])
 def test_threads_read_ahead_within_limits(
     make: Callable[..., flows.Engine], length: int, gap: int, two_threads: None

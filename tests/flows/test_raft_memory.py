@@ -377,6 +377,7 @@ def test_cuda_graphs_are_used_in_the_main_thread_only(monkeypatch):
     assert modes == ["reduce-overhead", None]
 
 
+@pytest.mark.slow
 def test_failed_compilation_is_reported(
     make: Callable[..., Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:

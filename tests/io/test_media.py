@@ -140,6 +140,7 @@ def test_a_video_that_ends_early_is_refused(tmp_path: Path) -> None:
         list(video_files.frames(file))
 
 
+@pytest.mark.slow
 def test_ffmpeg_prints_nothing_about_broken_videos(tmp_path: Path, forks: Zygote) -> None:
     whole = write_clip(tmp_path / "clip.avi", frames=60)
     (tmp_path / "half.avi").write_bytes(whole.read_bytes()[: whole.stat().st_size // 2])

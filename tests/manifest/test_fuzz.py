@@ -90,6 +90,7 @@ shared = settings(
 )
 
 
+@pytest.mark.slow
 @shared
 @given(where=st.sampled_from(places(GOOD)[1:]), value=NASTY, key=st.one_of(st.none(), st.text()))
 def test_any_value_in_any_place(
@@ -156,6 +157,7 @@ def test_long_names_and_control_characters(tmp_path: Path, key: str, text: str) 
     assert f"frames.1.{key}" in words and ("control" in words or "the limit is" in words)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("unit", [b"[],", b"{},", b'{"a":1},', b"1,", b'"ab",', b'{"name":"1"},'])
 def test_large_invalid_files_take_little_time_and_memory(tmp_path: Path, unit: bytes) -> None:
     size = 1_100_000  # larger files are refused by their first characters

@@ -276,6 +276,7 @@ def test_wrong_options_give_clear_errors() -> None:
         dbsnet.Options(backbone="mobilevit_m")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("t", [1, 3])
 @pytest.mark.parametrize(
     "options",

@@ -44,6 +44,7 @@ def stand_in(monkeypatch: pytest.MonkeyPatch) -> None:
     torch.manual_seed(0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [(64, 96), (96, 54)])
 @pytest.mark.parametrize("count", [1, 5])
 def test_a_clip_of_any_length_and_shape(count: int, size: tuple[int, int], device: str) -> None:
@@ -284,6 +285,7 @@ def test_loading_the_motion_network_uses_no_random_numbers() -> None:
     assert torch.equal(torch.get_rng_state(), before)
 
 
+@pytest.mark.slow
 def test_a_batch_that_comes_again_gets_the_same_clips_at_once(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

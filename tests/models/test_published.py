@@ -60,6 +60,7 @@ def test_saved_and_loaded_it_is_the_same_network(name: str, tmp_path: Path) -> N
         assert torch.equal(a, b) and a.requires_grad == b.requires_grad, key
 
 
+@pytest.mark.slow
 def test_halved_weights_and_missing_counters_load() -> None:
     network, published = build_debug_network("ianet")
     state = {

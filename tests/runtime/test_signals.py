@@ -59,6 +59,7 @@ main.program()
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("echo", "out"), [(600, "saved True\n"), (0, "")])
 def test_a_double_tap_lets_a_training_save(forks: Zygote, echo: int, out: str) -> None:
     ended = forks.run(code=TRAINING.format(echo=echo))

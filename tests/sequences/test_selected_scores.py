@@ -43,6 +43,7 @@ def test_a_selection_is_trimmed_and_marked_in_every_copy(where: str, j: float, f
         assert describe_selection(scores) == f"filtered to 4 of 8 frames where {where}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "where, note",
     [

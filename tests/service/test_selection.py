@@ -48,6 +48,7 @@ def get(settings):
     return call
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [NAME, "packed"])
 def test_a_selection_has_the_frames_of_its_manifest(get, name):
     if name == "packed":

@@ -124,6 +124,7 @@ def test_an_object_on_a_plain_ground_is_not_taken_for_the_camera(stats, tmp_path
     assert stats("clips")["findings"] == []
 
 
+@pytest.mark.slow
 def test_distributions_have_the_names_and_quantiles_of_where(clips, stats, vsodpipe):
     value = stats("clips")
     motion = value["distributions"]["motion"]

@@ -169,6 +169,7 @@ def test_the_same_frames_stay_readable(packed, source, tmp_path, monkeypatch):
         read_batch(store)
 
 
+@pytest.mark.slow
 def test_stores_work_without_what_windows_lacks(packed, source, tmp_path, monkeypatch):
     expected = Store(str(packed))
     frames = read_batch(expected)

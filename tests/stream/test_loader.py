@@ -282,6 +282,7 @@ for number in range(10**6):
 """
 
 
+@pytest.mark.slow
 def test_ctrl_c_leaves_no_processes(forks: Zygote) -> None:
     running = forks.start(code=SCRIPT)
     while "step" not in forks.said(running, "out"):

@@ -135,6 +135,7 @@ def test_a_store_with_the_same_samples_is_read(root, source, monkeypatch, caplog
     assert datasets[0].digest() == digest and not caplog.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "reason"),
     [({"size": 32}, "resized its frames to 32x32"), ({"compression": "small"}, "small is lossy")],
@@ -164,6 +165,7 @@ def test_an_outdated_store_is_not_read(root, caplog, change):
         vp.VideoDataset(NAME, flow="vectors")
 
 
+@pytest.mark.slow
 def test_the_advice_for_vectors_keeps_the_settings_of_the_store(vsodpipe, with_flow):
     assert vsodpipe("pack", "TINY_test", "--size", "24x32", "--compression", "lossless")[0] == 0
     with pytest.raises(UsageError) as caught:

@@ -95,6 +95,7 @@ def test_cached_features_train_as_the_encoder_does(train, source, tmp_path):
     assert origin["encoder"] == "_Encoder" and len(origin["weights_sha256"]) == 64
 
 
+@pytest.mark.slow
 def test_zarr_and_xarray_read_the_features(train, source, vsodpipe, tmp_path):
     train("--run", "run")
     folder = find_array(source)

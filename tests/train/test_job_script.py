@@ -103,6 +103,7 @@ def test_the_same_command_continues(train, monkeypatch, numbers):
     assert "run is finished" in train("--run", "run")
 
 
+@pytest.mark.slow
 def test_a_signal_during_validation_stops_at_once(train, monkeypatch):
     signal_once(monkeypatch, validate, "compute_metrics", signal.SIGTERM)
     words = ("--run", "run", "--set", "validate.split=TINY_test")
@@ -195,6 +196,7 @@ def test_what_never_fits_gets_a_remedy(train, monkeypatch):
     assert "out of memory on cpu. Free the device" in train("--run", "run", code=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["plain", "safetensors", "DataParallel", "Lightning"])
 def test_plain_weights_of_an_own_network(train, vsodpipe, source, form, caplog):
     state = vp.create_model("small.py").state_dict()

@@ -199,6 +199,7 @@ def test_fit_refuses_what_it_cannot_train(source: Source) -> None:
         vp.create_model(Plain)  # type: ignore[arg-type]
 
 
+@pytest.mark.slow
 def test_fit_takes_stores_and_datasets(source: Source, tmp_path: Path, monkeypatch, capsys) -> None:
     monkeypatch.chdir(tmp_path)
     store = tmp_path / "alone.zarr"

@@ -75,6 +75,7 @@ def test_the_same_seed_gives_the_same_weights(source: Source, tmp_path: Path) ->
     assert equal(first, trained("b", 0)) and not equal(first, trained("c", 1))
 
 
+@pytest.mark.slow
 def test_a_run_killed_before_its_first_save_keeps_its_initial_weights(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -425,6 +426,7 @@ def test_a_run_keeps_the_order_that_it_began_with(
     assert frames == [names[number] for number in plan.samples[:8]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("window, warns", [(2, True), (8, False), (0, False)])
 def test_batch_norm_on_few_lanes_gets_a_warning(source: Source, tmp_path: Path, window, warns):
     settings = job(source, tmp_path, f"data.window={window}", "batch=16", "accumulate=2")
@@ -453,6 +455,7 @@ def test_training_on_a_store_makes_no_object_for_its_frames(source, tmp_path, mo
     assert run_folder.read_saved_stages(begun.run, NETWORK, source) == begun.stages
 
 
+@pytest.mark.slow
 def test_a_run_recognises_the_frames_of_its_store(packed):
     source = open_source(packed)
     listed = replace(source, manifest=Manifest.model_validate_json(dump(source.manifest)))
