@@ -80,6 +80,21 @@ def test_frames_of_another_size_name_the_command_of_the_selection() -> None:
     assert len(samples) == LENGTH and samples[0]["img"].shape[-2] == NATIVE[0] - 2
 
 
+@pytest.mark.slow
+def test_pack_proposes_no_manifest_that_is_older_than_the_dataset() -> None:
+    footage.add_dataset("datasets/A_train", 2)
+    for change in (
+        lambda: None,
+        lambda: footage.add_video("datasets/A_train", "new", Video(5)),
+    ):
+        succeed("manifest")
+        change()
+        succeed("flow A_train --engine dis")
+        assert succeed("pack A_train --size 16").list_next()[0][-1] == "A_train"
+    succeed("manifest")
+    assert succeed("pack A_train").list_next()[0][-1] == "manifests/a.json"
+
+
 def test_a_missing_manifest_names_the_command_that_writes_it() -> None:
     footage.add_dataset("datasets/A_train", 1)
     (remedy,) = refuse("stats lists/a.json").list_remedies()

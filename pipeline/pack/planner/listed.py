@@ -11,7 +11,7 @@ from vsodpipe.errors import DataError, UsageError, few, shell
 from vsodpipe.flows import record as flow_record
 from vsodpipe.manifest import build, current
 from vsodpipe.manifest.layouts.read import is_single_dataset
-from vsodpipe.manifest.schema import Manifest, Source, Split
+from vsodpipe.manifest.schema import Manifest, Source, Split, read_manifest
 from vsodpipe.pack import destination, for_stage, losses, parts, plan
 from vsodpipe.pack.plan import PackPlan
 from vsodpipe.pack.planner.context import Place, PlanContext, inspect_place
@@ -243,8 +243,21 @@ def name_manifest(context: PlanContext, source: Source, place: Place, has_flow: 
         return options.name
     group = catalogue.group_in(card.load_cards(context.root), options.name)[0]
     file = manifest_commands.MANIFESTS / f"{group}.json"
-    if manifest_commands.lists_any(file, [options.name], context.root):
+    is_listed = manifest_commands.lists_any(file, [options.name], context.root)
+    if is_listed and _is_up_to_date(file, options.name, has_flow):
         return str(file)
     return (
         str(Path(source.root, options.name)) if catalogue.data_option(source.root) else options.name
     )
+
+
+def _is_up_to_date(file: Path, dataset: str, has_flow: bool) -> bool:
+    """Return whether a manifest has `dataset` as it is now; it may be older than the flow."""
+    try:
+        listed = read_manifest(file)
+        splits = [split for split in listed.manifest.datasets if split.original_name == dataset]
+        if has_flow and any(split.flow is None for split in splits):
+            return False
+        return not current.describe_outdated(listed, [split.dataset for split in splits])
+    except DataError:
+        return False
