@@ -200,3 +200,12 @@ def test_a_split_trains_on_the_store_of_its_dataset(source: str) -> None:
         assert "streams from" not in succeed(f"{train} --run again").text
     else:
         assert "vsodpipe pack" in refuse(f"{train} --set data.source=store --run again").error
+
+
+@pytest.mark.slow
+def test_an_engine_does_not_take_unpacked_flow_for_its_own() -> None:
+    footage.add_clip("a", Video(1))
+    succeed("pack clips --engine dis --size native --out A.zarr")
+    succeed("unpack A.zarr --out unpacked")
+    packed = succeed("pack A --data unpacked --engine dis --size 16")
+    assert "were unpacked from a store, so the flow of all videos is computed" in packed.text

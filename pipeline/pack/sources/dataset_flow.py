@@ -108,6 +108,8 @@ class DatasetFlow:
                 )
             if not all(_is_same_engine(r.get("engine", {}), engine) for r in files.records):
                 return "are of another engine, or of other options of it"
+            if any("store" in record for record in files.records):  # resized, and perhaps lossy
+                return "were unpacked from a store"
             if len({record["fingerprint"] for record in files.records}) > 1:
                 return "differ in their settings"
         return ""
