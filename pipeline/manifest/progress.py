@@ -32,7 +32,7 @@ def describe_dataset(source: Source, split: Split) -> DatasetProgress:
         has_videos=split.frames > len(split.videos),
         has_masks=split.has_any("gt"),
         flow="images" if has_all_flow else "partial",
-        store=_shorten_location(source.location) if source.store else None,
+        store=shorten_location(source.location) if source.store else None,
     )
     # lists and published layouts have no `files`
     if split.files is not None and Path(source.root, split.original_name).is_dir():
@@ -48,7 +48,8 @@ def describe_dataset(source: Source, split: Split) -> DatasetProgress:
     )
 
 
-def _shorten_location(location: str) -> str:
+def shorten_location(location: str) -> str:
+    """Return a path as a user would type it; a URL as it is."""
     return location if "://" in location else str(shorten_path(Path(location)))
 
 

@@ -2,10 +2,11 @@
 
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from vsodpipe.datasets import next_step
-from vsodpipe.errors import UsageError
+from vsodpipe.errors import UsageError, shell
+from vsodpipe.manifest.progress import shorten_location
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack import manifest, summary
@@ -23,6 +24,16 @@ from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 
 
+class _Packed(NamedTuple):
+    """A finished store, for choosing the next command."""
+
+    progress: next_step.DatasetProgress
+    manifest: str
+    """What `--manifest` takes to read it."""
+    is_unlisted: bool
+    """Whether that is the store itself, as no manifest has what it has."""
+
+
 def run(options: PackOptions, reporter: Reporter) -> Outcome:
     """Pack a dataset, all of a manifest, or videos; or estimate it. Errors as in `pack_store`."""
     check_cluster(options.cluster)
@@ -35,7 +46,7 @@ def run(options: PackOptions, reporter: Reporter) -> Outcome:
         _report_plan(plan, reporter)
     lines = []
     values = {}
-    command = ""
+    packed = []
     for plan in plans:
         if options.dry_run:
             source = (plan.open_sample or plan.open_source)()
@@ -49,13 +60,14 @@ def run(options: PackOptions, reporter: Reporter) -> Outcome:
                 result = pack_store(request, cluster, reporter)
             value, own_lines = _report_result(plan, source, result, reporter)
             name = str(plan.manifest or value["manifest"] or result.path)
-            command = command or _propose_next(options, source.dataset, result, name, stage)
+            packed.append(_Packed(_describe_store(source.dataset, result), name, name == plan.url))
         value["plan"] = plan.as_record()
         if stage is not None and stage.data.features:
             value["features"] = _pack_features(options, plan.url, stage, reporter)
             own_lines[0] += f", and {value['features'] or 'the features of the frozen encoder'}"
         values[source.dataset] = value
         lines += own_lines
+    command = _propose_next(options, packed, stage)
     return Outcome(values if len(values) > 1 else value, tuple(lines), command)
 
 
@@ -103,12 +115,9 @@ def _report_result(
     return value, [*lines, line]
 
 
-def _propose_next(
-    options: PackOptions, dataset: str, result: PackResult, name: str, stage: Stage | None
-) -> str:
-    """Return the command to run next: a training on the manifest `name`, else a preview."""
+def _describe_store(dataset: str, result: PackResult) -> next_step.DatasetProgress:
     arrays = result.layout.arrays
-    progress = next_step.DatasetProgress(
+    return next_step.DatasetProgress(
         dataset,
         result.attributes["split"],
         has_videos=result.frames > len(result.layout.videos),
@@ -116,10 +125,29 @@ def _propose_next(
         flow="images" if {"flow", "flow_picture"} & set(arrays) else "none",
         store=result.path,
     )
+
+
+def _propose_next(options: PackOptions, packed: list[_Packed], stage: Stage | None) -> str:
+    """Return the command to run next: a training, a manifest for it, or else a preview."""
     network = []
     if stage is not None:
         network = [str(options.network), *(["--stage", stage.name] if options.stage else [])]
-    return next_step.propose_command([progress], next_step.ManifestProgress(name), network=network)
+    # the manifest of several datasets serves only if it has the flow of all training videos
+    training = [one for one in packed if one.progress.split in ("train", None)]
+    unlisted = [one for one in training if one.is_unlisted and one.progress.has_videos]
+    if len(packed) > 1 and unlisted:
+        packed = [one for one in unlisted if one.progress.lacks_flow] or packed
+        if not packed[0].progress.lacks_flow:
+            stores = (shorten_location(str(one.progress.store)) for one in packed)
+            name = f"{Path(options.name).stem}-stores"
+            return shell("vsodpipe", "manifest", *stores, "--name", name)
+    commands = (
+        next_step.propose_command(
+            [one.progress], next_step.ManifestProgress(one.manifest), network=network
+        )
+        for one in packed
+    )
+    return next(filter(None, commands), "")
 
 
 def _choose_stage(options: PackOptions) -> Stage | None:

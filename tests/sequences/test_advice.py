@@ -95,6 +95,24 @@ def test_pack_proposes_no_manifest_that_is_older_than_the_dataset() -> None:
     assert succeed("pack A_train").list_next()[0][-1] == "manifests/a.json"
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("formats", ["--format vectors", "--format jpg --format vectors"])
+def test_stores_of_vectors_are_joined_for_the_training(formats: str) -> None:
+    footage.add_dataset("datasets/A_train", 3)
+    footage.add_video("datasets/B_train", "other", Video(50))
+    succeed(f"flow A_train --engine dis {formats}")
+    succeed("flow B_train --engine dis --format vectors")
+    last = succeed("manifest A_train B_train --name both")
+    for expected in ("pack", "manifest"):
+        (command,) = last.list_next()
+        assert command[0] == expected
+        last = succeed(shlex.join(command))
+    ((program, *_, file),) = last.list_next()
+    assert program == "train"
+    samples = VideoDataset(file, split="train")
+    assert len(samples) == 4 * LENGTH and samples[len(samples) - 1]["flow"].any()
+
+
 def test_a_missing_manifest_names_the_command_that_writes_it() -> None:
     footage.add_dataset("datasets/A_train", 1)
     (remedy,) = refuse("stats lists/a.json").list_remedies()
