@@ -139,7 +139,7 @@ class Player:
         """Return the datasets of a data root. Stores of its folders and of their parts are none."""
         folders = [d for path, d in self.model.folders.items() if Path(path).parent == Path(root)]
         stores = [d for path, d in self.model.stores.items() if path == f"{root}/clips.zarr"]
-        return [*folders, *stores]
+        return folders if f"{root}/clips" in self.model.folders else [*folders, *stores]
 
     def _list_training_data(self, command: Words, result: Result) -> set[tuple[str, str]] | None:
         """Return the videos that a training after `command` is to use; None if it is open."""
