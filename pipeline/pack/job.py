@@ -133,19 +133,19 @@ def _propose_next(options: PackOptions, packed: list[_Packed], stage: Stage | No
     if stage is not None:
         network = [str(options.network), *(["--stage", stage.name] if options.stage else [])]
     # the manifest of several datasets serves only if it has the flow of all training videos
-    training = [one for one in packed if one.progress.split in ("train", None)]
-    unlisted = [one for one in training if one.is_unlisted and one.progress.has_videos]
+    training = [store for store in packed if store.progress.split in ("train", None)]
+    unlisted = [store for store in training if store.is_unlisted and store.progress.has_videos]
     if len(packed) > 1 and unlisted:
-        packed = [one for one in unlisted if one.progress.lacks_flow] or packed
+        packed = [store for store in unlisted if store.progress.lacks_flow] or packed
         if not packed[0].progress.lacks_flow:
-            stores = (shorten_location(str(one.progress.store)) for one in packed)
+            urls = (shorten_location(str(store.progress.store)) for store in packed)
             name = f"{Path(options.name).stem}-stores"
-            return shell("vsodpipe", "manifest", *stores, "--name", name)
+            return shell("vsodpipe", "manifest", *urls, "--name", name)
     commands = (
         next_step.propose_command(
-            [one.progress], next_step.ManifestProgress(one.manifest), network=network
+            [store.progress], next_step.ManifestProgress(store.manifest), network=network
         )
-        for one in packed
+        for store in packed
     )
     return next(filter(None, commands), "")
 
