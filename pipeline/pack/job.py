@@ -27,11 +27,10 @@ from vsodpipe.runtime.progress import Reporter
 class _Packed(NamedTuple):
     """A finished store, for choosing the next command."""
 
+    plan: PackPlan
     progress: next_step.DatasetProgress
     manifest: str
-    """What `--manifest` takes to read it."""
-    is_unlisted: bool
-    """Whether that is the store itself, as no manifest has what it has."""
+    """What `--manifest` takes to read it; the store itself if no manifest has its flow."""
 
 
 def run(options: PackOptions, reporter: Reporter) -> Outcome:
@@ -60,7 +59,7 @@ def run(options: PackOptions, reporter: Reporter) -> Outcome:
                 result = pack_store(request, cluster, reporter)
             value, own_lines = _report_result(plan, source, result, reporter)
             name = str(plan.manifest or value["manifest"] or result.path)
-            packed.append(_Packed(_describe_store(source.dataset, result), name, name == plan.url))
+            packed.append(_Packed(plan, _describe_store(source.dataset, result), name))
         value["plan"] = plan.as_record()
         if stage is not None and stage.data.features:
             value["features"] = _pack_features(options, plan.url, stage, reporter)
@@ -133,14 +132,18 @@ def _propose_next(options: PackOptions, packed: list[_Packed], stage: Stage | No
     if stage is not None:
         network = [str(options.network), *(["--stage", stage.name] if options.stage else [])]
     # the manifest of several datasets serves only if it has the flow of all training videos
-    training = [store for store in packed if store.progress.split in ("train", None)]
-    unlisted = [store for store in training if store.is_unlisted and store.progress.has_videos]
+    unlisted = [
+        store
+        for store in packed
+        if store.progress.split in ("train", None)
+        and store.progress.has_videos
+        and store.manifest == store.plan.url
+    ]
     if len(packed) > 1 and unlisted:
-        packed = [store for store in unlisted if store.progress.lacks_flow] or packed
-        if not packed[0].progress.lacks_flow:
-            urls = (shorten_location(str(store.progress.store)) for store in packed)
-            name = f"{Path(options.name).stem}-stores"
-            return shell("vsodpipe", "manifest", *urls, "--name", name)
+        without_flow = [store for store in unlisted if store.progress.lacks_flow]
+        if not without_flow:
+            return _propose_joining(packed, f"{Path(options.name).stem}-stores")
+        packed = without_flow
     commands = (
         next_step.propose_command(
             [store.progress], next_step.ManifestProgress(store.manifest), network=network
@@ -148,6 +151,15 @@ def _propose_next(options: PackOptions, packed: list[_Packed], stage: Stage | No
         for store in packed
     )
     return next(filter(None, commands), "")
+
+
+def _propose_joining(packed: list[_Packed], name: str) -> str:
+    """Return the command that writes a manifest of the stores, with their sampling weights."""
+    words = [shorten_location(store.plan.url) for store in packed]
+    for store in packed:
+        if store.plan.weight is not None:
+            words += ["--weight", f"{store.progress.name}={store.plan.weight}"]
+    return shell("vsodpipe", "manifest", *words, "--name", name)
 
 
 def _choose_stage(options: PackOptions) -> Stage | None:

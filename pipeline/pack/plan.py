@@ -50,6 +50,8 @@ class PackPlan:
     """What the store will not keep."""
     manifest: str | None = None
     """What a training takes to read the store; None if the store gets a manifest of its own."""
+    weight: float | None = None
+    """The sampling weight of the dataset in its manifest, which a store does not keep."""
     root: Path | None = None
     """As in `PackRequest`, and so is the next."""
     is_disposable: bool = False

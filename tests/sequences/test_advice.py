@@ -102,15 +102,16 @@ def test_stores_of_vectors_are_joined_for_the_training(formats: str) -> None:
     footage.add_video("datasets/B_train", "other", Video(50))
     succeed(f"flow A_train --engine dis {formats}")
     succeed("flow B_train --engine dis --format vectors")
-    last = succeed("manifest A_train B_train --name both")
+    last = succeed("manifest A_train B_train --name both --weight B_train=3")
     for expected in ("pack", "manifest"):
         (command,) = last.list_next()
         assert command[0] == expected
         last = succeed(shlex.join(command))
     ((program, *_, file),) = last.list_next()
     assert program == "train"
-    samples = VideoDataset(file, split="train")
-    assert len(samples) == 4 * LENGTH and samples[len(samples) - 1]["flow"].any()
+    splits = read_manifest(Path(file)).manifest.datasets
+    assert [(split.frames, split.weight) for split in splits] == [(3 * LENGTH, None), (LENGTH, 3)]
+    assert all(split.flow for split in splits)
 
 
 def test_a_missing_manifest_names_the_command_that_writes_it() -> None:

@@ -165,6 +165,7 @@ def _plan_member(
         notes=notes,
         warnings=warnings,
         manifest=name_manifest(context, source, place, split.flow is not None),
+        weight=split.weight,
         root=None if "://" in source.root else Path(source.root),
         is_disposable=context.stage is not None and options.out is None,
     )
