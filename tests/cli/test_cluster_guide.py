@@ -1,6 +1,5 @@
 """The commands of docs/clusters.md, with tiny videos, a bucket, a dask scheduler and CPU ranks."""
 
-import logging
 import re
 import shlex
 import shutil
@@ -8,9 +7,9 @@ import sys
 from pathlib import Path
 
 import pytest
-from distributed import LocalCluster, Worker
 
 from helpers import guides, write_video
+from helpers.cluster import start_scheduler
 from helpers.videos import render_shot, write_file, write_masks
 from vsodpipe import VideoDataset, commands, models
 
@@ -43,11 +42,7 @@ def network(tmp_path, monkeypatch):
 @pytest.fixture
 def on_cluster():
     """The changes that lead a command to a scheduler on loopback, and to a quick engine."""
-    loopback = {"host": "127.0.0.1", "dashboard_address": "127.0.0.1:0", "protocol": "tcp://"}
-    options = {"processes": False, "silence_logs": logging.CRITICAL, "worker_class": Worker}
-    with LocalCluster(
-        n_workers=1, threads_per_worker=1, memory_limit=0, **loopback, **options
-    ) as cluster:
+    with start_scheduler(workers=1) as cluster:
         yield {"raft_large": "dis", "tcp://HOST:8786": cluster.scheduler_address}
 
 

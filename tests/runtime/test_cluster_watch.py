@@ -1,6 +1,5 @@
 """The client says when workers are missing, paused or of another version, and their devices."""
 
-import logging
 import os
 import queue
 import socket
@@ -10,9 +9,9 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from distributed import LocalCluster, Worker
 from distributed.core import Status
 
+from helpers.cluster import start_scheduler
 from helpers.videos import render_shot, write_file, write_masks
 from vsodpipe.errors import UsageError, VsodpipeError, WeightsError, format_notes
 from vsodpipe.runtime import cluster, cluster_watch, worker_errors
@@ -28,11 +27,7 @@ def warnings_queue(monkeypatch):
 
 @pytest.fixture
 def scheduler():
-    loopback = {"host": "127.0.0.1", "dashboard_address": "127.0.0.1:0", "protocol": "tcp://"}
-    options = {"processes": False, "silence_logs": logging.CRITICAL, "worker_class": Worker}
-    with LocalCluster(
-        n_workers=0, threads_per_worker=1, memory_limit=0, **loopback, **options
-    ) as started:
+    with start_scheduler(workers=0) as started:
         yield started
 
 
