@@ -142,9 +142,11 @@ def _is_own_file(name: str) -> bool:
     """Return whether `pack` wrote a file in the store, other than its root and its journal."""
     if name == SOURCES:
         return True
+    if ".." in name.split("/") or "\\" in name:  # a foreign journal may list any name
+        return False
     folder, _, rest = name.partition("/")
     is_array = folder in schema.KINDS or folder in schema.TABLES or folder.startswith(_OWN_FOLDERS)
-    return (is_array and bool(rest) and ".." not in rest.split("/")) or is_leftover(name)
+    return (is_array and bool(rest)) or is_leftover(name)
 
 
 def _is_shard_file(name: str) -> bool:

@@ -9,8 +9,11 @@ import pytest
 from helpers.stores import use_small_shards
 from helpers.videos import read_store, render_shot, write_file, write_masks
 from vsodpipe.io.output import OutputFolder
+from vsodpipe.pack.commit import finish_commit
+from vsodpipe.pack.journal import PackJournal
 from vsodpipe.pack.shard_writer import ShardWriter
 from vsodpipe.pack.sources import settings as decode_settings
+from vsodpipe.store.zarr_format import COMMIT
 
 VIDEOS = ("a.mp4", "b.mp4", "--masks", "masks", "--engine", "dis", "--preset", "ultrafast")
 
@@ -95,3 +98,14 @@ def test_a_check_compares_the_videos_and_masks_on_this_machine(vsodpipe, clips):
     assert code == 2 and "a.mp4: has changed" in err and "a/00000: gt has changed" in err
     assert not Path("s.zarr/.pack").exists()
     assert vsodpipe("pack", *words)[0] == 0 and vsodpipe("store", "s.zarr", "--check")[0] == 0
+
+
+@pytest.mark.parametrize("name", ["../notes.old", "img/../../notes.old", "img/..\\..\\notes.old"])
+def test_a_foreign_journal_deletes_nothing_outside_its_store(packed, name):
+    outside, obsolete = packed.with_name("notes.old"), packed / "img/c/9"
+    outside.touch()
+    obsolete.touch()
+    journal = PackJournal(OutputFolder(str(packed)))
+    journal.output.write(COMMIT, json.dumps({"keep": [], "delete": [name, "img/c/9"]}).encode())
+    finish_commit(journal)
+    assert outside.exists() and not obsolete.exists()
