@@ -206,6 +206,11 @@ def use_slashes(path: str) -> str:
     return path.replace("\\", "/") if IS_WINDOWS and not is_verbatim else path
 
 
+def has_drive(name: str) -> bool:
+    """Return whether this system reads `name` as a path on a drive, as Windows does with `d:a`."""
+    return IS_WINDOWS and name[1:2] == ":"
+
+
 def shell(*words: object) -> str:
     """Join `words` to a shell command, quoted and with unprintable characters escaped.
 

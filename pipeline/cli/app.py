@@ -17,7 +17,7 @@ from typer import Argument, Option
 from typer.core import TyperGroup
 
 from vsodpipe import __version__, errors
-from vsodpipe.cli import choices, completion, help_page, local_paths
+from vsodpipe.cli import choices, completion, help_page, local_paths, windows_arguments
 from vsodpipe.errors import UsageError
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.outcome import Outcome
@@ -44,8 +44,6 @@ outcome_receiver: ContextVar[Callable[[Outcome, Reporter], None] | None] = Conte
 
 _HOME = re.compile(r"(?:^|(?<==))~[\w.-]*(?=[/\\]|$)")
 """`~` or `~user` at the start of an argument, or after its `=`."""
-_EXPRESSIONS = {"assignments", "where"}
-"""The parameters of --set and --where, in which a backslash separates no folders."""
 
 
 class _CommandGroup(TyperGroup):
@@ -90,16 +88,8 @@ class _StrictCommand(help_page.Command):
             local_paths.refuse_urls(self, values)
         rest = super().parse_args(ctx, args)
         if errors.IS_WINDOWS:
-            for name in ctx.params.keys() - _EXPRESSIONS:
-                ctx.params[name] = _use_slashes(ctx.params[name])
+            windows_arguments.convert_values(self, ctx.params)
         return rest
-
-
-def _use_slashes(value: Any) -> Any:
-    """Return an argument with `/` between the parts of a path, as in URLs and manifests."""
-    if isinstance(value, list | tuple):
-        return type(value)(map(_use_slashes, value))
-    return errors.use_slashes(value) if type(value) is str else value
 
 
 class _Application(typer.Typer):

@@ -1,5 +1,7 @@
 """Run the command line and turn errors into one line on stderr."""
 
+import io
+import os
 import signal
 import sys
 import traceback
@@ -7,7 +9,7 @@ from typing import Any, NoReturn
 
 import typer
 
-from vsodpipe import environment
+from vsodpipe import environment, errors
 from vsodpipe.cli import data, download, predict, run, score, stats, store, train  # noqa: F401  (register commands)
 from vsodpipe.cli.app import app
 from vsodpipe.errors import VsodpipeError, format_notes, unwritable
@@ -31,6 +33,7 @@ INTERRUPTED = (130, "interrupted. Run the same command again to continue.")
 
 def program() -> NoReturn:
     """Like `main`, as the entry point of a process: repeated Ctrl-C still gives one error line."""
+    _configure_output()
     ctrl_c = InterruptHandler()
     if signal.getsignal(signal.SIGINT) is signal.default_int_handler:  # not a background job
         signal.signal(signal.SIGINT, ctrl_c)
@@ -48,11 +51,22 @@ def main() -> None:
     _exit(*_run_command())
 
 
+def _configure_output() -> None:
+    """Let stdout and stderr take any name. To files and pipes, Windows would write a code page."""
+    for stream in (sys.stdout, sys.stderr):
+        if not isinstance(stream, io.TextIOWrapper):
+            continue
+        if errors.IS_WINDOWS and not os.environ.get("PYTHONIOENCODING"):
+            stream.reconfigure(encoding="utf-8", errors="backslashreplace")
+        elif stream.errors == "strict":
+            stream.reconfigure(errors="backslashreplace")
+
+
 def _run_command() -> tuple[int, str]:
     """Run the command line; return its exit code, and its error if it has one."""
     allocator.reuse_memory()
     try:
-        code = app(prog_name="vsodpipe", standalone_mode=False) or 0
+        code = app(prog_name="vsodpipe", standalone_mode=False, windows_expand_args=False) or 0
     except VsodpipeError as error:
         return error.exit_code, str(error)
     except ParserError as error:

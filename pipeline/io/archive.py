@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Self
 
-from vsodpipe.errors import DataError, VsodpipeError
+from vsodpipe.errors import DataError, VsodpipeError, has_drive
 from vsodpipe.io import derived
 from vsodpipe.io.files import make_read_error, summarise_error
 from vsodpipe.io.fingerprints import compute_digests
@@ -192,6 +192,7 @@ def _normalise_member_name(path: Path, name: str) -> str:
         or ".." in parts
         or any(c in name for c in "\\\0")
         or (parts and ":" in parts[0])  # a drive
+        or any(map(has_drive, parts))
         or len(parts) > MAX_DEPTH
         or any(len(part.encode(errors="replace")) > 255 for part in parts)
     ):

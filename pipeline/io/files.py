@@ -9,7 +9,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.errors import DataError, is_in_use, unwritable
+from vsodpipe.errors import DataError, is_in_use, unwritable, use_slashes
 from vsodpipe.io import remote
 from vsodpipe.runtime import locks
 
@@ -17,6 +17,8 @@ MAX_JSON_BYTES = 2**26
 """Size limit of JSON files in bytes; manifests have their own."""
 BUSY_SECONDS = 5.0
 """Longest wait for another program to close a file that Windows cannot replace while it is open."""
+_PRIVILEGE_NOT_HELD = 1314
+"""The error of Windows for a symbolic link without Developer Mode."""
 
 
 def read_bytes(path: str | Path, limit: int | None = None) -> bytes:
@@ -158,6 +160,14 @@ def shorten_path(path: Path) -> Path:
     return absolute.relative_to(Path.cwd()) if absolute.is_relative_to(Path.cwd()) else absolute
 
 
+def make_relative(path: str | Path, folder: str | Path) -> str:
+    """Return `path` relative to `folder`, with slashes; absolute if it is on another drive."""
+    try:
+        return use_slashes(os.path.relpath(path, folder))
+    except ValueError:
+        return use_slashes(os.path.abspath(path))
+
+
 def is_free(folder: Path) -> bool:
     """Return whether `folder` is missing or holds nothing but leftovers of a killed run."""
     if not folder.is_dir():
@@ -203,10 +213,28 @@ def link_or_copy(source: Path, target: Path) -> None:
     shutil.copyfile(source, target)
 
 
+def link_folder(source: Path, target: Path) -> None:
+    """Make `target` a symbolic link to `source`. Raises DataError if Windows does not allow it."""
+    try:
+        target.symlink_to(source, target_is_directory=source.is_dir())
+    except OSError as error:
+        if getattr(error, "winerror", None) != _PRIVILEGE_NOT_HELD:
+            raise
+        raise DataError(
+            f"{source}: Windows allows no symbolic link to it. Turn on Developer Mode in the "
+            "settings of Windows, and run again."
+        ) from error
+
+
+def read_link(link: str | Path) -> str:
+    """Return the target of a symbolic link as it was given, without the prefix of Windows."""
+    return os.readlink(link).replace("\\\\?\\UNC\\", "\\\\", 1).removeprefix("\\\\?\\")
+
+
 def make_read_error(path: str | Path, error: Exception) -> DataError:
     """Return the error for a `path` that could not be read because of `error`."""
     if isinstance(error, FileNotFoundError) and os.path.islink(path):  # the user sees a file there
-        target = os.readlink(path)
+        target = read_link(path)
         return DataError(f"{path}: links to {target}, which is gone. Import the data again.")
     reason = summarise_error(error)
     remedy = "Change its permissions" if isinstance(error, PermissionError) else "Check the path"

@@ -24,7 +24,7 @@ from vsodpipe.flows import alignment
 from vsodpipe.flows import others as flow_others
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io import images
-from vsodpipe.io.files import replace_atomically, write_bytes
+from vsodpipe.io.files import make_relative, replace_atomically, write_bytes
 from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest import current, inheritance, mask_reading, schema
 from vsodpipe.runtime import locks
@@ -219,7 +219,7 @@ def _format_rows(split: schema.Split, root: Path | str) -> Iterator[str]:
 def relative_root(root: Path, out: Path) -> str:
     """Return the data root relative to the manifest's folder, so that both can move together."""
     # resolve() would raise for circular links
-    return Path(os.path.relpath(os.path.realpath(root), os.path.realpath(out))).as_posix()
+    return make_relative(os.path.realpath(root), os.path.realpath(out))
 
 
 def relocate(source: schema.Source, out: Path) -> schema.Manifest:

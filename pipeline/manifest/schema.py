@@ -32,7 +32,7 @@ from pydantic import (
 from pydantic.dataclasses import dataclass as pydantic_dataclass
 
 from vsodpipe.datasets.masks import MaskEncoding
-from vsodpipe.errors import DataError, unknown, use_slashes
+from vsodpipe.errors import DataError, has_drive, unknown, use_slashes
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
@@ -118,7 +118,7 @@ def inside(path: str) -> str:
 
 def one_part(name: str) -> str:
     """Return `name` if it has no path separators, else raise ValueError."""
-    if name in ("", ".", "..") or "/" in name or "\\" in name:
+    if name in ("", ".", "..") or "/" in name or "\\" in name or has_drive(name):
         raise ValueError(f"name {shown(name)} is not one part of a path")
     if len(name) > MAX_NAME:
         raise ValueError(f"name {shown(name)} has {len(name)} characters, the limit is {MAX_NAME}")

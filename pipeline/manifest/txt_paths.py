@@ -74,8 +74,13 @@ class PathResolver:
         return os.path.join(folder or "", entry) if entry else None
 
     def _resolve_folder(self, path: str) -> str | None:
-        is_top = os.path.dirname(path) == path  # also a drive that this computer lacks
-        return path if is_top or os.path.isdir(path) else self.find_spelling(path)
+        if os.path.dirname(path) == path:  # also a drive that this computer lacks
+            return path
+        if not os.path.isdir(path):
+            return self.find_spelling(path)
+        # Windows and macOS find a folder in any case, but its name becomes that of a video
+        ignores_case = os.path.isdir(path.swapcase())
+        return (ignores_case and self.find_spelling(path)) or path
 
 
 def _list_names(folder: str) -> dict[str, str]:

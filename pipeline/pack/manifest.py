@@ -41,7 +41,10 @@ def write_manifest(url: str) -> Path:
         "selections": store.attributes.get(inheritance.ATTRIBUTE, {}).get("selections"),
     }
     # `[:-1]` leaves an object open, so that the videos can be appended one by one
-    with replace_atomically(file) as partial, open(partial, "w", encoding="utf-8") as opened:
+    with (
+        replace_atomically(file) as partial,
+        open(partial, "w", encoding="utf-8", newline="") as opened,
+    ):
         opened.write(
             f'{json.dumps(head)[:-1]},\n"datasets": [{_dump_json(split)[:-1]}, "videos": [\n'
         )

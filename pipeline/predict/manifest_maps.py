@@ -23,7 +23,7 @@ from vsodpipe.datasets.catalogue import FrameFiles, VideoFiles, data_option, dat
 from vsodpipe.errors import DataError, UsageError, few, shell
 from vsodpipe.io import derived, images
 from vsodpipe.io.derived import Record
-from vsodpipe.io.files import remove
+from vsodpipe.io.files import make_relative, remove
 from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.io.memory import Image
 from vsodpipe.manifest import current
@@ -202,10 +202,10 @@ def _make_records(
     for video in split.videos:
         other_inputs = {f"{key} pictures": value for key, value in contents[video.name].items()}
         # relative to the maps, so that the whole project can be moved
-        checkpoint_path = os.path.relpath(saved.file, folder / video.name)
+        checkpoint_path = make_relative(saved.file, folder / video.name)
         manifest = redact(str(source.file))
         if isinstance(source.file, Path):
-            manifest = os.path.relpath(source.file, folder / video.name)
+            manifest = make_relative(source.file, folder / video.name)
         origin = {
             "frames": len(video.frames),
             "checkpoint": checkpoint_path,

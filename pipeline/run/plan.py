@@ -16,6 +16,7 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.importing import job as import_job
 from vsodpipe.errors import DataError, UsageError, counted
 from vsodpipe.flows import job as flow_job
+from vsodpipe.io.files import link_folder
 from vsodpipe.manifest.build import group_in
 from vsodpipe.manifest.schema import Source, read_manifest
 from vsodpipe.run import baselines, evaluation, inference, manifests, training, trial
@@ -82,7 +83,7 @@ def _link_other_datasets(options: RunOptions, root: Path) -> None:
     cards = catalogue.load_cards(options.root)
     for path in options.root.iterdir() if options.root.is_dir() else ():
         if group_in(cards, path.name)[0] != options.name.lower():
-            (root / path.name).symlink_to(path.resolve())
+            link_folder(path.resolve(), root / path.name)
 
 
 def _plan_after_import(

@@ -5,6 +5,7 @@ The trial has a data root, flow and run folders of its own, in a temporary folde
 
 import math
 import os
+import shutil
 import statistics
 import tempfile
 import time
@@ -17,7 +18,7 @@ from vsodpipe.datasets.card import PRIVATE_FOLDER, load_cards
 from vsodpipe.datasets.catalogue import Dataset, group_in
 from vsodpipe.errors import DataError, Interrupted, UsageError
 from vsodpipe.flows import job as flow_job
-from vsodpipe.io.files import read_bytes, write_bytes
+from vsodpipe.io.files import link_or_copy, read_bytes, write_bytes
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models.recipe import Stage
 from vsodpipe.predict import default
@@ -86,7 +87,7 @@ def time_networks(
             (member,) = (m for m in splits.members if m.dataset.name == origin)
             _link_frames(dataset, member, count, options.root / dataset.name)
         if (root / PRIVATE_FOLDER).is_dir():  # the user's own cards
-            (options.root / PRIVATE_FOLDER).symlink_to((root / PRIVATE_FOLDER).resolve())
+            shutil.copytree(root / PRIVATE_FOLDER, options.root / PRIVATE_FOLDER)
         try:
             sample = _prepare_sample(options)
         except (DataError, UsageError) as error:  # such as no mask in these few frames
@@ -129,7 +130,7 @@ def _link_frames(dataset: Dataset, member: Member, count: int, target: Path) -> 
                     continue
                 link = target / os.path.relpath(file, member.dataset.root)
                 link.parent.mkdir(parents=True, exist_ok=True)
-                link.symlink_to(os.path.realpath(file))
+                link_or_copy(file, link)
         count -= len(frames)
         if count <= 0:
             return

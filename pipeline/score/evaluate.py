@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe.datasets import manifest_commands, mask_survey
-from vsodpipe.errors import DataError, few
+from vsodpipe.errors import DataError, few, use_slashes
 from vsodpipe.manifest import mask_reading
 from vsodpipe.manifest.schema import Video
 from vsodpipe.redaction import redact
@@ -78,12 +78,10 @@ def collected(
     folders: Sequence[Folder], scored: Mapping[Path, dict[str, Any]], reporter: Reporter
 ) -> dict[str, Any]:
     """Return the result of `evaluate` from `scored`, the result of `by_folder` for `folders`."""
-    result: dict[str, Any] = {
-        "manifests": list(dict.fromkeys(redact(str(folder.source.file)) for folder in folders)),
-        "methods": {},
-    }
+    manifests = (redact(use_slashes(str(folder.source.file))) for folder in folders)
+    result: dict[str, Any] = {"manifests": list(dict.fromkeys(manifests)), "methods": {}}
     for folder in folders:
-        empty = {"maps": str(folder.root), "datasets": {}}
+        empty = {"maps": folder.root.as_posix(), "datasets": {}}
         method = result["methods"].setdefault(folder.method, empty)
         method["datasets"][folder.split.dataset] = scored[folder.path]
     for folder in {folder.split.dataset: folder for folder in folders}.values():
@@ -292,7 +290,7 @@ def _summarise_folder(
     has_classes = folder.card is not None and folder.card.key == "ytobj"
     return {
         "protocol": protocol.facts(),
-        "maps": str(folder.path),
+        "maps": folder.path.as_posix(),
         **average_videos(scored, protocol, classes=has_classes),
         "skipped_videos": skipped,
         "empty_masks": sum(part.empty for part in scored.values()),

@@ -20,7 +20,7 @@ from typing import Any
 import torch
 
 from vsodpipe import __version__, models
-from vsodpipe.errors import DataError, UsageError, few, shell
+from vsodpipe.errors import DataError, UsageError, few, shell, use_slashes
 from vsodpipe.io import derived
 from vsodpipe.io.files import is_leftover, read_json, remove, write_bytes
 from vsodpipe.io.text import read_toml
@@ -146,7 +146,7 @@ def build_provenance(
     trained_on = {}
     if job.init:
         paths = locate_initial_weights(job)
-        files = [{"file": str(path), "sha256": hash_file(path)} for path in paths]
+        files = [{"file": use_slashes(str(path)), "sha256": hash_file(path)} for path in paths]
         init = files[0] if len(files) == 1 else files
         trained_on[trained.INITIAL_WEIGHTS] = trained.read_training_videos(paths)
     elif (file := checkpoint.locate_pretrained(job.stages[0])) is not None:
@@ -159,7 +159,7 @@ def build_provenance(
     own = models.code(job.model)
     return {
         **({"network": own} if own else {}),
-        "manifest": redact(str(job.source.file)),
+        "manifest": redact(use_slashes(str(job.source.file))),
         **data_hashes.record_hashes(job.source, job.stages),
         "flow": {name: record["fingerprint"] for name, record in flows.items() if record},
         "flow_records": {name: record for name, record in flows.items() if record},

@@ -132,7 +132,7 @@ def _locate_file(name: str, weights: str | Path | None) -> tuple[Path, str, str]
     except OSError as error:
         raise WeightsError(
             f"{name} weights: expected a file, or one of {', '.join(r.name for r in records)}, "
-            f"got {weights!r} ({error.strerror})."
+            f"got '{weights}' ({error.strerror})."
         ) from error
     # identified by content, wherever the file is
     return file, identify_pretrained(name, digest) or file.name, digest

@@ -14,6 +14,7 @@ from vsodpipe.io import derived, images
 from vsodpipe.io.files import (
     link_or_copy,
     read_json,
+    read_link,
     remove_atomically,
     replace_atomically,
     write_bytes,
@@ -215,7 +216,7 @@ def has_exact_files(folder: Path, files: Mapping[str, Path]) -> bool:
 def _is_placed(file: Path, source: Path) -> bool:
     """Return whether `file` exists and, if it is a link, points to `source`."""
     if file.is_symlink():
-        return os.readlink(file) == os.path.realpath(source)
+        return read_link(file) == os.path.realpath(source)
     return file.is_file()
 
 

@@ -26,7 +26,7 @@ from vsodpipe.datasets.masks import MaskEncoding
 from vsodpipe.errors import DataError, UsageError, few, shell
 from vsodpipe.io import archive, derived, images
 from vsodpipe.io import video as video_files
-from vsodpipe.io.files import remove
+from vsodpipe.io.files import read_link, remove
 from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.io.stacks import is_stack
 from vsodpipe.runtime.progress import Counter, Reporter
@@ -229,10 +229,10 @@ class _VideoImporter:
             place = os.path.realpath(video.place)
             if links and not any(file.exists() for file in links):
                 raise UsageError(
-                    f"{rgb}: its frames were in {os.path.dirname(os.readlink(links[0]))}, which is "
+                    f"{rgb}: its frames were in {os.path.dirname(read_link(links[0]))}, which is "
                     f"gone. To use those in {video.place}, add --force."
                 )
-            if not links or any(os.path.dirname(os.readlink(file)) != place for file in links):
+            if not links or any(os.path.dirname(read_link(file)) != place for file in links):
                 raise _make_conflict_error(video, rgb)
             self.reporter.say(
                 f"{rgb}: recreating it, because frames in {video.place} were added or removed."

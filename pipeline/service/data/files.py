@@ -25,6 +25,7 @@ from starlette.staticfiles import NotModifiedResponse, StaticFiles
 from starlette.types import Scope
 
 from vsodpipe.datasets.importing.data_folder import UNPACKED_FOLDER
+from vsodpipe.errors import use_slashes
 from vsodpipe.io import images
 from vsodpipe.manifest.build import relative_root
 from vsodpipe.manifest.schema import resolve_root
@@ -119,12 +120,11 @@ class ServedFolder(StaticFiles):
             return "", None
 
     def _may_serve(self, real: str) -> bool:
-        if os.path.commonpath([real, self._root]) != self._root:
+        if not Path(real).is_relative_to(self._root):
             return os.path.splitext(real)[1].lower() in images.IMAGE_SUFFIXES
-        inside = os.path.relpath(real, self._root)
-        return not _is_hidden(
-            inside.removeprefix(f"{UNPACKED_FOLDER}/")
-        )  # imported links point there
+        inside = Path(real).relative_to(self._root).as_posix()
+        # imported links point to the unpacked archives
+        return not _is_hidden(inside.removeprefix(f"{UNPACKED_FOLDER}/"))
 
     def file_response(
         self,
@@ -155,7 +155,7 @@ class _LargeChunkFileResponse(FileResponse):
 
 
 def _is_hidden(path: str) -> bool:
-    return any(part.startswith(".") and part != "." for part in path.split("/"))
+    return any(part.startswith(".") and part != "." for part in use_slashes(path).split("/"))
 
 
 class _ChunkBuffer(list[bytes]):

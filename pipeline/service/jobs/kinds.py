@@ -119,7 +119,7 @@ def confine_value(text: Any, rule: Rule, settings: Settings) -> Any:
             return store
         case Rule.DATA if text.endswith(".json"):
             return _resolve_inside(text, settings, [settings.manifests])
-        case Rule.DATA if "/" in text:
+        case Rule.DATA if _has_folder(text):
             return _resolve_inside(text, settings, [settings.data])
         case Rule.DATA if text.startswith((".", "-", "~")):
             raise UsageError(f"{text}: expected the name of a dataset.")
@@ -150,11 +150,16 @@ def _names_shipped_weights(text: str, settings: Settings) -> bool:
     return f"{text}.pt" in {file.name for file in files} and not (settings.runs / text).exists()
 
 
+def _has_folder(text: str) -> bool:
+    """Return whether `text` is a path of this system with a folder or a drive, not a bare name."""
+    return os.path.basename(text) != text
+
+
 def _names_files(text: str, data: Path) -> bool:
     """Return whether `text` is a glob, a file, or a folder of videos, and so not a dataset."""
     from vsodpipe.io.images import VIDEO_SUFFIXES  # too slow for --help
 
-    if text.endswith(".json") or "/" in text or text.startswith("."):
+    if text.endswith(".json") or _has_folder(text) or text.startswith("."):
         return False
     if os.path.isdir(data / text):
         return any(file.suffix.lower() in VIDEO_SUFFIXES for file in (data / text).iterdir())

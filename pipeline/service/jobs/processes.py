@@ -12,6 +12,7 @@ from pathlib import Path
 
 import psutil
 
+from vsodpipe.io.files import link_folder
 from vsodpipe.service.server.settings import Settings
 
 OWNER_VARIABLE = "VSODPIPE_JOB_OF"
@@ -35,7 +36,7 @@ def _prepare_working_folder(settings: Settings) -> Path:
         link.parent.mkdir(exist_ok=True)
         link.parent.chmod(0o755)
         link.unlink(missing_ok=True)
-        link.symlink_to(settings.manifests)
+        link_folder(settings.manifests, link)
         link.parent.chmod(0o555)
     return link.parent
 

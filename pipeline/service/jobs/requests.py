@@ -231,7 +231,7 @@ def _find_dataset_groups(name: str, data: Path) -> set[str]:
                 for dataset in (Path(name).stem, *read_dataset_names(Path(name)))
             }
         return {_get_dataset_group(Path(name).stem)}
-    parts = Path(name).relative_to(data).parts if name.startswith("/") else (name,)
+    parts = Path(name).relative_to(data).parts if Path(name).is_absolute() else (name,)
     inside = parts[1:2] if parts[:1] == (SOURCES,) else parts[:1]
     # the data root itself has no parts
     return {"*"} if set("*?[") & set("".join(inside) or "*") else {_get_dataset_group(inside[0])}
