@@ -15,6 +15,7 @@ import pytest
 import torch
 
 from helpers import files_below, write_video
+from helpers.systems import IS_WINDOWS
 from helpers.zygote import Zygote
 from vsodpipe import flows
 from vsodpipe.datasets import catalogue
@@ -237,7 +238,8 @@ def test_two_commands_at_once_wait_for_each_other(root: Path, quiet: Reporter) -
             [sys.executable, "-u", "-c", code, str(place)], stdout=subprocess.PIPE, text=True
         )
         assert other.stdout is not None
-        waits = f"waiting for process {os.getpid()}, which is using {place}\n"
+        holder = "another process" if IS_WINDOWS else f"process {os.getpid()}"
+        waits = f"waiting for {holder}, which is using {place}\n"
         assert other.stdout.readline() == waits
         with pytest.raises(subprocess.TimeoutExpired):
             other.wait(0.1)

@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from vsodpipe.datasets import catalogue
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, shell
 from vsodpipe.flows import Flow, others, vector_files
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.colour import flow_to_picture
@@ -127,7 +127,8 @@ def test_the_remedy_suits_the_location_of_the_data(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "data root/A").mkdir(parents=True)
-    assert "vsodpipe flow A --data '" in flow_record.format_remedy("A", tmp_path / "data root")
+    command = shell("vsodpipe", "flow", "A", "--data", tmp_path / "data root")
+    assert command in flow_record.format_remedy("A", tmp_path / "data root")
     assert "vsodpipe import" in flow_record.format_remedy("B", tmp_path / "data root")
     assert "vsodpipe import" in flow_record.format_remedy("B", "https://example.org/data")
     monkeypatch.setenv("VSODPIPE_DATA", str(tmp_path / "data root"))

@@ -212,9 +212,9 @@ def test_formats_below_out(tmp_path: Path) -> None:
         return flow_video.redirect_flow(dataset, out, several).videos[0]
 
     def places(video: VideoFiles, options: FlowOptions) -> list[str]:
-        return [str(output.folder) for output in flow_video.list_outputs(video, {}, options)]
+        return [output.folder.as_posix() for output in flow_video.list_outputs(video, {}, options)]
 
-    assert places(video, two)[1] == str(tmp_path / "clip.mp4_FLOW_FLO")
+    assert places(video, two)[1] == (tmp_path / "clip.mp4_FLOW_FLO").as_posix()
     one = moved(video, several=False)
     assert places(one, FlowOptions(formats=("flo",), direction="backward")) == ["o"]
     one = moved(video, video, several=False)

@@ -16,6 +16,7 @@ from hypothesis import settings
 
 from helpers import DAVIS, write_video
 from helpers.s3 import S3Server, serve_bucket
+from helpers.systems import IS_WINDOWS
 from helpers.zygote import Zygote
 from vsodpipe import flows, models
 from vsodpipe.__main__ import main
@@ -113,6 +114,8 @@ def commands() -> Iterator[None]:
 @pytest.fixture(scope="session")
 def forks(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Zygote]:
     """Starts commands and programs in child processes that have everything imported."""
+    if IS_WINDOWS:
+        pytest.skip("Windows has no fork")
     with Zygote(tmp_path_factory.mktemp("forks")) as zygote:
         yield zygote
 

@@ -9,6 +9,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from helpers.systems import needs_links, needs_posix
 from vsodpipe.curate.check import check_sources
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io import images
@@ -71,10 +72,13 @@ def test_missing(source: Source, key: str, quick: bool) -> None:
     frame = source.manifest.datasets[0].videos[1].frames[2]
     file = Path(source.path(getattr(frame, key)))
     file.unlink()
+    with pytest.raises(FileNotFoundError) as missing:
+        file.stat()
     line = the_one(checked(source, quick=quick), "missing")
-    assert f"TINY_train/cube/00002: {file}: No such file" in line
+    assert f"TINY_train/cube/00002: {file.as_posix()}: {missing.value.strerror}" in line
 
 
+@needs_posix("named pipes among files")
 def test_pipes_and_circular_links_are_not_files(source: Source) -> None:
     frames = source.manifest.datasets[0].videos[0].frames
     for number, make in ((0, os.mkfifo), (1, lambda place: os.symlink(place, place))):
@@ -90,7 +94,7 @@ def test_pipes_and_circular_links_are_not_files(source: Source) -> None:
 def test_damaged_is_found_by_decoding(source: Source, key: str) -> None:
     file = Path(source.path(getattr(source.manifest.datasets[0].videos[1].frames[2], key)))
     file.write_bytes(file.read_bytes()[:-60])
-    assert str(file) in the_one(checked(source), "damaged")
+    assert file.as_posix() in the_one(checked(source), "damaged")
     # without decoding, the record of the flow still shows that the frame has changed
     assert checked(source, quick=True).problems == ({"outdated": 1} if key == "img" else {})
     file.write_bytes(b"GIF?")
@@ -203,7 +207,7 @@ def test_flow_of_another_kind(source: Source) -> None:
     )
     assert "gap=2" in the_one(checked(source, quick=True), "flow")
     file.unlink()
-    assert str(file) in the_one(checked(source), "record")
+    assert file.as_posix() in the_one(checked(source), "record")
 
 
 def test_flow_of_other_frames(source: Source) -> None:
@@ -243,6 +247,7 @@ def test_splits_that_overlap_on_purpose_do_not_leak(source: Source) -> None:
         assert checked(replace(source, manifest=made)).problems == kinds, end
 
 
+@needs_links
 def test_the_record_of_flow_behind_links(source: Source, tmp_path: Path) -> None:
     split = source.manifest.datasets[0]
     flows = [frame.flow for frame in split.videos[0].frames if frame.flow]
@@ -292,7 +297,7 @@ def test_the_command(source: Source, vsodpipe: Callable[..., tuple[int, str, str
     assert code == 2 and verdict["ok"] is False and verdict["problems"] == {"missing": 1}
     assert verdict["first"][0]["file"].endswith("cube/GT/00001.png")
     assert verdict["first"][0]["remedy"] == PROBLEMS["missing"]
-    assert err.splitlines()[-1].startswith(f"error: {source.file}: 14 frames")
+    assert err.splitlines()[-1].startswith(f"error: {Path(source.file).as_posix()}: 14 frames")
     assert vsodpipe("manifest", "--quick")[0] == 2
     assert vsodpipe("manifest", "--check", "--name", "x")[0] == 2
     assert vsodpipe("manifest", "--check", "--out", "none")[0] == 2

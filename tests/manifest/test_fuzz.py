@@ -13,6 +13,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from helpers.systems import needs_links
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.io.files import read_bytes
 from vsodpipe.manifest import check as manifest_check
@@ -182,6 +183,7 @@ def test_a_size_limit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         read_bytes("/dev/zero", limit=1000)
 
 
+@needs_links
 def test_links_may_lead_outside_but_paths_may_not(tmp_path: Path) -> None:
     """`vsodpipe import` creates links that lead outside the root; circular links are errors."""
     (tmp_path / "elsewhere.png").write_bytes(b"x")

@@ -10,6 +10,7 @@ import pytest
 from PIL import Image
 
 from helpers import DAVIS, number_of
+from helpers.systems import HAS_LINKS
 from vsodpipe.curate import export as layouts_export
 from vsodpipe.datasets import catalogue, masks
 from vsodpipe.datasets.masks import WHITE_ON_BLACK
@@ -138,7 +139,8 @@ def test_export_and_read_back(layout: str, awkward: Path, tmp_path: Path, quiet:
     made = layouts_read.read_layout(out, None, quiet)
     assert read_back(made) == expected(layout, before)
     ours = {s.dataset: s.flow["fingerprint"] for s in made.datasets if s.flow}
-    assert all(not value.startswith("published") for value in ours.values())
+    # only a symbolic link leads to the metadata of its flow
+    assert all(value.startswith("published") != HAS_LINKS for value in ours.values())
     again = layouts_export.run(names, layout, out, awkward, quiet)
     assert (again.linked, again.converted, again.lists) == (0, 0, 0)
     assert again.kept == done.linked + done.converted + done.lists > 0
@@ -580,12 +582,12 @@ def test_commands(
     vsodpipe: Callable[..., tuple[int, str, str]], awkward: Path, tmp_path: Path
 ) -> None:
     code, out, err = vsodpipe("export", "odd", "--layout", "smcf", "--out", "smcf", "--json")
-    assert code == 0 and '"linked"' in out and "TestSet/ODD_test" in err
+    assert code == 0 and '"linked"' in out and str(Path("TestSet/ODD_test")) in err
     code, out, err = vsodpipe("manifest", "smcf")
     assert code == 0, err
     assert "layout of SMCF" in err and "Run: vsodpipe flow" not in err
     source = read_manifest(tmp_path / "manifests" / "smcf.json")
-    assert source.root == str(tmp_path / "smcf")
+    assert Path(source.root) == tmp_path / "smcf"
     assert source.names() == ["TrainSet_Flow", "ODD_test"]
     row = (tmp_path / "manifests" / "odd_test.txt").read_text().split()
     assert all(Path(file).is_file() for file in row if file != "-")

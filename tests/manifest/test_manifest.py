@@ -13,6 +13,7 @@ import numpy as np
 import pytest
 
 from helpers import ROOT, write_video
+from helpers.systems import needs_posix
 from vsodpipe import flows
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError
@@ -128,7 +129,7 @@ def test_an_unpacked_download_is_left_out(
     shutil.copytree(data_root / "TINY_test/dice/RGB", data_root / "DAVIS/JPEGImages/480p/dice")
     made = build_manifests([], data_root, tmp_path, Reporter())
     assert [s.dataset for s in made["davis"].datasets] == ["DAVIS_train"]
-    assert f"vsodpipe import davis {data_root / 'DAVIS'}" in capsys.readouterr().err
+    assert f"vsodpipe import davis {data_root.as_posix()}/DAVIS" in capsys.readouterr().err
     assert len(build_manifests(["davis"], data_root, tmp_path, Reporter())["davis"].datasets) == 1
     (named,) = build_manifests(["DAVIS"], data_root, tmp_path, Reporter())["davis"].datasets
     assert named.dataset == "DAVIS"
@@ -162,6 +163,7 @@ def test_datasets_outside_the_root_have_no_manifest(
     assert split.videos[0].frames[0].img == "TINY_test/dice/RGB/00000.jpg"
 
 
+@needs_posix("names that are bytes")
 def test_names_that_are_not_utf8(data_root: Path, tmp_path: Path, quiet: Reporter) -> None:
     video = data_root / "TINY_test" / "dice"
     try:

@@ -9,6 +9,7 @@ import torch
 from torchvision.models.optical_flow import raft_small
 
 from helpers import write_video
+from vsodpipe.errors import shell, use_slashes
 from vsodpipe.runtime import hints
 
 ENGINE = """
@@ -31,7 +32,7 @@ def propose(vsodpipe):
         code, _, err = vsodpipe(*words)
         assert code == 0, err
         (hint,) = re.findall(r"^Next: vsodpipe (.*)", err, re.MULTILINE)
-        return shlex.split(hint)
+        return [use_slashes(word) for word in shlex.split(hint)]
 
     return run
 
@@ -64,7 +65,8 @@ def test_new_videos_get_the_flow_of_the_others(vsodpipe, propose, tmp_path, opti
     ]
     propose("flow", "mine_train", *options)
     following = propose("import", "--own", "mine_train", "b")
-    assert shlex.join(following) in vsodpipe("manifest")[2]
+    warning = use_slashes(vsodpipe("manifest")[2]).replace('"', "")
+    assert shell(*following).replace('"', "") in warning
     assert propose(*following) == ["manifest"]
     other_split = propose("import", "--own", "mine_test", "c")
     assert propose("manifest") == other_split == ["flow", "mine_test", *following[2:]]

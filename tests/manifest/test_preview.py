@@ -16,7 +16,7 @@ Run = Callable[..., tuple[int, str, str]]
 
 def test_sheet_beside_the_manifest(vsodpipe: Run, with_flow: Path, tmp_path: Path) -> None:
     code, out, _ = vsodpipe("manifest", "tiny", "--preview", 2, "--json", "-q")
-    assert code == 0 and json.loads(out)["tiny"][-1] == "manifests/tiny.jpg"
+    assert code == 0 and Path(json.loads(out)["tiny"][-1]) == Path("manifests/tiny.jpg")
     sheet = images.read_image(tmp_path / "manifests" / "tiny.jpg")
     rows = 2 + 2  # of either dataset
     assert rows * 120 < sheet.shape[0] < rows * 120 + 150

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from helpers.systems import IS_WINDOWS, set_home
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest import txt
@@ -17,7 +18,7 @@ PLAIN = [[f"data/cat/{kind}/{i}.png" for kind in KINDS] for i in range(2)]
 def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     for path in (path for row in PLAIN for path in row):
         write_bytes(tmp_path / path, b"")
-    monkeypatch.setenv("HOME", str(tmp_path))
+    set_home(monkeypatch, tmp_path)
     monkeypatch.setenv("DATA", str(tmp_path / "data"))
     monkeypatch.delenv("NONE", raising=False)
     return tmp_path
@@ -48,7 +49,7 @@ def lines(separator: str = " ", start: str = "", old: str = "", new: str = "") -
         (lines('" "').replace("data", '"data', 1).replace("\ndata", '"\n"data')[:-1] + '"', ""),
         ("img gt flow\n" + lines(), "row 1 names the columns: img, gt, flow"),
         ("image_path,mask_path,flow_path\n" + lines(","), "names the columns: img, gt, flow"),
-        (lines(old="/", new="\\"), r"'data\\cat\\RGB\\0.png' is read as "),
+        (lines(old="/", new="\\"), "" if IS_WINDOWS else r"'data\\cat\\RGB\\0.png' is read as "),
         (lines(start="C:\\Users\\me\\", old="/", new="\\"), "is read as "),
         (lines(start="/"), "'/data/cat/RGB/0.png' is read as "),
         (lines(start="/home/other/"), "is read as "),

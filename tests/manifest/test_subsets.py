@@ -254,7 +254,8 @@ def test_invalid_options_of_the_command(vsodpipe: Run, source: Source, tmp_path:
     refused(vsodpipe("manifest", "--weight", "TINY_train=2"), "Add --name NAME")
     refused(vsodpipe(*tiny, "--name", "x", "--seed", "1"), "--seed needs --sample")
     refused(vsodpipe(*tiny, "--name", "../x"), "expected letters")
-    refused(vsodpipe(*tiny, *tiny[1:], "--name", "x"), "TINY_train is in manifests/tiny.json and")
+    twice = f"TINY_train is in {Path('manifests/tiny.json')} and"
+    refused(vsodpipe(*tiny, *tiny[1:], "--name", "x"), twice)
     refused(vsodpipe(*tiny, "--name", "tiny", "--sample", "1"), "has complete datasets")
     (tmp_path / "manifests/tiny.json").rename(tmp_path / "manifests/all.json")
     call = ("manifest", "manifests/all.json", "--sample", "1", "--name")

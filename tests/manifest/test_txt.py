@@ -85,7 +85,7 @@ def test_relative_paths(
     else:
         monkeypatch.chdir(tmp_path / "manifests")
     read = open_source(file, start=base if where == "root" else None)
-    assert read.root == str(base / "TINY_test/dice")
+    assert Path(read.root) == base / "TINY_test/dice"
     assert read.manifest.datasets[0].videos[0].frames[1].img == "RGB/00001.jpg"
     if where == "root":
         with pytest.raises(
@@ -107,7 +107,7 @@ def test_data_beside_the_txt_are_preferred_to_the_working_folder(
     (tmp_path / "copy/lists/list.txt").write_text(rows)
     monkeypatch.chdir(tmp_path / "mine")
     read = open_source(Path("../copy/lists/list.txt"))
-    assert read.root.startswith(str(tmp_path / "copy"))
+    assert Path(read.root).is_relative_to(tmp_path / "copy")
 
 
 @pytest.mark.parametrize(
@@ -176,7 +176,8 @@ def test_invalid_rows(tmp_path: Path, text: bytes, words: str) -> None:
 def test_joined_lists_of_two_datasets(source: Source, tmp_path: Path) -> None:
     rows = rows_of(source, "TINY_test")
     shutil.copytree(source.root, tmp_path / "other")
-    more = [[path.replace(source.root, str(tmp_path / "other")) for path in row] for row in rows]
+    roots = Path(source.root).as_posix(), (tmp_path / "other").as_posix()
+    more = [[path.replace(*roots) for path in row] for row in rows]
     (tmp_path / "all.txt").write_text("\n".join(map(" ".join, [*rows[:2], *more[2:]])))
     with pytest.raises(DataError, match="two videos are called dice: .* Use two lists"):
         open_source(tmp_path / "all.txt")
@@ -233,6 +234,6 @@ def test_a_folder_in_a_published_layout(source: Source, tmp_path: Path) -> None:
     for old, new in (("RGB", "Imgs"), ("GT", "ground-truth")):
         (place / "dice" / old).rename(place / "dice" / new)
     read = open_source(tmp_path / "up")
-    assert read.root == str(tmp_path / "up")
+    assert Path(read.root) == tmp_path / "up"
     assert [v.name for v in read.manifest.datasets[0].videos] == ["dice"]
     assert len(read.sha256()) == 64

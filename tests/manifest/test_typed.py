@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from helpers import write_video
+from helpers.systems import set_home
 from vsodpipe.datasets import catalogue, frame_names, select
 from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import read_manifest
@@ -22,7 +23,7 @@ def test_the_home_folder(
     vsodpipe: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, words: list[str]
 ) -> None:
     """Shells only replace `~` at the start of a word, and not in quotes."""
-    monkeypatch.setenv("HOME", str(tmp_path / "home"))
+    set_home(monkeypatch, tmp_path / "home")
     if not words:
         monkeypatch.setenv("VSODPIPE_DATA", "~/data")
     write_video(tmp_path / "home/data/TOY_train/ball", 1, 2)

@@ -1,6 +1,7 @@
 """Training uses a store only if it matches the files, or says how to pack it again."""
 
 import os
+import re
 import shutil
 from dataclasses import replace
 from pathlib import Path
@@ -8,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from helpers.stores import SIZE, pack_train
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, shell
 from vsodpipe.io.images import encode_png, read_image
 from vsodpipe.manifest.schema import Source
 from vsodpipe.store.reader import Store
@@ -47,7 +48,8 @@ def test_masks_that_the_user_reads_in_another_way(source: Source) -> None:
     pack_train(source, beside(source))
     masks = {"masks": "grey background=255 foreground=0"}
     black = replace(source, manifest=source.manifest.updated(lambda _: masks))
-    with pytest.raises(DataError, match=f"reading of masks. Run: vsodpipe pack {source.file}"):
+    remedy = f"reading of masks. Run: {shell('vsodpipe', 'pack', source.file)}"
+    with pytest.raises(DataError, match=re.escape(remedy)):
         opened(black)
 
 

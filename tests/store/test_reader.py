@@ -13,6 +13,7 @@ import numpy as np
 import pytest
 
 from helpers.stores import ORDER, pack_train, read_batch, serve_folder
+from helpers.systems import IS_WINDOWS, needs_posix
 from vsodpipe.errors import DataError, RemoteError
 from vsodpipe.io import remote, remote_retry
 from vsodpipe.manifest.schema import Source
@@ -48,7 +49,7 @@ def test_slots_may_be_views_of_a_larger_batch(packed: Path) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("method", ["fork", "spawn"])
+@pytest.mark.parametrize("method", [pytest.param("fork", marks=needs_posix("fork")), "spawn"])
 def test_it_pickles_and_forks(packed: Path, method: str) -> None:
     opened = reader.Store(str(packed))
     expected = read_batch(opened).tobytes()
@@ -56,6 +57,7 @@ def test_it_pickles_and_forks(packed: Path, method: str) -> None:
     assert in_child(method, opened).tobytes() == expected
 
 
+@needs_posix("preadv")
 def test_adjacent_frames_are_read_at_once(packed: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     opened = reader.Store(str(packed))
     calls = []
@@ -73,6 +75,7 @@ def test_adjacent_frames_are_read_at_once(packed: Path, monkeypatch: pytest.Monk
 
 
 @pytest.mark.parametrize("most", [1, 1000, 3 * 32 * 40, 5000])
+@needs_posix("preadv")
 def test_a_read_may_be_short(packed: Path, monkeypatch: pytest.MonkeyPatch, most: int) -> None:
     opened = reader.Store(str(packed))
     want = opened.read_clip(0, [0, 1, 2, 3, 4], "img")
@@ -153,7 +156,8 @@ def test_http_fetches_what_it_needs(packed: Path) -> None:
         assert len(asked) == 3 + 6, "expected one request per index and per run of frames"
         again = pickle.loads(pickle.dumps(opened))
         np.testing.assert_array_equal(read_batch(again, "gt"), read_batch(local, "gt"))
-        np.testing.assert_array_equal(in_child("fork", opened), read_batch(local))
+        start = "spawn" if IS_WINDOWS else "fork"
+        np.testing.assert_array_equal(in_child(start, opened), read_batch(local))
         (packed / "img/c/0/0/0/0").unlink()
         with pytest.raises(DataError, match=r"img/c/0/0/0/0: no such file"):
             opened.read(0, 1, "img")
@@ -162,6 +166,7 @@ def test_http_fetches_what_it_needs(packed: Path) -> None:
 
 
 @pytest.mark.slow
+@needs_posix("fork")
 def test_a_forked_process_keeps_the_connections_of_its_parent() -> None:
     """Closing them would also close them for the parent, which would wait forever."""
     pytest.importorskip("aiohttp", reason="aiohttp is not installed")

@@ -52,7 +52,7 @@ def find_secrets():
         for video in values["attributes"]["videos"] if isinstance(values, dict) else values:
             if files := video["labels"]["files"]:
                 contents[path] += zlib.decompress(base64.b85decode(files))
-    return [str(path) for path, data in contents.items() if SECRET.encode() in data]
+    return [path.as_posix() for path, data in contents.items() if SECRET.encode() in data]
 
 
 def add_password(site, password=SECRET):

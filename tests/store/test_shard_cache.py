@@ -12,6 +12,7 @@ import pytest
 import torch
 from fsspec.implementations.memory import MemoryFileSystem
 
+from helpers.systems import IS_WINDOWS
 from vsodpipe.errors import DataError, RemoteError
 from vsodpipe.io import remote_retry
 from vsodpipe.manifest.schema import Source
@@ -73,7 +74,8 @@ def test_the_least_recently_used_file_is_deleted_but_stays_readable(
         os.utime(path, (0, path.stat().st_mtime - age))
     with open(paths[0], "rb") as opened:
         cache.fetch_file(URL.format(3))
-        assert [p.exists() for p in paths] == [False, True, True]
+        # Windows deletes no open file, so the next oldest goes
+        assert [p for p in paths if not p.exists()] == [paths[2 if IS_WINDOWS else 0]]
         assert opened.read() == bytes(1000)
     assert sum(f.stat().st_size for f in tmp_path.iterdir()) == 3000
     assert cache.fetch_file(URL.format(0)).read_bytes() == bytes(1000)
