@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from vsodpipe.datasets import next_step
-from vsodpipe.errors import UsageError, shell
+from vsodpipe.errors import UsageError, shell, use_slashes
 from vsodpipe.manifest.progress import shorten_location
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import Stage
@@ -58,7 +58,7 @@ def run(options: PackOptions, reporter: Reporter) -> Outcome:
             with Cluster(options.cluster, reporter.say) as cluster:
                 result = pack_store(request, cluster, reporter)
             value, own_lines = _report_result(plan, source, result, reporter)
-            name = str(plan.manifest or value["manifest"] or result.path)
+            name = use_slashes(str(plan.manifest or value["manifest"] or result.path))
             packed.append(_Packed(plan, _describe_store(source.dataset, result), name))
         value["plan"] = plan.as_record()
         if stage is not None and stage.data.features:

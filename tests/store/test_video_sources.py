@@ -10,6 +10,7 @@ import fsspec
 import numpy as np
 import pytest
 
+from helpers.systems import needs_posix
 from helpers.videos import read_store, render_shot, write_file, write_masks
 from vsodpipe.pack import settings
 from vsodpipe.pack.sources import listing
@@ -215,6 +216,7 @@ def test_a_dataset_that_has_lost_files_does_not_take_them_from_its_store(pack, w
 
 
 @pytest.mark.slow
+@needs_posix("file names of arbitrary bytes")
 def test_a_path_that_the_locale_cannot_decode(pack):
     write_video("a.mp4", 0)
     os.rename(b"a.mp4", b"caf\xe9.mp4")

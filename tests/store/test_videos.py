@@ -435,7 +435,7 @@ def test_a_manifest_notices_that_its_store_has_changed(pack):
 def test_the_manifest_of_other_data_stays(pack):
     Path("manifests").mkdir()
     Path("manifests/s.json").write_text("{}")
-    assert pack()["manifest"] == "manifests/s.zarr.json"
+    assert Path(pack()["manifest"]) == Path("manifests/s.zarr.json")
 
 
 def test_a_dry_run_writes_nothing(pack):
