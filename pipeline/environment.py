@@ -34,9 +34,12 @@ CACHE_HOME = Variable(
     "Its folder `vsodpipe` keeps the checksums of files and the results of `stats` (default: "
     "~/.cache). You may delete that folder.",
 )
+IO_ENCODING = Variable(
+    "PYTHONIOENCODING", "The encoding of output to a file or a pipe (default on Windows: UTF-8)."
+)
 
 VARIABLES = (
-    *(DATA, SERVER, TOKEN, PROGRESS, DEBUG, CACHE_HOME),
+    *(DATA, SERVER, TOKEN, PROGRESS, DEBUG, CACHE_HOME, IO_ENCODING),
     # these are read by libraries
     Variable("TORCH_HOME", "Where RAFT's downloaded weights are kept (default: ~/.cache/torch)."),
     Variable(

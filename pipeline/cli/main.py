@@ -1,7 +1,6 @@
 """Run the command line and turn errors into one line on stderr."""
 
 import io
-import os
 import signal
 import sys
 import traceback
@@ -56,7 +55,7 @@ def _configure_output() -> None:
     for stream in (sys.stdout, sys.stderr):
         if not isinstance(stream, io.TextIOWrapper):
             continue
-        if errors.IS_WINDOWS and not os.environ.get("PYTHONIOENCODING"):
+        if errors.IS_WINDOWS and not environment.IO_ENCODING.read():
             stream.reconfigure(encoding="utf-8", errors="backslashreplace")
         elif stream.errors == "strict":
             stream.reconfigure(errors="backslashreplace")
