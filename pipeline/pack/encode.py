@@ -97,12 +97,13 @@ def _plan_frames(
     decoded: Iterator[Image],
 ) -> Iterator[Callable[[], _Frame]]:
     """Yield for each frame the function that reads and encodes it."""
+    group_frames = h264.choose_group_frames(size)
     fetched = fetch_stored_rows([part for segment in segments for part in segment.stored])
     for number, segment in enumerate(segments):
         readers = [*segment.readers, *(fetched[part] for part in segment.stored)]
         columns = [reader.read_rows(context, size, decoded) for reader in readers]
         for position, parts in enumerate(zip(*columns, strict=True)):
-            frame = _Frame((number, position // h264.GROUP_FRAMES))
+            frame = _Frame((number, position // group_frames))
             yield partial(_encode_frame, parts, context.settings, limiters[number], frame)
 
 

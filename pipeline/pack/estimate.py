@@ -8,11 +8,11 @@ from typing import Any
 
 from vsodpipe.pack import encode, layout
 from vsodpipe.pack.settings import Size
-from vsodpipe.pack.source import PackSource
+from vsodpipe.pack.source import PackSource, SourceSample
 from vsodpipe.store import h264, schema, shards
 
 MEASURED_FRAMES = 4
-"""Frames that are encoded to measure size and time; of the compression `video`, a whole group."""
+"""Frames that are encoded to measure size and time; of the compression `video`, whole groups."""
 
 
 @dataclass(frozen=True)
@@ -33,8 +33,7 @@ class PackEstimate:
 def estimate_pack(source: PackSource[Any]) -> PackEstimate:
     """Return what packing all of `source` would write, measured on its first frames."""
     settings = source.context.settings
-    is_grouped = settings.compression == "video"
-    sample = source.take_sample(2 * h264.GROUP_FRAMES if is_grouped else MEASURED_FRAMES)
+    sample = _take_sample(source)
     size = settings.choose_size(sample.size)
     segment = encode.Segment(source.dataset, sample.readers)
     started = time.perf_counter()
@@ -63,6 +62,17 @@ def estimate_pack(source: PackSource[Any]) -> PackEstimate:
         seconds=seconds_per_pixel * native_pixels,
         measured=len(rows),
     )
+
+
+def _take_sample(source: PackSource[Any]) -> SourceSample:
+    """Return a sample of `source` with the frames to measure."""
+    settings = source.context.settings
+    if settings.compression != "video":
+        return source.take_sample(MEASURED_FRAMES)
+    frames = 2 * h264.GROUP_FRAMES
+    sample = source.take_sample(frames)
+    group_frames = h264.choose_group_frames(settings.choose_size(sample.size))
+    return source.take_sample(group_frames) if group_frames > frames else sample
 
 
 def _count_shard_bytes(chunks: list[bytes]) -> int:

@@ -51,7 +51,7 @@ def choose_capacity(settings: PackSettings, arrays: tuple[str, ...], size: Size)
     """Return the frames per shard of a new group of frames that are stored at `size`."""
     frames = schema.shard_frames(arrays, size)
     if settings.compression == "video":  # each shard begins a new group of frames
-        frames = max(frames, h264.GROUP_FRAMES)
+        frames = max(frames, h264.choose_group_frames(size))
     return settings.limit_shard(frames)
 
 

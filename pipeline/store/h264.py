@@ -27,6 +27,8 @@ GROUP_FRAMES = 3
 """Frames per group. Longer groups are smaller, but a random frame has more frames before it."""
 MAX_GROUP_FRAMES = 8
 """The longest groups that stores have. One store can have groups of any length up to this."""
+LARGE_FRAME_PIXELS = 1080 * 1920
+"""Frames with more pixels than this get the longest groups."""
 RATE_FACTOR = 16
 """x264's constant rate factor for images: about 38 dB, as JPEG at quality 90. Lower is better."""
 MAX_SIDE = 8192
@@ -54,6 +56,15 @@ def check_encoder(size: tuple[int, int]) -> None:
             "--compression video: this build of PyAV has no x264. Install the one from PyPI "
             "(pip install --force-reinstall av), or use --compression small."
         )
+
+
+def choose_group_frames(size: tuple[int, int]) -> int:
+    """Return the frames per group for frames of `size`, (height, width).
+
+    Short groups serve the random clips of training. Large frames are kept for inference, which
+    reads them in order, and so few of them fit in a shard that it would cut short groups shorter.
+    """
+    return MAX_GROUP_FRAMES if size[0] * size[1] > LARGE_FRAME_PIXELS else GROUP_FRAMES
 
 
 def encode_packets(frames: Sequence[av.VideoFrame], quality: Mapping[str, str]) -> list[bytes]:
@@ -151,7 +162,7 @@ def decode_last_frame(stream: bytes, size: tuple[int, int], depth: int) -> av.Vi
 
 
 def encode_group(images: Sequence[NDArray[np.uint8]]) -> list[bytes]:
-    """Return the chunks of up to GROUP_FRAMES consecutive RGB frames, (H, W, 3)."""
+    """Return the chunks of a group of consecutive RGB frames, (H, W, 3)."""
     frames = [_convert_to_yuv(image) for image in images]
     return list(accumulate(encode_packets(frames, {"crf": str(RATE_FACTOR)})))
 

@@ -6,6 +6,7 @@ import pytest
 from helpers.videos import render_shot, write_file
 from vsodpipe.pack.layout import choose_capacity
 from vsodpipe.pack.settings import PackSettings
+from vsodpipe.store import h264
 from vsodpipe.store.reader import Store
 
 WILD_ENGINE = """
@@ -31,8 +32,18 @@ def test_a_wild_vector_is_shortened_and_counted(vsodpipe, tmp_path, caplog, comp
     np.testing.assert_allclose(flow[:, 20, 20], (1, 1), atol=0.3)
 
 
-@pytest.mark.parametrize(("compression", "frames"), [("video", 3), ("raw", 2)])
-def test_a_shard_of_video_holds_a_whole_group_at_4k(compression, frames):
-    size = (2160, 3840)
+@pytest.mark.parametrize(
+    ("size", "compression", "frames"),
+    [((2160, 3840), "video", 8), ((1440, 2560), "video", 8), ((2160, 3840), "raw", 2)],
+)
+def test_a_shard_of_large_video_holds_a_whole_group(size, compression, frames):
     settings = PackSettings(size, compression=compression)
     assert choose_capacity(settings, ("img", "flow"), size) == frames
+
+
+@pytest.mark.parametrize(
+    ("size", "frames"),
+    [((384, 384), 3), ((1080, 1920), 3), ((1920, 1080), 3), ((1440, 2560), 8), ((2160, 3840), 8)],
+)
+def test_groups_are_longer_above_1080p(size, frames):
+    assert h264.choose_group_frames(size) == frames

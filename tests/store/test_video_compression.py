@@ -164,6 +164,17 @@ def test_a_store_with_longer_groups_keeps_its_frames_and_grows(pack, monkeypatch
 
 
 @pytest.mark.slow
+def test_large_frames_are_measured_and_packed_in_groups_of_eight(pack, run, monkeypatch):
+    monkeypatch.setattr(h264, "LARGE_FRAME_PIXELS", 100)
+    assert run("pack", "clips/b.mp4", *VIDEO, "--dry-run")["measured"] == 8
+    pack(*VIDEO)
+    store = Store("s.zarr")
+    chunks = [store.chunk(index, "img") for index in range(11)]
+    assert [chunk.startswith(chunks[0]) for chunk in chunks] == [True] * 8 + [False] * 3
+    assert cv2.PSNR(read_all(store, "img")[:11], np.stack(render_shot(0, 11))) > 30
+
+
+@pytest.mark.slow
 def test_a_resumed_pack_has_identical_bytes(pack, monkeypatch):
     pack(*VIDEO, out="once/s.zarr")
     write_files = shard_writer.ShardWriter.write_files
