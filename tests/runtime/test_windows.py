@@ -175,6 +175,14 @@ def test_a_job_does_not_take_a_path_for_the_name_of_a_dataset(tmp_path, monkeypa
         assert Path(confined).is_relative_to(settings.data)
 
 
+@pytest.mark.parametrize("slash", ["/", "\\"])
+def test_messages_name_no_path_of_the_server_with_either_slash(windows, tmp_path, slash):
+    settings = Settings(tmp_path / "data", tmp_path / "runs", tmp_path / "manifests")
+    upload = settings.state / "uploads" / ("0" * 32) / "cat.mp4"
+    message = f"{upload.as_posix()}: see {settings.runs.as_posix()}/a".replace("/", slash)
+    assert settings.hide_paths(message) == f"cat.mp4: see runs{slash}a"
+
+
 def test_hidden_files_are_not_served_behind_a_backslash(windows, tmp_path):
     for name in ("run\\.secret", "run\\table"):
         files.write_bytes(tmp_path / name, b"")

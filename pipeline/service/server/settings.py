@@ -4,6 +4,8 @@ import re
 from dataclasses import dataclass
 from pathlib import Path
 
+from vsodpipe import errors
+
 STATE = ".service"
 """Hidden folder in the data root for the queue, logs and uploads."""
 SOURCES = ".sources"
@@ -49,12 +51,24 @@ class Settings:
 
     def hide_paths(self, text: str) -> str:
         """Return a message with the server's paths as requests name them, such as `runs/a`."""
-        text = re.sub(re.escape(f"{self.state}/uploads/") + "[0-9a-f]{32}/", "", text)
+        text = re.sub(_build_pattern(f"{self.state}/uploads/") + r"[0-9a-f]{32}[/\\]", "", text)
         folders = [self.data, self.runs, self.manifests, *([self.watch] if self.watch else [])]
         names = {
-            str(form): folder.name for folder in folders for form in (folder, folder.resolve())
+            form.as_posix(): folder.name
+            for folder in folders
+            for form in (folder, folder.resolve())
         }
-        names.setdefault(str(Path.home()), "~")  # where weights are cached
+        names.setdefault(Path.home().as_posix(), "~")  # where weights are cached
         names.pop("/", None)
-        paths = "|".join(map(re.escape, sorted(names, key=len, reverse=True)))
-        return re.sub(rf"(?<![\w./-])(?:{paths})(?![\w-]|\.\w)", lambda path: names[path[0]], text)
+        paths = "|".join(map(_build_pattern, sorted(names, key=len, reverse=True)))
+        return re.sub(
+            rf"(?<![\w./-])(?:{paths})(?![\w-]|\.\w)",
+            lambda path: names[errors.use_slashes(path[0])],
+            text,
+        )
+
+
+def _build_pattern(path: str) -> str:
+    """Return the regular expression for `path`; on Windows, messages have it with either slash."""
+    separator = r"[/\\]" if errors.IS_WINDOWS else "/"
+    return separator.join(map(re.escape, errors.use_slashes(path).split("/")))
