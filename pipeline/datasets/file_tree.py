@@ -9,9 +9,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path, PurePosixPath
 
 from vsodpipe.datasets.folders import is_hidden
-from vsodpipe.errors import DataError, use_slashes
+from vsodpipe.errors import DataError
 from vsodpipe.io import images
-from vsodpipe.io.files import make_read_error
+from vsodpipe.io.files import make_read_error, make_relative
 
 Tree = dict[str, list[str]]
 """Folder, such as `JPEGImages/bear/` (at the top: empty) -> names of its files; all in order."""
@@ -29,7 +29,7 @@ def scan_folder(folder: Path) -> Tree:
 
     tree: Tree = {}
     for current, subfolders, files in os.walk(folder, onerror=refuse, followlinks=True):
-        path = use_slashes(os.path.relpath(current, folder)) + "/"
+        path = make_relative(current, folder) + "/"
         tree["" if path == "./" else path] = _sort_visible(files)
         real = Path(os.path.realpath(current))
         subfolders[:] = [  # without links to a folder above

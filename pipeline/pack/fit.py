@@ -52,9 +52,7 @@ def _choose_own_store(source: Source, split: Split, cache: Path | None, cache_by
     if not fitting:
         # a manifest may set how masks are read, which packing by name would detect anew
         is_own = own_name != split.dataset or "reading of masks" in str(faults[0])
-        command = _format_pack_command(
-            stores[0], source, str(source.file) if is_own else split.dataset
-        )
+        command = _format_pack_command(stores[0], source, source.file if is_own else split.dataset)
         raise DataError(f"{stores[0].url}: {faults[0]}. Run: {command}")
     if len({replace(read_options(store), container="zarr") for store in fitting}) > 1:
         raise DataError(
@@ -129,7 +127,7 @@ def read_options(store: Store) -> PackSettings:
     return parse_settings(store.attributes, store.url)
 
 
-def _format_pack_command(store: Store, source: Source, name: str) -> str:
+def _format_pack_command(store: Store, source: Source, name: str | Path) -> str:
     """Return the command that packs a dataset or manifest again; the store keeps its settings."""
     container = ["--format", "hdf5"] if store.container == "hdf5" else []
     return shell(

@@ -79,7 +79,7 @@ def format_description(description: dict[str, Any]) -> list[str]:
     text += [f"skipped: {bad.get('reason')}" for bad in description["skipped"]]
     per_frame = description["bytes"] / description["frames"] / 1000
     size = f"{description['bytes'] / 1e6:.0f} MB, {per_frame:.0f} kB per frame"
-    shards = f"{description['shards']} shards per array"
+    shards = f"{counted(description['shards'], 'shard')} per array"
     text.append(f"{size}, {shards}, fingerprint {description['fingerprint']}")
     return text
 

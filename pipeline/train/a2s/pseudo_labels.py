@@ -101,9 +101,9 @@ def run(options: LabelOptions, reporter: Reporter) -> Outcome:
             )
             predict_job.test(test, reporter)
             splits = tuple(_write_dataset(source, source.split(name), draft) for name in names)
-            command = ["vsodpipe", "pseudo-labels", "--checkpoint", str(saved.file)]
-            command += ["--manifest", str(source.file), "--out", str(options.out)]
-            manifest = Manifest(name=NAME, root=".", made_by=shell(*command), datasets=splits)
+            inputs = ("--checkpoint", saved.file, "--manifest", source.file)
+            command = shell("vsodpipe", "pseudo-labels", *inputs, "--out", options.out)
+            manifest = Manifest(name=NAME, root=".", made_by=command, datasets=splits)
             write_files(manifest, draft, options.out)
     frames = {split.dataset: split.frames for split in read_manifest(file).manifest.datasets}
     network = a2s_tasks.TASKS[task].network if task in a2s_tasks.TASKS else "midnet"
