@@ -423,7 +423,7 @@ def test_raft_weights_that_do_not_match(weights: dict[str, Path], tmp_path: Path
         assert str(file) in str(caught.value)
         return str(caught.value)
 
-    assert "No such file" in message()
+    assert "expected a file, or one of C_T_V1, C_T_V2" in message()
     file.write_bytes(b"no weights")
     assert "expected a state dict saved by torch.save" in message()
     torch.save({"model": {}}, file)
