@@ -61,8 +61,8 @@ def check_encoder(size: tuple[int, int]) -> None:
 def choose_group_frames(size: tuple[int, int]) -> int:
     """Return the frames per group for frames of `size`, (height, width).
 
-    Short groups serve the random clips of training. Large frames are kept for inference, which
-    reads them in order, and so few of them fit in a shard that it would cut short groups shorter.
+    Short groups make random clips cheaper to decode. Large frames get long groups: a shard holds
+    only a few of them, and its end would leave many frames in groups of one or two.
     """
     return MAX_GROUP_FRAMES if size[0] * size[1] > LARGE_FRAME_PIXELS else GROUP_FRAMES
 

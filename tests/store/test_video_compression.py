@@ -175,6 +175,21 @@ def test_large_frames_are_measured_and_packed_in_groups_of_eight(pack, run, monk
 
 
 @pytest.mark.slow
+def test_a_store_of_large_frames_with_short_shards_grows(pack, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(decode_settings, "MAX_SHARD_FRAMES", 4)
+        pack(*VIDEO)
+    before = read_all(Store("s.zarr"), "img")
+    monkeypatch.setattr(h264, "LARGE_FRAME_PIXELS", 100)
+    added = render_shot(4, 7)
+    write_file("clips/c.mp4", added)
+    assert pack()["computed"] == 1
+    frames = read_all(Store("s.zarr"), "img")
+    np.testing.assert_array_equal(frames[:30], before)
+    assert cv2.PSNR(frames[30:], np.stack(added)) > 30
+
+
+@pytest.mark.slow
 def test_a_resumed_pack_has_identical_bytes(pack, monkeypatch):
     pack(*VIDEO, out="once/s.zarr")
     write_files = shard_writer.ShardWriter.write_files
