@@ -43,19 +43,23 @@ def augment(
 ) -> ClipTensors:
     """Return the clip after crop, flip, rotation and colour changes, in this order.
 
-    The crop is given in pixels of the frame's `native` (H, W), as a store may hold it smaller.
+    Crop and rotation are those of the frame at its `native` (H, W): a store may hold it smaller,
+    and stretched to another aspect ratio, which a plain rotation would turn into a shear.
     Masks are rotated with nearest-neighbour interpolation, `soft` ones bilinearly. Images that end
     up smaller than `enlarge_to` (H, W) are resized to it in the same way; shrinking needs the
     antialiasing of `transforms.resize`.
     """
     rows, columns = map(_crop_centre, clip["img"].shape[-2:], change.cut, native)
+    stretch = clip["img"].shape[-1] * native[0] / (clip["img"].shape[-2] * native[1])
     result = {}
     for key, value in clip.items():
         cropped = value[..., rows, columns]
         if is_vectors(value):
-            planes = [_warp(plane, change) for plane in cropped.flatten(0, 1).numpy()]
+            planes = [_warp(plane, change, stretch) for plane in cropped.flatten(0, 1).numpy()]
             vectors = torch.from_numpy(np.stack(planes)).view(cropped.shape)
-            result[key] = rotate_vectors(vectors, mirrored=change.flip, angle=change.angle)
+            result[key] = rotate_vectors(
+                vectors, mirrored=change.flip, angle=change.angle, stretch=stretch
+            )
             continue
         images = cropped.permute(0, 2, 3, 1).numpy()
         frames, height, width, channels = images.shape
@@ -65,7 +69,7 @@ def augment(
         interpolation = cv2.INTER_NEAREST_EXACT if nearest else cv2.INTER_LINEAR
         out = np.empty((frames, height, width, channels), np.uint8)
         for image, target in zip(images, out, strict=True):
-            changed = _augment_image(key, image, change, nearest)
+            changed = _augment_image(key, image, change, stretch, nearest)
             cv2.resize(changed, (width, height), target, interpolation=interpolation)
         result[key] = torch.from_numpy(out).permute(0, 3, 1, 2)
     return result
@@ -77,26 +81,41 @@ def _crop_centre(side: int, cut: int, native_side: int) -> slice:
     return slice(start, start + length)
 
 
-def _augment_image(key: str, image: Image, change: Change, nearest: bool) -> Image:
+def _augment_image(key: str, image: Image, change: Change, stretch: float, nearest: bool) -> Image:
     fill = _WHITE if key == "flow" else _BLACK
-    image = _warp(image, change, fill, nearest=nearest)
-    if key == "flow" and change.turn_flow:
+    image = _warp(image, change, stretch, fill, nearest=nearest)
+    if key == "flow" and change.turn_flow:  # colours show native directions at any size
         return rotate_colours(image, mirrored=change.flip, angle=change.angle)
     return _adjust_colours(image, change.factors) if key == "img" else image
 
 
 def _warp(
-    image: Image, change: Change, fill: tuple[int, ...] = _BLACK, *, nearest: bool = False
+    image: Image,
+    change: Change,
+    stretch: float,
+    fill: tuple[int, ...] = _BLACK,
+    *,
+    nearest: bool = False,
 ) -> Image:
-    """Flip an image and rotate it about its centre, in one pass."""
+    """Flip an image and rotate it about its centre, in one pass; see `make_rotation`."""
     if not change.angle:
         return cv2.flip(image, 1) if change.flip else image
     height, width = image.shape[:2]
-    matrix = cv2.getRotationMatrix2D(((width - 1) / 2, (height - 1) / 2), change.angle, 1.0)
+    matrix = make_rotation((height, width), change.angle, stretch)
     if change.flip:
         matrix = matrix @ np.array([[-1, 0, width - 1], [0, 1, 0], [0, 0, 1]])
     interpolation = cv2.INTER_NEAREST if nearest else cv2.INTER_LINEAR
     return cv2.warpAffine(image, matrix, (width, height), flags=interpolation, borderValue=fill)
+
+
+def make_rotation(size: tuple[int, int], angle: float, stretch: float = 1.0) -> NDArray[Any]:
+    """Return the matrix (2, 3) that rotates an image of `size` (H, W) about its centre.
+
+    `angle` is in degrees, counter-clockwise. The scene in the image is `stretch` times too wide.
+    """
+    linear = cv2.getRotationMatrix2D((0, 0), angle, 1.0)[:, :2] * [[1, stretch], [1 / stretch, 1]]
+    centre = (np.array(size[::-1]) - 1) / 2
+    return np.column_stack([linear, centre - linear @ centre])
 
 
 def _adjust_colours(image: Image, factors: Sequence[float]) -> Image:

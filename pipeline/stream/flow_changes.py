@@ -23,11 +23,13 @@ _TABLE_ENTRIES = 2**16
 """Length that OpenCV requires of a lookup table for uint16."""
 
 
-def rotate_vectors(flow: Tensor, *, mirrored: bool, angle: float = 0.0) -> Tensor:
+def rotate_vectors(
+    flow: Tensor, *, mirrored: bool, angle: float = 0.0, stretch: float = 1.0
+) -> Tensor:
     """Return flow vectors (..., 2, H, W) that point as after a flip and a rotation.
 
     Left and right are swapped if `mirrored`, then all vectors are rotated counter-clockwise by
-    `angle` degrees. Pixels do not move.
+    `angle` degrees. Pixels do not move. The scene in the frame is `stretch` times too wide.
     """
     u, v = flow.unbind(-3)
     if mirrored:
@@ -35,7 +37,7 @@ def rotate_vectors(flow: Tensor, *, mirrored: bool, angle: float = 0.0) -> Tenso
     if angle:  # y points down
         cos = math.cos(math.radians(angle))
         sin = math.sin(math.radians(angle))
-        return torch.stack([u * cos + v * sin, v * cos - u * sin], -3)
+        return torch.stack([u * cos + v * (sin * stretch), v * cos - u * (sin / stretch)], -3)
     return torch.stack([u, v], -3) if mirrored else flow
 
 

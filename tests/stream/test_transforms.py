@@ -205,3 +205,24 @@ def test_augmentations_equal_those_of_torchvision(source, size, soft):
             errors = (ours[key].float() - theirs[key]).abs()
             assert errors[..., 6:-6, 6:-6].mean() <= limit, (key, change)
             assert errors.mean() <= 3 * limit, "the borders differ"
+
+
+@pytest.mark.parametrize("stored", [(96, 96), (48, 160)])
+@pytest.mark.parametrize("flip", [False, True])
+def test_rotating_a_stretched_frame_does_not_shear_it(stored, flip):
+    native = (96, 192)
+    y, x = torch.meshgrid(torch.linspace(-1, 1, 96), torch.linspace(-2, 2, 192), indexing="ij")
+    vectors = torch.stack([3 + y, 2 - x])
+    frame = {
+        "img": (127 + 60 * torch.stack([x, y, x * y])).byte(),
+        "gt": ((x - 0.2).abs().maximum(y.abs()) < 0.4).byte()[None],
+        "flow": render(vectors),
+        "vectors": vectors,
+    }
+    clip = {key: value[None] for key, value in frame.items()}
+    change = transforms.NO_CHANGE._replace(angle=20.0, flip=flip, turn_flow=True)
+    from_files = transforms.resize(augmentation.augment(clip, change, native), stored)
+    from_store = augmentation.augment(transforms.resize(clip, stored), change, native)
+    for key, limit in (("img", 0.5), ("flow", 1), ("gt", 0.02), ("vectors", 0.01)):
+        errors = (from_store[key].float() - from_files[key]).abs()
+        assert F.center_crop(errors, [side // 2 for side in stored]).mean() < limit, key
