@@ -9,6 +9,7 @@ import os
 import shutil
 import tempfile
 import weakref
+from collections import deque
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import cache
@@ -30,13 +31,16 @@ log = logging.getLogger(__name__)
 
 _IOV_MAX = 1024
 """Buffers that one call of `preadv` accepts."""
-MAX_OPEN_FILES = 64
-"""Files of a local store that are kept open."""
+MAX_OPEN_FILES = 256
+"""Files of all local stores that a process keeps open; at most a quarter of its limit."""
 OPEN_FILE_LIMIT = 1024
 """The limit of open files is raised to this, the usual one on Linux."""
 
 Range = tuple[str, int, int]
 """File name, first byte, and the byte after the last one."""
+
+_kept_open: deque[tuple[weakref.ref["Files"], str]] = deque()
+"""The store and name of each file that this process keeps open, the oldest first."""
 
 
 class _OpenFile:
@@ -166,10 +170,21 @@ class Files:
         file = self._open_new_file(name)
         # cached files are opened each time, to update their last use
         if self.cache is None and hasattr(os, "preadv"):
-            while len(self._opened) >= MAX_OPEN_FILES:
-                self._opened.pop(next(iter(self._opened.copy()), ""), None)  # the oldest one
             self._opened[name] = file
+            _kept_open.append((weakref.ref(self), name))
+            self._close_oldest_files()
         return file
+
+    @staticmethod
+    def _close_oldest_files() -> None:
+        """Close files of any store until the process is within its bound."""
+        limit = os.sysconf("SC_OPEN_MAX")  # -1 is no limit
+        bound = min(MAX_OPEN_FILES, limit // 4) if limit > 0 else MAX_OPEN_FILES
+        with suppress(IndexError):  # other threads were faster
+            while len(_kept_open) > bound:
+                owner, name = _kept_open.popleft()
+                if (files := owner()) is not None:
+                    files._opened.pop(name, None)
 
     def _open_new_file(self, name: str) -> _OpenFile:
         try:
@@ -222,7 +237,7 @@ def make_temporary_folder(owner: object) -> Path:
 
 @cache
 def _raise_open_file_limit() -> None:
-    """Raise a low limit of open files, such as 256 on macOS, which a few stores would reach."""
+    """Raise a low limit of open files, such as 256 on macOS, so that more shards stay open."""
     with suppress(ImportError, OSError, ValueError):  # not on every system
         import resource
 
