@@ -1,7 +1,7 @@
 """A local cache of remote files with a size limit; the least recently used files are deleted first.
 
-Several threads and processes may share one folder: files appear by atomic rename, a deleted file is
-downloaded again, and an open one stays readable after its deletion.
+Several threads and processes may share one folder: one of them downloads a file, which appears by
+atomic rename. A deleted file is downloaded again, and an open one stays readable.
 """
 
 import hashlib
@@ -26,6 +26,8 @@ PARALLEL_REQUESTS = 32
 """Parts of a file that are requested at the same time."""
 STALE_SECONDS = 3600
 """Age after which a partial download that nobody holds a lock on is deleted."""
+POLL_SECONDS = 0.02
+"""Interval at which a process looks whether another one has finished a download."""
 
 
 class ShardCache:
@@ -65,8 +67,38 @@ class ShardCache:
             try:
                 os.utime(path)  # modification time = last use, for eviction
             except FileNotFoundError:
-                self._download(url, path)
+                self._download_once(url, path)
         return path
+
+    def _download_once(self, url: str, path: Path) -> None:
+        """Download `url` to `path`, or wait for the process that does.
+
+        It polls, as a worker that is forked during a download would never release that lock.
+        """
+        claim = path.with_suffix(".lock")
+        while not path.exists():
+            self._create_file(claim)
+            with ExitStack() as stack:
+                try:
+                    stack.enter_context(locks.hold_lock_or_raise(claim, BlockingIOError))
+                except (BlockingIOError, FileNotFoundError):
+                    time.sleep(POLL_SECONDS)
+                    continue
+                stack.callback(remove, claim)
+                if not path.exists():
+                    self._download(url, path)
+                return
+
+    def _create_file(self, path: Path) -> None:
+        """Create an empty file in the cache, unless it exists. Raises DataError."""
+        try:
+            self.folder.mkdir(parents=True, exist_ok=True)
+            with suppress(FileExistsError):
+                path.touch(exist_ok=False)
+        except OSError as error:
+            raise DataError(
+                f"{self.folder}: cannot be written: {error.strerror}. Choose another cache folder."
+            ) from error
 
     def _download(self, url: str, path: Path) -> None:
         """Download `url` to a temporary file, then rename it to `path`."""
@@ -108,12 +140,6 @@ class ShardCache:
 
     def _make_room(self, size: int) -> None:
         """Delete the least recently used files until `size` more bytes fit."""
-        try:
-            self.folder.mkdir(parents=True, exist_ok=True)
-        except OSError as error:
-            raise DataError(
-                f"{self.folder}: cannot be written: {error.strerror}. Choose another cache folder."
-            ) from error
         cached = []
         for file in self.folder.glob("*.shard*"):
             with suppress(FileNotFoundError, BlockingIOError, PermissionError):

@@ -65,6 +65,22 @@ def test_a_file_is_fetched_once_in_parts(
     assert len(bucket) == 8
 
 
+def test_caches_in_one_folder_share_a_download(bucket: list[str], tmp_path: Path) -> None:
+    """Like processes, these caches have only the folder in common."""
+    start = threading.Barrier(8)
+
+    def fetch() -> None:
+        start.wait()
+        ShardCache(tmp_path / "c", 10_000).fetch_file(URL.format(3))
+
+    threads = [threading.Thread(target=fetch) for _ in range(8)]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join()
+    assert len(bucket) == 1 and len(list((tmp_path / "c").glob("*.shard*"))) == 1
+
+
 def test_the_least_recently_used_file_is_deleted_but_stays_readable(
     bucket: list[str], tmp_path: Path
 ) -> None:
