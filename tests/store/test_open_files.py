@@ -9,13 +9,13 @@ from vsodpipe.store import fetch
 from vsodpipe.store.reader import Store
 
 
-@needs_posix
-@pytest.mark.parametrize("name", ["t.zarr", "t.h5"])
-def test_stores_share_one_bound(source, tmp_path, monkeypatch, name):
+@needs_posix("preadv")
+@pytest.mark.parametrize("name, container", [("t.zarr", "zarr"), ("t.h5", "hdf5")])
+def test_stores_share_one_bound(source, tmp_path, monkeypatch, name, container):
     def count_open_files():
         return sum(str(tmp_path / name) in file.path for file in psutil.Process().open_files())
 
-    pack_train(source, tmp_path / name)
+    pack_train(source, tmp_path / name, container=container)
     monkeypatch.setattr(fetch, "MAX_OPEN_FILES", 3)
     stores = [Store(str(tmp_path / name)) for _ in range(8)]
     assert len({read_batch(store).tobytes() for store in stores * 2}) == 1
