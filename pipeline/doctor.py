@@ -15,6 +15,7 @@ from typing import Literal
 from rich.markup import escape
 from rich.table import Table
 
+from vsodpipe.runtime import opencv
 from vsodpipe.runtime.cores import count_cores
 from vsodpipe.runtime.progress import escape_unprintable
 
@@ -74,6 +75,9 @@ def _check_versions() -> Iterator[Finding]:
     system = f"{platform.system()} {platform.release()}, {platform.machine()}"
     yield Finding("versions", "python", f"{platform.python_version()} ({system})")
     for package in ("vsodpipe", *PACKAGES):
+        if IMPORT_NAMES.get(package) == "cv2" and (fault := _find_opencv_fault()):
+            yield Finding("versions", package, fault, fine=False)
+            continue
         try:
             yield Finding("versions", package, metadata.version(package))
         except metadata.PackageNotFoundError:
@@ -82,6 +86,13 @@ def _check_versions() -> Iterator[Finding]:
             else:
                 remedy = f"pip install {package}"
                 yield Finding("versions", package, "missing", fine=False, remedy=remedy)
+
+
+def _find_opencv_fault() -> str:
+    try:
+        return opencv.find_fault() if find_spec("cv2") else ""
+    except Exception as error:
+        return f"cv2 cannot be imported: {error}"
 
 
 def _check_cpu() -> Finding:
@@ -98,10 +109,16 @@ def _check_cuda() -> Finding:
         with redirect_stderr(StringIO()):  # torch prints warnings on import
             import torch
 
-            from vsodpipe.runtime.devices import resolve_device
+            from vsodpipe.runtime import cuda
+            from vsodpipe.runtime.devices import find_best_device
 
-            auto = resolve_device("auto")
-            for index in range(torch.cuda.device_count()):
+            auto = find_best_device()
+            indices = range(torch.cuda.device_count())
+            for fault in filter(None, [cuda.describe_cpu_build(), *map(cuda.find_fault, indices)]):
+                cause, _, remedy = fault.rpartition(". ")
+                remedy += ", or use --device cpu."
+                return Finding("devices", "CUDA", cause, fine=False, remedy=remedy)
+            for index in indices:
                 gpu = torch.cuda.get_device_properties(index)
                 devices.append(f"cuda:{index} {gpu.name}, {gpu.total_memory / 2**30:.0f} GiB")
     except Exception as error:

@@ -1,14 +1,19 @@
 """Torch devices (`auto`, `cpu`, `cuda:1`, `mps`), their precision, and torch's threads."""
 
+import logging
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
+from functools import cache
 from typing import Any
 
 import torch
 
 from vsodpipe.errors import UsageError
+from vsodpipe.runtime import cuda
+
+log = logging.getLogger(__name__)
 
 ONE_THREAD_PIXELS = 2**17
 """Pixels per step below which torch uses one thread. Measured on two cores: a second thread gains
@@ -21,9 +26,13 @@ ACCELERATORS = ("cuda", "xpu", "mps")
 """Types of GPU, in the order that `auto` tries: NVIDIA and AMD, Intel, Apple."""
 KNOWN_DEVICES = "auto, cpu, cuda, cuda:1, xpu, mps"
 
+_NO_ENGINE = "unable to find an engine"
+"""What torch says if no convolution of cuDNN gets its workspace, but also if cuDNN is broken."""
 _OUT_OF_MEMORY_MESSAGES = (
+    _NO_ENGINE,
+    "ALLOCATION_FAILED",  # cuDNN 9
     "out of memory",  # CUDA, HIP, XPU, MPS
-    "STATUS_ALLOC_FAILED",  # cuBLAS, cuDNN
+    "STATUS_ALLOC_FAILED",  # cuBLAS, cuDNN 8
     "OUT_OF_DEVICE_MEMORY",  # Intel's runtime
     "Invalid buffer size",  # MPS: one tensor is larger than Metal's largest buffer
     "can't allocate memory",  # the host
@@ -33,7 +42,7 @@ _OUT_OF_MEMORY_MESSAGES = (
 
 
 def count_devices(kind: str) -> int:
-    """Return how many devices of type `kind`, such as "cuda", torch can use."""
+    """Return how many devices of type `kind`, such as "cuda", torch finds."""
     if kind == "mps":
         return int(torch.backends.mps.is_available())
     return torch.xpu.device_count() if kind == "xpu" else torch.cuda.device_count()
@@ -47,10 +56,12 @@ def find_best_device() -> str:
 def resolve_device(name: str | torch.device) -> str:
     """Return the torch device `name` as a string; `auto` selects a GPU if there is one.
 
-    Raises UsageError for a device that this machine does not have.
+    Raises UsageError for a device that this machine does not have, or that torch cannot use.
     """
     if name == "auto":
-        return find_best_device()
+        name = find_best_device()
+        if name == "cpu":
+            _warn_of_cpu_build()
     try:
         device = torch.device(str(name))
     except RuntimeError:
@@ -58,11 +69,21 @@ def resolve_device(name: str | torch.device) -> str:
     if device.type not in ("cpu", *ACCELERATORS):
         raise UsageError(f"unknown device {name!r}. Known: {KNOWN_DEVICES}.")
     if device.type != "cpu" and (device.index or 0) >= (available := count_devices(device.type)):
+        if device.type == "cuda" and (fault := cuda.describe_cpu_build()):
+            raise UsageError(f"{fault}, or use --device cpu.")
         kind = device.type.upper()
         raise UsageError(
             f"device {name}: this machine has {available} {kind} devices. Use --device cpu."
         )
+    if device.type == "cuda" and (fault := cuda.find_fault(device.index or 0)):
+        raise UsageError(f"{fault}, or use --device cpu.")
     return str(name)
+
+
+@cache
+def _warn_of_cpu_build() -> None:
+    if fault := cuda.describe_cpu_build():
+        log.warning("%s. Using the CPU, as with --device cpu.", fault)
 
 
 def copy_to_device(tensor: torch.Tensor, device: torch.device | str) -> torch.Tensor:
@@ -104,6 +125,11 @@ def is_out_of_memory(error: BaseException) -> bool:
     if not isinstance(error, RuntimeError):
         return False
     return any(message in str(error) for message in _OUT_OF_MEMORY_MESSAGES)
+
+
+def quote_ambiguous_error(error: BaseException) -> str:
+    """Return the text of an error in parentheses if memory may not be its cause; else empty."""
+    return f" (or cuDNN is broken: {error})" if _NO_ENGINE in str(error) else ""
 
 
 def free_cache(device: str) -> None:

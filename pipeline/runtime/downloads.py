@@ -17,10 +17,11 @@ from pathlib import Path
 from typing import Any, TypeVar
 from urllib.error import HTTPError
 from urllib.parse import urlsplit
-from urllib.request import urlopen
 
 from rich import progress
 from rich.console import Console
+
+from vsodpipe.runtime.connections import urlopen
 
 T = TypeVar("T")
 

@@ -6,15 +6,27 @@ from functools import cache
 from pathlib import Path
 
 _CPU_OPTIONS = {"flow": ("--engine", "dis")}
-"""Without a GPU, RAFT needs hours for a dataset."""
+"""Without a GPU, the default engine needs hours for a dataset; this also works offline."""
+CPU_RAFT_SIDE = 448
+CPU_RAFT = f"--engine raft_small --max-side {CPU_RAFT_SIDE} --tolerance 0.1"
+"""The setting of RAFT that is proposed for a CPU."""
+CPU_FLOW_CHOICE = (
+    f"Without a GPU, 1,000 frames of 480p take about 4 min of one core with RAFT ({CPU_RAFT}), and "
+    "1 min with DIS (--engine dis), which needs no download."
+)
+"""Both ways for a CPU, with the times of docs/results.md."""
 
 
 @cache
 def has_gpu() -> bool:
     """Return whether there seems to be a GPU, without importing torch."""
     is_apple = platform.system() == "Darwin" and platform.machine() == "arm64"
-    drivers = Path("/dev/nvidia0"), Path("/dev/kfd")  # of NVIDIA and AMD
-    return is_apple or any(map(Path.exists, drivers)) or shutil.which("nvidia-smi") is not None
+    return is_apple or has_nvidia_driver() or Path("/dev/kfd").exists()  # the last is AMD's
+
+
+def has_nvidia_driver() -> bool:
+    """Return whether NVIDIA's driver seems to be installed."""
+    return Path("/dev/nvidia0").exists() or shutil.which("nvidia-smi") is not None
 
 
 def suggest_options(command: str) -> tuple[str, ...]:

@@ -13,7 +13,9 @@ import torch
 from numpy.typing import NDArray
 from torch import Tensor
 
+from vsodpipe.errors import UsageError
 from vsodpipe.flows.colour import turned
+from vsodpipe.runtime import opencv
 
 _LEVELS = 255
 """The largest value of a uint8 channel."""
@@ -47,6 +49,8 @@ def rotate_colours(image: NDArray[Any], *, mirrored: bool, angle: float = 0.0) -
     A colour is a grey plus a share of a saturated colour. `flows.colour.turned` is evaluated for
     the saturated colours alone, and pixels look theirs up, which is several times as fast.
     """
+    if fault := opencv.find_fault():
+        raise UsageError(fault)
     red, green, blue = cv2.split(image)
     grey = cv2.min(cv2.min(red, green), blue)
     chroma = cv2.max(cv2.max(red, green), blue) - grey

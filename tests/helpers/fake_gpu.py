@@ -1,7 +1,8 @@
 """Simulated GPUs, for any machine.
 
-An NVIDIA GPU without data finds mixed devices and hidden waiting. Apple's GPU has data, for
-networks that choose their steps by it, and has the limits of the real one.
+An NVIDIA GPU without data finds mixed devices and hidden waiting; one that computes on the CPU runs
+whole commands. Apple's GPU has data, for networks that choose their steps by it, and has the
+limits of the real one.
 """
 
 from __future__ import annotations
@@ -111,6 +112,47 @@ def watched() -> Iterator[None]:
     with _Watched(), pytest.MonkeyPatch.context() as patch:
         patch.setattr(Tensor, "pin_memory", lambda self: self)  # needs a real GPU
         yield
+
+
+class _ComputedOnHost(TorchFunctionMode):
+    """Gives the CPU to every call that names a CUDA device, and counts these calls."""
+
+    calls = 0
+
+    def __torch_function__(self, func, types, args=(), kwargs=None):
+        if func is not torch.device:
+            args = [self._redirect(value) for value in args]
+            kwargs = {key: self._redirect(value) for key, value in (kwargs or {}).items()}
+        return func(*args, **(kwargs or {}))
+
+    def _redirect(self, value):
+        if isinstance(value, str | torch.device) and str(value) in ("cuda", "cuda:0"):
+            self.calls += 1
+            return "cpu"
+        return value
+
+
+@contextmanager
+def computing():
+    """Give this thread an NVIDIA GPU that `auto` chooses, and whose tensors stay on the CPU."""
+    answers = {
+        "device_count": 1,
+        "current_device": 0,
+        "init": None,
+        "get_device_capability": (8, 6),
+        "get_arch_list": ["sm_80"],
+        "get_device_name": "a simulated GPU",
+        "is_bf16_supported": True,
+        "mem_get_info": (2**33, 2**33),
+        "reset_peak_memory_stats": None,
+    }
+    with pytest.MonkeyPatch.context() as patch, _ComputedOnHost() as gpu:
+        for name, answer in answers.items():
+            patch.setattr(torch.cuda, name, lambda *_, answer=answer, **__: answer)
+        patch.setattr(torch.cuda.amp.common, "amp_definitely_not_available", lambda: False)
+        patch.setattr(Tensor, "pin_memory", lambda self: self)
+        patch.setattr(devices, "find_best_device", lambda: "cuda")
+        yield gpu
 
 
 class OnApple(Tensor):

@@ -26,6 +26,7 @@ def test_auto_is_a_gpu_where_there_is_one(
 ) -> None:
     monkeypatch.setattr(devices, "find_best_device", BEST)
     monkeypatch.setattr(devices, "count_devices", lambda kind: there.get(kind, 0))
+    monkeypatch.setattr(devices.cuda, "find_fault", lambda _: "")
     assert devices.resolve_device("auto") == auto
     for kind in devices.ACCELERATORS:
         if kind in there:

@@ -1,6 +1,7 @@
 """Downloads of single files: complete and checked, or not there, and never waiting for ever."""
 
 import hashlib
+import socket
 import ssl
 import threading
 from urllib.error import URLError
@@ -8,7 +9,7 @@ from urllib.error import URLError
 import pytest
 
 from helpers.web import SHORT, serve_site
-from vsodpipe.runtime import downloads
+from vsodpipe.runtime import connections, downloads
 from vsodpipe.runtime.downloads import DownloadError
 
 DATA = bytes(range(256)) * 1000
@@ -66,3 +67,20 @@ def test_an_untrusted_certificate_is_not_taken_for_being_offline(tmp_path):
     failure = downloads.diagnose_failure(error, "https://host", tmp_path, "TORCH_HOME")
     assert "certificate of https://host is not trusted" in str(failure)
     assert "SSL_CERT_FILE" in failure.remedy and failure.attempts == 1
+
+
+def test_silent_addresses_of_ipv6_leave_time_for_ipv4(site, monkeypatch):
+    port = int(site.url.rpartition(":")[2])
+    addresses = 8 * [(socket.AF_INET6, ("::1", port))] + [(socket.AF_INET, ("127.0.0.1", port))]
+    connect = connections._connect_address
+    waits = []
+
+    def connect_ipv4(family, address, timeout):
+        if family == socket.AF_INET6:
+            waits.append(timeout)
+            raise TimeoutError
+        return connect(family, address, timeout)
+
+    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: addresses)
+    monkeypatch.setattr(connections, "_connect_address", connect_ipv4)
+    assert download(site) == DATA and 0 < sum(waits) < downloads.SILENCE_SECONDS / 2

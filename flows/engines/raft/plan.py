@@ -17,6 +17,7 @@ from vsodpipe.flows.engines.raft.memory import (
     get_memory_budget,
     list_fallbacks,
 )
+from vsodpipe.runtime.devices import quote_ambiguous_error
 
 _GPU_BATCH_SIZE = 4
 """Default number of pairs that a GPU processes at once."""
@@ -103,8 +104,8 @@ class MemoryPlanner:
         if not smaller_plans:
             raise VsodpipeError(
                 f"optical flow of {size[1]}x{size[0]} frames: out of memory even with the "
-                "smallest settings (1 pair, correlation on demand). Use smaller frames "
-                "(--max-side N), free some memory, or use --engine dis."
+                f"smallest settings (1 pair, correlation on demand){quote_ambiguous_error(error)}. "
+                "Use smaller frames (--max-side N), free some memory, or use --engine dis."
             ) from error
         self._remaining[size] = smaller_plans
         new_plan = self.choose_plan(size, gap)

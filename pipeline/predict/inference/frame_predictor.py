@@ -45,6 +45,7 @@ from vsodpipe.runtime.devices import (
     copy_to_device,
     free_cache,
     is_out_of_memory,
+    quote_ambiguous_error,
     torch_thread_pool,
 )
 from vsodpipe.stream import sampling, transforms
@@ -285,7 +286,7 @@ class FramePredictor:
             except RuntimeError as error:
                 if not is_out_of_memory(error):
                     raise
-                raise self._make_memory_error() from error
+                raise self._make_memory_error(error) from error
             return lambda batch: network.segment(*(batch[key] for key in frame_keys), memory)
 
         def forward(batch: Sample) -> outputs.Output:
@@ -328,7 +329,7 @@ class FramePredictor:
             if not is_out_of_memory(error):
                 raise
             if len(samples) == 1:
-                raise self._make_memory_error() from error
+                raise self._make_memory_error(error) from error
         free_cache(self.device)
         half = len(samples) // 2
         if half < self.batch:
@@ -337,12 +338,13 @@ class FramePredictor:
         halves = (samples[:half], samples[half:])
         return np.concatenate([self._predict_or_split(part, forward, size) for part in halves])
 
-    def _make_memory_error(self) -> VsodpipeError:
+    def _make_memory_error(self, cause: RuntimeError) -> VsodpipeError:
         height, width = self.stage.data.size
         remedy = "Use a device with more VRAM, or --device cpu."
         if self.device == "cpu":
             remedy = "Free some memory."
         problem = f"not enough memory for one group of frames at {width}x{height}"
+        problem += quote_ambiguous_error(cause)
         return VsodpipeError(f"{self.device}: {problem}. {remedy}")
 
     def _predict_samples(

@@ -1,0 +1,70 @@
+"""Whether the installed torch can use the NVIDIA GPU of this machine, and which build could."""
+
+import platform
+import re
+import warnings
+
+import torch
+
+from vsodpipe.runtime import hints
+
+_WHEELS = "https://download.pytorch.org/whl"
+_WIDEST_BUILD = "cu126"
+"""Runs with every driver for CUDA 12, on compute capabilities 5.0 to 9.0."""
+_CUDA_11_BUILD = "cu118"
+_LOOK_UP_BUILD = "Install the build that https://pytorch.org/get-started/locally names for it"
+
+
+def find_fault(index: int) -> str:
+    """Return why torch cannot compute on a GPU that it counts, and the remedy; empty if it can."""
+    capability = None
+    try:
+        with warnings.catch_warnings(action="ignore"):  # they say the same in many lines
+            torch.cuda.init()
+            capability = torch.cuda.get_device_capability(index)
+            # Computing takes memory on a GPU that this process may not need, so only in doubt.
+            if not (torch.version.hip or _has_kernels(capability)):
+                torch.ones(1, device=f"cuda:{index}").add_(1).cpu()
+    except (RuntimeError, torch.cuda.DeferredCudaCallError) as error:
+        cause = re.split(r"\.\s|\n", str(error).strip())[0].rstrip(".")
+        card = "" if capability is None else " of compute capability {}.{}".format(*capability)
+        remedy = _propose_build(cause, capability)
+        return f"torch {torch.__version__} cannot use the GPU{card}: {cause}. {remedy}"
+    return ""
+
+
+def describe_cpu_build() -> str:
+    """Return a remedy if there is an NVIDIA driver, but torch has no CUDA; else empty."""
+    if torch.version.cuda or torch.version.hip or not hints.has_nvidia_driver():
+        return ""
+    return f"torch {torch.__version__} has no CUDA, so it cannot use the GPU. {_LOOK_UP_BUILD}"
+
+
+def _has_kernels(capability: tuple[int, int]) -> bool:
+    major, minor = capability
+    return any(f"sm_{major}{older}" in torch.cuda.get_arch_list() for older in range(minor + 1))
+
+
+def _propose_build(cause: str, capability: tuple[int, int] | None) -> str:
+    install = f"pip install --force-reinstall torch torchvision --index-url {_WHEELS}"
+    if driver := re.search(r"too old \(found version (\d+)", cause):
+        build = _WIDEST_BUILD if int(driver[1]) >= 12000 else _CUDA_11_BUILD
+        return f"Update the driver, or install a build for it ({install}/{build})"
+    if capability is None:
+        return "Check the driver with nvidia-smi"
+    if (5, 0) <= capability <= (9, 0):
+        return f"Install a build for this GPU ({install}/{_WIDEST_BUILD})"
+    return _LOOK_UP_BUILD
+
+
+def prevent_spilling(device: str) -> None:
+    """On Windows and WSL, limit torch to the memory that is free on a CUDA `device`.
+
+    Their driver would go on in host memory, many times slower, instead of failing an allocation.
+    """
+    is_windows = platform.system() == "Windows" or "microsoft" in platform.release().lower()
+    if is_windows and torch.device(device).type == "cuda":
+        index = torch.device(device).index
+        free, total = torch.cuda.mem_get_info(index)
+        share = (free + torch.cuda.memory_reserved(index)) / total
+        torch.cuda.set_per_process_memory_fraction(min(1.0, share), index)
