@@ -18,6 +18,7 @@ from vsodpipe.flows.flow_options import FlowOptions, name_format
 from vsodpipe.flows.video import FlowTask, list_outputs, plan_tasks
 from vsodpipe.io import images
 from vsodpipe.io import video as video_files
+from vsodpipe.runtime import hints
 from vsodpipe.runtime.progress import format_duration
 
 PIXEL_BYTES = {
@@ -35,6 +36,8 @@ MIN_ANNOUNCED_BATCHES = 20
 """Size of a job from which its duration is measured in advance, at a tenth of its time or less."""
 LONG_SECONDS = 600
 """Duration of a job above which a faster setting is proposed."""
+CPU_RAFT_ITERATIONS = 8
+"""Mean iterations of `hints.CPU_RAFT` on DAVIS_train. Random weights would not stop early."""
 
 Sizes = Mapping[str, tuple[int, int]]
 """The name of each video -> height and width of its frames."""
@@ -105,7 +108,7 @@ def estimate_job(
 def announce_duration(
     tasks: Sequence[FlowTask], engine: Engine, options: FlowOptions, say: Callable[[str], None]
 ) -> None:
-    """Say how long the unfinished `tasks` take with RAFT on a CPU, and if that is long, with DIS.
+    """Say how long the unfinished `tasks` take with RAFT on a CPU, and name faster ways if long.
 
     This times two batches, so it leaves out jobs that are not much larger.
     """
@@ -128,14 +131,35 @@ def announce_duration(
         return
     text = f"{name} on this CPU will take about {format_duration(seconds)} for {frames} frames."
     if seconds > LONG_SECONDS:
-        # all videos, since a dataset cannot mix the flow of two engines
-        faster, _ = _estimate_seconds(tasks, sizes, flows.create("dis"), options)
-        if faster is not None:
-            force = " --force" if len(todo) < len(tasks) else ""
-            text += (
-                f" --engine dis{force} is less accurate, and takes about {format_duration(faster)}."
-            )
+        text += _describe_faster_engines(tasks, sizes, options, seconds)
     say(text)
+
+
+def _describe_faster_engines(
+    tasks: Sequence[FlowTask], sizes: Sizes, options: FlowOptions, seconds: float
+) -> str:
+    """Return a sentence on each engine for a CPU that takes less than half of `seconds`.
+
+    They need all `tasks`, since a dataset cannot mix the flow of two engines.
+    """
+    force = "" if all(task.todo for task in tasks) else " --force"
+    small = flows.create(
+        "raft_small",
+        untrained=True,
+        device="cpu",
+        updates=CPU_RAFT_ITERATIONS,
+        max_side=hints.CPU_RAFT_SIDE,
+    )
+    engines = {
+        f"{hints.CPU_RAFT}{force}": small,
+        f"--engine dis{force} needs no download, and": flows.create("dis"),
+    }
+    text = ""
+    for subject, engine in engines.items():
+        faster, _ = _estimate_seconds(tasks, sizes, engine, options)
+        if faster is not None and 2 * faster < seconds:
+            text += f" {subject} takes about {format_duration(faster)}."
+    return text
 
 
 def _estimate_seconds(

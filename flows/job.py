@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.datasets import catalogue, frame_names, next_step, select
+from vsodpipe.datasets import catalogue, flow_hints, frame_names, next_step, select
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.errors import counted, few
 from vsodpipe.flows import Engine, estimate
@@ -237,6 +237,7 @@ def format_summary(summary: FlowSummary) -> list[str]:
             f"Computed {summary.computed} in {format_duration(summary.seconds)}; the largest "
             f"motion is {summary.largest:.1f} px"
         )
+    text.append(f"Engine: {flow_hints.name_engine(summary.record)}")
     engine = summary.record["engine"]
     if summary.iterations is not None and "tolerance" in engine:
         limit = f", of at most {engine['updates']}" if "updates" in engine else ""

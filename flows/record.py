@@ -142,7 +142,9 @@ def format_remedy(
         update = manifest_commands.propose_update([dataset], dataset_root)
     else:
         update = manifest_commands.format_update(manifest, dataset_root)
-    return f"Run: {flow}{more}, then {update}{'.' if update == 'vsodpipe manifest' else ''}"
+    choice = flow_hints.describe_choice(dataset, dataset_root)
+    end = "." if update == "vsodpipe manifest" else ""
+    return f"{choice} Run: {flow}{more}, then {update}{end}".lstrip()
 
 
 def format_options(record: Mapping[str, Any]) -> str:

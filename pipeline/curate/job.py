@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from vsodpipe.curate import check, hold_out
-from vsodpipe.datasets import catalogue, manifest_commands
+from vsodpipe.datasets import catalogue, flow_hints, manifest_commands
 from vsodpipe.errors import DataError, UsageError, counted, few, shell
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io.text import LIST_SUFFIXES
@@ -373,7 +373,9 @@ def _warn_of_named_leaks(source: Source, reporter: Reporter) -> None:
 def _report_manifest(source: Source, files: Sequence[str], root: Path, reporter: Reporter) -> None:
     """Report what was written, and warn of missing flow."""
     for split in source.manifest.datasets:
-        kind = "no flow" if split.flow is None else f"flow {split.flow['fingerprint']}"
+        kind = "no flow"
+        if split.flow is not None:
+            kind = f"flow {split.flow['fingerprint']} from {flow_hints.name_engine(split.flow)}"
         weight = "" if split.weight is None else f", weight {split.weight:g}"
         count = f"{counted(len(split.videos), 'video')}, {counted(split.frames, 'frame')}"
         reporter.say(f"{split.dataset}: {count}, {kind}{weight}")

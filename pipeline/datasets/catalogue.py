@@ -154,6 +154,7 @@ def _expand_pattern(pattern: str, folder: Path, video: str) -> tuple[Path, str]:
     return folder / first, rest.format(video=video)
 
 
+DEMO_HINT = "To try all steps without data, run vsodpipe demo."
 LAYOUTS = tuple(VideoLayout(**layout) for layout in NAMES["layouts"])
 """The common layouts; vsodpipe writes the first."""
 
@@ -292,7 +293,9 @@ def make_not_found_error(name: str, root: Path, in_data_root: Iterable[str]) -> 
         return UsageError(f"{name}: expected a local file or folder. Download it first.")
     installed = list(in_data_root)
     content = (
-        f"In {root}: {', '.join(installed)}." if installed else f"There are no datasets in {root}."
+        f"In {root}: {', '.join(installed)}."
+        if installed
+        else f"The data root {root} has no datasets. {DEMO_HINT}"
     )
     official: set[str] = set()
     for card in load_cards(root).values():

@@ -75,6 +75,28 @@ def propose_settings(dataset: str, root: Path) -> dict[str, Any]:
     They reproduce the flow of its own videos, else that of its other splits, else that of any
     dataset. Without any flow, they suit this machine.
     """
+    if (record := _find_nearest_record(dataset, root)) is not None:
+        return _select_settings(record.settings, record.made.get(FILES))
+    words = hints.suggest_options("flow")
+    flags = (flag.removeprefix("--") for flag in words[::2])
+    return dict(zip(flags, words[1::2], strict=True))
+
+
+def describe_choice(dataset: str, root: Path) -> str:
+    """Return the engines for a CPU with their times; empty with a GPU, or if flow has begun."""
+    is_open = not hints.has_gpu() and _find_nearest_record(dataset, root) is None
+    return hints.CPU_FLOW_CHOICE if is_open else ""
+
+
+def name_engine(settings: Mapping[str, Any]) -> str:
+    """Return the engine in the `settings` of a record, as in `raft_small --max-side 448`."""
+    options = read_engine(settings.get("engine") or {}).options
+    name = options.pop("engine", "unknown")
+    changed = {key: value for key, value in options.items() if value != ENGINE_OPTIONS[key]}
+    return "another program" if name == "unknown" else " ".join([name, *format_settings(changed)])
+
+
+def _find_nearest_record(dataset: str, root: Path) -> derived.Record | None:
     group = dataset.rpartition("_")[0] or dataset
     names = sorted(
         (path.name for path in folders.list_entries(root)),
@@ -83,10 +105,8 @@ def propose_settings(dataset: str, root: Path) -> dict[str, Any]:
     for name in names:
         with suppress(DataError):  # commands that use this dataset report it
             for record in _read_records(root / name):
-                return _select_settings(record.settings, record.made.get(FILES))
-    words = hints.suggest_options("flow")
-    flags = (flag.removeprefix("--") for flag in words[::2])
-    return dict(zip(flags, words[1::2], strict=True))
+                return record
+    return None
 
 
 def propose_options(dataset: str, root: Path) -> tuple[str, ...]:

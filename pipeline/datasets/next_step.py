@@ -12,8 +12,6 @@ from vsodpipe.datasets import catalogue, flow_hints, manifest_commands
 from vsodpipe.errors import shell
 from vsodpipe.runtime import hints
 
-_RECIPE_DATASETS = ("DAVIS_train", "FBMS_train")
-"""The training data that the stages of dbsnet for a GPU name."""
 _ANY_DATASETS = ("--set", "data.datasets=[]")
 """Lets a recipe that names its datasets take the training splits of the manifest."""
 
@@ -148,8 +146,7 @@ def _choose_network(datasets: Sequence[DatasetProgress]) -> tuple[str, ...]:
     if not training or not all(dataset.has_masks for dataset in training):
         return ()
     if all(dataset.flow == "images" for dataset in training):
-        is_named = any(dataset.name in _RECIPE_DATASETS for dataset in training)
-        return "dbsnet", *(_ANY_DATASETS if hints.has_gpu() and not is_named else ())
+        return ("dbsnet",)
     if any(dataset.has_videos for dataset in training):
         return ()
     # unlike DBSNet, it has no stage that is useful on a CPU

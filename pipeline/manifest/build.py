@@ -131,7 +131,10 @@ def select_datasets(
             raise _outside_root_error(name, root)
         chosen.setdefault(make_name_key(present[dataset][0]), set()).add(dataset)
     if not chosen:
-        raise UsageError(f"no dataset in {root}. Add one with: vsodpipe import davis FOLDER.")
+        raise UsageError(
+            f"no dataset in {root}. Add one with: vsodpipe import davis FOLDER. "
+            f"{catalogue.DEMO_HINT}"
+        )
     return {
         group: sorted(datasets, key=lambda name: (rank_split(present[name][1]), name))
         for group, datasets in chosen.items()

@@ -11,7 +11,7 @@ from vsodpipe.flows import job as flow_job
 from vsodpipe.flows.engine_options import DEFAULT_ENGINE
 from vsodpipe.run.datasets import Splits, has_videos
 from vsodpipe.run.options import RunOptions
-from vsodpipe.runtime import devices, own_code
+from vsodpipe.runtime import devices, hints, own_code
 
 CPU_ENGINE = "dis"
 """The engine on a CPU, where the default one takes hours for a benchmark."""
@@ -45,9 +45,7 @@ def choose_flow(options: RunOptions, splits: Splits, root: Path) -> FlowChoice:
     elif options.engine is None and set(options.engine_settings) <= set(flows.options(CPU_ENGINE)):
         if devices.resolve_device(options.device) == "cpu":
             settings = {"engine": CPU_ENGINE}
-            reason = (
-                f"as {DEFAULT_ENGINE} takes hours on a CPU; to use it: --engine {DEFAULT_ENGINE}"
-            )
+            reason = f"as {DEFAULT_ENGINE} takes hours on a CPU; for a fast RAFT: {hints.CPU_RAFT}"
     settings |= options.engine_arguments
     engine = own_code.make_spec_absolute(settings.get("engine", DEFAULT_ENGINE))
     if datasets and "device" in flows.options(engine):

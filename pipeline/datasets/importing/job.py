@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from vsodpipe.datasets import catalogue, next_step
+from vsodpipe.datasets import catalogue, flow_hints, next_step
 from vsodpipe.datasets.card import load_cards
 from vsodpipe.datasets.importing.data_folder import ImportSettings
 from vsodpipe.datasets.importing.official import import_dataset
@@ -50,8 +50,10 @@ def run(options: ImportOptions, reporter: Reporter) -> Outcome:
         cite = f"Please cite: {card.citation}" if card.citation else f"How to cite: {card.home}"
         lines.append(f"{card.title}{terms}. {cite}.")
     value = {s.dataset: {"videos": s.videos, "frames": s.frames} for s in imported}
-    command = next_step.propose_command([next_step.inspect_folder(name, root) for name in value])
-    return Outcome(value, tuple(lines), command)
+    datasets = [next_step.inspect_folder(name, root) for name in value]
+    if any(dataset.lacks_flow for dataset in datasets):
+        lines += filter(None, [flow_hints.describe_choice(datasets[0].name, root)])
+    return Outcome(value, tuple(lines), next_step.propose_command(datasets))
 
 
 def _check_official(options: ImportOptions) -> None:
