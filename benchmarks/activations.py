@@ -1,22 +1,84 @@
-"""Count the memory that a training step keeps for its backward pass, without a GPU.
+"""Count the peak memory of a training step on a T4, without a GPU.
 
     python benchmarks/activations.py [NETWORK ...]
 
-Each network runs the last stage of its published recipe on fake tensors, which have shapes but no
-data: one forward pass and loss of a whole batch in float32, at the largest scale. The bytes of all
-tensors that autograd saves are added up, each storage once and without the weights. Weights,
-gradients, optimiser state and the workspace of kernels come on top; mixed precision needs less.
+Each stage of a network's recipe runs on the meta device, whose tensors have shapes but no data:
+forward pass, loss and backward pass of a whole batch at the largest scale. Mixed precision and the
+choice of the attention kernel follow the rules of CUDA for that card. Inputs, activations and
+gradients count. Weights, optimiser state, the workspace of kernels and fragmentation come on top.
 """
 
 import sys
+import weakref
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, nullcontext
+from dataclasses import replace
+from unittest import mock
 
 import torch
-from torch._subclasses.fake_tensor import FakeTensorMode
+import torch.nn.functional as F
+from torch.utils._python_dispatch import TorchDispatchMode
+from torch.utils._pytree import tree_leaves, tree_map_only
 
 from vsodpipe import models
 from vsodpipe.models import recipe
 from vsodpipe.stream.loader import fed
-from vsodpipe.train import multiscale
+from vsodpipe.train import multiscale, optimisers
+from vsodpipe.train.checkpointing import CheckpointedBlocks
+
+NETWORKS = ("dbsnet", "ianet", "smcf", "dpa", "a2s", "cornet", "midnet")
+AUTOCAST = {
+    "conv2d": torch.float16,
+    "linear": torch.float16,
+    "scaled_dot_product_attention": torch.float16,
+    "layer_norm": torch.float32,
+    "interpolate": torch.float32,
+}
+"""The types to which CUDA's autocast converts the arguments of these functions."""
+
+
+class PeakMemory(TorchDispatchMode):
+    """Counts the bytes of the storages that operations create, for as long as they live."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.sizes: dict[int, int] = {}
+        self.peak = 0
+
+    def __torch_dispatch__(self, func, types, args=(), kwargs=None):
+        result = func(*args, **(kwargs or {}))
+        given = {id(x.untyped_storage()) for x in tree_leaves(args) if torch.is_tensor(x)}
+        for tensor in filter(torch.is_tensor, tree_leaves(result)):
+            storage = tensor.untyped_storage()
+            if id(storage) not in given and id(storage) not in self.sizes:
+                self.sizes[id(storage)] = storage.nbytes()
+                weakref.finalize(storage, self.sizes.pop, id(storage))
+        self.peak = max(self.peak, sum(self.sizes.values()))
+        return result
+
+
+def attend_as_t4(query, key, value, **_):
+    """Use the fused kernel only for heads whose width is a multiple of 16 bytes."""
+    if query.ndim != 4 or query.shape[-1] * query.element_size() % 16:
+        return torch.ops.aten._scaled_dot_product_attention_math(query, key, value)[0]
+    return torch.ops.aten._scaled_dot_product_efficient_attention(query, key, value, None, True)[0]
+
+
+def cast_arguments(function, dtype: torch.dtype):
+    """Return `function` with its tensors converted to `dtype` first."""
+    return lambda *args, **kwargs: function(
+        *tree_map_only(torch.Tensor, lambda tensor: tensor.to(dtype), args), **kwargs
+    )
+
+
+@contextmanager
+def imitate_t4(is_mixed_precision: bool) -> Iterator[None]:
+    """Let torch's functions choose types and kernels as on a T4."""
+    with ExitStack() as stack:
+        stack.enter_context(mock.patch.object(F, "scaled_dot_product_attention", attend_as_t4))
+        for name, dtype in AUTOCAST.items() if is_mixed_precision else ():
+            stack.enter_context(mock.patch.object(F, name, cast_arguments(getattr(F, name), dtype)))
+        yield
 
 
 def make_batch(stage: recipe.Stage) -> dict[str, torch.Tensor]:
@@ -24,45 +86,41 @@ def make_batch(stage: recipe.Stage) -> dict[str, torch.Tensor]:
     data = stage.data
     size = multiscale.scale_size(data.size, max(stage.scales))
     frames = (stage.batch,) if data.sample == "frame" else (stage.batch, data.clip)
-    batch = {"gt": torch.zeros(*frames, 1, *size), "valid": torch.ones(frames, dtype=torch.bool)}
-    for key in data.inputs:
-        leading = (stage.batch, data.references) if key.startswith("ref_") else frames
-        batch[key] = torch.zeros(*leading, 3, *size)
+    with torch.device("meta"):
+        batch = {
+            "gt": torch.zeros(*frames, 1, *size),
+            "valid": torch.ones(frames, dtype=torch.bool),
+        }
+        for key in {"img", *data.inputs, *data.aux_inputs}:
+            leading = (stage.batch, data.references) if key.startswith("ref_") else frames
+            batch[key] = torch.zeros(*leading, *size, 3).movedim(-1, -3)
     return batch
 
 
-def count_saved_bytes(name: str, stage: recipe.Stage) -> int:
-    """Return the bytes that autograd saves in one step."""
+def count_peak_gibibytes(name: str, stage: recipe.Stage, *, is_checkpointing: bool) -> float:
+    """Return the peak memory of one step."""
     model = models.load(name)
-    with torch.device("meta"):
-        network = model.build(recipe.without_backbone_weights(stage.network))
-    storages = {}
-
-    def record_tensor(tensor: torch.Tensor) -> torch.Tensor:
-        storage = tensor.untyped_storage()
-        storages[id(storage)] = storage  # kept, so that its id stays unique
-        return tensor
-
-    with FakeTensorMode(allow_non_fake_inputs=True):
-        for module in network.modules():
-            for tensors in (module._parameters, module._buffers):
-                for key, value in tensors.items():
-                    if value is not None:
-                        fake = torch.empty(value.shape, dtype=value.dtype)
-                        tensors[key] = fake.requires_grad_(value.requires_grad)
+    options = recipe.without_backbone_weights(stage.network)
+    if hasattr(options, "view_scales"):
+        options = replace(options, view_scales=(max(options.view_scales),))
+    network = model.build(options).to("meta")
+    optimisers.build_optimiser(network, stage.optim)  # freezes what the recipe does not train
+    with (
+        imitate_t4(stage.precision != "fp32"),
+        CheckpointedBlocks(network).enable() if is_checkpointing else nullcontext(),
+        PeakMemory() as memory,
+    ):
         batch = fed(name, make_batch(stage))
-        with torch.autograd.graph.saved_tensors_hooks(record_tensor, lambda tensor: tensor):
-            logits = network(*(batch[key] for key in stage.data.inputs))
-            model.loss(logits, batch, stage.loss_weights)
-        weights = {id(value.untyped_storage()) for value in network.parameters()}
-    return sum(storage.nbytes() for key, storage in storages.items() if key not in weights)
+        model.loss(network(*(batch[key] for key in stage.data.inputs)), batch).backward()
+    return memory.peak / 2**30
 
 
 def main() -> None:
-    for name in sys.argv[1:] or ("dbsnet", "dpa", "smcf", "ianet"):
-        stage = models.stages(name)[models.load(name).CHAIN[-1]]
-        gibibytes = count_saved_bytes(name, stage) / 2**30
-        print(f"{name}, stage {stage.name}, batch {stage.batch}: {gibibytes:.1f} GiB")
+    for name in sys.argv[1:] or NETWORKS:
+        for stage in map(models.stages(name).get, models.load(name).CHAIN):
+            plain = count_peak_gibibytes(name, stage, is_checkpointing=False)
+            saving = count_peak_gibibytes(name, stage, is_checkpointing=True)
+            print(f"{name} {stage.name}: {plain:.1f} GiB, with checkpointing {saving:.1f} GiB")
 
 
 if __name__ == "__main__":

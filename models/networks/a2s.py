@@ -98,6 +98,8 @@ def compute_activations(tokens: Tensor) -> Tensor:
 class A2S(NetworkWithDino):
     """Maps an image to saliency logits; in training, two views of it."""
 
+    checkpoint_blocks = ("encoder.layer*.*", "decoder.*")
+
     def __init__(self, options: Options) -> None:
         super().__init__(options.encoder, "ResNet-50")
         self.view_scales = options.view_scales

@@ -58,6 +58,8 @@ class Complement(nn.Module):
 class CORNet(NetworkWithDino):
     """Maps an image to saliency logits."""
 
+    checkpoint_blocks = ("encoder.layer*.*", "region", "local")
+
     def __init__(self, options: Options) -> None:
         super().__init__(options.encoder, "ResNet-50")
         dim = options.width

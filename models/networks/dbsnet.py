@@ -244,6 +244,8 @@ class CoDGA(nn.Module):
 class DBSNet(NetworkWithDino):
     """Maps clips of frames and flow images to saliency logits."""
 
+    checkpoint_blocks = ("encoders.*.stem", "encoders.*.stages_*.*")
+
     def __init__(self, options: Options) -> None:
         super().__init__(options.encoder, options.backbone)
         dim = options.dim

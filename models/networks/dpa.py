@@ -110,6 +110,12 @@ class VideoStream(dpa_pretrain.Stream):
 class DPA(NetworkWithDino):
     """Maps a frame, its flow image and reference frames to saliency logits."""
 
+    checkpoint_blocks = (
+        *dpa_pretrain.DPAPretrain.checkpoint_blocks,
+        "flow.vgg:encode_fine_levels",
+        "merge.*",
+    )
+
     def __init__(self, options: Options) -> None:
         super().__init__(options.encoder, "VGG-16")
         self.adapter = dpa_pretrain.build_adapter(options)

@@ -221,9 +221,13 @@ class Refine(nn.Module):
 
     def forward(self, fine: Tensor, gate: Tensor, below: Tensor) -> tuple[Tensor, Tensor]:
         """Map fine (B, c_in, h, w), a gate in 0..1 and below to features and logits at (h, w)."""
-        gated = self.compress(fine) * resize_aligned(gate, fine)
-        features = self.merge(torch.cat((gated, resize_aligned(below, fine)), 1))
+        features = self.merge[1:](self.convolve_inputs(fine, gate, below))
         return features, self.head(features)
+
+    def convolve_inputs(self, fine: Tensor, gate: Tensor, below: Tensor) -> Tensor:
+        """Join the inputs and apply the first convolution, which has the network's largest maps."""
+        gated = self.compress(fine) * resize_aligned(gate, fine)
+        return self.merge[0](torch.cat((gated, resize_aligned(below, fine)), 1))
 
 
 class Decoder(nn.Module):
@@ -264,6 +268,14 @@ def adapt_features(adapter: TokenAdapter | None, features: Tensor | None) -> dic
 
 class DPAPretrain(NetworkWithDino):
     """Maps images to saliency logits."""
+
+    checkpoint_blocks = (
+        "*.vgg:apply_stage",
+        "*.ima.*.maps",
+        "decoder.merge*",
+        "decoder.refine.*",
+        "decoder.refine.1:convolve_inputs",
+    )
 
     def __init__(self, options: Options) -> None:
         super().__init__(options.encoder, "VGG-16")

@@ -175,6 +175,8 @@ class ProgressiveAggregation(nn.Module):
 class IANet(NetworkWithDino):
     """Maps a frame and its flow image to saliency logits."""
 
+    checkpoint_blocks = ("*.resnet.layer*.*", "lme.*", "pa.*", "block.*")
+
     def __init__(self, options: Options) -> None:
         super().__init__(options.encoder, "ResNet-34")
         width = options.width

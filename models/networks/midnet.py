@@ -101,6 +101,8 @@ class Fusion(nn.Module):
 class MIDNet(NetworkWithDino):
     """Maps an image and a second input to saliency logits."""
 
+    checkpoint_blocks = ("encoder*.layer*.*", "fuse*.*")
+
     def __init__(self, options: Options) -> None:
         super().__init__(options.encoder, "ResNet-50")
         width = options.width

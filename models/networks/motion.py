@@ -6,7 +6,7 @@ alone: no download, no real image, no manual label. The package `_motion` explai
 Legend: B clips, T frames, H W the input, h w the saliency maps: half of the input.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 import torch
@@ -110,6 +110,12 @@ def _find_neighbour(t: int, step: int, count: int) -> int:
     if 0 <= t + step < count:
         return t + step
     return t - step if count > 1 else t
+
+
+def count_loss_terms(batch: Mapping[str, Tensor]) -> int:
+    """Return the number of clips whose middle frame has a mask: the loss is their mean."""
+    valid = batch["valid"].view(len(batch["valid"]), -1)
+    return int(valid[:, valid.shape[1] // 2].sum())
 
 
 def build(options: Options) -> Motion:

@@ -183,6 +183,8 @@ class Decoder(nn.Module):
 class SMCF(NetworkWithDino):
     """Maps groups of frames and flow images to saliency logits."""
 
+    checkpoint_blocks = ("*.layer*.*", "transformer*.layers.*", "csf.*", "decoder_*")
+
     def __init__(self, options: Options) -> None:
         super().__init__(options.encoder, "ResNet-50")
         self.group = options.group

@@ -1,0 +1,86 @@
+"""Gradient checkpointing: blocks keep only their inputs, and run again in the backward pass.
+
+A network names its blocks in the attribute `checkpoint_blocks`: names of submodules, in which `*`
+matches within one level, as in `encoder.layer*.*`. `NAME:METHOD` means another method than
+`forward`. Blocks may be nested, and must not change their inputs in place.
+"""
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, nullcontext
+from fnmatch import fnmatchcase
+from typing import Any
+
+import torch
+from torch import nn
+from torch.utils.checkpoint import checkpoint
+
+
+class CheckpointedBlocks:
+    """The blocks that `network` names; false if it has none."""
+
+    def __init__(self, network: nn.Module) -> None:
+        methods = dict.fromkeys(_find_blocks(network))
+        self._wrappers = [(block, name, _wrap_method(block, name)) for block, name in methods]
+
+    def __bool__(self) -> bool:
+        return bool(self._wrappers)
+
+    @contextmanager
+    def enable(self) -> Iterator[None]:
+        """Checkpoint the blocks in a forward and backward pass; afterwards they are as before."""
+        own_methods = [vars(block).get(name) for block, name, _ in self._wrappers]
+        for block, name, wrapper in self._wrappers:
+            setattr(block, name, wrapper)
+        try:
+            yield
+        finally:
+            for (block, name, _), method in zip(self._wrappers, own_methods, strict=True):
+                if method is None:
+                    delattr(block, name)
+                else:
+                    setattr(block, name, method)
+
+
+def _find_blocks(network: nn.Module) -> Iterator[tuple[nn.Module, str]]:
+    """Yield each block with the name of its method."""
+    patterns = getattr(network, "checkpoint_blocks", ())
+    for pattern in [patterns] if isinstance(patterns, str) else patterns:
+        path, _, method = pattern.partition(":")
+        for name, module in network.named_modules():
+            if name and name.count(".") == path.count(".") and fnmatchcase(name, path):
+                yield module, method or "forward"
+
+
+def _wrap_method(block: nn.Module, name: str) -> Callable[..., Any]:
+    method = getattr(block, name)
+
+    @torch.compiler.disable  # which cannot trace the exchange of buffers
+    def run_checkpointed(*args: Any, **kwargs: Any) -> Any:
+        if not torch.is_grad_enabled():
+            return method(*args, **kwargs)
+        return checkpoint(
+            method,
+            *args,
+            use_reentrant=False,
+            context_fn=lambda: (nullcontext(), _protect_buffers(block)),
+            **kwargs,
+        )
+
+    return run_checkpointed
+
+
+@contextmanager
+def _protect_buffers(block: nn.Module) -> Iterator[None]:
+    """Give `block` copies of its buffers, so that batch norm does not count a batch twice."""
+    buffers = [
+        (module, name, buffer)
+        for module in block.modules()
+        for name, buffer in module.named_buffers(recurse=False)
+    ]
+    try:
+        for module, name, buffer in buffers:
+            setattr(module, name, buffer.clone())
+        yield
+    finally:
+        for module, name, buffer in buffers:
+            setattr(module, name, buffer)
