@@ -28,6 +28,8 @@ and optionally:
     TAKES       names of other networks whose weights `--init` accepts
     objective   objective(network, sample, stage, epoch) -> scalar, if a training step needs more
                 than forward and loss; random numbers must come from torch's generator
+    count_loss_terms  count_loss_terms(batch) -> how many terms its loss is the mean of, to weight
+                micro-batches and ranks (default: the annotated frames; with `objective`, samples)
     augment_batch  augment_batch(sample, stage) -> sample, for augmentation on the training device
     TRAINS_ON   inputs that training reads, if they are fewer than `Data.inputs`; or a function of
                 the stage that returns them

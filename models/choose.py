@@ -89,17 +89,22 @@ def warn_of_full_recipe(option: str, model: str, command: str, reporter: Reporte
     )
 
 
-def fit_debug_stage(model: str, stage: Stage, datasets: Container[str]) -> Stage:
-    """Return `stage`; but the quick check `debug` takes any training data if it has to.
+def fit_stages(model: str, stages: Sequence[Stage], datasets: Container[str]) -> tuple[Stage, ...]:
+    """Return `stages`, which take any training splits if `datasets` has none that they name.
 
-    That is the case if none of those that its built-in recipe names is among `datasets`.
+    Datasets that the user has chosen stay. So do those of pseudo-labels, in whose place the ground
+    truth would make an unsupervised training a supervised one.
     """
-    built_in = models.stages(model).get("debug")
-    if stage.name != "debug" or built_in is None or stage.data.datasets != built_in.data.datasets:
-        return stage
-    if any(name in datasets for name in stage.data.datasets):
-        return stage
-    return replace(stage, data=replace(stage.data, datasets=()))
+    named = [name for stage in stages for name in stage.data.datasets]
+    if any(name in datasets or name.endswith("_pseudo") for name in named):
+        return tuple(stages)
+    built_in = {name: stage.data.datasets for name, stage in models.stages(model).items()}
+    return tuple(
+        replace(stage, data=replace(stage.data, datasets=()))
+        if stage.data.datasets == built_in.get(stage.name)
+        else stage
+        for stage in stages
+    )
 
 
 def name_variant(stage: str) -> str | None:

@@ -58,7 +58,7 @@ class Data:
     """Ground truth. binary: 0 or 1, resized by nearest neighbour; soft: values in 0..1, resized
     like images."""
     source: Literal["auto", "files", "store"] = "auto"
-    """Read image files, or stores of `vsodpipe pack`; auto: stores if they match the stage."""
+    """Read image files, or stores; auto: stores, which `train` packs if it can."""
     features: bool = False
     """Feature caching: run the network's frozen encoder once, and keep its features in a store."""
     size: tuple[int, int] = (384, 384)
@@ -307,6 +307,9 @@ class Stage:
     """Global batch size in samples (clips); in multi-GPU training (DDP), the ranks share it."""
     accumulate: int = 1
     """Gradient accumulation: split a batch into this many micro-batches, to save memory."""
+    gradient_checkpointing: bool | None = None
+    """Compute activations again in the backward pass: less memory, more time, the same result.
+    none: only after running out of memory."""
     steps_per_epoch: int = 0
     """Maximum steps per epoch, with a random subset of the samples; 0: all."""
     scales: tuple[float, ...] = (1.0,)

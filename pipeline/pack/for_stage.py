@@ -1,8 +1,8 @@
 """The store that a training stage needs: its options, where it lies, and whether one fits.
 
-It is `NAME.zarr` in the data root. If that holds something else, such as another size or other
-videos, it stays, and the stage's store is `NAME.HEIGHTxWIDTH.zarr` beside it. A selection or a
-split reads these too, if they fit. Else it gets `NAME.MANIFEST.HEIGHTxWIDTH.zarr`.
+`train` packs `NAME.HEIGHTxWIDTH.zarr` in the data root, which leaves `NAME.zarr` to the user.
+`pack --for` takes `NAME.zarr`, unless that holds something else. A selection or a split reads these
+too, if they fit. Else it gets `NAME.MANIFEST.HEIGHTxWIDTH.zarr`.
 """
 
 import os
@@ -51,7 +51,7 @@ def open_root_store(
 
 
 def name_sized_store(source: Source, split: Split, data: Data) -> str:
-    """Return the place of a stage's store if the usual one is taken."""
+    """Return the place of the store that `train` packs for a stage."""
     return _add_size(f"{locate_stores(source)}/{parts.name_store(source, split)}", data)
 
 
@@ -101,7 +101,7 @@ def find_store(
     """Return a store that is up to date and has what a stage reads, at its size; else None.
 
     For a part of a dataset, that may be the store of the whole. `cache` and `cache_bytes` are as in
-    `Store`. Raises DataError for a damaged local store.
+    `Store`. Raises DataError if none fits, and a local one is damaged.
     """
     store = _find_own_store(source, split, data, cache, cache_bytes)
     if store is not None or not parts.is_part(source, split):
@@ -123,20 +123,23 @@ def _find_own_store(
         if _has_inputs(root, split, data):
             return root
     else:
-        urls[:0] = (f"{source.root}/{name}.zarr" for name in names)
+        urls += (f"{source.root}/{name}.zarr" for name in names)
         if not data.features:
             urls += (f"{source.root}/{name}.h5" for name in names)
+    damage = None
     for url in urls:
         if "://" not in url and not Path(url).exists():
             continue
         try:
             store = Store(url, cache, cache_bytes)
-        except DataError:
-            if "://" in url:  # there is none
-                continue
-            raise
+        except DataError as error:
+            if "://" not in url:  # else there is none
+                damage = damage or error
+            continue
         if _has_inputs(store, split, data) and fit.find_fault(store, source, split) is None:
             return store
+    if damage is not None:
+        raise damage
     return None
 
 
@@ -148,6 +151,10 @@ def _has_inputs(store: Store, split: Split, data: Data) -> bool:
     return not needs_flow or array in store.arrays
 
 
-def is_storable(data: Data) -> bool:
-    """Return whether a stage can read a store, which has no soft masks or bicubic resizing."""
-    return data.resize == "bilinear" and not (data.labels and data.masks == "soft")
+def describe_unstorable(data: Data) -> str:
+    """Return why a store cannot give a stage the samples of its recipe; empty if it can."""
+    if data.labels and data.masks == "soft":
+        return "the recipe has data.masks=soft, and a store has binary masks"
+    if data.resize != "bilinear":
+        return f"the recipe has data.resize={data.resize}, which is not how a store is resized"
+    return ""

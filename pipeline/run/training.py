@@ -70,7 +70,7 @@ def _choose_network(word: str, options: RunOptions, splits: Splits) -> Network:
     names = options.stage or _choose_stage_names(name, run, options)
     stages = choose.choose_stages(name, names, options.assignments, options.backbone_weights)
     datasets = [dataset.name for dataset in splits.datasets]
-    stages = tuple(choose.fit_debug_stage(name, stage, datasets) for stage in stages)
+    stages = choose.fit_stages(name, stages, datasets)
     return Network(name=name, model=word, run=run, maps=run / "maps", stages=stages)
 
 

@@ -1,7 +1,7 @@
 """The data of a stage: select datasets from a manifest, open them, move batches to the device."""
 
 import json
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import groupby
@@ -12,11 +12,11 @@ import torch
 from vsodpipe import models
 from vsodpipe.datasets import mask_survey
 from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, counted, shell
 from vsodpipe.io import images
 from vsodpipe.manifest import current, mask_reading
 from vsodpipe.manifest.schema import Source, Split, require_flow
-from vsodpipe.models import frozen
+from vsodpipe.models import choose, frozen
 from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.runtime.devices import copy_to_device
 from vsodpipe.runtime.progress import Reporter
@@ -29,6 +29,9 @@ from vsodpipe.train import stores
 from vsodpipe.train.distributed import Distributed
 from vsodpipe.train.run_folder import Job
 from vsodpipe.train.splits import StageData, split_off_validation
+
+FEW_VIDEOS = 500
+"""Videos or still images below which a recipe that lacks some of its datasets gets a warning."""
 
 
 def apply_training_inputs(model: str, stage: Stage) -> Stage:
@@ -123,6 +126,38 @@ def check_current(source: Source, stages: Sequence[StageData]) -> None:
     current.check_up_to_date(source, local)
 
 
+def report_choice(job: Job, data: Sequence[StageData], reporter: Reporter) -> None:
+    """Say if built-in stages lack datasets of their recipe; warn if little data is left."""
+    built_in = models.stages(job.model)
+    named = dict.fromkeys(
+        name
+        for stage in job.stages
+        if stage.name in built_in
+        and stage.data.datasets in ((), built_in[stage.name].data.datasets)
+        for name in built_in[stage.name].data.datasets
+    )
+    used = dict.fromkeys(name for own in data for name in own.datasets)
+    lacking = ", ".join(name for name in named if name not in used)
+    if not lacking:
+        return
+    if named.keys().isdisjoint(job.source.names()):
+        reporter.say(
+            f"note: the manifest has none of the recipe's datasets ({lacking}), so {job.model} "
+            f"trains on {', '.join(used)}"
+        )
+    videos = sum(len(job.source.split(name).videos) for name in used)
+    on_cpu = choose.name_cpu_stages(job.model)
+    if on_cpu and videos < FEW_VIDEOS and job.stages[0].name in models.load(job.model).CHAIN:
+        epochs = counted(sum(stage.epochs for stage in job.stages), "epoch")
+        flags = [word for name in on_cpu for word in ("--stage", name)]
+        command = shell("vsodpipe", "train", job.model, *flags, "--manifest", job.source.file)
+        reporter.warn(
+            f"the recipe of {job.model} is meant for more data: without {lacking}, it runs "
+            f"{epochs} on {counted(videos, 'video')}, and may overfit. For few videos, the "
+            f"measured choice is its small variant, on a GPU too: {command}"
+        )
+
+
 def describe_data(stage: Stage, data: StageData) -> list[str]:
     """Describe the training and validation data of a stage as lines of text."""
     lacking = f" (not in the manifest: {', '.join(data.lacking)})" if data.lacking else ""
@@ -184,7 +219,7 @@ def open_clips(
     reporter: Reporter,
     *,
     encoder: torch.nn.Module | None = None,
-    avoid_stores: bool = False,
+    from_files: Container[str] = (),
     has_lanes: bool = True,
 ) -> Clips:
     """Return the training clips of this rank.
@@ -200,7 +235,7 @@ def open_clips(
         stage,
         reporter=reporter,
         encoder=encoder,
-        avoid_stores=avoid_stores,
+        from_files=from_files,
     )
     splits = [data.source.split(name) for name in data.datasets]
     readers: list[Reader] = []

@@ -20,6 +20,8 @@ from vsodpipe.errors import UsageError, unknown
 from vsodpipe.io import torch_file
 from vsodpipe.models import checkpoint, frozen, recipe
 from vsodpipe.models.choose import name_cpu_stages
+from vsodpipe.models.networks import _downloads
+from vsodpipe.models.networks._dinov2_features import NetworkWithDino
 from vsodpipe.train import nodes, run_folder
 
 StateDict = Mapping[str, Tensor]
@@ -88,6 +90,20 @@ def initialise_network(job: run_folder.Job, number: int, before: StateDict | Non
         what = f"the weights for stage {stage.name} do not fit the network"
         torch_file.load_checked_state_dict(network, state, what, remedy)
     return network
+
+
+def fetch_other_weights(job: run_folder.Job, number: int, network: nn.Module) -> None:
+    """Get the pretrained weights that the run needs besides the initial ones of stage `number`.
+
+    These are those of the frozen encoder of its `network`, and the backbones of later stages.
+    Raises WeightsError.
+    """
+    if isinstance(network, NetworkWithDino) and network.has_dinov2:
+        _downloads.fetch_weights(_downloads.DINO)
+    first = job.stages[number]
+    for stage in job.stages[number + 1 :]:
+        if stage.from_scratch and (job.init or stage.network != first.network):
+            _build_network(job.model, stage, initial=True)
 
 
 def _read_init(job: run_folder.Job) -> list[checkpoint.Checkpoint]:

@@ -77,6 +77,11 @@ def train(job: Job, reporter: Reporter, *, resume: bool = False) -> Path:
                 reporter.warn(f"frames or masks of {few(changed)} have changed since this run.")
             reporter.say(f"{job.run} is finished. To train again, choose another run folder.")
             return job.last
+    else:
+        train_data.report_choice(job, data, reporter)
+    # before anything is written, so that missing weights leave no files
+    network = _load_network(job, position, saved)
+    initial_weights.fetch_other_weights(job, position.stage, network)
     clips = [
         _open_clips(job, number, stage, data[number], saved, reporter)
         for number, stage in enumerate(stages)
@@ -88,8 +93,9 @@ def train(job: Job, reporter: Reporter, *, resume: bool = False) -> Path:
             f"{job.run}: continuing stage {job.stages[position.stage].name} at epoch "
             f"{position.epoch + 1}, step {position.step + 1}"
         )
-    # before anything is written, so that missing weights leave no files
-    state = _load_state(job, position, saved)
+    state = _start_stage(job, position.stage, network)
+    if saved is not None and saved.stage.name == state.stage.name:
+        state.load_state_dict(saved.training)
     if saved is None:
         provenance = ranks.run_on_main(lambda: run_folder.build_provenance(job, data, clips))
     else:
@@ -123,7 +129,6 @@ def _open_clips(
     reporter: Reporter,
 ) -> Clips:
     """Return the training samples of stage `number`; its stores are packed first if need be."""
-    began_with_files = saved.provenance.get("stages_from_files", ()) if saved else ()
     return train_data.open_clips(
         stage,
         data,
@@ -131,23 +136,26 @@ def _open_clips(
         job.ranks,
         reporter,
         encoder=initial_weights.build_encoder(job, number, saved) if stage.data.features else None,
-        avoid_stores=stage.name in began_with_files,
+        from_files=_list_read_from_files(saved.provenance, stage, data) if saved else (),
         has_lanes=saved is None or bool(saved.provenance.get("has_lanes")),
     )
 
 
-def _load_state(job: Job, position: Position, saved: checkpoint.Checkpoint | None) -> TrainState:
-    """Return the training state at `position`: new, between two stages, or within a stage."""
+def _list_read_from_files(provenance: dict[str, Any], stage: Stage, data: StageData) -> list[str]:
+    """Return the datasets whose image files a stage of a started run reads."""
+    has_no_store = stage.name in provenance.get("stages_from_files", ())
+    stored = () if has_no_store else provenance.get("stores", ())
+    return [name for name in data.datasets if name not in stored]
+
+
+def _load_network(job: Job, position: Position, saved: checkpoint.Checkpoint | None) -> nn.Module:
+    """Return the network at `position`: new, between two stages, or within a stage."""
     number = position.stage
     if saved is None:
-        return _start_stage(job, 0, initial_weights.initialise_network(job, 0, None))
+        return initial_weights.initialise_network(job, 0, None)
     if saved.stage.name != job.stages[number].name:
-        return _start_stage(
-            job, number, initial_weights.initialise_network(job, number, saved.state_dict)
-        )
-    state = _start_stage(job, number, initial_weights.restore_network(job, number, saved))
-    state.load_state_dict(saved.training)
-    return state
+        return initial_weights.initialise_network(job, number, saved.state_dict)
+    return initial_weights.restore_network(job, number, saved)
 
 
 def _start_stage(job: Job, number: int, network: nn.Module) -> TrainState:
@@ -299,6 +307,7 @@ class _StageTrainer:
         )
         optimisers.set_learning_rate(state.optimiser, lr, position.epoch)
         accumulate_before = state.accumulate
+        was_checkpointing = state.is_checkpointing
         if stage_step == self.first_step:
             detect_probabilities(job.model, state, batch, self.run.reporter.say)
             agree_on_micro_batches(job, state, batch, position)
@@ -306,6 +315,8 @@ class _StageTrainer:
         if warning := self.gradients.check_step(is_last=stage_step + 1 == steps * stage.epochs):
             self.run.reporter.warn(f"stage {stage.name}: {warning}")
         self.log.log_pending()  # the previous step, while the GPU computes this one
+        if state.is_checkpointing and not was_checkpointing:
+            self.run.reporter.say(micro_batches.describe_checkpointing(state))
         if state.accumulate != accumulate_before:
             self.run.reporter.warn(micro_batches.describe_fallback(state, len(batch["key"])))
             run_folder.record_accumulate(job, stage, state.accumulate)

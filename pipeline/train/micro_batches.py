@@ -1,6 +1,6 @@
-"""Gradient accumulation: if a step runs out of memory, its micro-batches get smaller.
+"""Fitting a step into memory: first with gradient checkpointing, then in smaller micro-batches.
 
-The batch size stays the same.
+The batch size and the loss stay the same.
 """
 
 from collections.abc import Callable
@@ -8,7 +8,9 @@ from typing import TypeVar
 
 import torch
 
+from vsodpipe import models
 from vsodpipe.errors import VsodpipeError, counted
+from vsodpipe.models.recipe import Stage
 from vsodpipe.runtime import devices
 from vsodpipe.stream.readers import Sample
 from vsodpipe.train.state import TrainState
@@ -24,21 +26,30 @@ def _compute_micro_batch_size(samples: int, accumulate: int) -> int:
     return -(-samples // accumulate)
 
 
-def split_batch(batch: Sample, count: int) -> list[tuple[float, Sample]]:
-    """Split `batch` into up to `count` micro-batches, each with its share of the samples."""
+def split_batch(batch: Sample, count: int) -> list[Sample]:
+    """Split `batch` into up to `count` micro-batches."""
     total = len(batch["key"])
     size = _compute_micro_batch_size(total, min(count, total))
-    parts = []
-    for first in range(0, total, size):
-        micro_batch = {key: value[first : first + size] for key, value in batch.items()}
-        parts.append((len(micro_batch["key"]) / total, micro_batch))
-    return parts
+    return [
+        {key: value[first : first + size] for key, value in batch.items()}
+        for first in range(0, total, size)
+    ]
+
+
+def count_loss_terms(model: str, stage: Stage, batch: Sample) -> int:
+    """Return how many annotated frames, or else samples, the loss of `batch` is the mean of."""
+    module = models.load(model)
+    if count := getattr(module, "count_loss_terms", None):
+        return int(count(batch))
+    if stage.data.labels and not hasattr(module, "objective"):
+        return int(batch["valid"].sum())
+    return len(batch["key"])
 
 
 def retry_until_it_fits(
     state: TrainState, samples: int, attempt: Callable[[], T], undo: Callable[[], None]
 ) -> T:
-    """Return `attempt()`, and double `state.accumulate` as long as it runs out of memory.
+    """Return `attempt()`, and let `state` save more memory as long as that runs out.
 
     `samples` is the batch size of this rank. `undo` is called after each failure. Raises
     VsodpipeError if a single sample does not fit.
@@ -49,8 +60,9 @@ def retry_until_it_fits(
         except (RuntimeError, MemoryError) as error:
             if not devices.is_out_of_memory(error):
                 raise
-            if state.accumulate >= samples:
-                raise _explain_too_large(state, "even with one sample at a time") from error
+            if state.accumulate >= samples and not state.can_start_checkpointing:
+                reason = f"even with one sample at a time{devices.quote_ambiguous_error(error)}"
+                raise _explain_too_large(state, reason) from error
         except ValueError as error:
             if state.accumulate == state.stage.accumulate or _SINGLE_VALUE_ERROR not in str(error):
                 raise
@@ -59,7 +71,10 @@ def retry_until_it_fits(
         # only here are the activations free, which the error's traceback held
         undo()
         devices.free_cache(str(state.device))
-        state.accumulate = min(2 * state.accumulate, samples)
+        if state.can_start_checkpointing:
+            state.is_checkpointing = True
+        else:
+            state.accumulate = min(2 * state.accumulate, samples)
 
 
 def _explain_too_large(state: TrainState, reason: str) -> VsodpipeError:
@@ -72,6 +87,14 @@ def _explain_too_large(state: TrainState, reason: str) -> VsodpipeError:
         f"stage {state.stage.name}: out of memory on {state.device} {reason}, so a higher "
         f"accumulate does not help. Use smaller frames (--set 'data.size=[{height},{width}]')"
         f"{shorter}, or a device with more free memory."
+    )
+
+
+def describe_checkpointing(state: TrainState) -> str:
+    """Return a note that a stage has turned gradient checkpointing on."""
+    return (
+        f"stage {state.stage.name}: memory is short on {state.device}; continuing with gradient "
+        "checkpointing, which is slower and does not change the result."
     )
 
 

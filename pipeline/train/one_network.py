@@ -6,14 +6,14 @@ from pathlib import Path
 
 from vsodpipe import models
 from vsodpipe.datasets import next_step
-from vsodpipe.errors import UsageError, VsodpipeError, shell
+from vsodpipe.errors import UsageError, VsodpipeError, WeightsError, shell
 from vsodpipe.manifest import progress
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models import choose, own_file
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack.features.add_features import Compute
 from vsodpipe.resolve.names import open_source
-from vsodpipe.runtime import cluster, devices
+from vsodpipe.runtime import cluster, cuda, devices
 from vsodpipe.runtime.cores import choose_loader_threads
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
@@ -35,6 +35,7 @@ def train_network(options: TrainOptions, reporter: Reporter) -> Outcome:
     cluster.check_cluster(options.cluster)
     device = distributed.assign_device(devices.resolve_device(options.device))
     with distributed.join_process_group(device) as ranks:
+        cuda.prevent_spilling(device)
         reporter = reporter if ranks.is_main else Reporter(quiet=True)
         try:
             job, is_started = _prepare_job(options, device, ranks, reporter)
@@ -48,9 +49,13 @@ def train_network(options: TrainOptions, reporter: Reporter) -> Outcome:
             if ranks.is_main and not (job.run / "run.json").is_file():
                 raise
             raise options.explain_interruption(job.run) from None
+        except WeightsError as error:
+            if is_started or options.from_python or not _has_offline_stage(job):
+                raise
+            raise options.add_offline_training(error) from error.__cause__
         except (RuntimeError, MemoryError) as error:
             if devices.is_out_of_memory(error):
-                raise _explain_out_of_memory(job) from error
+                raise _explain_out_of_memory(job, error) from error
             if not distributed.is_rank_lost(error):
                 raise
             remedy = options.explain_resuming(job.run)
@@ -60,15 +65,26 @@ def train_network(options: TrainOptions, reporter: Reporter) -> Outcome:
     return Outcome(value, (f"weights: {weights}",), next_command)
 
 
-def _explain_out_of_memory(job: Job) -> VsodpipeError:
+def _has_offline_stage(job: Job) -> bool:
+    """Return whether the stage `debug` of the network is one without downloads."""
+    is_built_in = not models.is_own(job.model) and "debug" in models.stages(job.model)
+    return is_built_in and job.model != "objects" and job.stages[0].name != "debug"
+
+
+def _explain_out_of_memory(job: Job, cause: BaseException) -> VsodpipeError:
     """Return the error for a lack of memory that the training could not adapt to."""
     remedy = "Free the device, or use one with more memory."
     if job.ranks.world > 1:
         keep = f" and --init {shell(job.run)}" if job.last.is_file() else ""
-        remedy = f"Start a new run with smaller micro-batches, such as --set accumulate=2{keep}."
+        remedy = (
+            f"Start a new run with --set gradient_checkpointing=true, or with smaller "
+            f"micro-batches, such as --set accumulate=2{keep}."
+        )
     elif job.last.is_file():
         remedy += f" The run in {job.run} can be continued."
-    return VsodpipeError(f"out of memory on {job.device}. {remedy}")
+    return VsodpipeError(
+        f"out of memory on {job.device}{devices.quote_ambiguous_error(cause)}. {remedy}"
+    )
 
 
 def _prepare_job(
@@ -142,7 +158,7 @@ def _choose_stages(
         _warn_of_full_recipe(options, model, reporter)
     if options.strict_data:
         return stages
-    return tuple(choose.fit_debug_stage(model, stage, source.names()) for stage in stages)
+    return choose.fit_stages(model, stages, source.names())
 
 
 def _check_same_command(options: TrainOptions, job: Job, saved: Sequence[Stage]) -> None:

@@ -5,9 +5,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from vsodpipe.errors import Interrupted, shell
+from vsodpipe.errors import Interrupted, WeightsError, shell
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models.recipe import Stage
+from vsodpipe.runtime.downloads import DownloadError
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.train import continuing
 
@@ -84,6 +85,14 @@ class TrainOptions:
         """Return the shell command `vsodpipe WORDS` with the same manifest."""
         file = self.manifest.file if isinstance(self.manifest, Source) else self.manifest
         return shell("vsodpipe", *words, "--manifest", file)
+
+    def add_offline_training(self, error: WeightsError) -> WeightsError:
+        """Return `error`; if a download has failed, with a training that needs none."""
+        if not isinstance(error.__cause__, DownloadError):
+            return error
+        task = ("--task", self.task) if self.task else ()
+        command = self.format_command("train", self.model, *task, "--stage", "debug")
+        return WeightsError(f"{error} A tiny version trains without a download: {command}")
 
     def explain_interruption(self, folder: Path) -> Interrupted:
         """Return the error for Ctrl-C, which says how to continue the run in `folder`."""

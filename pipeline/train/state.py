@@ -13,6 +13,7 @@ from vsodpipe.errors import UsageError
 from vsodpipe.models import frozen
 from vsodpipe.models.recipe import Stage
 from vsodpipe.train import optimisers
+from vsodpipe.train.checkpointing import CheckpointedBlocks
 from vsodpipe.train.distributed import Distributed
 from vsodpipe.train.relabel import RefinedLabels
 
@@ -32,6 +33,8 @@ class TrainState:
     average: nn.Module | None
     """The network with the EMA of the weights, if the recipe uses one."""
     stage: Stage
+    blocks: CheckpointedBlocks
+    """What gradient checkpointing computes twice."""
     labels: RefinedLabels | None = None
     """Refined labels, if the recipe uses them."""
     best: float | None = None
@@ -42,6 +45,8 @@ class TrainState:
     """Whether the user's own network returns probabilities instead of logits."""
     accumulate: int = 1
     """Micro-batches per step: those of the recipe, or more after running out of memory."""
+    is_checkpointing: bool = False
+    """Whether gradient checkpointing is on: by the recipe, or after running out of memory."""
     steps_since_start: int = 0
     """Steps of this stage since this process started or resumed it."""
 
@@ -54,6 +59,12 @@ class TrainState:
     def is_mixed_precision(self) -> bool:
         """Whether the network runs in bf16 or fp16."""
         return not isinstance(self.autocast, nullcontext)
+
+    @property
+    def can_start_checkpointing(self) -> bool:
+        """Whether gradient checkpointing is off, and network and recipe allow it."""
+        is_automatic = self.stage.gradient_checkpointing is None
+        return is_automatic and bool(self.blocks) and not self.is_checkpointing
 
     def optimizer_step(self) -> None:
         """Clip the gradients, update the weights and their EMA."""
@@ -89,6 +100,7 @@ class TrainState:
             "best": self.best,
             "moves": self.ema_updates,
             "accumulate": self.accumulate,
+            "gradient_checkpointing": self.is_checkpointing,
         }
 
     def load_state_dict(self, state: dict[str, Any]) -> None:
@@ -106,6 +118,7 @@ class TrainState:
         self.best = state["best"]
         self.ema_updates = state["moves"]
         self.accumulate = state.get("accumulate", self.accumulate)
+        self.is_checkpointing = state.get("gradient_checkpointing", self.is_checkpointing)
         if state["raw"] is not None:
             self.network.load_state_dict(state["raw"])
         if self.labels is not None:
@@ -117,7 +130,8 @@ def create_state(
 ) -> TrainState:
     """Return the initial training state of a stage.
 
-    Raises UsageError if the device does not support the precision or synchronised batch norm.
+    Raises UsageError if the device does not support the precision or synchronised batch norm, or
+    the network gradient checkpointing.
     """
     target = torch.device(device)
     autocast, scaler = _set_up_precision(stage, target)
@@ -127,6 +141,13 @@ def create_state(
         network = nn.SyncBatchNorm.convert_sync_batchnorm(network)
     network.to(target).train()
     frozen.freeze_encoder(network)
+    blocks = CheckpointedBlocks(network)
+    if stage.gradient_checkpointing and not blocks:
+        raise UsageError(
+            f"recipe key gradient_checkpointing: {type(network).__name__} names none of its "
+            "submodules for it. Remove the key, or name them in its class, as in "
+            'checkpoint_blocks = ("encoder.*",).'
+        )
     optimiser = optimisers.build_optimiser(network, stage.optim, scaled=scaler.is_enabled())
     average = deepcopy(network).eval().requires_grad_(False) if stage.ema else None
     forward = cast(nn.Module, torch.compile(network)) if compiled else network
@@ -146,7 +167,9 @@ def create_state(
         device=target,
         average=average,
         stage=stage,
+        blocks=blocks,
         labels=labels,
+        is_checkpointing=bool(stage.gradient_checkpointing),
         accumulate=stage.accumulate,
     )
 

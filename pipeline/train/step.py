@@ -6,6 +6,7 @@ for each scale:
 """
 
 from collections.abc import Callable
+from contextlib import nullcontext
 from copy import deepcopy
 from dataclasses import replace
 from functools import partial
@@ -30,15 +31,18 @@ runs out of memory, the batch norm statistics are restored before it is retried.
 
 
 def train_step(job: Job, state: TrainState, batch: Sample, position: Position) -> Tensor:
-    """Train on `batch`, with one optimiser step per scale; return the mean loss of this rank.
+    """Train on `batch`, with one optimiser step per scale; return the loss of this rank.
 
-    Reading the loss waits for the GPU. Check it before saving the weights, which a NaN ruins.
+    The mean over the ranks is the loss of the whole batch. Reading it waits for the GPU. Check it
+    before saving the weights, which a NaN ruins.
     """
     _seed_step(job, state.stage, position)
     sizes = multiscale.choose_sizes(state.stage, position.epoch, position.step)
+    own_terms = micro_batches.count_loss_terms(job.model, state.stage, batch)
+    (terms,) = job.ranks.all_reduce_mean([own_terms])  # as DDP takes the mean of the gradients
     losses = []
     for size in sizes:
-        attempt = partial(_compute_gradients, job, state, batch, size, position.epoch)
+        attempt = partial(_compute_gradients, job, state, batch, size, position.epoch, terms)
         if job.ranks.world == 1:
             undo = _prepare_undo(job, state, position)
             losses += micro_batches.retry_until_it_fits(state, len(batch["key"]), attempt, undo)
@@ -52,19 +56,24 @@ def train_step(job: Job, state: TrainState, batch: Sample, position: Position) -
 
 
 def _compute_gradients(
-    job: Job, state: TrainState, batch: Sample, size: tuple[int, int], epoch: int
+    job: Job, state: TrainState, batch: Sample, size: tuple[int, int], epoch: int, terms: float
 ) -> list[Tensor]:
-    """Accumulate the gradients of `batch` at `size`; return each micro-batch's weighted loss."""
+    """Accumulate the gradients of `batch` at `size`; return each micro-batch's weighted loss.
+
+    The weight of a micro-batch is its share of `terms`; see `count_loss_terms`.
+    """
     parts = micro_batches.split_batch(batch, state.accumulate)
     state.optimiser.zero_grad(set_to_none=True)
     losses = []
-    for number, (share, micro_batch) in enumerate(parts, 1):
+    for number, micro_batch in enumerate(parts, 1):
+        share = micro_batches.count_loss_terms(job.model, state.stage, micro_batch) / (terms or 1)
         sample = train_data.move_to_device(micro_batch, state.device, job.model, state.stage.data)
         sample = multiscale.resize_batch(sample, size, state.stage)
         if state.labels is not None:
             sample = state.labels.apply(sample)
         with (
             state.no_sync_unless_last(is_last=number == len(parts)),
+            state.blocks.enable() if state.is_checkpointing else nullcontext(),
             # fp32 means exact, not TF32
             devices.convolution_precision(state.device, tf32=state.is_mixed_precision),
         ):
@@ -117,7 +126,7 @@ def _prepare_undo(job: Job, state: TrainState, position: Position) -> Callable[[
 
 
 def agree_on_micro_batches(job: Job, state: TrainState, batch: Sample, position: Position) -> None:
-    """Set `state.accumulate` so that micro-batches fit into the memory of every rank.
+    """Choose gradient checkpointing and micro-batches that fit into the memory of every rank.
 
     Each rank tries a step without DDP, and reverts it. A single process adapts in `train_step`.
     """
@@ -131,11 +140,13 @@ def agree_on_micro_batches(job: Job, state: TrainState, batch: Sample, position:
         # as much as the optimiser will allocate in its first step
         weights = [] if state.optimiser.state else list(state.network.parameters())
         reserved = [torch.empty_like(weight) for weight in 2 * weights if weight.requires_grad]
-        attempt = partial(_compute_gradients, job, local, batch, size, position.epoch)
+        attempt = partial(_compute_gradients, job, local, batch, size, position.epoch, terms=1)
         micro_batches.retry_until_it_fits(local, len(batch["key"]), attempt, undo)
         del reserved
         undo()
         state.accumulate = local.accumulate
+        state.is_checkpointing = local.is_checkpointing
+    state.is_checkpointing = any(job.ranks.gather(state.is_checkpointing))
     state.accumulate = max(job.ranks.gather(state.accumulate))
 
 
@@ -149,7 +160,7 @@ def detect_probabilities(
     network = deepcopy(state.network)  # a call would update the batch norm statistics
 
     def probe() -> bool:
-        _, micro_batch = micro_batches.split_batch(batch, state.accumulate)[0]
+        micro_batch = micro_batches.split_batch(batch, state.accumulate)[0]
         return outputs.are_probabilities(
             network,
             lambda sample: network(*(sample[key] for key in data.inputs)),

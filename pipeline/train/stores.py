@@ -1,22 +1,22 @@
 """Where a stage reads its data: image files, a store that fits, or one that is packed for it."""
 
 import math
+from collections.abc import Container
 from contextlib import suppress
 from pathlib import Path
 
 from torch import nn
 
 from vsodpipe.errors import DataError
-from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack import fit, for_stage
-from vsodpipe.pack import job as pack_job
 from vsodpipe.pack.features.add_features import add_features
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.order import REMOTE_WINDOW
 from vsodpipe.stream.readers import FileReader, Reader
+from vsodpipe.train.packing import MissingStore, find_obstacle, shorten_url
 from vsodpipe.train.run_folder import Job
 from vsodpipe.train.stage_run import StageRun
 
@@ -29,12 +29,12 @@ def open_readers(
     reporter: Reporter,
     *,
     encoder: nn.Module | None = None,
-    avoid_stores: bool = False,
+    from_files: Container[str] = (),
 ) -> list[Reader]:
-    """Return a reader for each dataset of a stage; a store with features is made if needed.
+    """Return a reader for each dataset of a stage, after packing the stores that it lacks.
 
-    `data.features` needs the stage's frozen `encoder`. With `avoid_stores`, `data.source = "auto"`
-    reads files, as a run that began with them has to.
+    `data.features` needs the stage's frozen `encoder`. `from_files` are the datasets that the run
+    began to read as files, as it has to go on. All ranks must call this together.
     """
     splits = [source.split(name) for name in datasets]
     if stage.data.features:
@@ -47,19 +47,45 @@ def open_readers(
         for store in required:
             _warn_of_lost_detail(store, stage, reporter)
         return [*required]
-    is_local = "://" not in source.root  # looking for stores at a URL would cost requests
-    may_use_stores = stage.data.source == "auto" and is_local and not avoid_stores
-    if may_use_stores and for_stage.is_storable(stage.data):
-        stores = [_find_intact_store(job, stage, source, split, reporter) for split in splits]
-        if all(store is not None for store in stores):
-            return [store for store in stores if store is not None]
+    if stage.data.source == "auto":
+        reason = for_stage.describe_unstorable(stage.data)
+        if reason or any(name in from_files for name in datasets):
+            reason = f"{reason or 'the run began with them'}."
+        else:
+            stores, reason = _provide_stores(job, stage, source, splits, reporter)
+            if not reason:
+                return [*stores]
+        reporter.say(f"stage {stage.name}: reads image files, because {reason}")
     return [FileReader(source, split) for split in splits]
+
+
+def _provide_stores(
+    job: Job, stage: Stage, source: Source, splits: list[Split], reporter: Reporter
+) -> tuple[list[Store], str]:
+    """Return a store for each of `splits`; or none, and why one of the ranks cannot pack them."""
+    stores: dict[str, Store | None] = {}
+    if "://" not in source.root:  # looking for stores at a URL would cost requests
+        stores = {s.dataset: _find_intact_store(job, stage, source, s, reporter) for s in splits}
+    missing = [MissingStore(source, s, stage.data) for s in splits if stores.get(s.dataset) is None]
+    obstacle = job.ranks.run_on_each(lambda: find_obstacle(missing))
+    if obstacle := next(filter(None, job.ranks.gather(obstacle)), ""):
+        return [], obstacle
+
+    def complete_stores() -> list[Store]:
+        return [
+            stores[split.dataset] or _find_or_pack(job, stage, source, split, reporter)
+            for split in splits
+        ]
+
+    # rank 0 goes first, so that only nodes with a disk of their own pack too
+    first = job.ranks.run_on_each(lambda: complete_stores() if job.ranks.is_main else [])
+    return job.ranks.run_on_each(lambda: first or complete_stores()), ""
 
 
 def describe_readers(stage: Stage, readers: tuple[Reader, ...]) -> list[str]:
     """Return a line that names the stores of a stage; none if it reads files."""
     urls = [reader.url for reader in readers if isinstance(reader, Store)]
-    names = ", ".join(url if "://" in url else str(shorten_path(Path(url))) for url in urls)
+    names = ", ".join(map(shorten_url, urls))
     return [f"stage {stage.name}: streams from {names}"] if urls else []
 
 
@@ -91,7 +117,7 @@ def _find_intact_store(
     try:
         return _find_store(job, stage, source, split)
     except DataError as error:
-        reporter.warn(f"reading the image files of {split.dataset}, not its store: {error}")
+        reporter.warn(f"a store of {split.dataset} cannot be used: {error}")
         return None
 
 
@@ -127,22 +153,19 @@ def _open_with_features(
     takes_turns = "://" in for_stage.locate_stores(source)
     if takes_turns and not job.ranks.is_main:
         job.ranks.barrier()
-    store = None
-    with suppress(DataError):  # packing repairs it, or waits for the process that updates it
-        store = _find_store(job, stage, source, split)
-    store = store or _pack_store(job, stage, source, split, reporter)
+    store = _find_or_pack(job, stage, source, split, reporter)
     add_features(store, encoder, stage.data, job.compute, reporter)
     if takes_turns and job.ranks.is_main:
         job.ranks.barrier()
     return store
 
 
-def _pack_store(job: Job, stage: Stage, source: Source, split: Split, reporter: Reporter) -> Store:
-    options = for_stage.choose_options(stage.data)
-    target = for_stage.choose_target(source, split, stage.data, options)
-    height, width = stage.data.size
-    reporter.say(f"{target}: packing {split.dataset} at {height}x{width}, once")
-    force = for_stage.has_other_settings(target, options)
-    where = job.compute.cluster
-    pack_job.pack(split, source.root, target, options, reporter, where=where, force=force)
-    return Store(target, job.cache, job.cache_bytes)
+def _find_or_pack(
+    job: Job, stage: Stage, source: Source, split: Split, reporter: Reporter
+) -> Store:
+    with suppress(DataError):  # packing repairs it, or waits for the process that updates it
+        if (store := _find_store(job, stage, source, split)) is not None:
+            return store
+    missing = MissingStore(source, split, stage.data)
+    missing.pack(job.compute.cluster, reporter)
+    return Store(missing.url, job.cache, job.cache_bytes)

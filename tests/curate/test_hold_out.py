@@ -8,11 +8,10 @@ from pathlib import Path
 import pytest
 
 from helpers import write_video
-from vsodpipe import VideoDataset, models
+from vsodpipe import VideoDataset
 from vsodpipe.curate import hold_out
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest.schema import read_manifest
-from vsodpipe.models import choose, recipe
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.train import one_network, run_folder
 from vsodpipe.train.options import TrainOptions
@@ -169,11 +168,3 @@ def test_an_option_that_selects_the_full_recipe_on_a_cpu_is_warned_of(capsys):
     one_network._warn_of_full_recipe(options, "dbsnet", Reporter(quiet=True))
     meant = "vsodpipe train dbsnet --stage cpu --set epochs=12 --manifest m.json"
     assert meant in " ".join(capsys.readouterr().err.split())
-
-
-def test_the_debug_stage_takes_own_data_unless_datasets_are_named():
-    debug = models.stages("dbsnet")["debug"]
-    assert choose.fit_debug_stage("dbsnet", debug, ["lab_train"]).data.datasets == ()
-    assert choose.fit_debug_stage("dbsnet", debug, ["lab_train", "DAVIS_train"]) == debug
-    named = recipe.override(debug, ['data.datasets=["FBMS_train"]'])
-    assert choose.fit_debug_stage("dbsnet", named, ["lab_train"]) == named

@@ -56,14 +56,16 @@ def test_the_three_commands_survive_a_kill_and_lead_to_the_report(forks, data_ro
     assert user.run("flow", "TINY_train", "--engine", "dis", "--preset", "fast").code == 0
     assert user.run("manifest").code == 0
     assert user.run(*TRAIN, env={"DIE_AT": "7"}).code < 0
-    assert len(list(data_root.glob("TINY_train.zarr/features_*/c/*/0/0/0"))) == 2
+    assert len(list(data_root.glob("TINY_train.64x96.zarr/features_*/c/*/0/0/0"))) == 2
     (tmp_path / "encoded.txt").unlink()
 
     ended = user.run(*TRAIN)
     assert ended.code == 0, ended.err
     first = ended.err.splitlines()[0]
     assert "stage cpu" in first and "--stage pretrain --stage finetune" in first
-    assert "streams from datasets/TINY_train.zarr" in ended.err and "GB of memory" in ended.err
+    assert (
+        "streams from datasets/TINY_train.64x96.zarr" in ended.err and "GB of memory" in ended.err
+    )
     encoded = set(map(int, (tmp_path / "encoded.txt").read_text().split()))
     assert encoded == {0, 4, 5, 6, 7, 8}, "the missing shards, and one frame to compare"
     (run,) = (tmp_path / "runs").iterdir()

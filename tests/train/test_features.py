@@ -18,6 +18,7 @@ from vsodpipe.models import checkpoint, recipe
 from vsodpipe.store import features
 from vsodpipe.train import data as train_data
 from vsodpipe.train import loop as train_loop
+from vsodpipe.train import packing
 
 NETWORK = """
 import torch
@@ -71,7 +72,7 @@ def train(vsodpipe, source):
 
 
 def find_array(source):
-    (folder,) = Path(source.root, "TINY_train.zarr").glob("features_*")
+    (folder,) = Path(source.root, "TINY_train.32x40.zarr").glob("features_*")
     return folder
 
 
@@ -85,7 +86,7 @@ def test_cached_features_train_as_the_encoder_does(train, source, tmp_path):
     first, second = train("--run", "cached"), train("--run", "again")
     assert "packing TINY_train at 32x40, once" in first and COMPUTING in first
     assert "packing" not in second and COMPUTING not in second
-    assert "streams from datasets/TINY_train.zarr" in second
+    assert "streams from datasets/TINY_train.32x40.zarr" in second
     train("--run", "stored", "--set", "data.features=false")
     direct, cached, stored = (load_weights(tmp_path / n) for n in ("direct", "cached", "stored"))
     torch.testing.assert_close(cached, stored, atol=1e-5, rtol=0)
@@ -236,14 +237,16 @@ def test_a_stage_uses_a_store_only_if_it_fits(source, tmp_path, quiet):
     def name_reader(*assignments):
         stage = recipe.override(job.stages[0], assignments)
         data = train_data.select_data(stage, source)
-        return type(train_data.open_clips(stage, data, job, job.ranks, quiet).readers[0]).__name__
+        (reader,) = train_data.open_clips(stage, data, job, job.ranks, quiet).readers
+        return Path(getattr(reader, "url", None) or "files").name
 
-    assert name_reader() == "Store"
-    for change in ("size=[32, 32]", "source=files", "masks=soft", "resize=bicubic"):
-        assert name_reader(f"data.{change}") == "FileReader", change
+    assert name_reader() == "TINY_train.zarr"
+    assert name_reader("data.size=[32, 32]") == "TINY_train.32x32.zarr"
+    for change in ("source=files", "masks=soft", "resize=bicubic"):
+        assert name_reader(f"data.{change}") == "files", change
     first, second = sorted(Path(source.root, "TINY_train/ball/GT").iterdir())[:2]
     first.write_bytes(second.read_bytes())
-    assert name_reader() == "FileReader", "an outdated store is not used"
+    assert name_reader() == "TINY_train.32x40.zarr", "an outdated store is not used"
 
 
 def test_held_out_videos_of_a_store_give_no_samples(source, tmp_path, quiet):
@@ -258,6 +261,7 @@ def test_held_out_videos_of_a_store_give_no_samples(source, tmp_path, quiet):
 
 @pytest.mark.slow
 def test_a_run_that_began_with_files_keeps_them(source, tmp_path, quiet, monkeypatch):
+    monkeypatch.setattr(packing, "MAX_DISK_SHARE", 0)
     whole = small_job.job(source, tmp_path / "whole", "data.size=[32, 40]", "epochs=2")
     expected = checkpoint.read(train_loop.train(whole, quiet), None).state_dict
     job = small_job.job(source, tmp_path / "run", "data.size=[32, 40]", "epochs=2")

@@ -173,10 +173,7 @@ def test_accumulated_parts_equal_the_whole_batch(
         assert torch.allclose(value, weights(two)[key], atol=1e-5)
     batch = {"key": ["a", "b", "c"], "gt": torch.arange(3)}
     found = micro_batches.split_batch(batch, 2)
-    assert [(round(share, 3), part["key"]) for share, part in found] == [
-        (0.667, ["a", "b"]),
-        (0.333, ["c"]),
-    ]
+    assert [part["key"] for part in found] == [["a", "b"], ["c"]]
 
 
 def test_a_run_delivers_the_averaged_weights(source: Source, tmp_path: Path, device: str) -> None:
@@ -222,7 +219,7 @@ def test_best_weights_by_the_recipes_rule(
     assert best.training["epoch"] == {"j": 5, "mae": 3}[metric]
     assert (
         "best.pt is chosen on TINY_test (this is test data, so its test scores will be biased)"
-        in said[1]
+        in said[2]
     )
     assert sum("best so far" in line for line in said) == 2
     assert sum("proxy" in line for line in said) == 4

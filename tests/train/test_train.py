@@ -52,6 +52,7 @@ def test_a_run_folder_records_its_origin(source: Source, tmp_path: Path) -> None
     last = train_loop.train(job(source, run, "epochs=2"), reporter)
     assert last == run / "checkpoints" / "last.pt" and (run / "checkpoints" / "debug.pt").is_file()
     assert len(losses(run)) == 2 * 4
+    assert "packing TINY_train" in printed.pop(0) and "streams from" in printed.pop(2)
     assert printed[0] == ("stage debug: trains on TINY_train (not in the manifest: DAVIS_train)")
     assert "no validation data, so no best.pt" in printed[1]
     assert "TINY_train: masks: white on black" in printed[2] and len(printed) == 4
@@ -397,7 +398,7 @@ def test_a_pickle_is_not_executed(tmp_path: Path) -> None:
 def test_a_run_keeps_the_order_that_it_began_with(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, has_lanes: bool
 ) -> None:
-    begun = job(source, tmp_path / "run", "data.window=2")
+    begun = job(source, tmp_path / "run", "data.window=2", "data.source=files")
     provenance = run_folder.build_provenance
     frames = []
 

@@ -5,7 +5,7 @@ import torch
 from vsodpipe import models
 from vsodpipe.errors import UsageError, shell
 from vsodpipe.models import checkpoint, frozen, own_file
-from vsodpipe.models.choose import choose_stage_names, choose_stages
+from vsodpipe.models.choose import choose_stage_names, choose_stages, name_cpu_stages
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack.features.add_features import Compute, add_features
 from vsodpipe.runtime import devices
@@ -18,6 +18,16 @@ def choose_stage(network: str, stage: str | None, device: str) -> Stage:
     model = own_file.register_network(network)
     stages = [stage] if stage else choose_stage_names(model, devices.resolve_device(device))
     return choose_stages(model, stages, (), None)[-1]
+
+
+def list_stage_flags(network: str, stage: Stage) -> list[str]:
+    """Return the options of `train` that run `stage`, after the stages that it starts from."""
+    model = own_file.register_network(network)
+    names: tuple[str, ...] = (stage.name,)
+    for chain in (models.load(model).CHAIN, name_cpu_stages(model)):
+        if stage.name in chain and not (stage.from_scratch or stage.pretrained):
+            names = chain[: chain.index(stage.name) + 1]
+    return [word for name in names for word in ("--stage", name)]
 
 
 def pack_features(

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe import models
-from vsodpipe.errors import DataError, Interrupted, UsageError, VsodpipeError, shell
+from vsodpipe.errors import DataError, Interrupted, UsageError, VsodpipeError, WeightsError, shell
 from vsodpipe.io import derived
 from vsodpipe.io.files import read_bytes, read_json, remove, write_bytes
 from vsodpipe.manifest.schema import Source, Split, Video, read_manifest, require_flow
@@ -113,6 +113,8 @@ def run(options: TrainOptions, reporter: Reporter) -> Outcome:
         options.warn_of_interrupted_run(interrupted, reporter)
     try:
         scores = run_parts(chain, reporter)
+    except WeightsError as error:
+        raise options.add_offline_training(error) from error.__cause__
     except (KeyboardInterrupt, Interrupted):
         if not (folder / RECORD).is_file():
             raise

@@ -1,0 +1,92 @@
+"""`train` packs the store that it lacks, or says why it reads image files."""
+
+import os
+import shlex
+import shutil
+from pathlib import Path
+
+import pytest
+
+from helpers import write_video
+from vsodpipe.store.reader import Store
+from vsodpipe.train import loop, packing
+
+STORE = Path("datasets/TINY_train.32x32.zarr")
+STREAMS = f"streams from {STORE}"
+
+
+@pytest.fixture
+def train(vsodpipe, source):
+    def run(*words, code=0, manifest=source.file):
+        ended, _, err = vsodpipe("train", "plainnet", "--manifest", manifest, *words)
+        assert ended == code, err
+        return err
+
+    return run
+
+
+def run_proposed_pack(vsodpipe, err):
+    command = err.partition(": vsodpipe pack")[2].splitlines()[0]
+    code, _, err = vsodpipe("pack", *shlex.split(command))
+    assert code == 0, err
+
+
+def set_free_bytes(monkeypatch, free):
+    usage = shutil.disk_usage(".")._replace(free=free)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: usage)
+
+
+def test_stages_and_runs_share_one_store_that_is_not_in_the_way(train, vsodpipe):
+    err = train("--stage", "debug", "--stage", "other")
+    assert err.count(f"{STORE}: packing TINY_train at 32x32, once (about") == 1
+    assert err.count(STREAMS) == 2
+    assert vsodpipe("pack", "TINY_train", "--size", "32", "--compression", "small")[0] == 0
+    err = train()
+    assert "packing" not in err and STREAMS in err
+
+
+def test_the_store_of_the_user_is_read_but_never_changed(train, vsodpipe):
+    vsodpipe("pack", "TINY_train", "--size", "32")
+    assert "streams from datasets/TINY_train.zarr" in train()
+    write_video(Path("datasets/TINY_train/new"), 7, 3)
+    vsodpipe("flow", "TINY_train", "--engine", "dis", "--preset", "ultrafast")
+    assert STREAMS in train(manifest="TINY_train")
+    assert (len(Store("datasets/TINY_train.zarr")), len(Store(str(STORE)))) == (9, 12)
+
+
+@pytest.mark.parametrize("change", ["data.masks=soft", "data.resize=bicubic"])
+def test_what_a_store_would_change_comes_from_files(train, change):
+    assert f"reads image files, because the recipe has {change}" in train("--set", change)
+    assert not STORE.exists()
+
+
+def test_a_store_takes_a_quarter_of_the_free_space_at_most(train, vsodpipe, source, monkeypatch):
+    data = loop.recipe.Data(size=(32, 32))
+    needed = packing.MissingStore(source, source.split("TINY_train"), data).bytes
+    set_free_bytes(monkeypatch, 4 * needed - 1)
+    err = train()
+    assert "more than 25% of the free" in err and not STORE.exists()
+    run_proposed_pack(vsodpipe, err)
+    assert STREAMS in train()
+    shutil.rmtree(STORE)
+    set_free_bytes(monkeypatch, 4 * needed)
+    assert STREAMS in train()
+
+
+def test_a_read_only_root_gets_a_store_elsewhere(train, vsodpipe, source, monkeypatch):
+    monkeypatch.setattr(os, "access", lambda path, *_, **__: path != source.root)
+    err = train()
+    assert "their root is read-only" in err and not STORE.exists()
+    run_proposed_pack(vsodpipe, err)
+    assert "streams from TINY_train.zarr" in train(manifest="TINY_train.zarr")
+
+
+def test_a_run_that_began_on_files_resumes_on_files(train, monkeypatch):
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    with monkeypatch.context() as patch:
+        set_free_bytes(patch, 1)
+        patch.setattr(loop, "train_step", interrupt)
+        train("--run", "run", code=130)
+    assert "because the run began with them" in train("--run", "run") and not STORE.exists()
