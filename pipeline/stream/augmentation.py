@@ -3,34 +3,29 @@
 All frames of a clip get the same change. Flow vectors are flipped and rotated with the frame. Flow
 colours are not adapted to flips and rotations, as in published training code, unless the recipe
 sets `turn_flow`. See `transforms` for the shapes.
-
-The results are those of torchvision's functionals up to rounding. They are computed with OpenCV on
-uint8, frame by frame, so that a frame stays in the CPU cache.
 """
 
 from collections.abc import Sequence
-from typing import Any
 
 import cv2
 import numpy as np
 import torch
-from numpy.typing import NDArray
 
+from vsodpipe.stream import kernels
 from vsodpipe.stream.flow_changes import rotate_colours, rotate_vectors
+from vsodpipe.stream.kernels import Image
 from vsodpipe.stream.transforms import Change, ClipTensors, is_binary, is_vectors
-
-Image = NDArray[Any]
-"""(H, W, C) or (H, W)."""
 
 _WHITE = (255, 255, 255)
 """No motion in a flow image."""
 _BLACK = (0, 0, 0)
-_LUMA = np.array([0.2989, 0.587, 0.114])
-"""Weights of red, green and blue in grey."""
-_BOX_SHARE = 9 / 13
-"""Share of a 3x3 box filter in the smoothing that a sharpness of 0 gives."""
-_TRUNCATE = -0.499
-"""Added to a value, it makes OpenCV round down, as torchvision does."""
+_COLOUR_CHANGES = (
+    kernels.adjust_brightness,
+    kernels.adjust_contrast,
+    kernels.adjust_saturation,
+    kernels.adjust_sharpness,
+)
+"""In the order of `Change.factors`."""
 
 
 def augment(
@@ -97,47 +92,19 @@ def _warp(
     *,
     nearest: bool = False,
 ) -> Image:
-    """Flip an image and rotate it about its centre, in one pass; see `make_rotation`."""
+    """Flip an image and rotate it about its centre, in one pass; see `kernels.make_rotation`."""
     if not change.angle:
         return cv2.flip(image, 1) if change.flip else image
     height, width = image.shape[:2]
-    matrix = make_rotation((height, width), change.angle, stretch)
+    matrix = kernels.make_rotation((height, width), change.angle, stretch)
     if change.flip:
         matrix = matrix @ np.array([[-1, 0, width - 1], [0, 1, 0], [0, 0, 1]])
-    interpolation = cv2.INTER_NEAREST if nearest else cv2.INTER_LINEAR
-    return cv2.warpAffine(image, matrix, (width, height), flags=interpolation, borderValue=fill)
-
-
-def make_rotation(size: tuple[int, int], angle: float, stretch: float = 1.0) -> NDArray[Any]:
-    """Return the matrix (2, 3) that rotates an image of `size` (H, W) about its centre.
-
-    `angle` is in degrees, counter-clockwise. The scene in the image is `stretch` times too wide.
-    """
-    linear = cv2.getRotationMatrix2D((0, 0), angle, 1.0)[:, :2] * [[1, stretch], [1 / stretch, 1]]
-    centre = (np.array(size[::-1]) - 1) / 2
-    return np.column_stack([linear, centre - linear @ centre])
+    return kernels.warp(image, matrix, fill, nearest=nearest)
 
 
 def _adjust_colours(image: Image, factors: Sequence[float]) -> Image:
     """Change brightness, contrast, saturation and sharpness, each clipped to 0..255."""
-    brightness, contrast, saturation, sharpness = factors
-    if brightness != 1:
-        image = _scale_levels(image, brightness, 0.0)
-    if contrast != 1:
-        mean_grey = float(_LUMA @ cv2.mean(image)[:3]) + _TRUNCATE
-        image = _scale_levels(image, contrast, (1 - contrast) * mean_grey)
-    if saturation != 1:
-        mix = saturation * np.eye(3) + (1 - saturation) * _LUMA
-        offset = np.full((3, 1), (2 - saturation) * _TRUNCATE)  # of the grey and of the result
-        image = cv2.transform(image, np.hstack([mix, offset]))
-    if sharpness != 1 and min(image.shape[:2]) > 2:
-        blur = (1 - sharpness) * _BOX_SHARE
-        sharpened = cv2.addWeighted(image, 1 - blur, cv2.blur(image, (3, 3)), blur, _TRUNCATE)
-        sharpened[[0, -1]] = image[[0, -1]]  # the border stays as it is
-        sharpened[:, [0, -1]] = image[:, [0, -1]]
-        image = sharpened
+    for adjust, factor in zip(_COLOUR_CHANGES, factors, strict=True):
+        if factor != 1:
+            image = adjust(image, factor)
     return image
-
-
-def _scale_levels(image: Image, factor: float, offset: float) -> Image:
-    return cv2.addWeighted(image, factor, image, 0.0, offset + _TRUNCATE)

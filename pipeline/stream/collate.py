@@ -4,12 +4,13 @@ VideoDataset reads a whole batch and returns its samples as views. If the DataLo
 exactly these samples, it gets the original batch.
 """
 
-from collections.abc import Sequence
+import sys
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from typing import Any, Self
 
 from torch import Tensor
 from torch.utils.data import default_collate
-from torch.utils.data._utils.collate import default_collate_fn_map
 
 from vsodpipe.errors import DataError
 
@@ -109,6 +110,54 @@ def collate_tuples(samples: Sequence[TupleSample], *, collate_fn_map: Any = None
     return tuple(batch[name] for name in names)
 
 
-default_collate_fn_map[TupleSample] = collate_tuples
-default_collate_fn_map[BatchSample] = collate
-default_collate_fn_map[Fields] = collate
+def collate_samples(samples: list[Any]) -> Any:
+    """Return samples of any type as one batch; a subclass of VideoDataset may have its own."""
+    if isinstance(samples[0], Fields):
+        return collate(samples)
+    return (collate_tuples if isinstance(samples[0], TupleSample) else default_collate)(samples)
+
+
+_Layout = list[tuple[str, bool]]
+"""The keys of a sample or batch, and whether each holds a plain tensor."""
+
+
+def _flatten_fields(fields: Batch) -> tuple[list[Any], _Layout]:
+    """Return the values of a sample or batch as a v2 transform needs them."""
+    layout = [(key, type(value) is Tensor) for key, value in fields.items()]
+    if "torchvision.transforms.v2" not in sys.modules:  # it takes seconds to import
+        return list(fields.values()), layout
+    from vsodpipe.stream import loaded_types
+
+    return loaded_types.add_types(fields), layout
+
+
+def _restore_fields(values: Iterable[Any], layout: _Layout) -> Fields:
+    return Fields(
+        (key, value.as_subclass(Tensor) if is_plain and isinstance(value, Tensor) else value)
+        for (key, is_plain), value in zip(layout, values, strict=True)
+    )
+
+
+def _flatten_tuple(sample: TupleSample) -> tuple[list[Any], Any]:
+    values, layout = _flatten_fields(sample.fields)
+    return values, (layout, sample.names)
+
+
+def _restore_tuple(values: Iterable[Any], context: Any) -> TupleSample:
+    layout, names = context
+    return TupleSample.pick(_restore_fields(values, layout), names)
+
+
+# torch has no public names for these two registries; VideoLoader needs neither
+with suppress(ImportError):
+    from torch.utils.data._utils.collate import default_collate_fn_map
+
+    default_collate_fn_map[TupleSample] = collate_tuples
+    default_collate_fn_map[BatchSample] = collate
+    default_collate_fn_map[Fields] = collate
+with suppress(ImportError):  # v2 transforms look only into the containers that are listed here
+    from torch.utils._pytree import register_pytree_node
+
+    register_pytree_node(TupleSample, _flatten_tuple, _restore_tuple)
+    register_pytree_node(BatchSample, _flatten_fields, _restore_fields)
+    register_pytree_node(Fields, _flatten_fields, _restore_fields)

@@ -3,10 +3,8 @@
 Geometric and temporal transforms apply to them as to the frame, colour transforms do not.
 """
 
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
-from contextvars import ContextVar
-from dataclasses import dataclass
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, suppress
 from inspect import signature
 from typing import Any
 
@@ -15,10 +13,10 @@ import torch
 from torch import Tensor
 from torchvision import tv_tensors
 from torchvision.transforms.v2 import functional as F
-from torchvision.transforms.v2.functional._utils import _register_kernel_internal
 
 from vsodpipe.errors import UsageError
-from vsodpipe.stream import flow_changes
+from vsodpipe.stream import fast_types, flow_changes
+from vsodpipe.stream.flow_tracing import TransformState, current_state, trace_operation, use_state
 from vsodpipe.stream.selection import VECTORS_KEY
 from vsodpipe.stream.transforms import is_vectors
 
@@ -37,43 +35,36 @@ class Flow(AuxiliaryImage):
     one on images in a `VideoDataset` with `normalize_flow=True`.
     """
 
+    is_flow = True
+
+    @classmethod
+    def __torch_function__(
+        cls, func: Any, types: Any, args: Sequence[Any] = (), kwargs: Any = None
+    ) -> Any:
+        result = super().__torch_function__(func, types, args, kwargs)
+        return trace_operation(func, args, kwargs or {}, result)
+
 
 def get_tensor_types(*, clips: bool) -> dict[str, type[tv_tensors.TVTensor]]:
     """Return the type of each key of a sample."""
-    image_type = tv_tensors.Video if clips else tv_tensors.Image
+    image_type = fast_types.Video if clips else fast_types.Image
     sides = dict.fromkeys(("depth", "thermal"), AuxiliaryImage)
-    masks = dict.fromkeys(("gt", "occlusion"), tv_tensors.Mask)
+    masks = dict.fromkeys(("gt", "occlusion"), fast_types.Mask)
     return {"img": image_type, "flow": Flow, VECTORS_KEY: Flow, **masks, **sides}
 
 
-@dataclass
-class TransformState:
-    """State that the kernels share during one call of a transform."""
-
-    turn_colours: bool
-    """Whether flips and rotations adapt the colours of flow images."""
-    normalize: bool = False
-    """Whether `Normalize` applies to flow images."""
-    kept_colours: bool = False
-    """Whether a flow image was flipped or rotated without a change of its colours."""
-    kept_range: bool = False
-    """Whether `Normalize` has left a flow image as it was."""
-    mean_and_std: tuple[Tensor, Tensor] | None = None
-    """What flow images have been normalised with so far, (3, 1, 1) each."""
+def is_mask(value: object) -> bool | None:
+    """Return whether the type of a tensor is that of a mask; None if it is not an image either."""
+    if isinstance(value, (tv_tensors.Image, tv_tensors.Video, AuxiliaryImage)):
+        return False
+    return True if isinstance(value, tv_tensors.Mask) else None
 
 
-_state: ContextVar[TransformState | None] = ContextVar("transform_notes", default=None)
-
-
-@contextmanager
-def transform_context(*, turn_colours: bool, normalize: bool = False) -> Iterator[TransformState]:
+def transform_context(
+    *, turn_colours: bool, normalize: bool = False
+) -> AbstractContextManager[TransformState]:
     """Mark the block as the transform of a dataset's sample."""
-    notes = TransformState(turn_colours, normalize)
-    token = _state.set(notes)
-    try:
-        yield notes
-    finally:
-        _state.reset(token)
+    return use_state(TransformState(turn_colours, normalize, _mirror if turn_colours else None))
 
 
 Arguments = dict[str, Any]
@@ -85,7 +76,7 @@ def _rotate_flow(flow: Tensor, *, mirrored: bool = False, angle: float = 0.0) ->
     """Change the directions of vectors or of a flow image; see `flow_changes.rotate_vectors`."""
     if is_vectors(flow):
         return flow_changes.rotate_vectors(flow, mirrored=mirrored, angle=angle)
-    notes = _state.get()
+    notes = current_state.get()
     if notes is None or not (mirrored or angle % 360) or not flow.numel():
         return flow
     if not notes.turn_colours:
@@ -104,7 +95,7 @@ def _rotate_flow(flow: Tensor, *, mirrored: bool = False, angle: float = 0.0) ->
 
 def _get_mean_and_std() -> tuple[Tensor, Tensor]:
     """Return what the float flow images of this transform are normalised with at this point."""
-    notes = _state.get()
+    notes = current_state.get()
     return (notes and notes.mean_and_std) or (torch.zeros(3, 1, 1), torch.ones(3, 1, 1))
 
 
@@ -112,7 +103,7 @@ def _normalize_flow(
     value: Flow, mean: Sequence[float], std: Sequence[float], inplace: bool = False
 ) -> Flow:
     """Normalise a flow image like a frame in 0..1, if the dataset asks for that."""
-    notes = _state.get()
+    notes = current_state.get()
     flow = value.as_subclass(Tensor)
     if notes is None or is_vectors(flow):
         return value
@@ -123,9 +114,14 @@ def _normalize_flow(
     shift, scale = (torch.as_tensor(numbers).view(-1, 1, 1) for numbers in (mean, std))
     notes.mean_and_std = (earlier_mean + earlier_std * shift, earlier_std * scale)
     if flow.dtype == torch.uint8:  # ToDtype only converts frames
-        flow = F.to_dtype_image(flow, torch.float32, scale=True)
-    normalized: Flow = tv_tensors.wrap(F.normalize_image(flow, mean, std), like=value)
-    return normalized
+        flow = fast_types.run_functional("to_dtype", flow, {"dtype": torch.float32, "scale": True})
+    return fast_types.run_functional("normalize", flow, {"mean": mean, "std": std}).as_subclass(
+        Flow
+    )
+
+
+def _mirror(flow: Tensor, axis: int) -> Tensor:
+    return _rotate_flow(flow, mirrored=True) if axis == -1 else _mirror_vertically(flow)
 
 
 def _mirror_vertically(flow: Tensor) -> Tensor:
@@ -150,7 +146,7 @@ def _adapt_to_padding(before: Tensor, after: Tensor, arguments: Arguments) -> Te
     """Mirror the motion where the padding mirrors the image."""
     if arguments.get("padding_mode") not in ("reflect", "symmetric"):
         return after
-    notes = _state.get()
+    notes = current_state.get()
     if not is_vectors(after) and not (notes and notes.turn_colours):
         return after
     padding = arguments["padding"]
@@ -189,8 +185,7 @@ _NOT_FOR_VECTORS = ("affine", "perspective", "elastic")
 
 def _register_kernel(name: str, adapt: Adapt) -> None:
     """Make a torchvision functional support flow, depth and thermal images."""
-    change = getattr(F, f"{name}_image")
-    parameters = list(signature(change).parameters)[1:]
+    parameters = list(signature(getattr(F, f"{name}_image")).parameters)[1:]
 
     def kernel(value: AuxiliaryImage, *args: Any, **options: Any) -> AuxiliaryImage:
         original = value.as_subclass(Tensor)
@@ -200,7 +195,7 @@ def _register_kernel(name: str, adapt: Adapt) -> None:
         if "fill" in parameters:
             is_constant = arguments.get("padding_mode", "constant") == "constant"
             arguments["fill"] = _choose_fill(value) if is_constant else None
-        after = change(original, **arguments)
+        after = fast_types.run_functional(name, original, arguments)
         if isinstance(value, Flow):
             after = adapt(original, after, arguments)
         return tv_tensors.wrap(after, like=value)
@@ -223,7 +218,7 @@ def _choose_fill(value: AuxiliaryImage) -> list[float] | None:
 
 def _subsample_frames(value: tv_tensors.TVTensor, num_samples: int) -> Tensor:
     """Subsample a clip in time, with the frames that torchvision keeps of the video."""
-    if value.ndim < 4 or (isinstance(value, tv_tensors.Mask) and _state.get() is None):
+    if value.ndim < 4 or (isinstance(value, tv_tensors.Mask) and current_state.get() is None):
         return value  # outside of a VideoDataset, masks behave as in torchvision
     frames = F.uniform_temporal_subsample_video(value.as_subclass(Tensor), num_samples)
     return tv_tensors.wrap(frames, like=value)
@@ -233,9 +228,11 @@ for _name, _adapt in _ADAPTERS.items():
     _register_kernel(_name, _adapt)
 F.register_kernel(F.normalize, Flow)(_normalize_flow)
 F.register_kernel(F.uniform_temporal_subsample, AuxiliaryImage)(_subsample_frames)
-# The public function refuses torchvision's own types, and a subclass of Mask would not get the
-# values of fill={Mask: ...}. ValueError: torchvision has a kernel of its own.
-with suppress(ValueError):
+# The public function refuses torchvision's own types, which a transform may make. ValueError: it
+# has a kernel of its own. Without either, masks keep all frames, which `user_transform` refuses.
+with suppress(ImportError, TypeError, ValueError):
+    from torchvision.transforms.v2.functional._utils import _register_kernel_internal
+
     _register_kernel_internal(
         F.uniform_temporal_subsample, tv_tensors.Mask, tv_tensor_wrapper=False
     )(_subsample_frames)

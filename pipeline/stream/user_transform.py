@@ -38,10 +38,10 @@ class WarnOnce:
             return type(self), (self._message, self._logged.value)
         return super().__reduce_ex__(protocol)
 
-    def __call__(self) -> None:
+    def __call__(self, **details: str) -> None:
         if not self._logged.value:
             self._logged.value = True
-            log.warning(self._message)
+            log.warning(self._message.format(**details))
 
 
 class TransformRunner:
@@ -64,6 +64,15 @@ class TransformRunner:
             "directions, as in published training code. Pass VideoDataset(turn_flow=True) to adapt "
             "the colours, or turn_flow=False to keep them without this warning."
         )
+        self._warn_of_untracked = WarnOnce(
+            "transform: flow goes through {operation}, so it may no longer fit the motion of the "
+            "frames. Move it with torchvision.transforms.v2, or adapt it yourself and pass "
+            "VideoDataset(turn_flow=False)."
+        )
+        self._warn_of_levels = WarnOnce(
+            "transform: {key} is uint8 without a type, and is divided by 255 like an image. Return "
+            "it as tv_tensors.Mask to keep its values, or as tv_tensors.Image to end this warning."
+        )
         self._warn_of_steps = WarnOnce(
             "transform: changes the number of frames, but flow vectors still lead to the next "
             "frame of the original clip. With VideoDataset(frame_step=N) they fit the clip."
@@ -84,7 +93,15 @@ class TransformRunner:
                 seed_generators(next(seeds))
             sample = {key: value[place] for key, value in batch.items() if key in TENSOR_KEYS}
             transformed = self._run_on_sample(transform, sample, batch["valid"][place])
-            for key, tensor in transformed.items():
+            if place == 0:
+                keys = transformed.keys()
+            if transformed.keys() != keys:
+                odd = ", ".join(sorted(map(str, transformed.keys() ^ keys)))
+                raise DataError(
+                    f"transform: returns {odd} for some samples only. Return it always."
+                )
+            for key, value in transformed.items():
+                tensor = value.as_subclass(Tensor)
                 if place == 0:
                     out[key] = self._allocate(count, tensor, dtype)
                 if out[key].shape[1:] != tensor.shape:
@@ -92,8 +109,28 @@ class TransformRunner:
                         f"transform: {key} has shape {tuple(tensor.shape)} in one sample and "
                         f"{tuple(out[key].shape[1:])} in another. Add a Resize or crop to one size."
                     )
-                _copy_into(tensor, out[key][place], scale=key not in MASKS)
+                has_levels = tensor.dtype == torch.uint8 != dtype and tensor.ndim >= 3
+                _copy_into(tensor, out[key][place], scale=has_levels and self._is_image(key, value))
         return out
+
+    def _is_image(self, key: str, value: Tensor) -> bool:
+        """Return whether a uint8 result has levels of 0 to 255, and not the labels of a mask.
+
+        Its key or type tells. If neither does, it is a mask if it has only 0 and 1, and is not RGB.
+        """
+        from vsodpipe.stream import tensor_types
+
+        is_mask = tensor_types.is_mask(value)
+        if key in MASKS or is_mask:
+            return False
+        if key in TENSOR_KEYS or is_mask is not None or not value.numel():
+            return True
+        is_rgb = value.ndim == 3 + self._clips and value.shape[-3] == 3
+        top = int(value.amax())
+        is_doubtful = top == 1 if is_rgb else top > 1
+        if is_doubtful:
+            self._warn_of_levels(key=key)
+        return is_rgb or top > 1
 
     def _run_on_sample(
         self, transform: Transform, sample: dict[str, Tensor], valid: Tensor
@@ -141,16 +178,20 @@ class TransformRunner:
         return _find_objects(is_one if is_one.any() else traced)
 
     def _call_transform(self, transform: Transform, sample: dict[str, Tensor]) -> dict[str, Tensor]:
-        """Call the transform on torchvision's tensor types, and return plain tensors."""
+        """Call the transform on torchvision's tensor types, and warn of what it did not do."""
         from vsodpipe.stream import tensor_types  # torchvision takes seconds to import
 
         types = tensor_types.get_tensor_types(clips=self._clips)
         with tensor_types.transform_context(
             turn_colours=bool(self._turn_flow), normalize=bool(self._normalize_flow)
         ) as notes:
-            result = transform({key: types[key](value) for key, value in sample.items()})
+            result = transform(
+                {key: value.as_subclass(types[key]) for key, value in sample.items()}
+            )
         if notes.kept_colours and self._turn_flow is None:
             self._warn_of_colours()
+        if notes.untracked and (self._turn_flow is None or self._turn_flow):
+            self._warn_of_untracked(operation=notes.untracked)
         if notes.kept_range and self._normalize_flow is None:
             self._warn_of_range()
         if self._normalize_flow and notes.mean_and_std is None:
@@ -160,7 +201,7 @@ class TransformRunner:
                 f"transform: expected it to return a dict, got {type(result).__name__}. "
                 "Return the modified input; for tuples, pass VideoDataset(as_tuple=...)."
             )
-        return {key: torch.as_tensor(value).as_subclass(Tensor) for key, value in result.items()}
+        return {key: torch.as_tensor(value) for key, value in result.items()}
 
     def _allocate(self, count: int, like: Tensor, dtype: torch.dtype) -> Tensor:
         """Return memory for `count` tensors, channels-last for images."""
@@ -211,7 +252,6 @@ def _copy_into(value: Tensor, out: Tensor, *, scale: bool) -> None:
     if value.ndim < 3:
         out.copy_(value)
         return
-    scale = scale and value.dtype == torch.uint8 and out.dtype != torch.uint8
     images = value.reshape(-1, *value.shape[-3:])
     places = out[None] if out.ndim == 3 else out.flatten(0, -4)
     for image, place in zip(images, places, strict=True):

@@ -1,0 +1,191 @@
+"""Versions of torchvision's Image, Video and Mask on which v2 transforms run `kernels`.
+
+Other functionals, and inputs or arguments that a kernel does not cover, go to torchvision.
+
+Shapes: C channels, H W rows and columns.
+"""
+
+from collections.abc import Callable, Mapping
+from functools import partial
+from inspect import signature
+from typing import Any
+
+import cv2
+import numpy as np
+import torch
+from torch import Tensor
+from torchvision import tv_tensors
+from torchvision.transforms.v2 import functional as F
+
+from vsodpipe.stream import kernels
+
+Kernel = Callable[[kernels.Image], kernels.Image]
+Arguments = Mapping[str, Any]
+"""The arguments of a functional, by name."""
+
+MAX_FACTOR = 3.0
+"""Largest factor of a colour change in OpenCV; it multiplies the differences of rounding."""
+
+
+class _StandIn(type(Tensor)):  # type: ignore[misc]
+    """Lets a class stand in for its parent, a type of torchvision, but with the kernels here.
+
+    Only subclasses can have kernels of their own. But `fill={Image: 0}` and
+    `ToDtype({Image: torch.float32})` look up the exact type, and would silently skip a subclass.
+    So the class equals its parent as a key, and torchvision's search for a kernel, along `__mro__`,
+    begins at a type that does not.
+    """
+
+    def __eq__(cls, other: object) -> bool:
+        return other is cls or other is cls.__base__
+
+    def __hash__(cls) -> int:
+        return hash(cls.__base__)
+
+    @property
+    def __mro__(cls) -> tuple[type, ...]:
+        return (cls.kernel_type, *cls.mro())
+
+
+class _FrameKernels(tv_tensors.TVTensor):
+    """The type for which the kernels of frames and clips are registered."""
+
+
+class _MaskKernels(tv_tensors.TVTensor):
+    """The type for which the kernels of masks are registered."""
+
+
+class Image(tv_tensors.Image, metaclass=_StandIn):
+    """A frame."""
+
+    kernel_type = _FrameKernels
+
+
+class Video(tv_tensors.Video, metaclass=_StandIn):
+    """The frames of a clip."""
+
+    kernel_type = _FrameKernels
+
+
+class Mask(tv_tensors.Mask, metaclass=_StandIn):
+    """The masks of a frame or clip."""
+
+    kernel_type = _MaskKernels
+
+
+def _choose_colour_change(
+    name: str, low: float, high: float, images: Tensor, arguments: Arguments
+) -> Kernel | None:
+    factor = arguments.get(f"{name}_factor")
+    if images.dtype != torch.uint8 or images.shape[-3] != 3:
+        return None
+    if not isinstance(factor, (int, float)) or not low <= factor <= high:
+        return None
+    adjust = getattr(kernels, f"adjust_{name}")
+    return lambda image: adjust(image, factor)
+
+
+def _choose_flip(images: Tensor, arguments: Arguments) -> Kernel | None:
+    is_interleaved = images.shape[-3] == 3 and images.stride(-3) == 1  # else torch is as fast
+    return (lambda image: cv2.flip(image, 1)) if is_interleaved else None
+
+
+def _choose_conversion(images: Tensor, arguments: Arguments) -> Kernel | None:
+    is_to_float = (images.dtype, arguments.get("dtype")) == (torch.uint8, torch.float32)
+    return kernels.convert_to_float if is_to_float and arguments.get("scale") else None
+
+
+def _choose_normalisation(images: Tensor, arguments: Arguments) -> Kernel | None:
+    if images.dtype != torch.float32 or images.shape[-3] != 3 or arguments.get("inplace"):
+        return None
+    mean, std = (_spread_over_channels(arguments.get(name), 3) for name in ("mean", "std"))
+    return partial(kernels.normalize, mean=mean, std=std) if mean and std and all(std) else None
+
+
+def _choose_rotation(images: Tensor, arguments: Arguments) -> Kernel | None:
+    angle = arguments.get("angle")
+    mode = arguments.get("interpolation", "nearest")
+    mode = getattr(mode, "value", mode)
+    fill = _spread_over_channels(arguments.get("fill"), images.shape[-3])
+    # at multiples of 15 degrees, whole lines of pixels can lie midway between two neighbours
+    if not isinstance(angle, (int, float)) or angle % 15 == 0:
+        return None
+    if arguments.get("expand") or arguments.get("center") or mode not in ("nearest", "bilinear"):
+        return None
+    if fill is None and arguments.get("fill") is not None:
+        return None
+    if fill and images.dtype == torch.uint8 and not 0 <= min(fill) <= max(fill) <= 255:
+        return None
+    return partial(kernels.rotate, angle=angle, fill=fill, nearest=mode == "nearest")
+
+
+def _spread_over_channels(value: object, channels: int) -> list[float] | None:
+    """Return a number for each channel; None unless `value` is one number, or one for each."""
+    numbers = list(value) if isinstance(value, (list, tuple)) else [value]
+    if len(numbers) not in (1, channels) or not all(isinstance(n, (int, float)) for n in numbers):
+        return None
+    return [float(number) for number in numbers] * (channels // len(numbers))
+
+
+_CHOOSERS: dict[str, Callable[[Tensor, Arguments], Kernel | None]] = {
+    "adjust_brightness": partial(_choose_colour_change, "brightness", 0, MAX_FACTOR),
+    "adjust_contrast": partial(_choose_colour_change, "contrast", 0, MAX_FACTOR),
+    "adjust_saturation": partial(_choose_colour_change, "saturation", 0, MAX_FACTOR),
+    "adjust_sharpness": partial(_choose_colour_change, "sharpness", 0, MAX_FACTOR),
+    "adjust_hue": partial(_choose_colour_change, "hue", -0.5, 0.5),
+    "horizontal_flip": _choose_flip,
+    "rotate": _choose_rotation,
+    "to_dtype": _choose_conversion,
+    "normalize": _choose_normalisation,
+}
+"""Functional of torchvision -> what returns its kernel for these images and arguments, if any."""
+
+
+def _is_for_opencv(images: Tensor) -> bool:
+    return (
+        images.is_cpu
+        and not images.requires_grad
+        and images.dtype in (torch.uint8, torch.float32)
+        and images.ndim >= 3
+        and images.shape[-3] <= 3
+        and images.numel() > 0
+    )
+
+
+def run_functional(name: str, images: Tensor, arguments: Arguments, kind: str = "image") -> Tensor:
+    """Apply torchvision's functional `name` to a plain tensor (..., C, H, W) of image or mask."""
+    is_covered = name in _CHOOSERS and _is_for_opencv(images)
+    kernel = _CHOOSERS[name](images, arguments) if is_covered else None
+    if kernel is None:
+        result: Tensor = getattr(F, f"{name}_{kind}")(images, **arguments)
+        return result
+    channels, height, width = images.shape[-3:]
+    frames = images.numpy().reshape(-1, channels, height, width)
+    changed = [kernel(_interleave(frame)) for frame in frames]
+    array = changed[0] if len(changed) == 1 else np.stack(changed)
+    array = array.reshape(*images.shape[:-3], height, width, channels)
+    return torch.from_numpy(array).movedim(-1, -3)
+
+
+def _interleave(frame: kernels.Image) -> kernels.Image:
+    """Return (C, H, W) as (H, W, C); OpenCV's own copy of planar memory is slow."""
+    is_planar = len(frame) > 1 and frame.strides[0] != frame.itemsize
+    return cv2.merge(list(frame)) if is_planar else frame.transpose(1, 2, 0)
+
+
+def _register_kernel(name: str, kind: str, kernel_type: type) -> None:
+    parameters = list(signature(getattr(F, f"{name}_{kind}")).parameters)[1:]
+
+    def kernel(value: Tensor, *args: Any, **options: Any) -> Tensor:
+        arguments = {**dict(zip(parameters, args, strict=False)), **options}
+        if kind == "mask":  # always by nearest neighbour
+            arguments.pop("interpolation", None)
+        result = run_functional(name, value.as_subclass(Tensor), arguments, kind)
+        return result.as_subclass(type(value))
+
+    F.register_kernel(name, kernel_type)(kernel)
+
+
+for _name in _CHOOSERS:
+    _register_kernel(_name, "image", _FrameKernels)
+_register_kernel("rotate", "mask", _MaskKernels)

@@ -1,0 +1,82 @@
+"""Giving the tensors of a loaded sample or batch their types, for a v2 transform of it.
+
+Of plain tensors, torchvision changes only the first one, so masks would not move with their frames.
+"""
+
+import logging
+from collections.abc import Mapping
+from functools import cache
+from typing import Any
+
+from torch import Tensor
+from torchvision import tv_tensors
+from torchvision.transforms.v2 import functional as F
+
+from vsodpipe.errors import UsageError
+from vsodpipe.stream import fast_types, tensor_types
+from vsodpipe.stream.tensor_types import AuxiliaryImage, Flow
+
+log = logging.getLogger(__name__)
+
+
+class LoadedFlow(Flow):
+    """Flow after loading. Its range is unknown, so the colours of an image cannot be adapted."""
+
+
+class Description(tv_tensors.TVTensor):
+    """A tensor that is no image, such as `valid`, which transforms leave alone."""
+
+
+def add_types(fields: Mapping[str, Any]) -> list[Any]:
+    """Return the values of a sample or batch, with a type for each plain tensor."""
+    types = tensor_types.get_tensor_types(clips=False)
+    images = {k: v for k, v in fields.items() if isinstance(v, Tensor) and v.ndim >= 3}
+    main_key = "img" if "img" in images else next(iter(images), None)
+
+    def choose_type(key: str) -> type[Tensor]:
+        if key not in images or main_key is None:
+            return Description
+        if kind := types.get(str(key).removeprefix("ref_")):
+            return LoadedFlow if kind is Flow else kind
+        if images[key].shape[-2:] != images[main_key].shape[-2:]:
+            return Description
+        if key == main_key:  # the frame, which a transform has renamed
+            return fast_types.Image
+        return {2: LoadedFlow, 3: AuxiliaryImage}.get(images[key].shape[-3], fast_types.Mask)
+
+    return [v.as_subclass(choose_type(k)) if type(v) is Tensor else v for k, v in fields.items()]
+
+
+@cache
+def _warn_once(change: str, argument: str) -> None:
+    log.warning(
+        f"transform after loading: {change}. To change that, pass the transform to "
+        f"VideoDataset(transform=..., {argument}=True)."
+    )
+
+
+def _register_warning(name: str) -> None:
+    """Make a functional say what it does not do to flow images."""
+
+    def kernel(value: LoadedFlow, *args: Any, **options: Any) -> Any:
+        with tensor_types.transform_context(turn_colours=False) as state:
+            result = getattr(F, name)(value.as_subclass(Flow), *args, **options)
+        if state.kept_colours:
+            _warn_once("the colours of flow images still show the old directions", "turn_flow")
+        if state.kept_range:
+            _warn_once("Normalize leaves flow images as they are", "normalize_flow")
+        return result.as_subclass(LoadedFlow)
+
+    F.register_kernel(name, LoadedFlow)(kernel)
+
+
+def _refuse_subsampling(value: Tensor, num_samples: int) -> Tensor:
+    raise UsageError(
+        "transform after loading: cannot pick frames. Pass it to VideoDataset(transform=...)."
+    )
+
+
+for _name in ("horizontal_flip", "vertical_flip", "rotate", "affine", "normalize"):
+    _register_warning(_name)
+for _kind in (Description, LoadedFlow):
+    F.register_kernel(F.uniform_temporal_subsample, _kind)(_refuse_subsampling)

@@ -1,0 +1,149 @@
+"""Functions, and transforms after loading, give right masks and flow, or a warning."""
+
+import numpy as np
+import pytest
+import torch
+from torch.utils.data import DataLoader
+from torchvision import tv_tensors
+from torchvision.transforms import functional as v1
+from torchvision.transforms import v2
+
+from vsodpipe.errors import DataError, UsageError
+from vsodpipe.stream import loaded_types
+from vsodpipe.stream.collate import Fields
+from vsodpipe.stream.dataset import VideoDataset
+from vsodpipe.stream.user_transform import TransformRunner
+
+
+def make_batch():
+    """Return two clips of three frames, as a dataset reads them."""
+    generator = torch.Generator().manual_seed(0)
+
+    def sample(limit, channels):
+        return torch.randint(limit, (2, 3, channels, 8, 10), generator=generator).byte()
+
+    images = {"img": sample(256, 3), "flow": sample(256, 3), "gt": sample(2, 1)}
+    rest = {"valid": torch.ones(2, 3, dtype=torch.bool), "video": ["a", "b"]}
+    return Fields({**images, "flow_vectors": sample(9, 2).float(), **rest})
+
+
+def run(transform, **options):
+    return TransformRunner(clips=True, **options).run(transform, make_batch(), torch.float32, None)
+
+
+def on_all(function):
+    return lambda sample: {key: function(value) for key, value in sample.items()}
+
+
+@pytest.mark.parametrize(
+    "derive, top, warns",
+    [
+        (lambda s: s["gt"], 1, False),
+        (lambda s: s["gt"] ^ s["gt"].roll(1, -1), 1, False),
+        (lambda s: s["gt"].numpy()[:, 0], 1, False),
+        (lambda s: tv_tensors.Mask(s["gt"] * 2), 2, False),
+        (lambda s: tv_tensors.Image(s["gt"]), 1 / 255, False),
+        (lambda s: s["img"].flip(-1), 1, False),
+        (lambda s: s["gt"] * 255, 1, True),
+        (lambda s: s["gt"].repeat(1, 3, 1, 1), 1 / 255, True),
+    ],
+)
+def test_new_masks_keep_their_values(derive, top, warns, caplog):
+    assert run(lambda sample: {"new": derive(sample)})["new"].max() == pytest.approx(top)
+    assert caplog.text.count("new is uint8 without a type") == warns
+
+
+def test_a_key_of_some_samples_only_is_refused():
+    keys = iter([("img", "gt"), ("img",)])
+    with pytest.raises(DataError, match="returns gt for some samples only"):
+        run(lambda sample: {key: sample[key] for key in next(keys)})
+
+
+@pytest.mark.parametrize(
+    "flip, steps",
+    [
+        (lambda value: value.flip(-1), [v2.RandomHorizontalFlip(1)]),
+        (v1.hflip, [v2.RandomHorizontalFlip(1)]),
+        (v1.vflip, [v2.RandomVerticalFlip(1)]),
+        (
+            lambda value: torch.flip(value[..., 1:7, 2:8], dims=[3, 2]),
+            [v2.CenterCrop(6), v2.RandomHorizontalFlip(1), v2.RandomVerticalFlip(1)],
+        ),
+    ],
+)
+def test_turn_flow_follows_plain_flips(flip, steps, caplog):
+    batch = run(on_all(flip), turn_flow=True)
+    expected = run(v2.Compose(steps), turn_flow=True)
+    for key in ("img", "gt", "flow", "flow_vectors"):
+        assert type(batch[key]) is torch.Tensor and batch[key].equal(expected[key])
+    assert not caplog.text
+    run(on_all(flip))
+    assert caplog.text.count("flow goes through flip") == 1
+
+
+def flip_by_hand(sample):
+    sample = on_all(v1.hflip)(sample)
+    sample["flow_vectors"][:, 0] *= -1
+    return sample
+
+
+def test_vectors_that_are_adapted_by_hand_stay_right(caplog):
+    expected = run(v2.RandomHorizontalFlip(1), turn_flow=False)["flow_vectors"]
+    for turn_flow in (False, None):
+        assert run(flip_by_hand, turn_flow=turn_flow)["flow_vectors"].equal(expected)
+    run(flip_by_hand, turn_flow=True)
+    assert "a negation, although" in caplog.text
+
+
+@pytest.mark.parametrize(
+    "change, operation",
+    [
+        (lambda value: value.permute(0, 2, 3, 1).numpy(), "NumPy"),
+        (lambda value: np.asarray(value)[..., ::-1].copy(), "NumPy"),
+        (lambda value: (value / 2).flip(-1), "flip"),
+        (lambda value: torch.stack([frame.flip(-1) for frame in value]), "flip"),
+        (lambda value: value.rot90(1, (2, 3)), "rot90"),
+        (lambda value: value.transpose(-1, -2), "transpose"),
+        (lambda value: v1.rotate(value, 10), "grid_sample"),
+        (lambda value: v1.resize(value, [4, 5]), "interpolate"),
+        (lambda value: value[[0, 2], :, 2:].float().transpose(0, 1) / 2, None),
+    ],
+)
+def test_flow_that_moves_unseen_gets_a_warning(change, operation, caplog):
+    run(on_all(change), turn_flow=False)
+    assert "goes through" not in caplog.text
+    run(on_all(change), turn_flow=True)
+    assert caplog.text.count("goes through") == bool(operation)
+    assert not operation or f"goes through {operation}" in caplog.text
+
+
+def test_traced_flow_mixes_with_other_types():
+    batch = run(lambda s: {"masked": s["gt"] * (s["flow_vectors"] + 1) * s["gt"]})
+    assert batch["masked"].equal(make_batch()["gt"] * (make_batch()["flow_vectors"] + 1))
+
+
+def test_a_transform_after_loading_moves_all_keys(caplog):
+    loaded_types._warn_once.cache_clear()
+    batch = make_batch()
+    batch["edge"] = batch["gt"].clone()
+    batch["valid"][:, 0] = False
+    flipped = v2.RandomHorizontalFlip(1)(batch)
+    for key in ("img", "flow", "gt", "edge"):
+        assert type(flipped[key]) is torch.Tensor and flipped[key].equal(batch[key].flip(-1))
+    assert flipped["flow_vectors"][:, :, 0].equal(-batch["flow_vectors"][:, :, 0].flip(-1))
+    assert flipped["valid"].equal(batch["valid"]) and flipped["video"] == batch["video"]
+    assert caplog.text.count("still show the old directions") == 1
+    with pytest.raises(UsageError, match="cannot pick frames"):
+        v2.UniformTemporalSubsample(2)(batch)
+
+
+def test_samples_batches_and_tuples_take_transforms(source):
+    transform = v2.Compose([v2.Resize((10, 12)), v2.Normalize([0.5], [0.5])])
+    data = VideoDataset(source.file, "train")
+    for loaded in (data[0], next(iter(DataLoader(data, 2)))):
+        result = transform(loaded)
+        assert {result[key].shape[-2:] for key in data.keys} == {(10, 12)}
+        assert result["img"].min() < 0 and result["gt"].unique().tolist() == [0, 1]
+        assert result["size"] == loaded["size"]
+    gt, img = transform(VideoDataset(source.file, "train", as_tuple=("gt", "img"))[0])
+    assert gt.equal(result["gt"][0]) and img.allclose(result["img"][0], atol=1e-5)
