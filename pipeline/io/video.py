@@ -208,7 +208,6 @@ def open_stream(path: Location) -> Iterator[tuple[InputContainer, VideoStream]]:
         raise DataError(f"{path}: no such video file.")
     # older versions of torchvision turn FFmpeg's messages on, which can also make PyAV hang
     av.logging.set_level(None)
-    options = {"format_whitelist": _FORMATS, "protocol_whitelist": "file"}
     with ExitStack() as stack:
         source: str | BinaryIO
         if isinstance(path, RemoteFile):
@@ -216,13 +215,19 @@ def open_stream(path: Location) -> Iterator[tuple[InputContainer, VideoStream]]:
         else:  # absolute, as FFmpeg takes text before a colon for a protocol
             source = str(Path(path).absolute())
         try:
-            container = stack.enter_context(av.open(source, "r", container_options=options))
+            container = stack.enter_context(open_container(source))
         except (av.FFmpegError, ValueError) as error:
             raise DataError(
                 f"{path}: not a video that FFmpeg can read, or an incomplete one "
                 f"({summarise_error(error)}). Download it again, or convert it to H.264 mp4."
             ) from error
         yield container, shown(str(path), container)
+
+
+def open_container(source: str | BinaryIO) -> InputContainer:
+    """Open an absolute path or a file object. Its title and other tags may be in any encoding."""
+    options = {"format_whitelist": _FORMATS, "protocol_whitelist": "file"}
+    return av.open(source, "r", container_options=options, metadata_errors="replace")
 
 
 def shown(path: str | Path, container: InputContainer) -> VideoStream:

@@ -39,6 +39,8 @@ MAX_SKIPPED_FRAMES = 512
 """A decoder stays open if it skipped more frames to reach the first wanted one."""
 MAX_OPEN_DECODERS = 4
 """Decoders that stay open in a process, whose threads may read different videos."""
+MAX_REORDER = 32
+"""Frames by which a timestamp can be out of place; encoders put up to 16 B-frames in a row."""
 OVERLAP = 2
 """Frames at the end of one part of a video with which the next part may begin."""
 
@@ -58,7 +60,7 @@ class VideoIndex:
     size: tuple[int, int]
     """(height, width) of the upright frames."""
     times: list[float]
-    """Timestamp of each frame in seconds; NaN if it has none."""
+    """Time of each frame in seconds, ascending; NaN if it has none."""
     changes: list[Change]
     """How the thumbnail of each frame differs from that of the next."""
     seek_points: list[SeekPoint]
@@ -94,7 +96,29 @@ def index_video(location: Location, thumbnail: tuple[int, int], limit: int) -> V
         previous = grey
         times.append(np.nan if frame.time is None else frame.time)
     # the checksum cannot tell equal frames apart, so the timestamp has to
-    return VideoIndex(size, times, changes, [p for p in points if pts_counts[p.pts] == 1])
+    points = [point for point in points if pts_counts[point.pts] == 1]
+    return VideoIndex(size, order_times(times), changes, points)
+
+
+def order_times(stamps: Sequence[float]) -> list[float]:
+    """Return the times at which frames are shown, given the timestamps that a decoder has set.
+
+    The frames come in the order in which they are shown. But AVI and ASF only store when they are
+    decoded, so B-frames have the timestamps of their neighbours. In recordings that were joined,
+    the clock starts anew: each then continues the one before. With a NaN, nothing is changed.
+    """
+    if not (np.diff(stamps) < 0).any() or np.isnan(stamps).any():
+        return list(stamps)
+    starts = [0]
+    for number, (previous, stamp) in enumerate(pairwise(stamps), 1):
+        if stamp < previous and stamp <= stamps[max(starts[-1], number - MAX_REORDER)]:
+            starts.append(number)
+    recordings = [np.sort(part) for part in np.split(np.array(stamps, float), starts[1:])]
+    steps = np.concatenate([np.diff(part) for part in recordings])
+    step = np.median(steps if len(steps) else np.abs(np.diff(stamps)))
+    for earlier, later in pairwise(recordings):
+        later += earlier[-1] + step - later[0]
+    return [float(time) for part in recordings for time in part]
 
 
 def index_images(

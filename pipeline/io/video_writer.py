@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 
 from vsodpipe.errors import DataError, VsodpipeError, shell
 from vsodpipe.io.images import IMAGE_SUFFIXES
-from vsodpipe.io.video import shown
+from vsodpipe.io.video import open_container, shown
 from vsodpipe.runtime.background import read_ahead
 
 CODECS = ("libx264", "libopenh264")
@@ -69,7 +69,7 @@ def translate_write_errors(file: Path, remedy: str) -> Iterator[None]:
 def read_comment(file: Path) -> str:
     """Return the comment in a video file's header, empty if there is none."""
     try:
-        with av.open(str(file.absolute())) as container:
+        with open_container(str(file.absolute())) as container:
             tags = container.metadata
             return tags.get("comment") or tags.get("COMMENT", "")  # in WebM
     except (av.FFmpegError, ValueError):
@@ -113,7 +113,7 @@ def open_audio(file: Path | None) -> AudioTrack | None:
     """
     if file is None or file.suffix.lower() in IMAGE_SUFFIXES:  # a stack
         return None
-    container = av.open(str(file.absolute()))
+    container = open_container(str(file.absolute()))
     for stream in container.streams.audio[:1]:
         name = stream.codec_context.codec.canonical_name  # decoders have names such as mp3float
         if name in MP4_AUDIO_CODECS:

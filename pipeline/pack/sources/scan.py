@@ -36,7 +36,7 @@ from vsodpipe.pack.sources.scanned import (
 )
 from vsodpipe.pack.sources.settings import DecodeSettings
 
-TIMESTAMP_TOLERANCE = 1e-3
+TIMESTAMP_TOLERANCE = 1.001e-3
 """Seconds by which a frame may precede its tick: containers round timestamps to a millisecond."""
 
 
@@ -120,7 +120,7 @@ def _name_selection(settings: DecodeSettings) -> str:
 
 
 def select_frames(times: Sequence[float], settings: DecodeSettings, url: str) -> list[int]:
-    """Return the numbers of the frames to store, given the time of each frame of a video.
+    """Return the numbers of the frames to store, given the ascending times of a video's frames.
 
     With `fps`, that is the first frame at or after each tick. No frame is repeated. Raises
     DataError if the times are unknown.
@@ -130,7 +130,6 @@ def select_frames(times: Sequence[float], settings: DecodeSettings, url: str) ->
     if any(map(math.isnan, times)):
         raise DataError(f"{url}: its frames have no timestamps, which --fps needs. Use --stride.")
     ticks = np.floor((np.array(times) - times[0] + TIMESTAMP_TOLERANCE) * settings.fps)
-    ticks = np.maximum.accumulate(ticks)
     return [0, *(np.flatnonzero(np.diff(ticks)) + 1).tolist()]
 
 

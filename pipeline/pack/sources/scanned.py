@@ -12,6 +12,7 @@ from pydantic import TypeAdapter
 
 from vsodpipe.io.video_index import SeekPoint
 from vsodpipe.pack.settings import PackSettings, Size
+from vsodpipe.pack.sources.settings import DecodeSettings
 
 
 def compress(values: Any) -> str:
@@ -122,6 +123,9 @@ class ScannedVideo:
     def hash_arrays(self, settings: PackSettings) -> Mapping[str, str]:
         """Return for each of its arrays a hash of all that it depends on, besides `settings`."""
         content = self.frames.content
+        if isinstance(settings, DecodeSettings) and settings.fps is not None:
+            # a stored video may have other frames than a new scan of the same file selects
+            content += f" {zlib.crc32(inflate(self.frames.numbers))}"
         shots = zlib.crc32(str(self.cuts).encode())
         hashes = dict.fromkeys(settings.computed_arrays, f"{content} {shots}")
         return hashes | {"img": content} | dict.fromkeys(self.labels.arrays, self.labels.content)
