@@ -23,7 +23,7 @@ from vsodpipe.datasets.mask_values import (
     merge_histograms,
 )
 from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
-from vsodpipe.errors import DataError, UsageError
+from vsodpipe.errors import DataError, UsageError, few
 from vsodpipe.io import images
 from vsodpipe.runtime.progress import Reporter
 
@@ -78,6 +78,8 @@ class Survey:
     """Whether all files were examined."""
     objects: int = 0
     """Number of different objects, if they have their own numbers or colours."""
+    doubtful_levels: tuple[int, ...] = ()
+    """Grey levels that count as objects beside white, but may mean that a pixel has no label."""
 
 
 def report_surveys(
@@ -94,7 +96,14 @@ def report_surveys(
     about = "" if all(part.exact for part in surveys) else "about "
     words = f"{about}{share * 100:.{0 if share >= 0.01 else 2}f} % foreground"
     text = f"{name}: {what}: {', '.join(encodings)}, {words if share else 'all empty'}"
-    if MIN_USUAL_FOREGROUND <= share <= MAX_USUAL_FOREGROUND:
+    if levels := sorted({level for part in surveys for level in part.doubtful_levels}):
+        reporter.warn(
+            f"{text}. Besides white, these grey levels count as foreground: "
+            f"{few(list(map(str, levels)))}. If they mark shadows or unlabelled pixels, use "
+            f"--masks-as white, which takes the levels above {masks.THRESHOLD}; else --masks-as "
+            "objects."
+        )
+    elif MIN_USUAL_FOREGROUND <= share <= MAX_USUAL_FOREGROUND:
         reporter.say(text)
     else:
         mask_remedy = "use vsodpipe manifest --masks-as"
@@ -168,7 +177,7 @@ def survey_masks(
             raise UnclearMasksError(f"{Path(files[0]).parent}: the masks {error}") from error
         if not (choice or maps):
             _check_one_encoding(stats, encoding)
-    return _summarise_survey(encoding, stats, len(files), objects)
+    return _summarise_survey(encoding, stats, len(files), objects, bool(choice or maps))
 
 
 def _check_one_encoding(stats: Sequence[MaskStats], encoding: MaskEncoding) -> None:
@@ -182,20 +191,31 @@ def _check_one_encoding(stats: Sequence[MaskStats], encoding: MaskEncoding) -> N
         )
 
 
-def measure_masks(files: Sequence[str | Path], encoding: MaskEncoding) -> Survey:
-    """Return the survey of `files` with a known `encoding`."""
+def measure_masks(
+    files: Sequence[str | Path], encoding: MaskEncoding, *, is_settled: bool = True
+) -> Survey:
+    """Return the survey of `files` with a known `encoding`, doubted unless it `is_settled`."""
     stats = [compute_stats(file) for file in images.spaced(files, SAMPLE_SIZE)]
     codes = merge_histograms([file.get_histogram(encoding.by) for file in stats]).codes
     inside = masks.values_to_levels(codes, encoding) > masks.THRESHOLD
     objects = int(inside.sum()) if encoding.foreground is None else 0
-    return _summarise_survey(encoding, stats, len(files), objects)
+    return _summarise_survey(encoding, stats, len(files), objects, is_settled)
 
 
 def _summarise_survey(
-    encoding: MaskEncoding, stats: Sequence[MaskStats], total: int, objects: int
+    encoding: MaskEncoding, stats: Sequence[MaskStats], total: int, objects: int, is_settled: bool
 ) -> Survey:
     share = float(np.mean([file.measure_foreground(encoding) for file in stats]))
-    return Survey(encoding, share, len(stats), len(stats) == total, objects)
+    doubtful = () if is_settled else _list_doubtful_levels(encoding, stats)
+    return Survey(encoding, share, len(stats), len(stats) == total, objects, doubtful)
+
+
+def _list_doubtful_levels(encoding: MaskEncoding, stats: Sequence[MaskStats]) -> tuple[int, ...]:
+    """Return the greys of masks that also have white objects, as in CDnet and in trimaps."""
+    if encoding != MaskEncoding("grey"):
+        return ()
+    levels = merge_histograms([file.get_histogram("grey") for file in stats]).codes.tolist()
+    return tuple(level for level in levels[:-1] if level) if levels[-1] == 255 else ()
 
 
 def check_choice(choice: str | None) -> None:

@@ -138,8 +138,9 @@ def find_at_paths(
         if path in clips:
             datasets.append(clips[path])
         elif archive.is_archive(path):
-            archive.extract_archive(path, unpacked(path), reporter, force=force)
-            datasets += _find_in_folder(unpacked(path), archive.strip_suffixes(path), reporter)
+            folder = archive.choose_target(unpacked(path))
+            archive.extract_archive(path, folder, reporter, force=force)
+            datasets += _find_in_folder(folder, archive.strip_suffixes(path), reporter)
         elif folders.is_folder(path):
             datasets += _find_in_folder(path, path.name, reporter)
         else:

@@ -3,9 +3,11 @@
 import shutil
 import stat
 import tarfile
+import tempfile
 import zipfile
 from collections.abc import Iterator
 from contextlib import contextmanager
+from contextvars import ContextVar
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Self
@@ -32,6 +34,8 @@ _MAX_METADATA_BYTES = 2**20
 """Bytes of a metadata header (long name, extended attributes), which tarfile reads in one piece."""
 _METADATA_TYPES = {*b"LKNxgXS"}
 """Types of these headers."""
+_scratch: ContextVar[Path | None] = ContextVar("scratch", default=None)
+"""The temporary folder of `unpack_temporarily`, within its block."""
 
 
 class _BoundedTarInfo(tarfile.TarInfo):
@@ -92,6 +96,25 @@ def list_members(path: Path) -> list[Member]:
     """
     with _open_archive(path) as archive:
         return _check_members(path, archive)
+
+
+@contextmanager
+def unpack_temporarily() -> Iterator[None]:
+    """Let `choose_target` lead to a folder that is deleted after the block, as for a dry run."""
+    with tempfile.TemporaryDirectory(prefix="vsodpipe-", ignore_cleanup_errors=True) as folder:
+        token = _scratch.set(Path(folder))
+        try:
+            yield
+        finally:
+            _scratch.reset(token)
+
+
+def choose_target(usual: Path) -> Path:
+    """Return where to unpack an archive: the `usual` folder, unless none is to be left behind."""
+    scratch = _scratch.get()
+    if scratch is None or (usual / RECORD).is_file():
+        return usual
+    return scratch.joinpath(*usual.resolve().parts[1:])
 
 
 def extract_archive(path: Path, target: Path, reporter: Reporter, *, force: bool = False) -> None:

@@ -16,8 +16,10 @@ from vsodpipe.runtime.progress import escape_unprintable
 MAX_BYTES = 2**26
 """Size limit of text files in bytes; manifests have their own."""
 
-LIST_SUFFIXES = (".txt", ".csv", ".tsv")
+LIST_SUFFIXES = (".txt", ".csv", ".tsv", ".lst")
 """Suffixes of lists of files."""
+MAX_HEADER_ROWS = 10
+"""Rows of titles and headers that a list may have above its first file."""
 
 _BYTE_ORDER_MARKS = {
     codecs.BOM_UTF8: "utf-8",

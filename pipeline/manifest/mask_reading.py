@@ -5,10 +5,13 @@ from dataclasses import replace
 from functools import lru_cache
 from pathlib import Path
 
+import numpy as np
+
 from vsodpipe.datasets import cut_outs, mask_survey
 from vsodpipe.datasets.card import Card
 from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError
+from vsodpipe.io import images
 from vsodpipe.manifest.schema import Source, Split, Video, full_path
 from vsodpipe.runtime.progress import Reporter
 
@@ -77,11 +80,21 @@ def list_masks(videos: Sequence[Video], root: str) -> list[str]:
     return [full_path(root, frame.gt) for video in videos for frame in video.frames if frame.gt]
 
 
-def report_masks(split: Split, root: str, reporter: Reporter) -> None:
-    """Report how the masks of `split` are read and their share of foreground."""
-    if masks := list_masks(split.videos, root):
-        mask_survey.report_surveys(
-            split.dataset,
-            [mask_survey.measure_masks(masks, get_mask_reading(split, root))],
-            reporter,
-        )
+def report_masks(split: Split, root: str, reporter: Reporter, *, is_settled: bool = True) -> None:
+    """Report how the masks of `split` are read and their share of foreground.
+
+    Unless that `is_settled`, by the user or an earlier command, also what is doubtful about it.
+    """
+    annotated = [video.list_present("gt") for video in split.videos]
+    starts = np.cumsum([0, *map(np.count_nonzero, annotated)])
+    total = int(starts[-1])
+    masks = []
+    for index in images.spaced(range(total), mask_survey.SAMPLE_SIZE):  # a store has millions
+        number = int(np.searchsorted(starts, index, "right")) - 1
+        position = int(np.flatnonzero(annotated[number])[index - starts[number]])
+        masks.append(full_path(root, str(split.videos[number].frames[position].gt)))
+    if masks:
+        encoding = get_mask_reading(split, root)
+        survey = mask_survey.measure_masks(masks, encoding, is_settled=is_settled)
+        survey = replace(survey, exact=len(masks) == total)
+        mask_survey.report_surveys(split.dataset, [survey], reporter)

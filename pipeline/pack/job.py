@@ -1,11 +1,13 @@
 """`vsodpipe pack`: from its options to the stores that it writes, and the command that follows."""
 
+from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from vsodpipe.datasets import next_step
 from vsodpipe.errors import UsageError, shell, use_slashes
+from vsodpipe.io import archive
 from vsodpipe.manifest.progress import shorten_location
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import Stage
@@ -35,6 +37,11 @@ class _Packed(NamedTuple):
 
 def run(options: PackOptions, reporter: Reporter) -> Outcome:
     """Pack a dataset, all of a manifest, or videos; or estimate it. Errors as in `pack_store`."""
+    with archive.unpack_temporarily() if options.dry_run else nullcontext():
+        return _pack_stores(options, reporter)
+
+
+def _pack_stores(options: PackOptions, reporter: Reporter) -> Outcome:
     check_cluster(options.cluster)
     stage = _choose_stage(options)
     if stage is not None:

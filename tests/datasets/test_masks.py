@@ -362,3 +362,26 @@ def test_cut_outs_are_masks(tmp_path: Path, kind: str, ground: int) -> None:
     for file, right in zip(files, shown, strict=True):
         mask = masks.read_mask(file, reading)
         assert (mask & right).sum() / (mask | right).sum() > (0.95 if kind == "jpg" else 0.999)
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        ("manifest", "road"),
+        ("import", "--own", "mine", "datasets/road"),
+        ("pack", "road", "--stride", "1", "--size", "16"),
+    ],
+)
+@pytest.mark.parametrize("choice", [(), ("--masks-as", "white"), ("--masks-as", "objects")])
+def test_greys_that_may_be_no_objects_are_named_once(vsodpipe, command, choice):
+    levels = np.zeros((H, W), np.uint8)
+    levels[:8] = 85
+    levels[20:30, 10:30] = 255
+    levels[34:40, 10:30] = 50
+    for folder in ("a/RGB", "a/GT", "b/RGB", "b/GT"):
+        Path("datasets/road", folder).mkdir(parents=True)
+        for number in range(2):
+            Image.fromarray(levels).save(f"datasets/road/{folder}/{number}.png")
+    code, _, err = vsodpipe(*command, *choice)
+    assert code == 0, err
+    assert " ".join(err.split()).count("count as foreground: 50, 85.") == (not choice)

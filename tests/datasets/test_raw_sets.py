@@ -349,3 +349,19 @@ def test_real_samples(tmp_path: Path, quiet: Reporter) -> None:
     assert all(v.frames[0].gt for v in catalogue.find("DUTS_train", tmp_path).videos)
     (done,) = import_dataset("davis", SHARED / "davsod_layout_sample", tmp_path, quiet)
     assert (done.dataset, done.videos, done.frames) == ("DAVIS_test", 2, 10)
+
+
+@pytest.mark.parametrize(("stride", "step"), [(None, 5), (1, 1)])
+def test_all_frames_beside_the_usual_package(tmp_path, quiet, stride, step):
+    for n in range(11):
+        frame = f"003234408d/{n:05d}"
+        write_bytes(tmp_path / f"train_all_frames/JPEGImages/{frame}.jpg", raw_sets.picture("jpg"))
+        if not n % 5:
+            write_bytes(tmp_path / f"train/JPEGImages/{frame}.jpg", raw_sets.picture("jpg"))
+            write_bytes(tmp_path / f"train/Annotations/{frame}.png", grey(box(0, 1)))
+    root = tmp_path / "data"
+    (result,) = import_dataset("youtubevos", tmp_path, root, quiet, ImportSettings(stride=stride))
+    (video,) = catalogue.find("YouTubeVOS_train", root).videos
+    assert [int(frame.name) for frame in video.frames] == list(range(0, 11, step))
+    assert [int(frame.name) for frame in video.frames if frame.gt] == [0, 5, 10]
+    assert sum("train_all_frames" in note for note in result.notes) == 1

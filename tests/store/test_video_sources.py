@@ -223,3 +223,32 @@ def test_a_path_that_the_locale_cannot_decode(pack):
     Path("list.txt").write_bytes(b"caf\xe9.mp4\n")
     pack("list.txt")
     assert "up to date" in pack("list.txt") and Store("s.zarr").videos == ["caf_"]
+
+
+@pytest.mark.parametrize(
+    ("rows", "words"),
+    [
+        ("path,time_start,time_end\na.mp4,0,1\na.mp4,4,5", "columns time_start, time_end"),
+        ("video;Start (s);label\na.mp4;3;cat", "columns Start are"),
+        ("a.mp4 0:09.5 0:12\nb.mp4 1:00 1:30", "may be start and end times"),
+        ("a.mp4,cat\na.mp4,dog", "different rows for a.mp4"),
+        ("path,gender\na.mp4,1\na.mp4,1", ""),
+        ("a.mp4 300 7\nb.mp4 20 51", ""),
+    ],
+)
+def test_ignored_segments_are_named_once(tmp_path, capsys, rows, words):
+    (tmp_path / "parts.csv").write_text(rows)
+    listing.find_sources([str(tmp_path / "parts.csv")], tmp_path, Reporter(quiet=True))
+    said = " ".join(capsys.readouterr().err.split())
+    assert words in said and said.count("packed whole") == bool(words)
+
+
+@pytest.mark.parametrize("command", [("pack", "--masks", "truth.zip"), ("flow",)])
+def test_a_dry_run_leaves_archives_packed(vsodpipe, command):
+    write_video("clips/a.mp4", 0)
+    write_masks("truth/a", [0], SIZE)
+    for name in ("clips", "truth"):
+        shutil.make_archive(name, "zip", name)
+    code, _, err = vsodpipe(*command, "clips.zip", "--engine", "dis", "--dry-run")
+    assert code == 0, err
+    assert not list(Path().glob("*_FILES"))

@@ -5,7 +5,7 @@ Only names are used, so archives can be checked before they are unpacked.
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from vsodpipe.datasets import file_tree
 from vsodpipe.datasets.card import Card, CardSplit, DownloadLayout
@@ -40,6 +40,8 @@ class SplitFiles:
     """Path of the list of videos, relative to the source."""
     official: frozenset[str]
     """The names on the card that the videos may have."""
+    denser: "SplitFiles | None" = None
+    """Another folder of the split that has more frames, as `train_all_frames` of YouTube-VOS."""
 
     def count_frames(self) -> int:
         """Return the number of frames of all videos."""
@@ -52,10 +54,25 @@ def find_splits(card: Card, source: Tree, name: str) -> dict[str, SplitFiles]:
         files = {
             key: _find_split(card, split, source, base, name) for key, split in card.splits.items()
         }
-        present = {key: split for key, split in files.items() if split}
+        present = {
+            key: replace(split, denser=_find_denser(card, card.splits[key], split, source))
+            for key, split in files.items()
+            if split
+        }
         if present:  # prefer splits with their own folder to files found in the base folder
             return {key: split for key, split in present.items() if not split.is_shared} or present
     return {}
+
+
+def _find_denser(
+    card: Card, split: CardSplit, found: SplitFiles, source: Tree
+) -> SplitFiles | None:
+    """Return `SplitFiles.denser`, for a dataset whose usual package skips frames."""
+    if card.step == 1:
+        return None
+    others = replace(split, roots=tuple(root for root in split.roots if root != found.root))
+    other = _find_split(card, others, source, found.base, "")
+    return other if other and other.count_frames() > found.count_frames() else None
 
 
 def _iter_base_folders(card: Card, source: Tree) -> Iterator[str]:

@@ -120,8 +120,18 @@ def _collect_split(
         names = dataset_cards.read_video_list(base / found.list_file, found.videos)
     videos = {}
     notes = []
+    dense = {}
+    if found.denser is not None and step % card.step:
+        dense = found.denser.videos
+        notes.append(f"the frames are those of {found.denser.root}, the masks of {found.root}")
+        if lacking := [video for video in found.videos if video not in dense]:
+            notes.append(f"not in {found.denser.root}, and so with fewer frames: {few(lacking)}")
+    elif found.denser is not None:
+        notes.append(f"{found.denser.root} is not used; --stride 1 imports its frames")
     for video in (name for name in names if name in found.videos):
         kinds = found.videos[video]
+        if video in dense:
+            kinds = {**kinds, "img": kinds["img"] | dense[video]["img"]}
         if card.kind == "image":
             frames, remarks = _collect_stills(kinds, base)
         else:

@@ -144,7 +144,10 @@ def report_masks(dataset: str, videos: Sequence[ScannedVideo], reporter: Reporte
     """Say how the masks of decoded videos were read and matched, and which have none."""
     labels = [video.labels for video in videos if "gt" in video.labels.arrays]
     surveys = [
-        mask_survey.Survey(MaskEncoding.parse(x.reading), x.foreground, 1, False) for x in labels
+        mask_survey.Survey(
+            MaskEncoding.parse(x.reading), x.foreground, 1, False, doubtful_levels=x.doubtful_levels
+        )
+        for x in labels
     ]
     mask_survey.report_surveys(dataset, surveys, reporter)
     names: dict[str, list[str]] = {}

@@ -139,6 +139,7 @@ def _read_labels(
         fingerprints=tuple(zip(beside, compute_fingerprints(beside.values()), strict=True)),
         left_out=left_out,
         ends=ends if left_out else None,
+        doubtful_levels=survey.doubtful_levels,
     )
 
 

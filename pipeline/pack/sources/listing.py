@@ -4,17 +4,19 @@ import glob
 import hashlib
 import os
 import re
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cache, partial
+from itertools import pairwise
 from pathlib import Path, PurePosixPath
 from urllib.parse import unquote, urlsplit
 
 from vsodpipe.datasets import catalogue, folders, select
 from vsodpipe.datasets.catalogue import FrameFiles, VideoFiles
 from vsodpipe.datasets.importing.data_folder import UNPACKED_FOLDER
-from vsodpipe.errors import DataError, MissingFileError, RefusedError, UsageError, use_slashes
+from vsodpipe.errors import DataError, MissingFileError, RefusedError, UsageError, few, use_slashes
 from vsodpipe.io import archive, images, remote, remote_listing, text
 from vsodpipe.io.files import make_read_error
 from vsodpipe.io.fingerprints import compute_fingerprints
@@ -25,8 +27,10 @@ from vsodpipe.pack.sources.scanned import ScannedVideo
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
 
-MAX_HEADER_ROWS = 10
-"""Rows of titles and headers that a list may have above its first video."""
+_TIME_COLUMN = re.compile(
+    r"(time|clip|segment|frame|t)?(start|begin|end|stop)(time(stamp)?|sec(ond)?s?|m?s|frame)?"
+)
+"""The letters in the name of a column with the start or the end of a segment."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,7 +105,9 @@ def find_sources(
         if _is_video_list(name):
             rows = _read_rows(name)
             check_video_count(len(sources) + len(rows))
-            sources += map(_make_source, _parse_list(name, rows, reporter))
+            urls = list(_parse_list(name, rows, reporter))
+            _warn_of_segments(name, [row for _, row in rows], urls, reporter)
+            sources += map(_make_source, urls)
         elif "://" in name:
             sources += _list_remote(name)
         elif (
@@ -254,7 +260,7 @@ def _is_video_list(name: str) -> bool:
         raise UsageError(
             f"{name}: the list is empty. Write the path or URL of a video on each line."
         )
-    return any(_find_video(row) for _, row in rows[: MAX_HEADER_ROWS + 1])
+    return any(_find_video(row) for _, row in rows[: text.MAX_HEADER_ROWS + 1])
 
 
 def _read_rows(name: str) -> list[tuple[int, str]]:
@@ -294,6 +300,38 @@ def _parse_list(name: str, rows: Sequence[tuple[int, str]], reporter: Reporter) 
         if video is None or (is_ambiguous and _is_one_name(name, row)):
             video = row
         yield _locate_entry(name, video)
+
+
+def _warn_of_segments(
+    name: str, rows: Sequence[str], urls: Sequence[str], reporter: Reporter
+) -> None:
+    """Warn if a list seems to name parts of its videos. Its last `rows` have these `urls`."""
+    headers = rows[: -len(urls)]
+    entries = rows[-len(urls) :]
+    cells = (cell for row in headers for cell in re.split(r"[\s,;]+", row))
+    times = [cell for cell in cells if _TIME_COLUMN.fullmatch(re.sub("[^a-z]", "", cell.lower()))]
+    rows_per_video = Counter(dict(zip(entries, urls, strict=True)).values())
+    if times:
+        finding = f"the columns {few(times)} are ignored"
+    elif all(map(_has_time_span, entries)):
+        finding = "its columns that may be start and end times are ignored"
+    elif repeated := [to_path(url).name for url, count in rows_per_video.items() if count > 1]:
+        finding = f"has different rows for {few(repeated)}"
+    else:
+        return
+    reporter.warn(
+        f"{name}: {finding}; each video is packed whole, and once. For segments, cut them into "
+        "files first."
+    )
+
+
+def _has_time_span(row: str) -> bool:
+    """Return whether a number or a time such as 0:01.5 is followed by a larger one."""
+    times = [
+        list(map(float, cell.split(":"))) if re.fullmatch(r"(\d+:)*\d+(\.\d+)?", cell) else None
+        for cell in re.split(r"[\s,;\"]+", row)
+    ]
+    return any(start and end and start < end for start, end in pairwise(times))
 
 
 def _is_one_name(name: str, row: str) -> bool:

@@ -46,7 +46,7 @@ def _locate_source(masks: str, root: Path, reporter: Reporter) -> str:
         return masks.rstrip("/")
     path = Path(masks).absolute()
     if path.is_file() and archive.is_archive(path):
-        folder = listing.choose_unpacked_folder(path, root)
+        folder = archive.choose_target(listing.choose_unpacked_folder(path, root))
         archive.extract_archive(path, folder, reporter)
         wrapper = folder / archive.strip_suffixes(path)
         return str(wrapper if wrapper.is_dir() else folder)

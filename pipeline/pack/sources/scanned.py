@@ -89,6 +89,8 @@ class Labels:
     """Masks of frames that are not stored."""
     ends: tuple[str, ...] | None = None
     """If there are such masks: the stored frames that have the video's first or last mask."""
+    doubtful_levels: tuple[int, ...] = ()
+    """See `mask_survey.Survey`."""
 
     def list_files(self) -> dict[str, list[str | list[str] | None]]:
         """Return array -> the file of each stored frame, the masks of its objects, or None."""
