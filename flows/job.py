@@ -5,14 +5,23 @@ Folders appear only when complete, and an interrupted run resumes within a video
 
 import time
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import nullcontext
 from dataclasses import asdict, dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.datasets import catalogue, flow_hints, frame_names, next_step, select
+from vsodpipe.datasets import (
+    catalogue,
+    flow_hints,
+    frame_names,
+    manifest_commands,
+    next_step,
+    select,
+)
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
-from vsodpipe.errors import counted, few
+from vsodpipe.datasets.lists.videos import is_list
+from vsodpipe.errors import counted, few, shell
 from vsodpipe.flows import Engine, estimate
 from vsodpipe.flows import video as flow_video
 from vsodpipe.flows.compute_video import WrittenFlow, compute_video_flow
@@ -22,6 +31,7 @@ from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.flows.formats import FLOW_FORMATS
 from vsodpipe.flows.video import FlowTask, plan_tasks
 from vsodpipe.flows.workers import EngineSpec, require_engine
+from vsodpipe.io import archive
 from vsodpipe.runtime import cluster as clusters
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter, format_duration
@@ -71,6 +81,11 @@ class FlowSummary:
 
 def run(options: JobOptions, reporter: Reporter) -> Outcome:
     """Compute the flow of the named videos, or estimate it. Raises as `compute_dataset_flow`."""
+    with archive.unpack_temporarily() if options.dry_run else nullcontext():
+        return _run_job(options, reporter)
+
+
+def _run_job(options: JobOptions, reporter: Reporter) -> Outcome:
     # imported here because it needs OpenCV's windows and video encoders
     from vsodpipe.flows import preview
 
@@ -82,7 +97,7 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
     if options.cluster is not None:  # its workers may have another working directory
         root = root.absolute()
         out = out and out.absolute()
-    dataset = select.find_videos(options.names, root, reporter)
+    dataset = select.find_videos(options.names, root, reporter, takes_lists=True)
     if out is not None:
         has_several_outputs = len(options.output_forms) * len(options.directions) > 1
         dataset = flow_video.redirect_flow(dataset, out, has_several_outputs)
@@ -125,7 +140,12 @@ def create_job_engine(options: JobOptions, reporter: Reporter) -> tuple[Engine, 
 
 
 def _propose_next(options: JobOptions, root: Path) -> str:
-    """Return the command that follows, for datasets of the data root."""
+    """Return the command that follows, for lists and for datasets of the data root."""
+    if options.out is None and all(map(is_list, options.names)):
+        if not options.is_flow_image:
+            packs = (shell("vsodpipe", "pack", name, "--flow", "vectors") for name in options.names)
+            return " && ".join(packs)
+        return manifest_commands.format_conversion(list(map(Path, options.names)))
     splits = {name for word in options.names for name in catalogue.list_group(word, root)}
     names = [name for name in catalogue.present(root) if name in options.names or name in splits]
     if options.out is not None or not names:

@@ -11,6 +11,7 @@ from vsodpipe.datasets import flow_hints, manifest_commands
 from vsodpipe.datasets.catalogue import VideoFiles, data_option, data_root
 from vsodpipe.datasets.folders import FLOW_RECORD, locate_flow_record
 from vsodpipe.datasets.frame_names import parse_video_name
+from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.errors import DataError, shell
 from vsodpipe.io import derived
 from vsodpipe.io.remote import STORE_SCHEME
@@ -116,7 +117,7 @@ def get_common_metadata(
 def format_remedy(
     dataset: str, root: str | Path, more: str = "", manifest: Path | None = None
 ) -> str:
-    """Return the command that computes the flow of a dataset in `root`, a folder or URL.
+    """Return the command that computes the flow of a dataset in `root`: a folder, URL or list.
 
     It has the settings of the flow that is already there. `more` are further options, which replace
     those of the same name. `manifest` is the file that has to be written again then, if known.
@@ -128,17 +129,22 @@ def format_remedy(
     # the root that has the files first, as the default one may have another dataset of this name
     roots = [default_root] if "://" in str(root) else [Path(root), default_root]
     dataset_root = next((folder for folder in roots if (folder / dataset).is_dir()), None)
+    lists = [Path(file) for file in (root, manifest) if file and is_list(file)]
+    dataset_root = lists[0] if lists else dataset_root
     if dataset_root is None:
         return (
-            f"Its files are in {root}, outside the data root {default_root}. Run vsodpipe import, "
-            "vsodpipe flow and vsodpipe manifest."
+            f"Its files are in {root}, which is no dataset of the data root {default_root}. If a "
+            "list names them, give that to vsodpipe flow and vsodpipe manifest; else run vsodpipe "
+            "import before these."
         )
     proposed = flow_hints.propose_options(dataset, dataset_root)
     pairs = zip(proposed[::2], proposed[1::2], strict=True)
     settings = [word for pair in pairs if pair[0] not in more.split() for word in pair]
-    data = data_option(dataset_root)
-    flow = shell("vsodpipe", "flow", dataset, *data, *settings)
-    if manifest is None:
+    names = lists[:1] or [dataset, *data_option(dataset_root)]
+    flow = shell("vsodpipe", "flow", *names, *settings)
+    if lists:
+        update = manifest_commands.format_conversion(lists[:1])
+    elif manifest is None:
         update = manifest_commands.propose_update([dataset], dataset_root)
     else:
         update = manifest_commands.format_update(manifest, dataset_root)

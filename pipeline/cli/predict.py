@@ -14,7 +14,7 @@ from vsodpipe.runtime.progress import Reporter
 FlowNames = Annotated[
     list[str],
     Argument(
-        help="Datasets, folders of frames, video files, or quoted globs.",
+        help="Datasets, lists or folders of frames, video files, or quoted globs.",
         autocompletion=completion.suggest_datasets,
     ),
 ]

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from vsodpipe.curate import check, hold_out
 from vsodpipe.datasets import catalogue, flow_hints, manifest_commands
+from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.errors import DataError, UsageError, counted, few, shell
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io.text import LIST_SUFFIXES
@@ -87,6 +88,7 @@ def run(options: ManifestOptions, reporter: Reporter) -> Outcome:
     files: dict[str, list[str]] = {}
     next_steps = []
     for source in _collect_sources(options, root, reporter):
+        _protect_lists(source, options)
         written = save_source(source, options.out, root, reporter)
         if options.preview is not None:
             from vsodpipe.manifest import preview
@@ -94,8 +96,9 @@ def run(options: ManifestOptions, reporter: Reporter) -> Outcome:
             written.append(options.out / f"{source.manifest.name}.jpg")
             preview.write_preview(written[-1], source, options.preview)
         files[source.manifest.name] = [str(file) for file in written]
-        _report_manifest(source, files[source.manifest.name], root, reporter)
+        _report_manifest(source, files[source.manifest.name], options, reporter)
         saved = replace(source, file=written[0], is_built=False)
+        next_steps.append(_propose_flow_of_lists(source, source.manifest.datasets, options))
         next_steps.append(progress.propose_after(saved, command=_format_unrecorded(options, saved)))
     return Outcome(files, next=next(filter(None, next_steps), ""))
 
@@ -248,12 +251,39 @@ def _convert_lists(
             f"{lists[0]}: txt files cannot be mixed with other names. Add --name NAME to mix them."
         )
     parts = _open_names(options, options.names, root, reporter)
-    source = subset.join_sources(parts, "_".join(sorted({p.manifest.name for p in parts})))
-    written = {file.resolve() for file in build.row_files(source.manifest, options.out).values()}
-    for file in lists:
-        if file.resolve() in written:
+    return subset.join_sources(parts, "_".join(sorted({p.manifest.name for p in parts})))
+
+
+def _protect_lists(source: Source, options: ManifestOptions) -> None:
+    """Raise UsageError if the rows of `source` would replace a named list, or one beside it."""
+    lists = [Path(name) for name in options.names if is_list(name)]
+    for file in filter(is_list, build.row_files(source.manifest, options.out).values()):
+        is_beside = any(file.parent.samefile(own.parent) for own in lists)
+        heads = map(manifest_commands.read_head, options.out.glob("*.json"))
+        if any(map(file.samefile, lists)) or (is_beside and not any(heads)):
             raise UsageError(f"{file} would be overwritten. Choose another folder with --out.")
-    return source
+
+
+def _propose_flow_of_lists(
+    source: Source, splits: Sequence[Split], options: ManifestOptions
+) -> str:
+    """Return the commands that give flow to those `splits` that are from lists; empty for none."""
+    named = {Path(name).stem.lower(): Path(name) for name in options.names if is_list(name)}
+    written = build.row_files(source.manifest, options.out)
+    lists = [
+        # `flow` has no --root, and the rows that were written need none
+        written[split.dataset] if options.start else named[split.original_name.lower()]
+        for split in splits
+        if split.flow is None and split.original_name.lower() in named and not split.is_still
+    ]
+    if not lists:
+        return ""
+    flow = shell(
+        "vsodpipe", "flow", *dict.fromkeys(lists), *flow_hints.propose_options("", lists[0])
+    )
+    return (
+        f"{flow} && {shell(*_list_words(options), *manifest_commands.list_out_option(options.out))}"
+    )
 
 
 def _build_mixture(
@@ -370,8 +400,12 @@ def _warn_of_named_leaks(source: Source, reporter: Reporter) -> None:
         reporter.warn(f"{source.manifest.name}: its splits leak: {few(leaks, 3)}.")
 
 
-def _report_manifest(source: Source, files: Sequence[str], root: Path, reporter: Reporter) -> None:
+def _report_manifest(
+    source: Source, files: Sequence[str], options: ManifestOptions, reporter: Reporter
+) -> None:
     """Report what was written, and warn of missing flow."""
+    root = catalogue.data_root(options.data)
+    is_settled = options.masks_as is not None
     for split in source.manifest.datasets:
         kind = "no flow"
         if split.flow is not None:
@@ -379,7 +413,7 @@ def _report_manifest(source: Source, files: Sequence[str], root: Path, reporter:
         weight = "" if split.weight is None else f", weight {split.weight:g}"
         count = f"{counted(len(split.videos), 'video')}, {counted(split.frames, 'frame')}"
         reporter.say(f"{split.dataset}: {count}, {kind}{weight}")
-        mask_reading.report_masks(split, source.of(split).root, reporter)
+        mask_reading.report_masks(split, source.of(split).root, reporter, is_settled=is_settled)
     reporter.say(f"wrote {', '.join(files)}")
     if problem := subset.describe_mixed_flow(source.manifest):
         reporter.warn(problem)
@@ -392,4 +426,6 @@ def _report_manifest(source: Source, files: Sequence[str], root: Path, reporter:
             base = source.of(split).root
             place = root if base == os.path.realpath(root) else base
             remedy = flow_record.format_remedy(split.original_name, place)
+            if command := _propose_flow_of_lists(source, [split], options):
+                remedy = f"Run: {command}"
             reporter.warn(f"{split.dataset} has no flow yet. {remedy}")

@@ -249,8 +249,7 @@ def find(
     if is_folder(path):
         return _scan_folder(path, path.name, matched, faults)
     if os.path.isfile(path):
-        # keep the suffix, as clip.avi, clip.mp4 and a folder `clip` may be side by side
-        flow = path.with_name(f"{path.name}_FLOW")
+        flow = folders.name_flow_beside(path)
         return Dataset(path.stem, path.parent, (VideoFiles(path.stem, flow, file=path),))
     for suffix in ("", *folders.STORE_SUFFIXES) if is_bare(name) else ():
         check_is_files(root / f"{path.name}{suffix}")
@@ -446,7 +445,7 @@ def locate_in_layout(frames: Path) -> tuple[Path, VideoLayout, str] | None:
 
 def of_frames(folder: Path, frames: dict[str, Path], name: str) -> Dataset:
     """Return the video called `name` with these `frames` of `folder`."""
-    flow = folder.with_name(f"{folder.name}_FLOW")
+    flow = folders.name_flow_beside(folder)
     files = _pair_frame_files(frames, folders.list_auxiliary_images(folder), _list_flow_files(flow))
     return Dataset(name, folder, (VideoFiles(name, flow, frames=files),))
 

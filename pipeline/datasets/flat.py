@@ -7,7 +7,7 @@ DAVIS_train/FLOW/bear.flow.json     the provenance of the flow of this video
 """
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
 from vsodpipe.datasets import folders, frame_names
@@ -24,13 +24,11 @@ def find_frame_folder(folder: Path) -> Path | None:
     candidates = folders.list_folders_of_kind(folder, "img")
     if len(candidates) != 1 or (folder / "FLOW" / folders.FLOW_RECORD).is_file():
         return None
-    files = folders.list_images(candidates[0])
-    videos = group_by_video(files)
-    videos.pop("", None)
-    frames_of_videos = sum(len(frames) for frames in videos.values() if len(frames) > 1)
-    if 2 * frames_of_videos <= len(files):  # still images, or names without a video
+    videos = group_by_video(folders.list_images(candidates[0]))
+    if not are_frames(videos):
         return None
-    is_flat = is_split_name(folder.name) or _are_several_videos(videos)
+    videos.pop("", None)
+    is_flat = is_split_name(folder.name) or are_several_videos(videos)
     return candidates[0] if is_flat else None
 
 
@@ -45,21 +43,35 @@ def has_several_videos(folder: Path) -> bool:
     return frame_folder is not None and len(group_by_video(folders.list_images(frame_folder))) > 1
 
 
-def _are_several_videos(videos: Mapping[str, list[Path]]) -> bool:
+def are_frames(videos: Mapping[str, list[Path]]) -> bool:
+    """Return whether most files of `group_by_video` are neither still images nor of no video."""
+    frames = sum(len(files) for name, files in videos.items() if name and len(files) > 1)
+    return 2 * frames > sum(map(len, videos.values()))
+
+
+def are_several_videos(videos: Mapping[str, list[Path]]) -> bool:
     """Return whether the prefixes of file names are videos, and not the seconds of one video."""
     if len({re.sub(r"\d+", "", name) for name in videos}) > 1:
         return True
     first_numbers = {
-        min(int(file.stem.rpartition("_")[2]) for file in files) for files in videos.values()
+        min(int(re.split(r"\D", file.stem)[-1]) for file in files) for files in videos.values()
     }
     return len(videos) > 1 and first_numbers in ({0}, {1})
 
 
-def group_by_video(files: Iterable[Path]) -> dict[str, list[Path]]:
+def strip_number(stem: str) -> str:
+    """Return `bear` for `bear_00000`, and also for `bear-00000` and `bear00000`; else nothing."""
+    match = re.fullmatch(r"(.+)[_-]\d+|(.*[^\W\d])\d+", stem)
+    return (match[1] or match[2]) if match else ""
+
+
+def group_by_video(
+    files: Iterable[Path], name_video: Callable[[str], str] = frame_names.parse_video_name
+) -> dict[str, list[Path]]:
     """Return the files of each video, in natural order; those of no video have the key ""."""
     videos: dict[str, list[Path]] = {}
     for file in files:
-        videos.setdefault(make_name_key(frame_names.parse_video_name(file.stem)), []).append(file)
+        videos.setdefault(make_name_key(name_video(file.stem)), []).append(file)
     return {name: videos[name] for name in sorted(videos, key=images.natural_key)}
 
 

@@ -11,9 +11,11 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe.datasets import catalogue, flat, folders
+from vsodpipe.datasets.lists.videos import is_list, read_list
 from vsodpipe.errors import DataError
 from vsodpipe.io import derived
 from vsodpipe.runtime import hints, own_code
+from vsodpipe.runtime.progress import Reporter
 
 ENGINE_OPTIONS = {
     "engine": "raft_large",
@@ -73,7 +75,7 @@ def propose_settings(dataset: str, root: Path) -> dict[str, Any]:
     """Return the non-default options with which to compute the flow of a dataset in `root`.
 
     They reproduce the flow of its own videos, else that of its other splits, else that of any
-    dataset. Without any flow, they suit this machine.
+    dataset. Without any flow, they suit this machine. `root` may also be a list of frames.
     """
     if (record := _find_nearest_record(dataset, root)) is not None:
         return _select_settings(record.settings, record.made.get(FILES))
@@ -97,6 +99,9 @@ def name_engine(settings: Mapping[str, Any]) -> str:
 
 
 def _find_nearest_record(dataset: str, root: Path) -> derived.Record | None:
+    if is_list(root):
+        with suppress(DataError):  # commands that use this list report it
+            return next(_read_records(root), None)
     group = dataset.rpartition("_")[0] or dataset
     names = sorted(
         (path.name for path in folders.list_entries(root)),
@@ -157,7 +162,13 @@ def _read_records(folder: Path) -> Iterator[derived.Record]:
 
 def _list_flow_places(folder: Path) -> Iterator[tuple[Path, str, str]]:
     """Yield each video's flow folder, the path inside it, and its name if the folder is shared."""
-    if layout := catalogue.layout_of(folder):
+    if is_list(folder):
+        silent = Reporter(quiet=True)
+        silent.console.quiet = True
+        for place in (video.place for video in read_list(folder, None, silent).videos):
+            inner = place.flow_inner
+            yield (place.flow_base, "", inner) if place.is_flat else (place.flow_base, inner, "")
+    elif layout := catalogue.layout_of(folder):
         for video in catalogue.video_names(folder, layout):
             yield *layout.flow_place(folder, video), ""
     elif frame_folder := flat.find_frame_folder(folder):

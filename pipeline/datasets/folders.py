@@ -3,7 +3,8 @@
 import os
 import re
 import stat
-from collections.abc import Collection
+from collections import Counter
+from collections.abc import Collection, Sequence
 from pathlib import Path, PurePath
 
 from vsodpipe.datasets import frame_names
@@ -100,6 +101,27 @@ def find_proxies(paths: Collection[Path]) -> set[Path]:
     proxies = [path for path in paths if path.suffix.lower() in _PROXY_SUFFIXES]
     videos = {get_recording(path) for path in paths if path.suffix.lower() == ".mp4"}
     return {path for path in proxies if get_recording(path) in videos}
+
+
+def make_unique_names(names: list[str], places: Sequence[Path]) -> list[str]:
+    """Return the `names` of videos; equal ones get as many parts of their `places` as they need."""
+    for length in range(1, max(len(place.parts) for place in places) + 1):
+        counts = Counter(names)
+        if max(counts.values()) == 1:
+            break
+        names = [
+            "-".join(part.strip("/\\") for part in place.parts[-length:])
+            if counts[name] > 1
+            else name
+            for name, place in zip(names, places, strict=True)
+        ]
+    return names
+
+
+def name_flow_beside(video: Path) -> Path:
+    """Return the flow folder of a video file, or of a folder of frames that is in no layout."""
+    # keep the suffix, as clip.avi, clip.mp4 and a folder `clip` may be side by side
+    return video.parent / f"{video.name}_FLOW"
 
 
 def locate_flow_record(folder: Path, video: str = "") -> Path:

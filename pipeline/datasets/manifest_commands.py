@@ -6,7 +6,7 @@ Flow comes before manifests, but has to name the next command. So this reads the
 import json
 import os
 import shlex
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from itertools import groupby, takewhile
 from pathlib import Path
@@ -64,6 +64,12 @@ def format_update(file: Path, root: Path) -> str:
     """Return the commands that write any manifest again, whose datasets are in the data `root`."""
     out = list_out_option(file.parent) if file.suffix == ".json" else ()
     return format_rewrite(file) or shell(*_PROGRAM, *out, *catalogue.data_option(root))
+
+
+def format_conversion(lists: Sequence[Path]) -> str:
+    """Return the command that writes the manifest of `lists`, without replacing them."""
+    is_taken = any(os.path.realpath(file.parent) == os.path.realpath(MANIFESTS) for file in lists)
+    return shell(*_PROGRAM, *lists, *(("--out", MANIFESTS / "with_flow") if is_taken else ()))
 
 
 def _list_commands(file: Path, visited: set[str]) -> Iterator[str]:

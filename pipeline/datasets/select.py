@@ -2,13 +2,13 @@
 
 import glob
 import itertools
-from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
 
 from vsodpipe.datasets import catalogue, flat, folders, frame_names
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
+from vsodpipe.datasets.lists import videos as list_videos
 from vsodpipe.errors import DataError, UsageError, few, unknown
 from vsodpipe.io import archive, images, stacks
 from vsodpipe.io.files import shorten_path
@@ -16,13 +16,16 @@ from vsodpipe.io.text import LIST_SUFFIXES, make_name_key
 from vsodpipe.runtime.progress import Reporter
 
 
-def find_videos(names: Sequence[str], root: Path, reporter: Reporter | None = None) -> Dataset:
+def find_videos(
+    names: Sequence[str], root: Path, reporter: Reporter | None = None, *, takes_lists: bool = False
+) -> Dataset:
     """Return the videos with these `names`, in order and without duplicates.
 
     A name is a dataset or group of the data root, or anything that `find_at_paths` takes: a file,
     folder, glob (relative to the working folder, else to the data root) or archive, which is
     unpacked beside itself. Videos with the same name get parts of their path in front. Raises the
-    errors of `catalogue.find` and `find_at_paths`.
+    errors of `catalogue.find` and `find_at_paths`. If the command `takes_lists`, a list of frames
+    stands for its whole videos.
     """
 
     def is_path(name: str) -> bool:  # not a dataset, or nothing that exists
@@ -30,7 +33,8 @@ def find_videos(names: Sequence[str], root: Path, reporter: Reporter | None = No
         return bool(name) and not is_dataset and (Path(name).exists() or glob.has_magic(name))
 
     reporter = reporter or Reporter(quiet=True)
-    if all(
+    lists = [name for name in names if takes_lists and list_videos.is_list(name)]
+    if not lists and all(
         name.lower().endswith((".json", *LIST_SUFFIXES)) and Path(name).is_file() for name in names
     ):
         raise UsageError(
@@ -41,8 +45,9 @@ def find_videos(names: Sequence[str], root: Path, reporter: Reporter | None = No
         path = Path(name)
         if dataset.is_dir() and path.exists() and not path.samefile(dataset):
             reporter.say(f"note: using the dataset {dataset}; for the folder here, write ./{name}")
-    datasets: list[Dataset] = []
-    expanded = (dataset for name in names for dataset in _expand_group(name, root))
+    datasets = [list_videos.read_whole_videos(Path(name), root, reporter) for name in lists]
+    others = (name for name in names if name not in lists)
+    expanded = (dataset for name in others for dataset in _expand_group(name, root))
     for are_paths, group in itertools.groupby(expanded, is_path):
         if not are_paths:
             datasets += [catalogue.find(name, root) for name in group]
@@ -89,18 +94,8 @@ def _make_unique_names(pairs: Sequence[tuple[Dataset, VideoFiles]]) -> list[str]
     for dataset, video in pairs:
         folder = dataset.root.absolute()
         is_alone = len(dataset.videos) == 1 and folder.name == video.name
-        places.append(
-            (video.file or (folder if is_alone else folder / video.name)).absolute().parts
-        )
-    for length in range(1, max(map(len, places)) + 1):
-        counts = Counter(names)
-        if max(counts.values()) == 1:
-            break
-        names = [
-            "-".join(part.strip("/\\") for part in place[-length:]) if counts[name] > 1 else name
-            for name, place in zip(names, places, strict=True)
-        ]
-    return names
+        places.append((video.file or (folder if is_alone else folder / video.name)).absolute())
+    return folders.make_unique_names(names, places)
 
 
 def drop_results_and_proxies(paths: Sequence[Path], reporter: Reporter) -> list[Path]:

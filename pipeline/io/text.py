@@ -121,6 +121,11 @@ def split_cells(row: str, separator: str) -> list[str]:
         return [row]
 
 
+def shown(text: str, most: int = 80) -> str:
+    """Return untrusted `text` quoted, escaped and shortened to `most` characters."""
+    return repr(text if len(text) <= most else text[: most - 3] + "...")
+
+
 def escape_csv(name: str) -> str:
     """Return a name that a spreadsheet does not take for a formula."""
     text = escape_unprintable(name)

@@ -116,6 +116,7 @@ class DatasetCheck:
         """Yield a fault for each file that belongs to another frame or video."""
         names = [frame.name for frame in video.frames]
         folder = f"/{video.name}/"
+        beside = f"/{video.name}_FLOW"  # also VIDEO_FLOW_COLOUR
         for kind in KINDS:
             paths = {f.name: path for f in video.frames if (path := getattr(f, kind)) is not None}
             if kind == "flow" and len(names) > 1:  # with N - 1 flows, two frames share one
@@ -128,11 +129,12 @@ class DatasetCheck:
             for frame in video.frames:
                 path = paths.get(frame.name, "")
                 stem = stems.get(frame.name, frame.name)
+                is_own = folder in f"/{path}" or beside in f"/{path}"
                 if owners.get(stem, stem) != frame.name:
                     yield Fault(
                         "alignment", self.format_place(video, frame), f"its {kind} is {path}"
                     )
-                elif path and folder in f"/{frame.img}" and folder not in f"/{path}":
+                elif path and folder in f"/{frame.img}" and not is_own:
                     text = f"its {kind} belongs to another video: {path}"
                     yield Fault("alignment", self.format_place(video, frame), text)
 

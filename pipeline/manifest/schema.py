@@ -37,7 +37,7 @@ from vsodpipe.flows import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.remote import STORE_SCHEME
-from vsodpipe.io.text import LIST_SUFFIXES, make_name_key, read_text
+from vsodpipe.io.text import LIST_SUFFIXES, make_name_key, read_text, shown
 
 KINDS = ("img", "gt", "flow", "depth", "thermal")
 """The files that a frame can have."""
@@ -59,11 +59,6 @@ _MIN_CHARS_PER_VALUE = 6
 """Minimum characters per JSON value: `[[],[],...` would take forty times its size in memory."""
 _MAX_UNCHECKED_CHARS = 2**20
 """Texts up to this length are exempt from that minimum."""
-
-
-def shown(text: str, most: int = 80) -> str:
-    """Return untrusted `text` quoted, escaped and shortened to `most` characters."""
-    return repr(text if len(text) <= most else text[: most - 3] + "...")
 
 
 def parse(text: str) -> Any:

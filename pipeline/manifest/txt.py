@@ -1,34 +1,26 @@
-"""Read lists with the files of a frame in each row, from vsodpipe, other code and spreadsheets.
-
-    JPEGImages/bear/00000.jpg Annotations/bear/00000.png -
-
-Cells are separated by blanks, tabs, commas or semicolons and may be in quotes; `-` means no file.
-Empty rows and rows starting with `#` are ignored. The first row may name the columns. Paths may be
-of Windows or of another computer, if their last parts fit the files here.
-"""
+"""The manifest of a list. One without a column of flow gets the flow that lies with its frames."""
 
 import os
-import re
-from collections import Counter
-from collections.abc import Callable, Sequence
-from pathlib import Path, PurePosixPath
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
 
-from vsodpipe.datasets import card, catalogue, folders, frame_names
+from vsodpipe.datasets import card
+from vsodpipe.datasets.catalogue import VideoFiles
+from vsodpipe.datasets.lists.places import attach_own_flow
+from vsodpipe.datasets.lists.videos import FrameList, VideoRows, read_list
 from vsodpipe.errors import DataError, use_slashes
+from vsodpipe.flows import others as flow_others
+from vsodpipe.flows import record as flow_record
 from vsodpipe.flows import vector_files
-from vsodpipe.io import images, text
+from vsodpipe.flows.video import hash_all_sources
+from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.build import DatasetFiles, Files, entry, group_in, with_published_flow
-from vsodpipe.manifest.schema import KINDS, MAX_BYTES, Manifest, shown, valid
-from vsodpipe.manifest.txt_paths import PathResolver
+from vsodpipe.manifest.schema import KINDS, Manifest, valid
 from vsodpipe.runtime.progress import Reporter
 
 UNKNOWN_METADATA = {"engine": {"engine": "unknown"}, "fingerprint": "published-txt"}
 """The metadata of flow without a flow.json."""
-Row = tuple[str, ...]
-"""The absolute paths of a frame in the order of `KINDS`, with slashes; empty if missing."""
-
-_FILE_CELL = re.compile(r".*\.\w+|-")
-"""A cell that names a file, or `-` for none."""
 
 
 def read_txt_manifest(
@@ -36,165 +28,95 @@ def read_txt_manifest(
 ) -> Manifest:
     """Return a manifest of the dataset in a list; its root is the common folder of all files.
 
-    Relative paths start from `root`, or else from the folder of the list, a folder above it or the
-    working folder, whichever has the first frame. The dataset is named after the list. Cards,
-    including those of the data root `data`, are used if the name matches. Videos are named as in
-    our layouts, or else by the third part of the path from the end, as in IANet. Frames are sorted
-    naturally. Raises DataError for invalid rows and missing files.
+    Relative paths start from `root`, and `data` is the data root; see `read_list`. Raises DataError
+    for invalid rows and missing files.
     """
-    roots = [root] if root is not None else [*Path(os.path.abspath(file)).parents, Path.cwd()]
-    rows = read_rows(file, roots, lambda words: reporter.say(f"note: {words}"))
-    base = _find_common_folder(file, rows)
+    listed = read_list(file, data, reporter, root)
+    record = None
+    cuts: dict[str, list[str]] = {}
+    if not listed.has_flow and any(os.path.isdir(v.place.flow_folder) for v in listed.videos):
+        try:
+            listed, record, cuts = _add_flow(listed, file, reporter)
+        except DataError as error:  # the list is valid without it
+            reporter.warn(f"{file}: the flow of its frames is not used: {error}")
+    base = Path(listed.root)
     cards = card.load_cards(data)
-    stem = file.stem
-    official = {
-        c.get_dataset_name(s).lower(): (c.get_dataset_name(s), c)
-        for c in cards.values()
-        for s in c.splits
-    }
-    name, owner = official.get(stem.lower(), (stem, None))
-    videos: dict[str, list[Row]] = {}
-    for row in rows:
-        is_still = owner is not None and owner.kind == "image"
-        video = PurePosixPath(row[0]).stem if is_still else _infer_video_name(row[0], name)
-        videos.setdefault(video, []).append(row)
-    for video, part in videos.items():
-        frame_folders = {os.path.dirname(row[0]) for row in part}
-        if len(frame_folders) > 1:
-            both = " and ".join(sorted(frame_folders))
-            raise DataError(f"{file}: two videos are called {video}: {both}. Use two lists.")
-    files = {video: index_files(file, part, base) for video, part in videos.items()}
+    files = {video.place.name: index_files(file, video, listed.root) for video in listed.videos}
     with valid(str(file), "Correct its rows."):
-        dataset = DatasetFiles(name, files, listed=True)
-        dataset = with_published_flow(dataset, Path(base), UNKNOWN_METADATA, reporter)
-        split = entry(dataset, Path(base), cards, reporter, masks_as)
-        return Manifest(name=group_in(cards, name)[0], root=base, datasets=(split,))
+        dataset = DatasetFiles(listed.name, files, flow=record, listed=True)
+        if record is None:
+            dataset = with_published_flow(dataset, base, UNKNOWN_METADATA, reporter)
+        split = entry(dataset, base, cards, reporter, masks_as)
+        videos = tuple(inheritance.add_cuts(v, cuts.get(v.name, ())) for v in split.videos)
+        split = split.model_copy(update={"videos": videos})
+        return Manifest(name=group_in(cards, listed.name)[0], root=listed.root, datasets=(split,))
 
 
-def _find_common_folder(file: Path, rows: Sequence[Row]) -> str:
-    """Return the deepest folder that has all files. Raises DataError if there is none."""
-    try:
-        common = os.path.commonpath({os.path.dirname(path) for row in rows for path in row if path})
-    except ValueError as error:
-        raise DataError(f"{file}: its files are on several drives. Move them to one.") from error
-    return use_slashes(common)
+def _add_flow(
+    listed: FrameList, file: Path, reporter: Reporter
+) -> tuple[FrameList, dict[str, Any] | None, dict[str, list[str]]]:
+    """Return the list with the flow of its videos, the metadata of that, and each video's cuts.
+
+    Raises DataError if the flow is incomplete, mixed, or of other frames.
+    """
+    whole = attach_own_flow(listed.describe_whole())
+    found = flow_others.find_existing_flow(whole, reporter)
+    record = flow_record.get_common_metadata(listed.name, found.records, file)
+    if record is None:
+        return listed, None, {}
+    videos = []
+    cuts = {}
+    # the records of converted and of linked flow have other files as their sources
+    computed = {video.name for video in whole.videos if any(f.flow for f in video.frames)}
+    all_digests = hash_all_sources(whole.videos)
+    for own, video, digests in zip(listed.videos, found.dataset.videos, all_digests, strict=True):
+        sources = (found.records[video.name] or {}).get("source")
+        is_outdated = video.name in computed and sources and sources != digests
+        flows = {frame.name: frame.flow.as_posix() for frame in video.frames if frame.flow}
+        spare = record.get("gap", 1) if record.get("tail") == "none" else 0
+        if is_outdated or len(flows) + spare < len(video.frames):
+            remedy = flow_record.format_remedy(listed.name, file)
+            raise DataError(f"that of {video.name} is incomplete, or of other frames. {remedy}")
+        rows = {name: row._replace(flow=flows.get(name, "")) for name, row in own.rows.items()}
+        videos.append(replace(own, rows=rows))
+        cuts[video.name] = _list_cuts(video, own)
+    places = {str(video.flow_base.parent) for video in whole.videos}
+    root = use_slashes(os.path.commonpath([listed.root, *places]))
+    reporter.say(f"note: {file}: using the flow of its frames, as in {whole.videos[0].flow_folder}")
+    tail = {"tail": "repeat"} if found.repeated else {}
+    return FrameList(listed.name, root, videos), record | tail, cuts
 
 
-_VIDEO_PATTERNS = [
-    re.compile(f"/{layout.img}/[^/]+$".replace("{video}", "([^/]+)"))
-    for layout in catalogue.LAYOUTS
-]
+def _list_cuts(whole: VideoFiles, listed: VideoRows) -> list[str]:
+    """Return the first listed frame from each cut on that `vsodpipe flow` has found."""
+    cuts = set(flow_record.read_cuts(whole) or ())
+    starts = []
+    is_new_shot = False
+    for frame in whole.frames:
+        is_new_shot |= frame.name in cuts
+        if is_new_shot and frame.name in listed.rows:
+            starts.append(frame.name)
+            is_new_shot = False
+    return starts
 
 
-def _infer_video_name(img: str, dataset: str) -> str:
-    """Return the name of the video that a frame belongs to."""
-    matches = (match[1] for pattern in _VIDEO_PATTERNS if (match := pattern.search(img)))
-    # JPEGImages/480p/00000.jpg has no video name
-    name = next((v for v in matches if f"JPEGImages/{v}" not in catalogue.RESOLUTIONS), None)
-    if name is None:
-        parts = PurePosixPath(img).parts
-        # frames/VIDEO/00000.jpg, not VIDEO/frames/00000.jpg
-        is_parent_folder = len(parts) <= 3 or folders.KIND_OF.get(parts[-3].lower()) == "img"
-        name = parts[max(0, len(parts) - 2)] if is_parent_folder else parts[-3]
-    if name.lower() == dataset.lower():  # a flat tree, NAME/RGB/bear_00000.jpg
-        match = re.fullmatch(r"(.+?)[_-]?\d+", PurePosixPath(img).stem)
-        return match[1] if match else name
-    return name
+def index_files(file: Path, video: VideoRows, base: str) -> Files:
+    """Return the files of a video of the list `file`, relative to the folder `base`.
 
-
-def index_files(file: Path, rows: Sequence[Row], base: str) -> Files:
-    """Return the files of a video by frame, sorted by number, or by name without numbers."""
-    by_name = {PurePosixPath(row[0]).stem: row for row in rows}
-    if len(by_name) < len(rows):
-        ((name, count),) = Counter(PurePosixPath(row[0]).stem for row in rows).most_common(1)
-        raise DataError(f"{file}: name {name!r} appears {count} times in a video. Fix its rows.")
-    names = list(frame_names.parse_frame_numbers(by_name))
-    if len(names) < len(by_name):
-        names = sorted(by_name, key=images.natural_key)
+    Raises DataError for flow vectors.
+    """
+    for row in video.rows.values():
+        if row.flow.lower().endswith(tuple(vector_files.VECTOR_FORMATS)):
+            raise DataError(
+                f"{file}: expected a flow image, got {row.flow}. Remove that column, and put the "
+                f"files into {video.place.flow_folder}, where vsodpipe manifest converts them."
+            )
     start = f"{base.rstrip('/')}/"
     return {
-        kind: {name: by_name[name][i].removeprefix(start) for name in names if by_name[name][i]}
-        for i, kind in enumerate(KINDS)
+        kind: {
+            name: path.removeprefix(start)
+            for name, row in video.rows.items()
+            if (path := getattr(row, kind))
+        }
+        for kind in KINDS
     }
-
-
-def read_rows(file: Path, roots: Sequence[Path], say: Callable[[str], None]) -> list[Row]:
-    """Return the rows of `file`; relative paths start from the first of `roots` that has one.
-
-    Reports to `say` what was assumed. Raises DataError for invalid rows and missing files.
-    """
-    lines = list(text.split_rows(text.read_text(file, MAX_BYTES, file_names=True)))
-    if not lines:
-        raise DataError(f"{file}: has no rows. Write it with vsodpipe manifest.")
-    first_number, first_line = lines[0]
-    _, last_line = lines[-1]
-    separator = _detect_separator(last_line)
-    columns = _parse_header(_split_cells(first_line, separator), _split_cells(last_line, separator))
-    if columns:
-        del lines[0]
-        say(f"{file}: row {first_number} names the columns: {', '.join(filter(None, columns))}")
-    rows: list[Row] = []
-    resolver = None
-    for number, line in lines:
-        cells = _split_cells(line, separator)
-        columns = columns or _infer_columns(cells, file, say)
-        paths = dict(zip(columns, cells, strict=False))
-        if not 2 <= len(cells) <= len(columns) or not _FILE_CELL.fullmatch(paths.get("img", "")):
-            raise DataError(
-                f"{file}: row {number}: expected `img gt [flow]`, got {shown(line)}. "
-                "Separate paths that contain spaces with tabs."
-            )
-        if os.path.splitext(paths.get("flow", ""))[1].lower() in vector_files.VECTOR_FORMATS:
-            raise DataError(
-                f"{file}: row {number}: expected a flow image, got "
-                f"{shown(paths['flow'])}. Put it into the data root as DATASET/VIDEO/FLOW, where "
-                "vsodpipe manifest converts it."
-            )
-        if any("://" in path for path in cells):
-            raise DataError(
-                f"{file}: row {number}: expected file paths, got {shown(line)}. "
-                "Download the files, or use a JSON manifest whose root is a URL."
-            )
-        resolver = resolver or PathResolver(file, paths["img"], roots, say)
-        rows.append(tuple(resolver.find(paths.get(kind, ""), number) for kind in KINDS))
-    return rows
-
-
-def _detect_separator(line: str) -> str:
-    """Return the separator that splits `line` into the most file names."""
-
-    def count_files(separator: str) -> int:
-        return sum(bool(_FILE_CELL.fullmatch(cell)) for cell in text.split_cells(line, separator))
-
-    return max("\t;, ", key=count_files)
-
-
-def _split_cells(line: str, separator: str) -> list[str]:
-    return ["" if cell == "-" else cell for cell in text.split_cells(line, separator)]
-
-
-def _parse_header(cells: Sequence[str], sample: Sequence[str]) -> list[str]:
-    """Return the kind of each column if the first row names them, else nothing.
-
-    Columns without files in the row `sample` have no kind.
-    """
-    if any("/" in cell or "\\" in cell or os.path.splitext(cell)[1] for cell in cells):
-        return []
-    words = [re.sub(r"_?(path|file|name)s?$", "", cell.lower()) for cell in cells]
-    kinds = [
-        folders.KIND_OF.get(word, "") if not cell or _FILE_CELL.fullmatch(cell) else ""
-        for word, cell in zip(words, sample, strict=False)
-    ]
-    return kinds if "img" in kinds else []
-
-
-def _infer_columns(cells: Sequence[str], file: Path, say: Callable[[str], None]) -> list[str]:
-    """Return the kinds of the columns: img, gt and flow, unless their folders say otherwise."""
-    default_order = ["img", "gt", "flow"]
-    parents = [cell.lower().replace("\\", "/").split("/")[-2::-1] for cell in cells]
-    kinds = [next(filter(None, map(folders.KIND_OF.get, names)), "") for names in parents]
-    unclear = "img" not in kinds or "" in kinds or len({*kinds}) < len(kinds)
-    if unclear or kinds == default_order[: len(kinds)]:
-        return default_order
-    say(f"{file}: by the names of the folders, its columns are {', '.join(kinds)}")
-    return kinds

@@ -92,11 +92,16 @@ def open_source(
     return mask_reading.override_encoding(read_manifest(path), masks_as)
 
 
-def _mark_selection(source: Source, file: Path) -> Source:
-    """Return the list `file` with the marks of the selection that it was written for, if any."""
+def find_selection(file: Path) -> Path | None:
+    """Return the manifest of the selection that the list `file` was written for, if any."""
     stems = (file.name[:end] for end, sign in enumerate(file.stem) if sign == ".")
     siblings = (file.with_name(f"{stem}.json") for stem in stems)
-    sibling = next((s for s in siblings if "made_by" in manifest_commands.read_head(s)), None)
+    return next((s for s in siblings if "made_by" in manifest_commands.read_head(s)), None)
+
+
+def _mark_selection(source: Source, file: Path) -> Source:
+    """Return the list `file` with the marks of the selection that it was written for, if any."""
+    sibling = find_selection(file)
     if sibling is None or len(source.names()) > 1:
         return source
     (listed,) = source.manifest.datasets

@@ -2,13 +2,14 @@
 
 import unicodedata
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from helpers.systems import IS_WINDOWS, set_home
+from vsodpipe.datasets.lists.rows import read_rows
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest import txt
 
 KINDS = ("RGB", "GT", "FLOW")
 PLAIN = [[f"data/cat/{kind}/{i}.png" for kind in KINDS] for i in range(2)]
@@ -28,7 +29,7 @@ def read(folder: Path, text: str, encoding: str = "utf-8") -> tuple[list[list[st
     """Return the files that a list names, relative to `folder`, and what was said."""
     file, said = folder / "list.txt", []
     file.write_text(text, encoding=encoding)
-    found = txt.read_rows(file, [folder], said.append)
+    found = read_rows(file, [folder], Mock(say=said.append, warn=said.append))
     return [[path.removeprefix(f"{folder.as_posix()}/") for path in row[:3]] for row in found], said
 
 
@@ -86,6 +87,21 @@ def test_columns_in_any_order(
     assert bool(said) == (title or order != (0, 1))
 
 
+@pytest.mark.parametrize(
+    "above", ["Frames of pets\n", "DAVIS v1.0, train\nimg gt flow\n", "img gt flow\nstr str str\n"]
+)
+def test_titles_and_second_headers_are_skipped(here: Path, above: str) -> None:
+    found, said = read(here, "".join(above + line for line in lines().splitlines(keepends=True)))
+    assert found == PLAIN and "skipped 1 row above" in said[0]
+
+
+@pytest.mark.parametrize("row", ["{}", "{} 0", "{},0.5", "7 {}"])
+def test_frames_alone_or_with_numbers(here: Path, row: str) -> None:
+    found, said = read(here, "\n".join(row.format(paths[0]) for paths in PLAIN))
+    assert found == [[paths[0], "", ""] for paths in PLAIN]
+    assert ["1 column of numbers" in line for line in said] == [True] * (row != "{}")
+
+
 def test_a_spreadsheet_with_other_columns(here: Path) -> None:
     text = ",frame,img,gt\n" + "".join(f"{i},{i},{r[0]},{r[1]}\n" for i, r in enumerate(PLAIN))
     assert read(here, text)[0] == [[row[0], row[1], ""] for row in PLAIN]
@@ -104,8 +120,10 @@ def test_accents_however_they_are_composed(here: Path) -> None:
         (lines(start="$NONE/x/", old="data", new="dat"), r"not found .* \$NONE is not set here"),
         (lines(start="~/", old="data", new="dat"), "not found .* ~ is the home folder"),
         (lines(start="D:\\", old="data/cat", new="dat\\c"), "not found .* a path of Windows"),
-        ("a.png\n", "row 1: expected `img gt"),
-        ("a.png b.png c.png d.png\n", "row 1: expected `img gt"),
+        ("a.png\n" + lines(), "row 1: expected `img gt"),
+        ("my data/a.png my data/b.png\n", "row 1: expected `img gt.* with tabs"),
+        ("a.mp4 3\n", "lists video files.*vsodpipe pack"),
+        ("a.png " * 7, "row 1: expected `img gt"),
         ('"' + "x" * 200_000 + "\n", "row 1: expected `img gt"),
     ],
 )

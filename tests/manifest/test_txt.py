@@ -63,9 +63,9 @@ def test_separators_and_line_ends(
     read = open_source(str(file))
     (split,) = read.manifest.datasets
     assert [(n, p) for _, n, p in contents(read, split)] == [
-        (f"{number:05d}", row[:columns]) for number, row in enumerate(rows)
+        (f"{number:05d}", row) for number, row in enumerate(rows)
     ]
-    assert (split.flow is not None) == (columns == 3)
+    assert split.flow == source.split("TINY_test").flow
     assert split.videos[0].name == "dice"
 
 
@@ -118,7 +118,8 @@ def test_data_beside_the_txt_are_preferred_to_the_working_folder(
         ("DAVIS/JPEGImages/480p/bear/00000.jpg", "bear"),
         ("DAVIS/JPEGImages/bear/00000.jpg", "bear"),
         ("DAVIS/bear/image/00000.jpg", "bear"),
-        ("own_test/RGB/bear_00000.jpg", "bear"),
+        ("data/bear/00000.jpg", "bear"),
+        ("own_test/RGB/00000.jpg", "own_test"),
     ],
 )
 def test_names_of_videos(source: Source, tmp_path: Path, place: str, video: str) -> None:
@@ -155,7 +156,7 @@ def test_flow_of_unknown_origin(source: Source, tmp_path: Path) -> None:
     [
         (b"", "has no rows"),
         (b"# nothing\n\n", "has no rows"),
-        (b"a.jpg\n", "row 1: expected `img gt"),
+        (b"a.jpg\n", "first frame 'a.jpg' not found"),
         (b"#\na b c d\n", "row 2: expected `img gt"),
         (b"- a.png\n", "row 1: expected `img gt"),
         (b"http://x/a.jpg http://x/b.png\n", "row 1: expected file paths"),
@@ -179,8 +180,9 @@ def test_joined_lists_of_two_datasets(source: Source, tmp_path: Path) -> None:
     roots = Path(source.root).as_posix(), (tmp_path / "other").as_posix()
     more = [[path.replace(*roots) for path in row] for row in rows]
     (tmp_path / "all.txt").write_text("\n".join(map(" ".join, [*rows[:2], *more[2:]])))
-    with pytest.raises(DataError, match="two videos are called dice: .* Use two lists"):
-        open_source(tmp_path / "all.txt")
+    (split,) = open_source(tmp_path / "all.txt").manifest.datasets
+    lengths = {video.name: len(video.frames) for video in split.videos}
+    assert lengths == {"datasets-TINY_test-dice": 2, "other-TINY_test-dice": 3}
 
 
 def test_duplicate_rows(source: Source, tmp_path: Path) -> None:

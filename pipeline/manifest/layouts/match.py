@@ -12,10 +12,13 @@ from pathlib import Path
 from vsodpipe.datasets import file_tree, frame_names
 from vsodpipe.datasets.card import Card, find_card_among, read_video_list
 from vsodpipe.datasets.file_tree import Tree
+from vsodpipe.datasets.lists.rows import read_rows
+from vsodpipe.datasets.lists.videos import group_rows
 from vsodpipe.errors import DataError
 from vsodpipe.manifest.build import DatasetFiles, Files
 from vsodpipe.manifest.layouts.table import ALIASES, LAYOUTS, FilePlaces
-from vsodpipe.manifest.txt import Row, index_files, read_rows
+from vsodpipe.manifest.txt import index_files
+from vsodpipe.runtime.progress import Reporter
 
 Cards = Mapping[str, Card]
 """Dataset cards by key."""
@@ -32,6 +35,8 @@ class LayoutReader:
     tree: Tree
     """The files below `folder`."""
     cards: Cards
+    reporter: Reporter
+    """Is told how lists are read."""
     notes: list[str] = field(default_factory=list)
     """What was skipped."""
     used: set[str] = field(default_factory=set)
@@ -54,24 +59,22 @@ class LayoutReader:
         """Yield a dataset for each list `pattern`, whose rows name its files."""
         for values, path in file_tree.match_pattern(self.tree, pattern, {}):
             file = self.folder / path
-            videos: dict[str, list[Row]] = {}
-            rows = read_rows(file, [self.folder], self.notes.append)
+            rows = read_rows(file, [self.folder], self.reporter)
             for row in rows:
-                img = Path(row[0])
+                img = Path(row.img)
                 if self.folder not in img.parents[2:]:
                     raise DataError(
                         f"{file}: expected paths `{self.folder}/.../VIDEO/FOLDER/FRAME`, "
                         f"got {img}. Correct its rows."
                     )
-                videos.setdefault(img.parts[-3] if row[2] else img.stem, []).append(row)
-            with_flow = sum(bool(row[2]) for row in rows)
+            with_flow = sum(bool(row.flow) for row in rows)
             if with_flow not in (0, len(rows)):
                 raise DataError(f"{file}: some rows have no flow. Split it into two lists.")
             yield DatasetFiles(
                 values["set"],
                 {
-                    video: index_files(file, part, self.folder.as_posix())
-                    for video, part in videos.items()
+                    video.place.name: index_files(file, video, self.folder.as_posix())
+                    for video in group_rows(file, rows, self.reporter, are_stills=not with_flow)
                 },
                 stills=not with_flow,
                 split="train" if train else "test",

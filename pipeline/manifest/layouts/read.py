@@ -49,11 +49,11 @@ def read_layout(
             return Manifest(name=root.name, root=str(root.parent), datasets=(split,))
     cards = card.load_cards(data)
     if layout is None:
-        reader, datasets = _detect_layout(root, cards)
+        reader, datasets = _detect_layout(root, cards, reporter)
         layout = reader.layout
         reporter.say(f"{folder}: read in the layout of {LAYOUTS[layout].title} (--layout {layout})")
     else:
-        reader = LayoutReader(layout, root, file_tree.scan_folder(root), cards)
+        reader = LayoutReader(layout, root, file_tree.scan_folder(root), cards, reporter)
         datasets = reader.find()
     if not datasets:
         raise DataError(f"{folder}: not in the layout {layout}: {LAYOUTS[layout].looks}.")
@@ -139,7 +139,9 @@ def _hash_flow_files(datasets: Sequence[DatasetFiles], root: Path) -> str:
     return hashed.hexdigest()[:8]
 
 
-def _detect_layout(root: Path, cards: Cards) -> tuple[LayoutReader, list[DatasetFiles]]:
+def _detect_layout(
+    root: Path, cards: Cards, reporter: Reporter
+) -> tuple[LayoutReader, list[DatasetFiles]]:
     """Return the reader whose layout matches most files, and its datasets.
 
     Raises DataError if no layout matches, or several match equally well.
@@ -148,7 +150,7 @@ def _detect_layout(root: Path, cards: Cards) -> tuple[LayoutReader, list[Dataset
     readings: dict[str, tuple[LayoutReader, list[DatasetFiles]]] = {}
     faults: list[DataError] = []
     for layout in LAYOUTS:
-        reader = LayoutReader(layout, root, tree, cards)
+        reader = LayoutReader(layout, root, tree, cards, reporter)
         try:
             readings[layout] = reader, reader.find()
         except DataError as error:  # another layout may match

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.lists.videos import FrameList, is_list, read_list
 from vsodpipe.errors import DataError
 from vsodpipe.io import remote
 from vsodpipe.models.recipe import Stage
@@ -39,6 +40,14 @@ class PlanContext:
         if name.lower().endswith(".zip") or listing.is_video_argument(name):
             return None
         return names.find_store(name, self.options.data)
+
+    @cached_property
+    def frame_list(self) -> FrameList | None:
+        """The list of frames that is named; None for anything else."""
+        name = self.options.name
+        if self.options.more or not is_list(name) or listing.is_video_argument(name):
+            return None
+        return read_list(Path(name), self.root, self.reporter)
 
     @cached_property
     def screened(self) -> screening.ScreenedDataset:

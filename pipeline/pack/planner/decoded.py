@@ -8,6 +8,7 @@ from pathlib import Path, PurePath, PurePosixPath
 from typing import Any
 
 from vsodpipe.datasets import card, catalogue, flow_hints, manifest_commands
+from vsodpipe.datasets.lists.videos import FrameList, is_list
 from vsodpipe.errors import UsageError, few, shell
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import MANIFEST_SUFFIXES
@@ -58,20 +59,25 @@ def plan_decoding(context: PlanContext) -> PackPlan:
     chosen = DecodeSettings(**plan.list_values(settings), engine={} if has_engine else None)
     check_settings(context, chosen)
     dataset = options.name if is_dataset else naming.clean_name(PurePosixPath(usual).stem)
-    if is_dataset or stored is None:  # other videos are added to a store of decoded ones
+    frame_list = context.frame_list
+    if frame_list is not None:
+        dataset = frame_list.name
+        _protect_from_list(context, place, frame_list)
+    elif is_dataset or stored is None:  # other videos are added to a store of decoded ones
         _protect_whole(context, place, list_videos)
 
+    is_complete = is_dataset or frame_list is not None
+
     def open_source() -> PackSource[Any]:
-        is_official = is_dataset and card.find_card(dataset, context.root) is not None
+        is_official = is_complete and card.find_card(dataset, context.root) is not None
+        masks = options.masks or (mask_search.NO_MASKS if frame_list else None)
         source = DecodedSource(
             dataset=dataset,
             split=catalogue.group_in(card.load_cards(context.root), dataset)[1],
-            videos=mask_search.attach_masks(
-                list_videos(), options.masks, context.root, context.reporter
-            ),
+            videos=mask_search.attach_masks(list_videos(), masks, context.root, context.reporter),
             settings=chosen,
             masks=MaskSettings(options.masks_as, is_official),
-            keep_unlisted=not is_dataset,
+            keep_unlisted=not is_complete,
             skip_bad=options.skip_bad,
             unreadable=context.screened.unreadable if is_dataset else {},
             default_url=place.url if options.out is None and not is_dataset else None,
@@ -80,14 +86,15 @@ def plan_decoding(context: PlanContext) -> PackPlan:
 
     return PackPlan(
         source=f"the frames of {dataset}"
-        if is_dataset
+        if is_complete
         else f"the videos of {few(options.names, 3)}",
         url=place.url,
         settings=settings,
         flow=f"computed by {options.engine} ({engine_origin})" if has_engine else "",
         open_source=open_source,
         remove=options.remove,
-        warnings=warn_of_engine(context, options, stored, place.url),
+        warnings=warn_of_engine(context, options, stored, place.url)
+        + _warn_of_list(context, options),
         root=context.root,
     )
 
@@ -118,8 +125,39 @@ def _protect_whole(
         parts.protect_whole(place.url, place.attributes, part)
 
 
+def _protect_from_list(context: PlanContext, place: Place, listed: FrameList) -> None:
+    """Raise UsageError if a list of a part of a dataset is to replace the store of the whole."""
+    if place.attributes.get("dataset") == listed.name and (context.root / listed.name).is_dir():
+        videos = [video.place.name for video in listed.videos]
+        frames = sum(len(video.rows) for video in listed.videos)
+        part = parts.DatasetPart(context.options.name, videos, frames, ())
+        parts.protect_whole(place.url, place.attributes, part)
+
+
+def _warn_of_list(context: PlanContext, options: PackOptions) -> list[str]:
+    """Return how the flow that is computed for a list differs from that of `vsodpipe flow`."""
+    listed = context.frame_list
+    if listed is None:
+        return []
+    warnings = [f"{options.name}: its column of flow is not used."] if listed.has_flow else []
+    skipping = []
+    for own, whole in zip(listed.videos, listed.describe_whole().videos, strict=True):
+        positions = [n for n, frame in enumerate(whole.frames) if frame.name in own.rows]
+        if positions[-1] - positions[0] >= len(positions):
+            skipping.append(whole.name)
+    if skipping and options.engine is not None:
+        warnings.append(
+            f"{options.name}: skips frames of {few(skipping)}, and the flow leads to the next "
+            "listed frame. For flow to the next frame of the video, give the list to vsodpipe "
+            "flow, and pack it without --engine."
+        )
+    return warnings
+
+
 def _list_videos(context: PlanContext) -> list[ListedVideo]:
     options = context.options
+    if context.frame_list is not None:
+        return list(listing.describe_local(context.frame_list.describe_listed().videos))
     if options.is_dataset and options.skip_bad:
         return list(listing.describe_local(context.screened.dataset.videos))
     return listing.find_sources(options.names, context.root, context.reporter, options.skip_bad)
@@ -128,7 +166,14 @@ def _list_videos(context: PlanContext) -> list[ListedVideo]:
 def _check_decoding(context: PlanContext) -> None:
     options = context.options
     for name in () if options.is_dataset else options.names:
-        if _is_manifest(name, context.root):
+        if context.frame_list is not None:
+            if (selection := names.find_selection(Path(name))) is not None:
+                raise _make_manifest_error(context, str(selection))
+        elif _is_manifest(name, context.root):
+            if is_list(name):
+                raise UsageError(
+                    f"{name}: a list of frames gets a store of its own. Name it alone."
+                )
             raise _make_manifest_error(context, name)
         if not options.more and (store := context.find_named_store()) is not None:
             raise _make_store_error(options, store)
@@ -158,7 +203,7 @@ def _make_manifest_error(context: PlanContext, name: str) -> UsageError:
     source = names.open_source(name, data=options.data)
     rewrite = manifest_commands.format_rewrite(Path(source.file))
     if not rewrite:
-        return UsageError(f"{reason} Name its dataset instead.")
+        return UsageError(f"{reason} Name its dataset or list instead.")
     datasets = dict.fromkeys(split.original_name for split in source.manifest.datasets)
     if options.needs_decoding or "://" in source.root:
         return UsageError(
@@ -199,6 +244,8 @@ def _name_store(context: PlanContext, list_videos: Callable[[], Sequence[ListedV
     options = context.options
     if options.is_dataset:
         return options.name
+    if context.frame_list is not None:
+        return context.frame_list.name
     if not options.more and not any(sign in options.name for sign in "*?["):
         name = redact(options.name).rstrip("/")
         return naming.clean_name(Path(name if "://" in name else os.path.abspath(name)).stem)

@@ -14,6 +14,8 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.lists.rows import Row as ListRow
+from vsodpipe.datasets.lists.videos import group_rows
 from vsodpipe.datasets.masks import MaskEncoding
 from vsodpipe.errors import DataError
 from vsodpipe.flows import record as flow_record
@@ -394,7 +396,7 @@ def find_vectors(split: Split, root: str) -> VectorFolders:
     remedy = flow_record.format_remedy(split.original_name, root, " --format vectors")
     if "://" in root:
         raise DataError(f"{split.dataset}: raw flow needs a local data root. Copy the dataset.")
-    videos = {video.name: video for video in catalogue.find(split.original_name, Path(root)).videos}
+    videos = _locate_videos(split, Path(root))
     names = [video.name for video in split.videos]
     if missing := [name for name in names if name not in videos]:
         raise DataError(f"{split.dataset}: {missing[0]} is not in {root}. {REWRITE}")
@@ -408,6 +410,16 @@ def find_vectors(split: Split, root: str) -> VectorFolders:
         if record is not None and record.get("format", words) == words:
             return VectorFolders(form, record, {n: os.path.abspath(f) for n, f in folders.items()})
     raise DataError(f"{split.dataset}: no raw flow (u, v) found. {remedy}")
+
+
+def _locate_videos(split: Split, root: Path) -> dict[str, catalogue.VideoFiles]:
+    """Return the videos of a dataset of the data root `root`, or of a list, by name."""
+    if split.files is not None:
+        return {video.name: video for video in catalogue.find(split.original_name, root).videos}
+    owners = {(root / f.img).as_posix(): video.name for video in split.videos for f in video.frames}
+    rows = list(map(ListRow, owners))
+    videos = group_rows(Path(split.dataset), rows, Reporter(quiet=True), are_stills=split.is_still)
+    return {owners[row.img]: video.place for video in videos for row in video.rows.values()}
 
 
 def has_vector_files(split: Split, root: str) -> bool:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from vsodpipe.errors import DataError, shell, use_slashes
 from vsodpipe.io import text
-from vsodpipe.manifest.schema import shown
+from vsodpipe.io.text import shown
 
 _NON_UTF8 = re.compile("[\ud800-\udfff]")
 """Bytes of a name that is not UTF-8."""

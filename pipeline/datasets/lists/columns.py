@@ -1,0 +1,150 @@
+"""What the columns of a list hold: by its header, else by their folders and a few of their files.
+
+The kind of a column is that of its files, such as img or gt. It is empty for one that is ignored.
+"""
+
+import re
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from itertools import permutations
+from pathlib import Path
+from typing import Literal
+
+import cv2
+import numpy as np
+
+from vsodpipe.datasets import folders
+from vsodpipe.datasets.mask_values import MAX_MASK_COLOURS, NOISE_LEVELS
+from vsodpipe.errors import DataError
+from vsodpipe.io import images
+from vsodpipe.runtime.progress import Reporter
+
+Content = Literal["colour images", "grey images", "masks", "edge maps", "flow images", ""]
+"""What files look like; empty if they are blank or cannot be read."""
+
+USUAL_ORDER = ("img", "gt", "flow")
+"""The columns of a list, unless something says otherwise."""
+MAX_COLUMNS = 6
+"""Columns with files that a list without a header may have."""
+MIN_TYPICAL_SHARE = 0.9
+"""Share of the pixels that must have the colours of flow, or the two levels of a mask."""
+MIN_FLOW_COLOURS = 8
+"""An image with fewer colours is a mask, even if they are all on the colour wheel of flow."""
+MIN_FLOW_LEVEL = 230
+"""On that wheel one channel is always 255, which compression can lower to this."""
+MAX_EDGE_INTERIOR = 0.1
+"""Share of the foreground of an edge map that may be over a pixel away from its background."""
+_SAMPLED_SIDE = 128
+"""Pixels along the shorter side of an image that suffice to tell its colours."""
+_KIND_OF_CONTENT = {
+    "colour images": "img",
+    "grey images": "img",
+    "masks": "gt",
+    "flow images": "flow",
+}
+
+
+def parse_header(cells: Sequence[str]) -> list[str]:
+    """Return the kind that each cell of a header names, such as img for `image_path`."""
+    words = (re.sub(r"_?(path|file|name)s?$", "", cell.lower()) for cell in cells)
+    return [folders.KIND_OF.get(word, "") for word in words]
+
+
+def infer_kinds(samples: dict[int, list[str]], file: Path, reporter: Reporter) -> dict[str, int]:
+    """Return the column of each kind in the list `file`, given a few files of each column.
+
+    A folder such as GT decides. The other columns have the usual order, unless their files fit
+    another one better. Whatever is unusual is reported.
+    """
+    named = _read_folder_names(list(samples.values()))
+    contents = [_classify_files(files) for files in samples.values()]
+
+    def count_fits(kinds: Sequence[str]) -> int:
+        return sum(_KIND_OF_CONTENT.get(c) == k for c, k in zip(contents, kinds, strict=True))
+
+    columns = {}
+    best = max(_list_orders(named), key=count_fits)
+    for column, kind, name, content in zip(samples, best, named, contents, strict=True):
+        is_no_flow = kind == "flow" and content not in ("flow images", "")
+        # other programs give flow other colours
+        may_be_flow = content == "colour images" and column == USUAL_ORDER.index("flow")
+        if not kind or (is_no_flow and not name and not may_be_flow):
+            if samples[column]:
+                reporter.warn(
+                    f"{file}: column {column + 1} is ignored: it has {content or 'files'}, such "
+                    f"as {samples[column][0]}. To use it, name the columns in a first row, as in "
+                    "`img gt flow depth`."
+                )
+            continue
+        columns[kind] = column
+        if is_no_flow and (not name or content in ("masks", "edge maps")):
+            reporter.warn(
+                f"{file}: column {column + 1} is read as flow, but looks like {content}, such as "
+                f"{samples[column][0]}. Name the columns in a first row; `other` ignores one."
+            )
+    used = [kind for kind, column in columns.items() if samples[column]]
+    usual = dict(zip(USUAL_ORDER, samples, strict=False))
+    if any(usual.get(kind) != columns[kind] for kind in used):
+        order = ", ".join(f"{kind} in column {columns[kind] + 1}" for kind in used)
+        reporter.say(f"note: {file}: by its folders and files, it has {order}")
+    return columns
+
+
+def _read_folder_names(samples: Sequence[Sequence[str]]) -> list[str]:
+    """Return the kind that the folders of each column are named after, if no other's are."""
+    paths = [files[0].lower().split("/")[:-1] if files else [] for files in samples]
+    shared = Counter(next(filter(None, paths)))
+    for parts in filter(None, paths):
+        shared &= Counter(parts)
+    kinds = []
+    for parts in paths:
+        own = list(Counter(parts) - shared)[::-1]
+        usual = next(filter(None, map(folders.KIND_OF.get, own)), "")
+        kinds.append("flow" if any(map(folders.is_flow_name, own)) else usual)
+    kinds = [kind if kinds.count(kind) == 1 else "" for kind in kinds]
+    may_have_frames = any(p and kind in ("img", "") for p, kind in zip(paths, kinds, strict=True))
+    return kinds if may_have_frames else [""] * len(kinds)
+
+
+def _list_orders(named: Sequence[str]) -> Iterator[list[str]]:
+    """Yield all ways to give kinds to the columns that are not `named`, the usual one first."""
+    free = [kind for kind in USUAL_ORDER if kind not in named]
+    count = named.count("")
+    for order in dict.fromkeys(permutations(free + [""] * (count - len(free)), count)):
+        rest = iter(order)
+        if "img" in (kinds := [kind or next(rest) for kind in named]):
+            yield kinds
+
+
+def _classify_files(files: Sequence[str]) -> Content:
+    votes = Counter(content for file in files if (content := _classify_image(file)))
+    return votes.most_common(1)[0][0] if votes else ""
+
+
+def _classify_image(file: str) -> Content:
+    try:
+        image = images.read_image(Path(file))
+    except DataError:  # reported where its pixels are needed
+        return ""
+    step = max(1, min(image.shape[:2]) // _SAMPLED_SIDE)
+    pixels = image[::step, ::step].reshape(-1, 3).astype(np.int32)
+    colours = len(np.unique(pixels @ [2**16, 2**8, 1]))
+    if colours == 1:
+        return ""
+    brightest = pixels.max(1)
+    darkest = pixels.min(1)
+    if (brightest - darkest).max() > NOISE_LEVELS:
+        is_on_wheel = brightest[darkest < 255 - NOISE_LEVELS] >= MIN_FLOW_LEVEL
+        if colours >= MIN_FLOW_COLOURS and is_on_wheel.mean() >= MIN_TYPICAL_SHARE:
+            return "flow images"
+        if colours > MAX_MASK_COLOURS:
+            return "colour images"
+        return "masks" if brightest.min() < MIN_FLOW_LEVEL else ""  # or synthetic flow
+    if brightest.min() >= MIN_FLOW_LEVEL:  # flow without motion, or an empty mask
+        return ""
+    distances = np.minimum(brightest - brightest.min(), brightest.max() - brightest)
+    if colours > MAX_MASK_COLOURS and (distances <= NOISE_LEVELS).mean() < MIN_TYPICAL_SHARE:
+        return "grey images"
+    foreground = (image[..., 0] > brightest.max() // 2).astype(np.uint8)
+    interior = cv2.erode(foreground, np.ones((3, 3), np.uint8))
+    return "edge maps" if interior.sum() < MAX_EDGE_INTERIOR * foreground.sum() else "masks"

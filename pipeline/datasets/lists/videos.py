@@ -1,0 +1,266 @@
+"""The videos of a list. They have the names, and their flow has the place, that folders give them.
+
+So flow that was computed for a list serves its folder and every other list of it, and vice versa.
+"""
+
+import os
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import cache, lru_cache
+from pathlib import Path
+
+from vsodpipe.datasets import card, catalogue, flat, folders, frame_names
+from vsodpipe.datasets.catalogue import Dataset, FrameFiles, VideoFiles, VideoLayout
+from vsodpipe.datasets.lists.places import locate_video
+from vsodpipe.datasets.lists.rows import Row, read_rows
+from vsodpipe.errors import DataError, counted, few, use_slashes
+from vsodpipe.io import images
+from vsodpipe.io.text import LIST_SUFFIXES, make_name_key
+from vsodpipe.runtime.progress import Reporter
+
+SAMPLED_SIZES = 8
+"""Images of a folder whose sizes are read to tell still images from frames."""
+MIN_STILL_SIZES = 3
+"""Different sizes among them from which they are still images; a second may be a faulty frame."""
+
+
+@dataclass(frozen=True, slots=True)
+class VideoRows:
+    """A video of a list."""
+
+    place: VideoFiles
+    """Its name and the location of its flow, without frames."""
+    folder: Path
+    """The folder of its frames."""
+    rows: dict[str, Row]
+    """By the name of the frame, in order."""
+    prefix: str | None = None
+    """If other videos share the folder, its name in those of its files; empty for a still image."""
+
+
+@dataclass(frozen=True)
+class FrameList:
+    """The dataset that a list names."""
+
+    name: str
+    root: str
+    """The deepest folder that has all its files."""
+    videos: Sequence[VideoRows]
+
+    @property
+    def has_flow(self) -> bool:
+        """Whether it has a column of flow."""
+        return any(row.flow for video in self.videos for row in video.rows.values())
+
+    def describe_listed(self) -> Dataset:
+        """Return its videos with the files that it names."""
+        videos = []
+        for video in self.videos:
+            frames = tuple(
+                FrameFiles(name, Path(row.img), *(Path(path) if path else None for path in row[1:]))
+                for name, row in video.rows.items()
+            )
+            videos.append(replace(video.place, frames=frames, is_flat=bool(video.prefix)))
+        return Dataset(self.name, Path(self.root), tuple(videos))
+
+    def describe_whole(self) -> Dataset:
+        """Return its videos with all frames of their folders, and no other files.
+
+        This is what gets flow, as that of some frames must not replace that of the video.
+        """
+
+        @lru_cache(maxsize=1)
+        def list_shared(folder: Path) -> dict[str, list[Path]]:
+            return flat.group_by_video(folders.list_images(folder), flat.strip_number)
+
+        videos = []
+        for video in self.videos:
+            files = {name: Path(row.img) for name, row in video.rows.items()}
+            if video.prefix is None:
+                files = _add_unlisted(files, folders.list_images(video.folder))
+            elif video.prefix:
+                files = _add_unlisted(files, list_shared(video.folder).get(video.prefix, []))
+            frames = tuple(FrameFiles(name, img) for name, img in files.items())
+            videos.append(replace(video.place, frames=frames))
+        return Dataset(self.name, Path(self.root), tuple(videos))
+
+
+def _add_unlisted(listed: dict[str, Path], files: Sequence[Path]) -> dict[str, Path]:
+    """Return all frames among `files`; only the `listed` ones if these are no single series."""
+    with suppress(DataError):  # masks may lie between the frames
+        return frame_names.sort_frames({*files, *listed.values()})
+    return listed
+
+
+def is_list(name: str | Path) -> bool:
+    """Return whether `name` is a local file with the suffix of a list."""
+    return Path(name).suffix.lower() in LIST_SUFFIXES and os.path.isfile(name)
+
+
+def read_list(
+    file: Path, data: Path | None, reporter: Reporter, start: Path | None = None
+) -> FrameList:
+    """Return the dataset in the list `file`, which is named after it.
+
+    Relative paths begin at `start`, or else at the folder of the list, a folder above it or the
+    working folder, whichever has the first frame. Cards, including those of the data root `data`,
+    are used if the name matches. Raises DataError for invalid rows and missing files.
+    """
+    roots = [start] if start is not None else [*Path(os.path.abspath(file)).parents, Path.cwd()]
+    rows = read_rows(file, roots, reporter)
+    official = {
+        owner.get_dataset_name(split).lower(): (owner.get_dataset_name(split), owner.kind)
+        for owner in card.load_cards(data).values()
+        for split in owner.splits
+    }
+    name, kind = official.get(file.stem.lower(), (file.stem, ""))
+    videos = group_rows(file, rows, reporter, are_stills=kind == "image")
+    return FrameList(name, _find_common_folder(file, rows), videos)
+
+
+def read_whole_videos(file: Path, data: Path, reporter: Reporter) -> Dataset:
+    """Return the videos of a list for computing their flow; see `FrameList.describe_whole`."""
+    listed = read_list(file, data, reporter)
+    whole = listed.describe_whole()
+    unlisted = sum(len(v.frames) for v in whole.videos) - sum(len(v.rows) for v in listed.videos)
+    if unlisted:
+        reporter.say(
+            f"note: {file}: flow leads to the next frame of a video, and is also computed for "
+            f"{counted(unlisted, 'frame')} that the list leaves out"
+        )
+    for video in listed.videos:
+        flow = next((row.flow for row in video.rows.values() if row.flow), None)
+        if flow and Path(flow).parent != video.place.flow_folder:
+            reporter.warn(
+                f"{file}: names other flow, such as {flow}. For the new flow, remove that column."
+            )
+            break
+    return whole
+
+
+def _find_common_folder(file: Path, rows: Sequence[Row]) -> str:
+    try:
+        common = os.path.commonpath({os.path.dirname(path) for row in rows for path in row if path})
+    except ValueError as error:
+        raise DataError(f"{file}: its files are on several drives. Move them to one.") from error
+    return use_slashes(common)
+
+
+def group_rows(
+    file: Path, rows: Sequence[Row], reporter: Reporter, *, are_stills: bool = False
+) -> list[VideoRows]:
+    """Return the videos of the `rows` of the list `file`, in the order in which they appear.
+
+    Raises DataError for a frame that is listed twice.
+    """
+    by_folder: dict[str, list[Row]] = {}
+    for row in rows:
+        by_folder.setdefault(os.path.dirname(row.img), []).append(row)
+    find_layout = cache(catalogue.layout_of)
+    videos: list[VideoRows] = []
+    unequal = []
+    for path, own in by_folder.items():
+        folder = Path(path)
+        by_name = _name_rows(file, own)
+        if are_stills or catalogue.is_of_pictures(folder.parent, folder.parent.name):
+            videos += _list_stills(folder, by_name)
+            continue
+        inside = list(_find_in_folder(folder, by_name, file.stem, find_layout))
+        if _has_many_sizes(max(inside, key=lambda video: len(video.rows))):
+            unequal.append(path)
+            inside = _list_stills(folder, by_name)
+        videos += inside
+    if unequal:
+        reporter.say(
+            f"note: {file}: read as still images, as their sizes differ: {few(unequal, 3)}"
+        )
+    positions = {row.img: position for position, row in enumerate(rows)}
+    videos.sort(key=lambda video: min(positions[row.img] for row in video.rows.values()))
+    return _name_videos(file, videos, reporter)
+
+
+def _name_rows(file: Path, rows: Sequence[Row]) -> dict[str, Row]:
+    names = [os.path.splitext(os.path.basename(row.img))[0] for row in rows]
+    ((name, count),) = Counter(names).most_common(1)
+    if count > 1:
+        raise DataError(f"{file}: name {name!r} appears {count} times in a video. Fix its rows.")
+    return dict(zip(names, rows, strict=True))
+
+
+def _sort_rows(rows: Mapping[str, Row]) -> dict[str, Row]:
+    """Return the rows of a video sorted by number, or by name without numbers."""
+    names = list(frame_names.parse_frame_numbers(rows))
+    if len(names) < len(rows):
+        names = sorted(rows, key=images.natural_key)
+    return {name: rows[name] for name in names}
+
+
+def _list_stills(folder: Path, rows: Mapping[str, Row]) -> list[VideoRows]:
+    flow = folder.with_name("FLOW") if folder.name == "RGB" else folders.name_flow_beside(folder)
+    return [VideoRows(VideoFiles(n, flow, n), folder, {n: row}, "") for n, row in rows.items()]
+
+
+def _has_many_sizes(video: VideoRows) -> bool:
+    with suppress(DataError):  # reported where its pixels are needed
+        sample = images.spaced(list(video.rows.values()), SAMPLED_SIZES)
+        return len({images.image_size(Path(row.img)) for row in sample}) >= MIN_STILL_SIZES
+    return False
+
+
+def _find_in_folder(
+    folder: Path,
+    rows: Mapping[str, Row],
+    dataset: str,
+    find_layout: Callable[[Path], VideoLayout | None],
+) -> Iterator[VideoRows]:
+    """Yield the videos of the `rows` whose frames are in `folder`."""
+    if all(map(flat.strip_number, rows)):
+        by_video = flat.group_by_video((Path(row.img) for row in rows.values()), flat.strip_number)
+        is_flat = (
+            folders.guess_kind(folder) == "img" and flat.find_frame_folder(folder.parent) == folder
+        )
+        is_dataset = len(by_video) > 1 and folder.parent.name.lower() == dataset.lower()
+        has_several = flat.are_frames(by_video) and flat.are_several_videos(by_video)
+        if is_flat or is_dataset or has_several:
+            beside = folders.name_flow_beside(folder)
+            flow = flat.find_flow_folder(folder.parent) if is_flat else beside
+            for name, files in by_video.items():
+                own = _sort_rows({file.stem: rows[file.stem] for file in files})
+                yield VideoRows(VideoFiles(name, flow, name, is_flat=is_flat), folder, own, name)
+            return
+    yield VideoRows(locate_video(folder, find_layout), folder, _sort_rows(rows))
+
+
+def _name_videos(file: Path, videos: Sequence[VideoRows], reporter: Reporter) -> list[VideoRows]:
+    """Return `videos` with unique names."""
+    own_names = Counter(video.place.name for video in videos)
+    parents = Counter(video.folder.parent.name for video in videos)
+    places = []
+    for video in videos:
+        folder = video.folder
+        if video.prefix is not None:
+            places.append(folder / video.place.name)
+            continue
+        is_inside_video = folder.name != video.place.name
+        if not video.place.flow_inner and folder.parent.name and parents[folder.parent.name] == 1:
+            # VIDEO/left/00000.jpg, if other videos have that folder too, or the masks are beside it
+            masks = (Path(row.gt).parent for row in video.rows.values() if row.gt)
+            mask_folder = next(masks, folder)
+            is_beside = mask_folder != folder and mask_folder.parent == folder.parent
+            is_inside_video |= is_beside or own_names[folder.name] > 1
+        places.append(folder.parent if is_inside_video else folder)
+    plain = [make_name_key(place.name) for place in places]
+    names = folders.make_unique_names(plain, places)
+    renamed = {new: v for v, old, new in zip(videos, plain, names, strict=True) if old != new}
+    for video in renamed.values():
+        # the flow of a flat folder is recorded under the name of its video
+        if video.place.is_flat or len(set(names)) < len(names):
+            raise DataError(
+                f"{file}: two videos are called {video.place.name}, one of them in {video.folder}. "
+                "Use two lists."
+            )
+    if renamed:
+        reporter.say(f"note: {file}: videos of the same name are called {few(list(renamed))}")
+    return [replace(v, place=replace(v.place, name=n)) for v, n in zip(videos, names, strict=True)]
