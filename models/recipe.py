@@ -82,6 +82,9 @@ class Data:
     """Dataset -> temporal strides within a clip; one is sampled per clip (default: 1)."""
     anchor_stride: dict[str, int] = field(default_factory=dict)
     """Dataset -> stride between the anchor frames of clips (default: 1)."""
+    clips_per_video: int = 0
+    """Samples of each video per epoch, evenly spaced from a random start; 0: one for each anchor
+    frame."""
     balanced: dict[str, str] = field(default_factory=dict)
     """Dataset -> other dataset: use at most as many samples per epoch as the other one has,
     resampled each epoch."""
@@ -110,7 +113,9 @@ class Data:
 
     def __post_init__(self) -> None:
         positive(self, "clip")
-        _check_not_negative(self, "references", "predict_frames", "window", "repeat_after")
+        _check_not_negative(
+            self, "references", "predict_frames", "window", "repeat_after", "clips_per_video"
+        )
         for key in self.aux_inputs:
             if key not in ("depth", "flow", "thermal") or key in self.inputs:
                 raise UsageError(

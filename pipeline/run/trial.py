@@ -182,6 +182,7 @@ def _count_steps(stage: Stage, datasets: Sequence[Dataset]) -> int:
         stride = stage.data.anchor_stride.get(dataset.name, 1)
         for video in dataset.videos:
             anchors = sum(frame.gt is not None or not stage.data.labels for frame in video.frames)
-            samples += math.ceil(anchors / stride)
+            draws = stage.data.clips_per_video if anchors and len(video.frames) > 1 else 0
+            samples += draws or math.ceil(anchors / stride)
     batches = max(1, samples // stage.batch)
     return stage.epochs * min(batches, stage.steps_per_epoch or batches)

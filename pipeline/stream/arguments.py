@@ -1,8 +1,10 @@
 """Checking the arguments of VideoDataset and VideoLoader. Invalid ones raise UsageError."""
 
 import logging
-from collections.abc import Sequence
+import multiprocessing
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from multiprocessing.context import BaseContext
 from numbers import Integral
 from typing import Any
 
@@ -27,6 +29,41 @@ _FORM_OF_WORD: dict[str, FlowForm] = {
     "raw": "vectors",
 }
 """The words of `pack --flow`, and the form of the key `flow` for each."""
+_SAMPLING = (
+    "Use shuffle, clips_per_video or the weights of a manifest; ranks get their share by "
+    "themselves. For another order, use torch's DataLoader."
+)
+_PINNING = "Remove it: with a GPU, images are always in pinned memory."
+_INSTEAD_OF = {
+    "sampler": _SAMPLING,
+    "batch_sampler": _SAMPLING,
+    "collate_fn": "Use VideoDataset(as_tuple=...) or its transform, or torch's DataLoader.",
+    "pin_memory": _PINNING,
+    "pin_memory_device": _PINNING,
+    "persistent_workers": "Remove it: workers always last across epochs.",
+    "prefetch_factor": "Raise num_workers or threads; each works two batches ahead.",
+    "worker_init_fn": "Use seed, which seeds torch, numpy and random for every sample.",
+    "generator": "Use seed.",
+    "timeout": "Remove it: a worker that dies raises an error.",
+    "in_order": "Remove it: batches always come in order.",
+}
+"""The arguments of torch's DataLoader that VideoLoader lacks, and what to do."""
+
+
+def refuse_loader_arguments(names: Iterable[str]) -> None:
+    """Raise UsageError for an argument that only DataLoader has, and TypeError for any other."""
+    for name in names:
+        if name not in _INSTEAD_OF:
+            raise TypeError(f"VideoLoader() got an unexpected keyword argument {name!r}")
+        raise UsageError(f"{name}: VideoLoader has no such argument. {_INSTEAD_OF[name]}")
+
+
+def check_workers(count: int, context: object) -> None:
+    """Check `num_workers` and `multiprocessing_context`."""
+    check_whole("num_workers", count, 0)
+    methods = multiprocessing.get_all_start_methods()
+    if not (context is None or isinstance(context, BaseContext) or context in methods):
+        raise UsageError(f"multiprocessing_context: expected one of {methods}, got {context!r}.")
 
 
 def check_flag(name: str, value: object) -> None:

@@ -9,22 +9,18 @@ from typing import Any, NamedTuple
 import numpy as np
 import torch
 from numpy.typing import NDArray
-from torch.utils.data import get_worker_info
 
 from vsodpipe.models.recipe import Augment, Data
-from vsodpipe.store.reader import Store
 from vsodpipe.stream import transforms
 from vsodpipe.stream.augmentation import augment
 from vsodpipe.stream.buffers import Buffers
 from vsodpipe.stream.readers import (
     Allocator,
+    Clip,
     Reader,
     Sample,
-    compose_stored_flow,
     describe_array,
     is_zero_flow,
-    load_clip,
-    read_stored,
     to_tensors,
 )
 from vsodpipe.stream.sampling import LazyGenerator
@@ -56,10 +52,7 @@ class _VideoInfo(NamedTuple):
     name: str
     frames: Sequence[str]
     native: tuple[int, int]
-    stored: tuple[int, int] | None
-    """Stored (height, width), None if read from files."""
-    start: int
-    """Number of its first frame in the store."""
+    stored: tuple[int, int]
 
 
 class _ClipPlan(NamedTuple):
@@ -73,6 +66,11 @@ class _ClipPlan(NamedTuple):
     """One for all frames, or one per frame."""
     step: int
     """Distance between the frames of a clip; 1 for references."""
+
+    @property
+    def clip(self) -> Clip:
+        """The frames, as a reader takes them."""
+        return self.video.number, self.frames
 
 
 class BatchBuilder:
@@ -105,7 +103,6 @@ class BatchBuilder:
         self._zero_keys = [_find_zero_keys(reader, data) for reader in readers]
         self._videos = [_describe_videos(reader) for reader in readers]
         self._buffers = Buffers()
-        self._pin = torch.cuda.is_available()  # a slow call, so only once
 
     def build(self, picks: list[SampleFrames], size: tuple[int, int] | None = None) -> Sample:
         """Return the samples as one batch: tensors (B, ...), and lists of keys and sizes.
@@ -119,10 +116,12 @@ class BatchBuilder:
         gt = ("gt",) if data.labels else ()
         keys = tuple(dict.fromkeys(("img", *inputs, *data.aux_inputs, *gt)))
         size = size or (data.size[0], data.size[1])
-        raw = self._read_arrays(picks, [pick.frames for pick in picks], keys, size)
+        plans = [self._plan_clip(place, pick) for place, pick in enumerate(picks)]
+        raw = self._read_arrays(picks, plans, keys, size)
         if data.references:
             keys = tuple(k for k in keys if k in ("img", "flow"))
-            references = self._read_arrays(picks, [pick.references for pick in picks], keys, size)
+            plans = [self._plan_references(place, pick) for place, pick in enumerate(picks)]
+            references = self._read_arrays(picks, plans, keys, size)
             raw |= {f"ref_{key}": value for key, value in references.items()}
         raw["valid"] = np.array([pick.valid for pick in picks], np.bool_)
         batch: Sample = {key: self._to_tensor(key, array) for key, array in raw.items()}
@@ -146,7 +145,7 @@ class BatchBuilder:
     def _read_arrays(
         self,
         picks: list[SampleFrames],
-        frames: list[tuple[int, ...]],
+        plans: list[_ClipPlan],
         keys: tuple[str, ...],
         size: tuple[int, int],
     ) -> dict[str, NDArray[Any]]:
@@ -154,29 +153,18 @@ class BatchBuilder:
 
         Images are uint8 (B, T, H, W, C), flow vectors float32 (B, T, 2, H, W).
         """
-        clip_length = len(frames[0])
+        clip_length = len(plans[0].frames)
         arrays = {key: self._allocate_array(key, (len(picks), clip_length, *size)) for key in keys}
-        plans = [
-            self._plan_clip(place, pick, numbers)
-            for place, (pick, numbers) in enumerate(zip(picks, frames, strict=True))
-        ]
         # clips of one dataset and stored size are read together
-        parts: dict[tuple[int, tuple[int, int] | None], list[_ClipPlan]] = {}
+        parts: dict[tuple[int, tuple[int, int]], list[_ClipPlan]] = {}
         for pick, plan in zip(picks, plans, strict=True):
             parts.setdefault((pick.reader, plan.video.stored), []).append(plan)
         for (number, stored), part in parts.items():
             reader = self._readers[number]
             zero_keys = self._zero_keys[number]
             out = {key: array for key, array in arrays.items() if key not in zero_keys}
-            if isinstance(reader, Store):
-                self._read_from_store(reader, stored == size, part, out)
-                continue
-            for plan in part:
-                video = plan.video.number
-                loaded = load_clip(
-                    reader, video, plan.frames, tuple(out), self._data.flow, soft=self._soft
-                )
-                self._augment_into_batch(plan, loaded, out)
+            for group in [part] if reader.reads_in_bulk else [[plan] for plan in part]:
+                self._read_clips(reader, stored == size, group, out)
         if self._data.features:
             arrays["features"] = self._read_features(picks, plans)
         if "gt" in keys and self._record_flips:
@@ -190,28 +178,33 @@ class BatchBuilder:
         """Return the cached features (B, T, C, h, w) of the samples, flipped with their frames."""
         clips = []
         for pick, plan in zip(picks, plans, strict=True):
-            store = self._readers[pick.reader]
-            assert isinstance(store, Store) and store.features is not None
-            features = np.empty((len(plan.frames), *store.features.layout.shape), np.float16)
-            store.features.read_into([plan.video.start + frame for frame in plan.frames], features)
+            features = self._readers[pick.reader].read_features(plan.clip)
             # references have a flip each, the frames of a clip share one
             flips = np.broadcast_to([change.flip for change in plan.changes], len(features))
             features[flips] = features[flips][..., ::-1]
             clips.append(features)
         return np.stack(clips)
 
-    def _plan_clip(self, place: int, pick: SampleFrames, frames: tuple[int, ...]) -> _ClipPlan:
-        """Sample the augmentation: one for all frames of a clip, but one for each reference."""
-        count = 1 if frames is pick.frames else len(frames)
-        changes = [transforms.NO_CHANGE]
-        if self._is_augmented:
-            changes = [transforms.sample_change(self._augment, pick.rng()) for _ in range(count)]
-        step = frames[1] - frames[0] if frames is pick.frames and len(frames) > 1 else 1
-        return _ClipPlan(place, self._videos[pick.reader][pick.video], frames, changes, step)
+    def _plan_clip(self, place: int, pick: SampleFrames) -> _ClipPlan:
+        """Plan the clip of a sample, with one augmentation for all frames."""
+        frames = pick.frames
+        step = frames[1] - frames[0] if len(frames) > 1 else 1
+        video = self._videos[pick.reader][pick.video]
+        return _ClipPlan(place, video, frames, self._sample_changes(pick, 1), step)
 
-    def _read_from_store(
+    def _plan_references(self, place: int, pick: SampleFrames) -> _ClipPlan:
+        """Plan the reference frames of a sample, with an augmentation for each."""
+        changes = self._sample_changes(pick, len(pick.references))
+        return _ClipPlan(place, self._videos[pick.reader][pick.video], pick.references, changes, 1)
+
+    def _sample_changes(self, pick: SampleFrames, count: int) -> list[transforms.Change]:
+        if not self._is_augmented:
+            return [transforms.NO_CHANGE]
+        return [transforms.sample_change(self._augment, pick.rng()) for _ in range(count)]
+
+    def _read_clips(
         self,
-        store: Store,
+        reader: Reader,
         has_output_size: bool,
         plans: list[_ClipPlan],
         out: dict[str, NDArray[Any]],
@@ -222,19 +215,20 @@ class BatchBuilder:
         """
         data = self._data
         arrays = out
-        take: Allocator = self._take_buffer
+        take: Allocator = self._buffers.take
         if not has_output_size or len(plans) < len(out["img"]):
             # shapes vary, so buffers are not reused
-            shape = (len(plans), len(plans[0].frames), *store.stored_size(plans[0].video.start))
+            shape = (len(plans), len(plans[0].frames), *plans[0].video.stored)
             take = np.empty
             arrays = {key: np.empty(*describe_array(key, data.flow, shape)) for key in out}
-        rows = np.array([plan.video.start + frame for plan in plans for frame in plan.frames])
         flat = {key: array.reshape(-1, *array.shape[2:]) for key, array in arrays.items()}
-        read_stored(store, rows, flat, data.flow, soft=self._soft, take=take)
+        reader.read_clips(
+            [plan.clip for plan in plans], flat, data.flow, soft=self._soft, take=take
+        )
         if self._compose_flow and "flow" in arrays:
             for plan, flow in zip(plans, arrays["flow"], strict=True):
                 if plan.step > 1:
-                    compose_stored_flow(store, plan.video.number, plan.frames, plan.step, flow)
+                    reader.compose_flow(plan.clip, plan.step, flow)
         if arrays is out and not self._is_augmented:
             return
         for number, plan in enumerate(plans):
@@ -285,7 +279,7 @@ class BatchBuilder:
         if array.dtype != np.uint8:
             return tensor
         if not data.uint8:
-            floats = torch.from_numpy(self._take_buffer(array.shape, np.float32, is_output=True))
+            floats = torch.from_numpy(self._buffers.take_output(array.shape, np.float32))
             # frame by frame, to stay in the CPU cache
             for image, out in zip(tensor.flatten(0, -4), floats.flatten(0, -4), strict=True):
                 transforms.write_floats(key, image, out, data)
@@ -296,14 +290,8 @@ class BatchBuilder:
         data = self._data
         shape, dtype = describe_array(key, data.flow, frames)
         # uint8 images that will be converted to float are not output
-        return self._take_buffer(shape, dtype, data.uint8 or dtype == np.float32)
-
-    def _take_buffer(
-        self, shape: tuple[int, ...], dtype: Any, is_output: bool = False
-    ) -> NDArray[Any]:
-        # in a worker process, the parent does the pinning
-        pinned = is_output and self._pin and get_worker_info() is None
-        return self._buffers.take(shape, dtype, pinned)
+        is_output = data.uint8 or dtype == np.float32
+        return (self._buffers.take_output if is_output else self._buffers.take)(shape, dtype)
 
 
 def _flip_frames(clip: dict[str, NDArray[Any]], changes: list[transforms.Change]) -> None:
@@ -324,19 +312,14 @@ def _find_zero_keys(reader: Reader, data: Data) -> set[str]:
 
 
 def _describe_videos(reader: Reader) -> list[_VideoInfo]:
-    videos = []
-    names = reader.slice_names if isinstance(reader, Store) else reader.frames
-    for number, name in enumerate(reader.videos):
-        start = int(reader.offsets[number]) if isinstance(reader, Store) else 0
-        stored = reader.stored_size(start) if isinstance(reader, Store) else None
-        video = _VideoInfo(
+    return [
+        _VideoInfo(
             dataset=reader.dataset,
             number=number,
             name=name,
-            frames=names(number),
+            frames=reader.frames(number),
             native=reader.size(number),
-            stored=stored,
-            start=start,
+            stored=reader.stored_size(number),
         )
-        videos.append(video)
-    return videos
+        for number, name in enumerate(reader.videos)
+    ]

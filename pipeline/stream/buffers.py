@@ -2,15 +2,18 @@
 
 import math
 import mmap
+import os
 import sys
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
+from functools import cached_property
 from typing import Any, Self, TypeVar
 
 import numpy as np
 import torch
 from numpy.typing import NDArray
+from torch.utils.data import get_worker_info
 
 from vsodpipe.runtime.background import map_ahead
 from vsodpipe.runtime.devices import torch_thread_pool
@@ -35,17 +38,31 @@ class Buffers:
     """
 
     def __init__(self) -> None:
+        self._reset()
+
+    def _reset(self) -> None:
+        self._process = os.getpid()
         self._lock = threading.Lock()
         self._held: dict[tuple[tuple[int, ...], np.dtype[Any]], list[NDArray[Any]]] = {}
 
     def __reduce__(self) -> tuple[type[Self], tuple[()]]:
         return type(self), ()
 
+    @cached_property
+    def _has_gpu(self) -> bool:
+        return torch.cuda.is_available()  # a slow call
+
+    def take_output(self, shape: tuple[int, ...], kind: Any) -> NDArray[Any]:
+        """Return an array that goes to the network: pinned with a GPU, except in a worker."""
+        return self.take(shape, kind, get_worker_info() is None and self._has_gpu)
+
     def take(self, shape: tuple[int, ...], kind: Any, pinned: bool = False) -> NDArray[Any]:
         """Return an uninitialised array of `shape` and dtype `kind`, page-locked if `pinned`."""
         dtype = np.dtype(kind)
         if pinned:
             return _allocate(shape, dtype, pinned)
+        if self._process != os.getpid():  # a thread may have held the lock during the fork
+            self._reset()
         with self._lock:
             arrays = self._held.pop((shape, dtype), [])
             self._held[shape, dtype] = arrays  # the most recently used shape comes last

@@ -10,31 +10,30 @@ Shapes: B samples of a batch, T frames of a clip, H W rows and columns.
 """
 
 import operator
-from collections.abc import Container, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
+from functools import partial
 from typing import Any, Literal, Self
 
+import cv2
 import numpy as np
 import torch
 from numpy.typing import NDArray
-from torch.utils.data import Dataset
+from torch.utils.data import Dataset, get_worker_info
 
-from vsodpipe import models
-from vsodpipe.errors import UsageError, counted, few, unknown
-from vsodpipe.models.recipe import Data, Stage, override
-from vsodpipe.models.recipe_toml import list_assignments
-from vsodpipe.pack.settings import PackSettings
+from vsodpipe.errors import counted, few
+from vsodpipe.models.recipe import Data
 from vsodpipe.store.reader import Store
-from vsodpipe.stream import arguments, lanes, packed, selection, sources
+from vsodpipe.stream import arguments, lanes, selection
 from vsodpipe.stream import order as stream_order
 from vsodpipe.stream.batch import BatchBuilder
-from vsodpipe.stream.collate import Batch, Fields, TupleSample, split_batch
+from vsodpipe.stream.collate import Batch, Fields, TupleSample, collate_samples, split_batch
 from vsodpipe.stream.prefetch import create_shard_window
-from vsodpipe.stream.random_state import keep_random_state
-from vsodpipe.stream.readers import Reader, is_zero_flow
+from vsodpipe.stream.random_state import keep_random_state, seed_generators
 from vsodpipe.stream.sample_table import SampleTable, Visit
 from vsodpipe.stream.sources import Place
+from vsodpipe.stream.spec import DatasetSpec, specify_arguments, specify_recipe
 from vsodpipe.stream.user_transform import Transform, TransformRunner
 
 
@@ -44,6 +43,13 @@ class SampleIndex(int):
     visit: Visit
     read_ahead: list[Batch] | None = None
     """The sample, if a thread has read it already."""
+
+    @classmethod
+    def of(cls, visit: Visit) -> Self:
+        """Return the index of a visit."""
+        index = cls(visit.dataset_index)
+        index.visit = visit
+        return index
 
 
 class VideoDataset(Dataset[Any]):
@@ -61,7 +67,8 @@ class VideoDataset(Dataset[Any]):
             data, the name of a dataset in the data root, or a list of these.
         split: train, val, test or the name of a dataset; required if a source has several.
         frames_per_clip: Frames of a clip (T). Each annotated frame starts a clip, and each frame of
-            a dataset without masks; clips that would pass the end of the video are shifted back.
+            a dataset without masks; clips that would pass the end of the video are shifted back,
+            so its last clip comes several times. `VideoLoader(clips_per_video=N)` avoids that.
         step_between_clips: Start a clip only at every n-th of these frames.
         frame_step: Distance between the frames of a clip, reduced for short videos.
         size: The size of the samples, as `pack` takes it: (height, width), 384 for a square,
@@ -74,11 +81,12 @@ class VideoDataset(Dataset[Any]):
             neighbouring frames into both parts.
         transform: A transform of `torchvision.transforms.v2`, or a function, that takes and returns
             a dict of uint8 tensors. Flow has the type `vsodpipe.Flow`. uint8 results become
-            `dtype`. If it picks frames of a clip, `valid` follows. Colour transforms and
-            `v2.Normalize` change only `img`; see `normalize_flow`.
+            `dtype`, and masks keep their values. If it picks frames of a clip, `valid` follows.
+            Colour transforms and `v2.Normalize` change only `img`; see `normalize_flow`.
         dtype: torch.float32, or torch.uint8 for images in 0..255.
         turn_flow: Whether flips and rotations in `transform` adapt the colours of flow images to
-            the new directions. By default they do not, and a warning says so.
+            the new directions. By default they do not, and a warning says so. With True,
+            `Tensor.flip` adapts images and vectors too. Pass False if you adapt the flow yourself.
         compose_flow: With a `frame_step` above 1, whether flow leads to the next frame of the clip.
             By default, vectors are composed from the stored steps; images cannot be, and a warning
             says so. False gives the stored flow.
@@ -101,14 +109,9 @@ class VideoDataset(Dataset[Any]):
     store that no longer matches its files.
     """
 
-    transform: Transform | None
-    _size: tuple[int, int] | None
-    """The size of all samples; None if it depends on the video."""
-    _tuple_names: tuple[str, ...] | None
-
     def __init__(
         self,
-        source: Place | Store | Sequence[Any],
+        source: Place | Store | Sequence[Any] | DatasetSpec,
         split: str | None = None,
         *,
         frames_per_clip: int | None = None,
@@ -126,50 +129,51 @@ class VideoDataset(Dataset[Any]):
         normalize_flow: bool | None = None,
         as_tuple: Sequence[str] | None = None,
     ) -> None:
-        arguments.check_clips(frames_per_clip, step_between_clips, frame_step)
         arguments.check_output(transform, dtype)
-        wanted_size = None if size is None else arguments.parse_size(size)
-        form, adds_vectors = arguments.parse_flow(flow)
-        tuple_names = arguments.parse_tuple(as_tuple, keys)
-        arguments.check_optional_flags(
-            turn_flow=turn_flow, compose_flow=compose_flow, normalize_flow=normalize_flow
-        )
-        arguments.check_flag("weighted", weighted)
-        if keys is None and tuple_names is not None:
-            keys = selection.list_read_keys(tuple_names)
-        readers, chosen_keys = sources.open_with_keys(
-            source, split, keys, "vectors" if adds_vectors else form
-        )
-        adds_vectors = adds_vectors and "flow" in chosen_keys
-        if selection.VECTORS_KEY in (tuple_names or ()) and not adds_vectors:
-            raise UsageError(f"as_tuple: {selection.VECTORS_KEY} needs flow='both'. Add that.")
-        has_flow_images = "flow" in chosen_keys and form == "picture"
-        if has_flow_images and (frames_per_clip or 1) > 1:
-            arguments.check_flow_images(frame_step, compose_flow)
+        arguments.check_optional_flags(turn_flow=turn_flow, normalize_flow=normalize_flow)
+        if isinstance(source, DatasetSpec):
+            spec = source
+        else:
+            spec = specify_arguments(
+                source,
+                split,
+                frames_per_clip=frames_per_clip,
+                step_between_clips=step_between_clips,
+                frame_step=frame_step,
+                size=size,
+                keys=keys,
+                flow=flow,
+                videos=videos,
+                uint8=dtype == torch.uint8,
+                compose_flow=compose_flow,
+                weighted=weighted,
+                as_tuple=as_tuple,
+            )
+        data = spec.stage.data
         if normalize_flow:
+            has_flow_images = "flow" in spec.keys and data.flow == "picture"
             arguments.check_flow_normalisation(transform, has_flow_images)
-        data = _describe_sampling(readers, chosen_keys, frames_per_clip, step_between_clips)
-        data = replace(data, flow=form, uint8=dtype == torch.uint8)
-        self._set_up(
-            readers,
-            Stage(name="dataset", network=None, data=data),
-            sources.read_weights(readers) if weighted and len(readers) > 1 else None,
-            selection.exclude_videos(readers, videos),
-            frame_step=frame_step,
-        )
-        self.keys = chosen_keys
+        self._spec = spec
+        self.readers = tuple(spec.readers)
+        self.keys = spec.keys
+        """The keys of img, flow, gt, depth and thermal that samples have."""
         self.transform = transform
+        self.dtype = torch.uint8 if data.uint8 else torch.float32
+        self._table = SampleTable(spec.readers, data, spec.held_out, spec.frame_step)
+        self.videos = self._table.videos
+        """Names of the videos, as DATASET/VIDEO."""
+        self.anchors: NDArray[np.int64] = self._table.anchors
+        """(reader, video, frame) of each sample."""
+        self._weights = self._balance_weights(self._table.counts)
+        self._length = stream_order.count_samples(self._table.counts, self._weights)
+        self.shard_window = create_shard_window(spec.readers, self.anchors, data)
+        """The shards that are shuffled together; None if all samples are."""
+        self._builders: dict[tuple[bool, bool], BatchBuilder] = {}
         self._runner = TransformRunner(
-            clips=frames_per_clip is not None, turn_flow=turn_flow, normalize_flow=normalize_flow
+            clips=data.sample != "frame", turn_flow=turn_flow, normalize_flow=normalize_flow
         )
-        self._fastest_readers = tuple(packed.choose_fastest(r, chosen_keys) for r in readers)
-        self._adds_vectors = adds_vectors
-        self._tuple_names = tuple_names
-        self._size = None
-        if size is not None:
-            self._set_size(PackSettings(size=wanted_size))
-        self._compose_flow = compose_flow is None or bool(compose_flow)
-        self._table.warn_of_unused_videos()
+        if spec.warns_of_unused_videos:
+            self._table.warn_of_unused_videos()
 
     @classmethod
     def from_recipe(
@@ -196,82 +200,16 @@ class VideoDataset(Dataset[Any]):
             settings: Changes of the recipe as for `--set`, such as {"data.size": (192, 320)}.
             videos: As for the constructor.
         """
-        stages = models.stages(model)
-        if stage is not None and stage not in stages:
-            raise unknown("stage", stage, stages)
-        recipe = override(stages[stage or next(iter(stages))], list_assignments(settings))
-        recipe = replace(recipe, data=replace(recipe.data, features=False))
-        data = recipe.data
-        readers = sources.open_readers(source, split)
-        for reader in readers:
-            needed = [key for key in selection.KEYS if key in data.inputs or key == "img"]
-            needed = [key for key in needed if not is_zero_flow(key, reader, data)]
-            selection.choose_keys([reader], needed, data.flow)
-        sources.check_current(readers, with_flow=True)
-        dataset = cls.__new__(cls)
-        held_out = selection.exclude_videos(readers, videos)
-        dataset._set_up(readers, recipe, sources.read_weights(readers), held_out)
-        dataset._table.warn_of_unused_videos()
-        return dataset
-
-    def _set_up(
-        self,
-        readers: Sequence[Reader],
-        stage: Stage,
-        weights: Sequence[float] | None,
-        held_out: Container[tuple[str, str]],
-        *,
-        frame_step: int | None = None,
-    ) -> None:
-        """Initialise the dataset, for all constructors. See `SampleTable` for the arguments."""
-        data = stage.data
-        self.readers = tuple(readers)
-        self.keys = tuple(dict.fromkeys((*data.inputs, *(("gt",) if data.labels else ()))))
-        """The keys of img, flow, gt, depth and thermal that samples have."""
-        self.transform = None
-        self.dtype = torch.uint8 if data.uint8 else torch.float32
-        self._stage = stage
-        self._size = (data.size[0], data.size[1])
-        self._compose_flow = True
-        self._table = SampleTable(readers, data, held_out, frame_step)
-        self.videos = self._table.videos
-        """Names of the videos, as DATASET/VIDEO."""
-        self.anchors: NDArray[np.int64] = self._table.anchors
-        """(reader, video, frame) of each sample."""
-        names = [reader.dataset for reader in readers]
-        weights = weights or [1.0] * len(readers)
-        self._weights = stream_order.balance_weights(
-            names, self._table.counts, weights, data.balanced
-        )
-        self._length = stream_order.count_samples(self._table.counts, self._weights)
-        self.shard_window = create_shard_window(readers, self.anchors, data)
-        """The shards that are shuffled together; None if all samples are."""
-        self._fastest_readers = self.readers
-        """The same frames as `readers`, from a store where that gives the same samples."""
-        self._builders: dict[tuple[bool, bool], BatchBuilder] = {}
-        self._runner = TransformRunner(clips=data.sample != "frame")
-        self._adds_vectors = False
-        self._tuple_names = None
-        self._sizes: list[list[tuple[int, int]]] | None = None
-        """The size of the samples of each video of each reader, if one was asked for."""
-
-    def _set_size(self, settings: PackSettings) -> None:
-        """Give the samples of each video the size at which `pack` would store it."""
-        self._sizes = [
-            [settings.choose_size(reader.size(video)) for video in range(len(reader.videos))]
-            for reader in self.readers
-        ]
-        distinct = {size for sizes in self._sizes for size in sizes}
-        self._size = distinct.pop() if len(distinct) == 1 else None
+        return cls(specify_recipe(model, source, split, stage, settings, videos))
 
     def __repr__(self) -> str:
-        data = self._stage.data
+        data = self._spec.stage.data
         if data.sample == "frame":
             samples = counted(len(self), "frame")
         else:
             samples = f"{counted(len(self), 'clip')} of {counted(data.clip, 'frame')}"
         names = few([reader.dataset for reader in self.readers], 3)
-        size = "" if self._size is None else f" at {self._size[0]}x{self._size[1]}"
+        size = "" if self._spec.size is None else f" at {self._spec.size[0]}x{self._spec.size[1]}"
         return (
             f"<{type(self).__name__} {names}: {samples} from {counted(len(self.videos), 'video')}, "
             f"with {', '.join(self.keys)}{size}>"
@@ -299,10 +237,10 @@ class VideoDataset(Dataset[Any]):
 
     def describe_samples(self) -> tuple[Data, tuple[int, int] | None]:
         """Return how its samples are taken, in the terms of a recipe, and their size, if set."""
-        data = self._stage.data
+        data = self._spec.stage.data
         if step := self._table.frame_step:
             data = replace(data, frame_steps={reader.dataset: (step,) for reader in self.readers})
-        return data, self._size
+        return data, self._spec.size
 
     def overrides(self, method: str) -> bool:
         """Return whether a subclass has its own version of `method`."""
@@ -313,8 +251,10 @@ class VideoDataset(Dataset[Any]):
 
         They are one batch, or one batch each if their sizes differ. This method is thread-safe.
         """
+        if get_worker_info() is not None:
+            cv2.setNumThreads(0)  # with 1, it would wait for threads that a fork has left behind
         visits = [self._resolve_index(index) for index in indices]
-        sizes = [self._size or self._choose_size(visit.anchor) for visit in visits]
+        sizes = [self._spec.size or self._choose_size(visit.anchor) for visit in visits]
         if len(set(sizes)) == 1:
             return [self._read_batch(visits, sizes[0])]
         return [self._read_batch([visit], size) for visit, size in zip(visits, sizes, strict=True)]
@@ -333,13 +273,43 @@ class VideoDataset(Dataset[Any]):
                 run = self._runner.run
                 batches = [run(self.transform, batch, self.dtype, remaining) for batch in batches]
         samples = [sample for batch in batches for sample in split_batch(batch)]
-        if self._tuple_names is None:
+        if self._spec.tuple_names is None:
             return samples
-        return [TupleSample.pick(sample, self._tuple_names) for sample in samples]
+        return [TupleSample.pick(sample, self._spec.tuple_names) for sample in samples]
+
+    def begin_batch(self, visits: Sequence[Visit]) -> Callable[[], Any]:
+        """Read the samples of `visits`; return a function that transforms them into their batch.
+
+        Reading is thread-safe. The function is not, as it seeds the global random generators.
+        """
+        if self.overrides("__len__"):  # the subclass knows what its indices mean
+            load = partial(self._call_subclass, [visit.dataset_index for visit in visits])
+        elif self.overrides("__getitems__"):
+            load = partial(self._call_subclass, [*map(SampleIndex.of, visits)])
+        elif self.overrides("__getitem__"):
+            indices = [*map(SampleIndex.of, visits)]
+            for index in indices:
+                index.read_ahead = self.read([index])
+            load = partial(self._call_subclass, indices)
+        else:
+            load = partial(self.finish, self.read([*map(SampleIndex.of, visits)]))
+        return lambda: _collate_visits(load([visit.seed for visit in visits]), visits)
+
+    def _call_subclass(self, indices: Sequence[int], seeds: Sequence[Sequence[int]]) -> list[Any]:
+        """Return the samples from the methods of a subclass, with seeded global generators."""
+        with keep_random_state():
+            if self.overrides("__getitems__"):
+                seed_generators(seeds[0])
+                return self.__getitems__(indices)
+            samples = []
+            for index, seed in zip(indices, seeds, strict=True):
+                seed_generators(seed)
+                samples += self.__getitems__([index])
+            return samples
 
     def digest(self) -> str:
         """Return a hash of the frames in all samples, and of what else decides their order."""
-        data = self._stage.data
+        data = self._spec.stage.data
         description: tuple[Any, ...] = (
             self.videos,
             None if data.sample == "frame" else data.clip,
@@ -349,25 +319,62 @@ class VideoDataset(Dataset[Any]):
             description += (self._weights, self.shard_window and self.shard_window.size)
         return self._table.hash_anchors(description)
 
+    def count_samples(self, clips_per_video: int = 0) -> int:
+        """Return the samples per epoch with so many clips of each video; 0 takes all."""
+        if not clips_per_video:
+            return len(self)
+        counts = self._count_draws(clips_per_video)
+        return stream_order.count_samples(counts, self._balance_weights(counts))
+
+    def _count_draws(self, clips_per_video: int) -> list[int]:
+        """Return the samples of each dataset with so many clips of each video."""
+        draws = self._table.count_draws(clips_per_video)
+        counts = np.bincount(self._table.distinct_clips.readers, draws, len(self.readers))
+        return [int(count) for count in counts]
+
+    def _balance_weights(self, counts: Sequence[int]) -> list[float]:
+        names = [reader.dataset for reader in self.readers]
+        weights = self._spec.weights or [1.0] * len(names)
+        return stream_order.balance_weights(names, counts, weights, self._spec.stage.data.balanced)
+
     def plan_epoch(
-        self, seed: int, epoch: int, *, shuffle: bool = True, batch: int = 0
+        self,
+        seed: int,
+        epoch: int,
+        *,
+        shuffle: bool = True,
+        batch: int = 0,
+        clips_per_video: int = 0,
     ) -> stream_order.EpochPlan:
         """Return the indices of `epoch` in the order that `seed` gives, and their `anchors`.
 
         With the size of a `batch` over all ranks, each part of a batch has shards of its own.
+        `clips_per_video` is that of `VideoLoader`; 0 takes all samples.
         """
-        data = self._stage.data
-        return stream_order.plan_epoch(
-            self._table.counts,
-            self._weights,
-            seed,
-            epoch,
+        data = self._spec.stage.data
+        window = self.shard_window
+        plan = partial(
+            stream_order.plan_epoch,
+            seed=seed,
+            epoch=epoch,
             shuffle=shuffle,
-            blocks=None if self.shard_window is None else self.shard_window.blocks,
-            window=0 if self.shard_window is None else self.shard_window.size,
+            window=0 if window is None else window.size,
             batch=batch,
             run=lanes.CLIP_RUN if data.clip > 1 or data.references else 1,
         )
+        table = self._table
+        if not clips_per_video:
+            return plan(table.counts, self._weights, blocks=window.blocks if window else None)
+        clips = table.distinct_clips
+        # a child, whose numbers are independent of those of the order and of the visits
+        rng = np.random.default_rng([seed, epoch]).spawn(1)[0] if shuffle else None
+        draws = table.count_draws(clips_per_video)
+        drawn = stream_order.draw_per_video(clips.anchors, clips.lengths, draws, rng)
+        counts = self._count_draws(clips_per_video)
+        blocks = window.blocks[drawn] if window else None
+        samples = drawn[plan(counts, self._balance_weights(counts), blocks=blocks).samples]
+        indices = stream_order.find_indices(table.counts, self._weights, samples)
+        return stream_order.EpochPlan(indices, samples)
 
     def _resolve_index(self, index: int) -> Visit:
         """Return the sample of an index. A plain index is seeded from torch's global generator."""
@@ -384,10 +391,10 @@ class VideoDataset(Dataset[Any]):
 
     def _choose_size(self, anchor: int) -> tuple[int, int]:
         """Return the size of a sample where it depends on its video."""
-        if self._sizes is None:
+        if self._spec.sizes is None:
             return self._table.read_size(anchor)
         number, video, _ = self.anchors[anchor]
-        return self._sizes[int(number)][int(video)]
+        return self._spec.sizes[int(number)][int(video)]
 
     def _read_batch(self, visits: Sequence[Visit], size: tuple[int, int]) -> Batch:
         batch = self._make_batch(visits, size)
@@ -395,7 +402,7 @@ class VideoDataset(Dataset[Any]):
         # img is read even if it is not asked for
         tensors = {key: batch.pop(key) for key in self.keys}
         batch.pop("img", None)
-        if self._adds_vectors:
+        if self._spec.adds_vectors:
             tensors[selection.VECTORS_KEY] = self._make_batch(visits, size, vectors=True)["flow"]
         sizes = batch.pop("size")
         return {
@@ -412,31 +419,25 @@ class VideoDataset(Dataset[Any]):
         """Return the samples as one batch, or only their `vectors`; see `BatchBuilder.build`."""
         uint8 = vectors or self.transform is not None or self.dtype == torch.uint8
         if (uint8, vectors) not in self._builders:
-            stage = self._stage
+            stage = self._spec.stage
             data = replace(stage.data, uint8=uint8)
             if vectors:
                 data = replace(data, inputs=("flow",), labels=False, flow="vectors")
             self._builders[uint8, vectors] = BatchBuilder(
-                self._fastest_readers,
+                self._spec.fastest_readers,
                 data,
                 stage.augment,
                 record_flips=stage.relabel_from is not None,
-                compose_flow=self._compose_flow,
+                compose_flow=self._spec.compose_flow,
             )
         picks = [self._table.pick_frames(visit) for visit in visits]
         return self._builders[uint8, vectors].build(picks, size)
 
 
-def _describe_sampling(
-    readers: Sequence[Reader], keys: Sequence[str], frames_per_clip: int | None, stride: int
-) -> Data:
-    """Return the arguments of a VideoDataset in the terms of a recipe."""
-    is_cached = any(isinstance(reader, Store) and reader.cache_bytes for reader in readers)
-    return Data(
-        inputs=tuple(key for key in keys if key != "gt"),
-        labels="gt" in keys,
-        sample="frame" if frames_per_clip is None else "clip",
-        clip=frames_per_clip or 1,
-        anchor_stride={reader.dataset: stride for reader in readers},
-        window=None if is_cached else 0,
-    )
+def _collate_visits(samples: list[Any], visits: Sequence[Visit]) -> Any:
+    """Return the samples as a batch; those that only pad it are marked as not valid."""
+    for visit, sample in zip(visits, samples, strict=False):
+        fields = sample.fields if isinstance(sample, TupleSample) else sample
+        if visit.is_padding and isinstance(fields, Fields) and "valid" in fields:
+            fields["valid"] = torch.zeros_like(fields["valid"])
+    return collate_samples(samples)

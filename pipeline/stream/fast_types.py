@@ -119,7 +119,7 @@ def _choose_rotation(images: Tensor, arguments: Arguments) -> Kernel | None:
     return partial(kernels.rotate, angle=angle, fill=fill, nearest=mode == "nearest")
 
 
-def _spread_over_channels(value: object, channels: int) -> list[float] | None:
+def _spread_over_channels(value: Any, channels: int) -> list[float] | None:
     """Return a number for each channel; None unless `value` is one number, or one for each."""
     numbers = list(value) if isinstance(value, (list, tuple)) else [value]
     if len(numbers) not in (1, channels) or not all(isinstance(n, (int, float)) for n in numbers):

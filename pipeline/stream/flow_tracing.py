@@ -69,7 +69,7 @@ class DerivedFlow(Tensor):
         cls, func: Any, types: Any, args: Sequence[Any] = (), kwargs: Any = None
     ) -> Any:
         # without `types`, it mixes with torchvision's tensors, as a plain one does
-        result = super().__torch_function__(func, (), args, kwargs)  # type: ignore[no-untyped-call]
+        result = super().__torch_function__(func, (), args, kwargs)
         return trace_operation(func, args, kwargs or {}, result)
 
 

@@ -1,13 +1,10 @@
-"""Training batches from manifests or stores, in a reproducible order.
-
-The random numbers of a sample depend only on the seed, the epoch and its position, so results are
-the same with any number of threads and ranks, and after resuming within an epoch.
+"""The dataset and the sampler of a recipe's stage, in the terms of a training.
 
 Shapes: B samples of a batch, T frames of a sample, N references, H W rows and columns.
 """
 
 from collections.abc import Container, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import numpy as np
 import torch
@@ -18,11 +15,13 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import Stage
 from vsodpipe.store.reader import Store
-from vsodpipe.stream import buffers
-from vsodpipe.stream import order as stream_order
+from vsodpipe.stream import buffers, sources
 from vsodpipe.stream.dataset import VideoDataset
+from vsodpipe.stream.ranks import Ranks
 from vsodpipe.stream.readers import Reader, Sample, is_zero_flow
 from vsodpipe.stream.sample_table import Visit
+from vsodpipe.stream.sampler import Sampler
+from vsodpipe.stream.spec import specify_stage
 
 Item = tuple[int, int, int]
 """(epoch, position in its order, number of the sample)."""
@@ -41,11 +40,11 @@ class StreamState:
 
 
 class Clips(VideoDataset):
-    """The VideoDataset of a recipe's `stage`, divided into training steps.
+    """The VideoDataset of a recipe's `stage`, with the `sampler` of its training steps.
 
     Args:
         readers: The datasets.
-        stage: The stage, with its batch size, seed, datasettings and augmentation.
+        stage: The stage, with its batch size, seed, data settings and augmentation.
         weights: How often the samples of each dataset appear in an epoch, 1 by default. The
             recipe's `balanced` may lower them.
         rank: The rank of this process, which gets its share of every batch.
@@ -56,7 +55,7 @@ class Clips(VideoDataset):
 
     def __init__(
         self,
-        readers: Sequence[Reader],
+        readers: Sequence[Reader | Store],
         stage: Stage,
         weights: Sequence[float] | None = None,
         *,
@@ -65,71 +64,81 @@ class Clips(VideoDataset):
         held_out: Container[tuple[str, str]] = (),
         has_lanes: bool = True,
     ) -> None:
-        self._lane_batch = stage.batch if has_lanes else 0
-        self._rank = rank
-        self._world = world
+        opened = [sources.wrap_store(reader) for reader in readers]
         vectors = stage.data.flow == "vectors" and "flow" in stage.data.inputs
-        if vectors and not all(isinstance(r, Store) for r in readers):
+        if vectors and not all(reader.has_vectors for reader in opened):
             raise UsageError(
                 "recipe key flow: flow vectors need a store that was packed with them. "
                 "Use --set data.source=store, or --set data.flow=picture."
             )
-        self._set_up(readers, stage, weights, held_out)
-        stream_order.check_ranks(len(self), stage.batch, rank, world)
+        spec = specify_stage(opened, stage, weights, held_out)
+        super().__init__(replace(spec, warns_of_unused_videos=False))
+        ranks = Ranks(rank, world, "recipe key batch", "Use --set batch={batch}.")
+        ranks.check_batch(stage.batch)
+        samples = self.count_samples(stage.data.clips_per_video)
+        if not samples:
+            raise DataError("the weights of the manifest leave no samples. Raise them.")
+        if world > 1 and samples < stage.batch:
+            raise DataError(
+                f"{samples} samples are less than a batch of {stage.batch}, shared by {world} "
+                "ranks. Use a smaller batch, or a single rank."
+            )
+        self.sampler = Sampler(
+            self,
+            stage.batch,
+            ranks,
+            shuffle=True,
+            seed=stage.seed,
+            drop_last=samples >= stage.batch,
+            clips_per_video=stage.data.clips_per_video,
+            max_steps=stage.steps_per_epoch,
+            repeat_after=stage.data.repeat_after,
+        )
+        self.sampler.has_lanes = has_lanes
 
     def steps(self) -> int:
         """Return the number of steps per epoch, which is the same on every rank.
 
         Samples that do not fill a batch are left out, different ones each epoch.
         """
-        return stream_order.count_steps(len(self), self._stage.batch, self._stage.steps_per_epoch)
+        return len(self.sampler)
 
     def epoch_order(self, epoch: int) -> NDArray[np.int64]:
         """Return the rows of `anchors` in the order of `epoch`, over all ranks."""
-        return self.plan_epoch(self._stage.seed, epoch, batch=self._lane_batch).samples
+        return self.sampler.plan_epoch(epoch).samples
 
     def batches(self, epoch: int, start: int) -> Iterator[list[Item]]:
-        """Yield the items of this rank for each step of `epoch`, starting at step `start`.
-
-        Meanwhile, the remote shards that come next are downloaded to the cache.
-        """
-        if self._stage.data.repeat_after:
-            epoch %= self._stage.data.repeat_after
-        numbers = self.epoch_order(epoch)
-        batch = self._stage.batch
-
-        def list_items(step: int) -> list[Item]:
-            places = stream_order.find_positions(step, batch, len(numbers), self._rank, self._world)
-            return [(epoch, position, int(numbers[position])) for position in places]
-
-        items = map(list_items, range(start, self.steps()))
-        if self.shard_window is None:
-            return items
-        remaining = numbers[start * batch : self.steps() * batch]
-        own = stream_order.select_share(remaining, batch, self._rank, self._world)
-        return self.shard_window.download_ahead(items, own, self._lane_batch, self._world)
+        """Yield the items of this rank for each step of `epoch`, starting at step `start`."""
+        for visits in self.sampler.list_visits(epoch, start):
+            yield [(visit.seed[1], visit.seed[2], visit.anchor) for visit in visits]
 
     def state(self, epoch: int, step: int) -> StreamState:
         """Return the state before `step` of `epoch`, which is the same on every rank."""
-        return StreamState(self._stage.seed, epoch, step * self._stage.batch, self._digest())
+        sampler = self.sampler
+        order = " ".join(map(str, sampler.describe_order().values()))
+        return StreamState(sampler.seed, epoch, step * sampler.batch_size, order)
 
     def resume(self, state: StreamState) -> tuple[int, int]:
         """Return the (epoch, step) at which to continue from `state`.
 
         Raises DataError if the data or settings that affect its order have changed.
         """
-        batch = self._stage.batch
-        if (state.seed, state.order) != (self._stage.seed, self._digest()) or state.index % batch:
+        batch = self.sampler.batch_size
+        is_same = state.order == self.state(0, 0).order or state.order == self._hash_as_released()
+        if not is_same or state.seed != self.sampler.seed or state.index % batch:
             raise DataError(
                 "the data, or settings that affect its order (seed, batch, window, weights), have "
                 "changed since the interrupted run. Restore them, or start a new run."
             )
         return state.epoch, state.index // batch
 
-    def _digest(self) -> str:
+    def _hash_as_released(self) -> str | None:
+        """Return the `order` of the states that versions up to 0.3 have saved."""
+        if self.sampler.clips_per_video:
+            return None
         names = [(r.dataset, r.videos) for r in self.readers]
         window = 0 if self.shard_window is None else self.shard_window.size
-        return self._table.hash_anchors((names, self._weights, window, self._stage.batch))
+        return self._table.hash_anchors((names, self._weights, window, self.sampler.batch_size))
 
     def sample(self, item: Item) -> Sample:
         """Return the sample of `item`. Raises DataError for a file that does not decode."""
@@ -137,7 +146,7 @@ class Clips(VideoDataset):
 
     def batch(self, items: Sequence[Item]) -> Sample:
         """Return the samples of `items` as one batch; see `BatchBuilder.build`."""
-        seed = self._stage.seed
+        seed = self.sampler.seed
         visits = [Visit(anchor, (seed, epoch, position)) for epoch, position, anchor in items]
         return self._make_batch(visits)
 

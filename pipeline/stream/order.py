@@ -11,7 +11,6 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.errors import DataError, UsageError
 from vsodpipe.stream import lanes
 from vsodpipe.stream.lanes import Blocks
 
@@ -71,22 +70,9 @@ class EpochPlan(NamedTuple):
     """What comes at each position of an epoch."""
 
     indices: Indices
-    """Indices of the weighted datasets, each once."""
+    """Indices of the weighted datasets."""
     samples: Indices
     """Numbers of the samples, counted over all datasets."""
-
-
-def shuffle_epoch(
-    counts: Sequence[int],
-    weights: Sequence[float],
-    seed: int,
-    epoch: int,
-    *,
-    blocks: Blocks | None = None,
-    window: int = 0,
-) -> Indices:
-    """Return the sample numbers of a shuffled epoch; see `plan_epoch`."""
-    return plan_epoch(counts, weights, seed, epoch, blocks=blocks, window=window).samples
 
 
 def plan_epoch(
@@ -149,39 +135,32 @@ def _shuffle_in_windows(blocks: Blocks, window: int, rng: np.random.Generator) -
     return np.lexsort((rng.random(len(blocks)), number[block]))
 
 
-def count_steps(samples: int, batch: int, cap: int = 0) -> int:
-    """Return the steps per epoch, at most `cap` (0 for no limit).
+def draw_per_video(
+    clips: Indices, lengths: Indices, draws: Indices, rng: np.random.Generator | None
+) -> Indices:
+    """Return `draws[v]` evenly spaced clips of each video v; `clips` has `lengths[v]` of each.
 
-    Samples that do not fill a batch are left out; fewer samples than a batch give one small batch.
+    With `rng`, the start is random, and every clip of a video is as likely. A clip comes twice only
+    if all of its video come once.
     """
-    most = max(1, samples // batch)
-    return min(most, cap or most)
+    phases = lengths // 2 if rng is None else rng.integers(lengths)
+    video = np.repeat(np.arange(len(lengths)), draws)
+    turn = np.arange(len(video)) - (np.cumsum(draws) - draws)[video]
+    places = (turn * lengths[video] + phases[video]) // draws[video]
+    return np.asarray(clips[(np.cumsum(lengths) - lengths)[video] + places])
 
 
-def check_ranks(samples: int, batch: int, rank: int, world: int) -> None:
-    """Raise an error if the ranks cannot share the batches equally."""
-    if not 0 <= rank < world:
-        raise UsageError(f"rank {rank}: expected 0 to {world - 1}.")
-    if batch % world:
-        raise UsageError(
-            f"recipe key batch: {batch} samples per step cannot be divided among {world} ranks. "
-            f"Use --set batch={-(-batch // world) * world}."
-        )
-    if world > 1 and samples < batch:
-        raise DataError(
-            f"{samples} samples are less than a batch of {batch}, shared by {world} ranks. "
-            "Use a smaller batch, or a single rank."
-        )
+def find_indices(counts: Sequence[int], weights: Sequence[float], samples: Indices) -> Indices:
+    """Return an index of the weighted datasets that stands for each sample; see `find_sample`."""
+    sizes = np.array(counts)
+    lengths = np.array([count_samples([n], [w]) for n, w in zip(counts, weights, strict=True)])
+    dataset = np.searchsorted(np.cumsum(sizes), samples, "right")
+    places = samples - (np.cumsum(sizes) - sizes)[dataset]
+    places = places * np.minimum(lengths, sizes)[dataset] // sizes[dataset]
+    return np.asarray((np.cumsum(lengths) - lengths)[dataset] + places)
 
 
 def select_share(order: Indices, batch: int, rank: int, world: int) -> Indices:
     """Return what `rank` takes of the full batches in `order`, one step after another."""
     steps = len(order) // batch
     return order[: steps * batch].reshape(steps, world, batch // world)[:, rank].ravel()
-
-
-def find_positions(step: int, batch: int, samples: int, rank: int = 0, world: int = 1) -> range:
-    """Return the positions in the order that `rank` takes in a step."""
-    part = batch // world
-    start = step * batch + rank * part
-    return range(start, min(start + part, samples))

@@ -19,6 +19,7 @@ from vsodpipe.resolve import names
 from vsodpipe.store import view
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.readers import FileReader, Reader
+from vsodpipe.stream.store_reader import StoreReader
 
 log = logging.getLogger(__name__)
 
@@ -42,7 +43,7 @@ def choose_fastest(reader: Reader, keys: Collection[str]) -> Reader:
             f"{_explain_use(store, reader)}"
         )
         return reader
-    return frames
+    return StoreReader(frames)
 
 
 def choose_vectors(reader: Reader) -> Reader:
@@ -59,7 +60,8 @@ def choose_vectors(reader: Reader) -> Reader:
     if change := _describe_pixel_change(store):
         name = _name_store(store)
         _say_once(f"{reader.dataset}: frames and flow vectors come from {name}; {change}.")
-    return store if len(frames) == len(store) and frames.dataset == store.dataset else frames
+    is_whole = len(frames) == len(store) and frames.dataset == store.dataset
+    return StoreReader(store if is_whole else frames)
 
 
 @cache

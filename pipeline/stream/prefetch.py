@@ -1,35 +1,23 @@
 """Reading remote stores shard by shard: which shard a sample needs, and downloading it ahead."""
 
-import logging
 import math
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from itertools import pairwise
 from typing import Any, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.errors import DataError, RemoteError
 from vsodpipe.models.recipe import Data
-from vsodpipe.redaction import redact
-from vsodpipe.store.reader import Store
 from vsodpipe.stream.lanes import count_lanes
 from vsodpipe.stream.order import REMOTE_WINDOW
-from vsodpipe.stream.readers import Reader, name_stored_array
-
-log = logging.getLogger(__name__)
+from vsodpipe.stream.readers import Reader
 
 T = TypeVar("T")
 
 DOWNLOAD_THREADS = 2
 """Samples whose shards are prefetched at the same time."""
-
-
-def is_remote(reader: Reader) -> bool:
-    """Return whether this is a store at a URL."""
-    return isinstance(reader, Store) and "://" in reader.url
 
 
 def _find_first_uses(shards: NDArray[np.integer[Any]]) -> NDArray[np.intp]:
@@ -61,32 +49,13 @@ class ShardWindow:
         edges = np.searchsorted(self._anchors[:, 0], np.arange(len(self._readers) + 1))
         count = 0
         for reader, (start, end) in zip(self._readers, pairwise(edges), strict=True):
-            videos = self._anchors[start:end, 1]
-            shards: NDArray[np.integer[Any]] = videos
-            if isinstance(reader, Store):
-                shards = reader.number_shards(reader.offsets[videos] + self._anchors[start:end, 2])
+            shards = reader.number_shards(self._anchors[start:end, 1], self._anchors[start:end, 2])
             used = shards[np.sort(_find_first_uses(shards))]
             numbers = np.zeros(shards.max(initial=0) + 1, np.int32)
             numbers[used] = count + np.arange(len(used))
             blocks[start:end] = numbers[shards]
             count += len(used)
         return blocks
-
-    def warn_of_small_cache(self) -> None:
-        """Warn if the cache is so small that shards will be downloaded several times."""
-        for reader in self._readers:
-            if not isinstance(reader, Store) or reader.cache_bytes is None:
-                continue
-            count = sum(group.shards for group in reader.groups)
-            shards = 3 * self.size  # two windows are in use, and one is downloaded ahead
-            needed = reader.nbytes * min(shards, count) // count / 2**30
-            limit = reader.cache_bytes / 2**30
-            if limit < needed:
-                log.warning(
-                    f"{redact(reader.url)}: the cache of {limit:.1f} GB is smaller than three "
-                    f"windows of shards ({needed:.1f} GB), which will be downloaded several times. "
-                    f"Use --cache-size {needed + 0.1:.1f} or more."
-                )
 
     def download_ahead(
         self, batches: Iterable[list[T]], anchors: NDArray[np.int64], batch: int, world: int
@@ -99,7 +68,7 @@ class ShardWindow:
             batch: The batch size with which the epoch was planned; see `order.plan_epoch`.
             world: The number of ranks.
         """
-        if not any(map(is_remote, self._readers)):
+        if not any(reader.is_remote for reader in self._readers):
             yield from batches
             return
         # the position at which each shard is first needed, the earliest last
@@ -121,14 +90,10 @@ class ShardWindow:
     def _download(self, anchor: int) -> None:
         """Download the shards of a sample to the cache; errors are raised when it is read."""
         reader, video, frame = self._anchors[anchor].tolist()
-        store = self._readers[reader]
         data = self._data
-        if isinstance(store, Store) and is_remote(store):
-            inputs = ("img", *data.inputs, *data.aux_inputs, *(("gt",) if data.labels else ()))
-            keys = {name_stored_array(key.removeprefix("ref_"), data.flow) for key in inputs}
-            keys = set(map(store.name_source, keys)) & set(store.arrays)
-            with suppress(DataError, RemoteError):
-                store.prefetch([int(store.offsets[video]) + frame], sorted(keys))
+        inputs = ("img", *data.inputs, *data.aux_inputs, *(("gt",) if data.labels else ()))
+        keys = {key.removeprefix("ref_") for key in inputs}
+        self._readers[reader].download(video, frame, keys, data.flow)
 
 
 def create_shard_window(
@@ -140,9 +105,9 @@ def create_shard_window(
     """
     size = data.window
     if size is None:
-        size = REMOTE_WINDOW if any(map(is_remote, readers)) else 0
+        size = REMOTE_WINDOW if any(reader.is_remote for reader in readers) else 0
     if not size:
         return None
-    window = ShardWindow(readers, anchors, data, size)
-    window.warn_of_small_cache()
-    return window
+    for reader in readers:
+        reader.warn_of_small_cache(size)
+    return ShardWindow(readers, anchors, data, size)

@@ -1,54 +1,206 @@
-"""Reading the frames of a dataset, from the files of a manifest or from a store."""
+"""What loading asks of a dataset, and the reader of image files; `store_reader` has the other.
 
-from collections.abc import Callable, Mapping, Sequence
+Shapes: n frames of several clips, T frames of a clip, C channels, H W rows and columns.
+"""
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import replace
 from functools import cached_property
-from pathlib import Path
-from typing import Any, Protocol
+from itertools import chain
+from typing import Any, NamedTuple, Protocol
 
 import numpy as np
 import torch
 from numpy.typing import NDArray
 
 from vsodpipe.datasets import masks
-from vsodpipe.errors import DataError
-from vsodpipe.flows.files import STEPS
+from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.manifest import current, mask_reading
-from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.manifest.schema import Source, Split, require_flow
 from vsodpipe.models.recipe import Data
 from vsodpipe.pack import fit
-from vsodpipe.store.reader import CACHE_BYTES, Store
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.stats import readers as stats_readers
 from vsodpipe.stream import transforms
-from vsodpipe.stream.flow_changes import compose_vectors
-from vsodpipe.stream.sampling import find_shot
 
 Sample = dict[str, Any]
 
 Allocator = Callable[[tuple[int, ...], Any], NDArray[Any]]
 """Returns memory of a shape and dtype."""
 
-WHITE = np.uint8(255)
-"""Foreground in a soft mask."""
+Clip = tuple[int, Sequence[int]]
+"""A video, and some of its frames."""
+Rows = NDArray[np.int64]
 
 
-class Reader(Protocol):
-    """A dataset that can be read frame by frame: `FileReader` or `Store`."""
+class Packing(NamedTuple):
+    """What a run says and records about the store behind a reader."""
+
+    url: str
+    pixels: str
+    """The stored sizes, and a compression as JPEG."""
+    features: dict[str, Any] | None
+    """The provenance of its cached features, if they are in use."""
+
+
+class ClipReader(Protocol):
+    """Videos that can be read clip by clip, which is all that inference needs.
+
+    `video` is an index into `videos`, and frames count within a video. `flow` is "picture" or
+    "vectors". Reading raises DataError for missing or damaged data.
+    """
 
     @property
-    def dataset(self) -> str: ...
+    def dataset(self) -> str:
+        """Name of the dataset, such as DAVIS_train."""
+
     @property
-    def videos(self) -> list[str]: ...
+    def videos(self) -> list[str]:
+        """Names of the videos, in order."""
+
     @property
-    def is_still(self) -> bool: ...
-    def holds(self, key: str) -> bool: ...
-    def frames(self, video: int) -> list[str]: ...
-    def annotated(self, video: int) -> list[bool]: ...
-    def size(self, video: int) -> tuple[int, int]: ...
-    def read(self, video: int, frame: int, key: str) -> NDArray[Any]: ...
+    def is_still(self) -> bool:
+        """Whether these are still images."""
+
+    def holds(self, key: str) -> bool:
+        """Return whether the dataset has `flow`, `depth` or `thermal`."""
+
+    def frames(self, video: int) -> Sequence[str]:
+        """Return the names of a video's frames."""
+
+    def size(self, video: int) -> tuple[int, int]:
+        """Return the original (height, width) of a video."""
+
+    def load_clip(
+        self, video: int, frames: Sequence[int], keys: Sequence[str], flow: str = "picture"
+    ) -> transforms.ClipTensors:
+        """Return the frames of a clip as tensors (T, C, H, W)."""
 
 
-class FileReader:
-    """The files of a dataset in a manifest, decoded on demand."""
+class Reader(ClipReader, Protocol):
+    """A dataset to train on. The defaults are those of images that are decoded one by one."""
+
+    reads_in_bulk: bool = False
+    """Whether it is faster to read many clips at once."""
+    has_vectors: bool = False
+    """Whether it is of a kind that can give flow vectors."""
+    is_remote: bool = False
+    """Whether it has shards at a URL."""
+    is_cached: bool = False
+    """Whether these shards are downloaded whole, into a cache."""
+
+    @property
+    def weight(self) -> float:
+        """The weight of the dataset in its manifest; validation and test data have 1."""
+        return 1.0
+
+    @property
+    def packing(self) -> Packing | None:
+        """How the frames were packed; None if they are the originals."""
+        return None
+
+    def annotated(self, video: int) -> list[bool]:
+        """Return whether each frame of a video has ground truth."""
+
+    def flag_annotated(self) -> tuple[Rows, NDArray[np.bool_]]:
+        """Return where each video starts and the last one ends, and `annotated` of all in a row."""
+        by_video = [self.annotated(video) for video in range(len(self.videos))]
+        return np.cumsum([0, *map(len, by_video)]), np.fromiter(chain.from_iterable(by_video), bool)
+
+    def cuts(self, video: int) -> Sequence[int]:
+        """Return the frames of a video that begin a new shot, as far as they are known."""
+        return ()
+
+    def stored_size(self, video: int) -> tuple[int, int]:
+        """Return the (height, width) at which a video is read."""
+        return self.size(video)
+
+    def read(self, video: int, frame: int, key: str, *, soft: bool = False) -> NDArray[Any]:
+        """Return an image as uint8 (H, W, 3), or `gt` as (H, W) of 0 and 1; if `soft`, 0 to 255."""
+
+    def read_clips(
+        self,
+        clips: Sequence[Clip],
+        out: Mapping[str, NDArray[Any]],
+        flow: str = "picture",
+        *,
+        soft: bool = False,
+        take: Allocator = np.empty,
+    ) -> None:
+        """Read clips of one stored size into arrays (n, ...) of `describe_array`.
+
+        Unannotated frames get empty masks. `take` allocates temporary memory.
+        """
+        if flow == "vectors" and "flow" in out:
+            remedy = fit.propose_vectors(*self.describe_source())
+            raise DataError(f"{self.dataset}: flow vectors need a store. {remedy}")
+        annotated = {video: self.annotated(video) for video, _ in clips if "gt" in out}
+        places = [(video, frame) for video, frames in clips for frame in frames]
+        for key, array in out.items():
+            for (video, frame), image in zip(places, array, strict=True):
+                if key == "gt" and not annotated[video][frame]:
+                    image[...] = 0
+                else:
+                    image[...] = np.atleast_3d(self.read(video, frame, key, soft=soft))
+
+    def load_clip(
+        self,
+        video: int,
+        frames: Sequence[int],
+        keys: Sequence[str],
+        flow: str = "picture",
+        *,
+        soft: bool = False,
+    ) -> transforms.ClipTensors:
+        shape = (len(frames), *self.stored_size(video))
+        out = {key: np.empty(*describe_array(key, flow, shape)) for key in keys}
+        self.read_clips([(video, frames)], out, flow, soft=soft)
+        return to_tensors(out)
+
+    def compose_flow(self, clip: Clip, step: int, flow: NDArray[np.float32]) -> None:
+        """Turn the `flow` vectors of a clip, (T, 2, H, W), into those over `step` frames.
+
+        If the shot ends earlier, or `step` is not a multiple of the flow's gap, the motion is
+        extrapolated linearly.
+        """
+        raise DataError(f"{self.dataset}: flow vectors need a store.")
+
+    def read_features(self, clip: Clip) -> NDArray[np.float16]:
+        """Return the cached features of a clip, (T, C, h, w)."""
+        raise DataError(f"{self.dataset}: has no cached features. Use --set data.features=false.")
+
+    def number_shards(self, videos: Rows, frames: Rows) -> NDArray[np.integer[Any]]:
+        """Return the shard of each of these frames; without shards, its video."""
+        return videos
+
+    def download(self, video: int, frame: int, keys: Collection[str], flow: str) -> None:
+        """Download the shards of a frame to the cache, if any; errors wait until it is read."""
+        return None
+
+    def warn_of_small_cache(self, window: int) -> None:
+        """Warn if shards will be downloaded several times with this shuffle `window`."""
+        return None
+
+    def check_current(self, *, with_flow: bool) -> None:
+        """Raise DataError if its manifest is outdated; the flow only matters `with_flow`."""
+        return None
+
+    def check_flow(self, flow: str) -> None:
+        """Raise an error unless all frames have flow of this form."""
+
+    def describe_source(self) -> tuple[Source, Split]:
+        """Return the root and the manifest entry of what is read."""
+
+    def report_masks(self, split: Split, reporter: Reporter) -> None:
+        """Report how the masks of its manifest entry are read, and their share of foreground."""
+
+    def open_for_statistics(self, split: Split) -> stats_readers.DatasetReader:
+        """Return a reader that compares the frames of `split`, a part of this dataset."""
+
+
+class FileReader(Reader):
+    """The files of a dataset in a manifest, decoded on demand. `Reader` explains the methods."""
 
     def __init__(self, source: Source, split: Split) -> None:
         self.source = source.of(split)
@@ -60,35 +212,28 @@ class FileReader:
 
     @property
     def dataset(self) -> str:
-        """Name of the dataset, such as DAVIS_train."""
         return self.split.dataset
 
     @property
     def videos(self) -> list[str]:
-        """Names of the videos, in order."""
         return [video.name for video in self.split.videos]
 
     @cached_property
     def is_still(self) -> bool:
-        """Whether these are still images."""
         return self.split.is_still
 
     def holds(self, key: str) -> bool:
-        """Return whether the dataset has `flow`, `depth` or `thermal`."""
         if key == "flow":
             return self.split.flow is not None
         return self.split.has_any(key)
 
     def frames(self, video: int) -> list[str]:
-        """Return the names of a video's frames."""
         return self.split.videos[video].list_names()
 
     def annotated(self, video: int) -> list[bool]:
-        """Return whether each frame of a video has ground truth."""
         return self.split.videos[video].list_present("gt").tolist()
 
     def size(self, video: int) -> tuple[int, int]:
-        """Return the (height, width) of a video."""
         return self.split.videos[video].size
 
     def read(self, video: int, frame: int, key: str, *, soft: bool = False) -> NDArray[np.uint8]:
@@ -117,65 +262,45 @@ class FileReader:
             images.check_size(path, array.shape[:2], self.size(video), like, remedy)
         return array
 
+    def cuts(self, video: int) -> Sequence[int]:
+        return self.split.videos[video].cuts or ()
 
-def list_cuts(reader: Reader) -> list[Sequence[int]]:
-    """Return the frames of each video that begin a new shot, as far as they are known."""
-    if isinstance(reader, FileReader):
-        return [video.cuts or () for video in reader.split.videos]
-    videos = range(len(reader.videos))
-    return [reader.cuts(video) if isinstance(reader, Store) else () for video in videos]
+    @property
+    def weight(self) -> float:
+        return get_weight(self.split)
+
+    def check_current(self, *, with_flow: bool) -> None:
+        if current.has_local_files(self.source, self.split):
+            split = self.split if with_flow else self.split.model_copy(update={"flow": None})
+            manifest = self.source.manifest.model_copy(update={"datasets": (split,)})
+            current.check_up_to_date(replace(self.source, manifest=manifest))
+
+    def check_flow(self, flow: str) -> None:
+        if flow == "vectors":
+            raise UsageError(
+                f"flow vectors are read from a store, and {self.dataset} has none with vectors. "
+                f"Use flow='images'. {fit.propose_vectors(self.source, self.split)}"
+            )
+        require_flow(self.split, self.source.root, self.source.local_file)
+
+    def describe_source(self) -> tuple[Source, Split]:
+        return self.source, self.split
+
+    def report_masks(self, split: Split, reporter: Reporter) -> None:
+        mask_reading.report_masks(split, self.source.root, reporter)
+
+    def open_for_statistics(self, split: Split) -> stats_readers.DatasetReader:
+        return stats_readers.open_reader(self.source, split, frames_only=True)
 
 
-def is_zero_flow(key: str, reader: Reader | Split, data: Data) -> bool:
+def get_weight(split: Split) -> float:
+    """Return the weight of a dataset in a mixture; validation and test data have 1."""
+    return 1.0 if split.split in ("val", "test") else split.weight or 1.0
+
+
+def is_zero_flow(key: str, reader: ClipReader | Split, data: Data) -> bool:
     """Return whether `key` is flow that the recipe replaces by 0, as for still images."""
     return key == "flow" and data.without_flow == "zero" and reader.is_still
-
-
-def name_stored_array(key: str, flow: str) -> str:
-    """Return the name of a sample key in a store; `flow` is "picture" or "vectors"."""
-    return "flow_picture" if key == "flow" and flow == "picture" else key
-
-
-def load_clip(
-    reader: Reader,
-    video: int,
-    frames: Sequence[int],
-    keys: tuple[str, ...],
-    flow: str = "picture",
-    *,
-    soft: bool = False,
-) -> transforms.ClipTensors:
-    """Return the frames of a clip as tensors (T, C, H, W); unannotated frames have empty masks.
-
-    With `soft`, masks have grey levels, 0 to 255 (from a store only 0 and 255). Raises DataError
-    for missing or damaged data, and for flow vectors from files.
-    """
-    if isinstance(reader, Store):
-        rows = reader.rows(video, frames)
-        size = reader.stored_size(int(reader.offsets[video]))
-        out = {key: np.empty(*describe_array(key, flow, (len(frames), *size))) for key in keys}
-        read_stored(reader, rows, out, flow, soft=soft)
-        return to_tensors(out)
-    if flow == "vectors" and "flow" in keys and isinstance(reader, FileReader):
-        remedy = fit.propose_vectors(reader.source, reader.split)
-        raise DataError(f"{reader.dataset}: flow vectors need a store. {remedy}")
-    annotated = reader.annotated(video)
-    arrays: dict[str, NDArray[Any]] = {}
-    for key in keys:
-        decoded = []
-        for frame in frames:
-            if key == "gt" and not annotated[frame]:
-                decoded.append(np.zeros(arrays["img"].shape[1:3], np.uint8))
-            elif key == "gt" and soft:
-                assert isinstance(reader, FileReader)
-                decoded.append(reader.read(video, frame, key, soft=True))
-            else:
-                decoded.append(reader.read(video, frame, key))
-        array = np.stack(decoded)
-        if array.dtype == np.float32:  # vectors, in the order of a store's
-            array = array.transpose(0, 3, 1, 2)
-        arrays[key] = array if array.ndim == 4 else array[..., None]
-    return to_tensors(arrays)
 
 
 def describe_array(
@@ -187,89 +312,7 @@ def describe_array(
     return (*frames, 1 if key in transforms.MASKS else 3), np.uint8
 
 
-def read_stored(
-    store: Store,
-    rows: NDArray[np.int64],
-    out: Mapping[str, NDArray[Any]],
-    flow: str = "picture",
-    *,
-    soft: bool = False,
-    take: Allocator = np.empty,
-) -> None:
-    """Read frames of a store, numbered over all videos, into arrays (n, ...) of `describe_array`.
-
-    Unannotated frames get empty masks. With `soft`, masks are 0 and 255. `take` allocates temporary
-    memory. Raises DataError if a frame lacks any other key.
-    """
-    into = {}
-    for key, array in out.items():
-        name = name_stored_array(key, flow)
-        if key == "gt" and name not in store.arrays:
-            array[...] = 0
-            continue
-        if key == "gt":
-            into[name] = array[..., 0]
-            continue
-        store.require(rows, name)
-        if key == "occlusion":
-            into[name] = array[..., 0]
-        elif key == "depth":  # one channel in the store
-            into[name] = take(array.shape[:-1], np.uint8)
-        else:
-            into[name] = take(array.shape, np.int16) if name == "flow" else array
-    store.read_arrays(rows, into)
-    for key, array in out.items():
-        stored = into.get(name_stored_array(key, flow), array)
-        if key == "gt" and soft:
-            np.multiply(array, WHITE, out=array)
-        elif key == "depth":
-            array[...] = stored[..., None]
-        elif stored.dtype == np.int16:
-            np.multiply(stored, np.float32(1 / STEPS), out=array)
-
-
-def compose_stored_flow(
-    store: Store, video: int, frames: Sequence[int], step: int, flow: NDArray[np.float32]
-) -> None:
-    """Turn the stored `flow` vectors of `frames`, (T, 2, H, W), into those over `step` frames.
-
-    If the shot ends earlier, or `step` is not a multiple of the flow's gap, the motion is
-    extrapolated linearly.
-    """
-    record = store.attributes["flow_vectors"]["record"] or {}
-    gap = record.get("gap", 1)
-    stride = -gap if record.get("direction") == "backward" else gap
-    shot = find_shot(store.cuts(video), frames[0], len(store.slice_names(video)))
-    for frame, out in zip(frames, flow, strict=True):
-        starts = (frame + stride * number for number in range(1, -(-step // gap)))
-        further = [start for start in starts if start + stride in shot]
-        fields = np.empty((1 + len(further), *out.shape), np.float32)
-        fields[0] = out
-        if further:
-            read_stored(store, store.rows(video, further), {"flow": fields[1:]}, "vectors")
-        out[...] = compose_vectors(fields) * np.float32(step / (len(fields) * gap))
-
-
 def to_tensors(arrays: Mapping[str, NDArray[Any]]) -> transforms.ClipTensors:
     """Return arrays of `describe_array` as tensors that share their memory."""
     by_key = {key: torch.from_numpy(array) for key, array in arrays.items()}
     return {k: v.permute(0, 3, 1, 2) if v.dtype == torch.uint8 else v for k, v in by_key.items()}
-
-
-def open_reader(
-    source: Source,
-    dataset: str,
-    kind: str,
-    *,
-    cache: Path | None = None,
-    cache_bytes: int = CACHE_BYTES,
-) -> Reader:
-    """Open the files or the store (`kind`) of a dataset.
-
-    Shards of a remote store are kept in folder `cache`, up to `cache_bytes`. Raises DataError if
-    the store is missing or damaged, or if the files have changed since it was packed.
-    """
-    split = source.split(dataset)
-    if kind != "store":
-        return FileReader(source, split)
-    return fit.choose_store(source, split, cache, cache_bytes)

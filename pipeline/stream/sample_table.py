@@ -2,8 +2,9 @@
 
 import hashlib
 import logging
-from collections.abc import Container, Sequence
-from itertools import chain
+from collections.abc import Container, Iterator, Sequence
+from functools import cached_property
+from itertools import pairwise
 from typing import NamedTuple, cast
 
 import numpy as np
@@ -11,10 +12,9 @@ from numpy.typing import NDArray
 
 from vsodpipe.errors import DataError, counted, few
 from vsodpipe.models.recipe import Data
-from vsodpipe.store.reader import Store
 from vsodpipe.stream import sampling
 from vsodpipe.stream.batch import SampleFrames
-from vsodpipe.stream.readers import Reader, list_cuts
+from vsodpipe.stream.readers import Reader
 
 log = logging.getLogger(__name__)
 
@@ -30,19 +30,28 @@ class Visit(NamedTuple):
     """Row of `SampleTable.anchors`."""
     seed: tuple[int, ...]
     """Seed of its random numbers: (seed, epoch, position in the epoch)."""
+    dataset_index: int = 0
+    """The index that the `__getitem__` of a subclass gets."""
+    is_padding: bool = False
+    """Whether it only fills the last batch of a rank."""
+
+
+class DistinctClips(NamedTuple):
+    """The samples without those that repeat the last clip of a shot, by video."""
+
+    anchors: NDArray[np.int64]
+    """Rows of `SampleTable.anchors`."""
+    lengths: NDArray[np.int64]
+    """Their number in each video that has any."""
+    readers: NDArray[np.int64]
+    """The dataset of each of these videos."""
 
 
 class _UsableFrames:
     """Which frames of a dataset can be used: those with a mask, or all without `labels`."""
 
     def __init__(self, reader: Reader, labels: bool) -> None:
-        if isinstance(reader, Store):
-            self._offsets = reader.offsets
-            is_annotated = reader.has("gt")
-        else:
-            by_video = [reader.annotated(video) for video in range(len(reader.videos))]
-            self._offsets = np.cumsum([0, *map(len, by_video)])
-            is_annotated = np.fromiter(chain.from_iterable(by_video), bool)
+        self._offsets, is_annotated = reader.flag_annotated()
         self.flags = np.array(is_annotated) if labels else np.ones(len(is_annotated), bool)
         """One for each frame of all videos."""
 
@@ -77,7 +86,7 @@ class SampleTable:
         self._data = data
         self._held_out = held_out
         self._valid = [_UsableFrames(reader, data.labels) for reader in readers]
-        self._cuts = [list_cuts(reader) for reader in readers]
+        self._cuts = [[*map(r.cuts, range(len(r.videos)))] for r in readers]
         self.videos = [
             f"{reader.dataset}/{video}"
             for reader in readers
@@ -138,10 +147,37 @@ class SampleTable:
     def read_size(self, anchor: int) -> tuple[int, int]:
         """Return the (height, width) of a sample as stored."""
         number, video, _ = self.anchors[anchor].tolist()
-        reader = self._readers[number]
-        if isinstance(reader, Store):
-            return reader.stored_size(int(reader.offsets[video]))
-        return reader.size(video)
+        return self._readers[number].stored_size(video)
+
+    @cached_property
+    def distinct_clips(self) -> DistinctClips:
+        """The samples that differ; the last anchors of a shot are all shifted back to one clip."""
+        starts = np.flatnonzero(np.diff(self.anchors[:, :2], axis=0, prepend=-1).any(1))
+        is_distinct = np.ones(len(self.anchors), bool)
+        for start, end in pairwise([*starts, len(self.anchors)]):
+            number, video, _ = self.anchors[start].tolist()
+            for frames in self._list_last_anchors(number, video):
+                first, stop = np.searchsorted(self.anchors[start:end, 2], frames)
+                is_distinct[start + first + 1 : start + stop] = False
+        lengths = np.add.reduceat(is_distinct, starts, dtype=np.int64)
+        return DistinctClips(np.flatnonzero(is_distinct), lengths, self.anchors[starts, 0])
+
+    def _list_last_anchors(self, number: int, video: int) -> Iterator[tuple[int, int]]:
+        """Yield start and end of the frames that all give the last clip of a shot."""
+        data = self._data
+        if data.sample != "clip":
+            return
+        valid = self._valid[number].select(video)
+        step = self.frame_step or min(data.frame_steps.get(self._readers[number].dataset, (1,)))
+        for start, end in pairwise((0, *self._cuts[number][video], len(valid))):
+            shot = valid[start:end]
+            if self.frame_step or all(shot):  # else clips lie at random around their anchors
+                yield start + sampling.select_clip(shot, len(shot), data.clip, step).frames[0], end
+
+    def count_draws(self, clips_per_video: int) -> NDArray[np.int64]:
+        """Return the samples per epoch of each video of `distinct_clips`; 1 of a still image."""
+        draws = [1 if reader.is_still else clips_per_video for reader in self._readers]
+        return np.array(draws, np.int64)[self.distinct_clips.readers]
 
     def warn_of_unused_videos(self) -> None:
         """Warn if videos give no samples because they have no masks."""

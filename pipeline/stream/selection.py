@@ -4,10 +4,7 @@ from collections.abc import Sequence
 from typing import Literal
 
 from vsodpipe.errors import DataError, UsageError, few, names_of, shell, unknown
-from vsodpipe.manifest.schema import require_flow
-from vsodpipe.pack import fit
-from vsodpipe.store.reader import Store
-from vsodpipe.stream.readers import FileReader, Reader, name_stored_array
+from vsodpipe.stream.readers import Reader
 
 KEYS = ("img", "flow", "gt", "occlusion", "depth", "thermal")
 """The keys of a sample that are read from the data."""
@@ -47,7 +44,7 @@ def choose_keys(
     )
     if "flow" in common:
         for reader in readers:
-            _check_flow(reader, flow)
+            reader.check_flow(flow)
     return common
 
 
@@ -60,24 +57,6 @@ def list_read_keys(names: Sequence[str]) -> list[str]:
 def may_read_flow(keys: Sequence[str] | None) -> bool:
     """Return whether the argument `keys` allows flow."""
     return keys is None or "flow" in names_of("keys", keys, '("img", "gt")')
-
-
-def _check_flow(reader: Reader, flow: str) -> None:
-    """Raise an error unless all frames have flow of the requested form."""
-    if isinstance(reader, FileReader):
-        if flow == "vectors":
-            raise UsageError(
-                f"flow vectors are read from a store, and {reader.dataset} has none with vectors. "
-                f"Use flow='images'. {fit.propose_vectors(reader.source, reader.split)}"
-            )
-        require_flow(reader.split, reader.source.root, reader.source.local_file)
-    elif isinstance(reader, Store):
-        if reader.name_source(name_stored_array("flow", flow)) not in reader.arrays:
-            wanted, stored = ("vectors", "images") if flow == "vectors" else ("images", "vectors")
-            raise UsageError(
-                f"{reader.url} has no flow {wanted}, only {stored}. Use flow={stored!r}, or pack "
-                "it again with --flow both."
-            )
 
 
 def has_key(reader: Reader, key: str) -> bool:

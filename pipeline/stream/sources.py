@@ -2,18 +2,16 @@
 
 import os
 from collections.abc import Sequence
-from dataclasses import replace
 from typing import Any
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import UsageError
-from vsodpipe.manifest import current
 from vsodpipe.pack import fit
 from vsodpipe.resolve import names, stores
 from vsodpipe.store.reader import Store
-from vsodpipe.store.view import StoreView
 from vsodpipe.stream import packed, selection
 from vsodpipe.stream.readers import FileReader, Reader
+from vsodpipe.stream.store_reader import StoreReader
 
 Place = str | os.PathLike[str]
 
@@ -53,33 +51,17 @@ def open_with_keys(
 ) -> tuple[list[Reader], tuple[str, ...]]:
     """Return readers that have `keys`, with flow in the form `flow`, and the keys to read.
 
-    Raises the errors of `open_readers`, `selection.choose_keys` and `check_current`.
+    Raises the errors of `open_readers`, `selection.choose_keys` and `Reader.check_current`.
     """
     readers = open_readers(source, split)
     if flow == "vectors" and selection.may_read_flow(keys):
-        check_current(readers, with_flow=False)
+        for reader in readers:
+            reader.check_current(with_flow=False)
         readers = [packed.choose_vectors(reader) for reader in readers]
     chosen_keys = selection.choose_keys(readers, keys, flow)
-    check_current(readers, with_flow="flow" in chosen_keys)
-    return readers, chosen_keys
-
-
-def check_current(readers: Sequence[Reader], *, with_flow: bool) -> None:
-    """Raise DataError if a manifest is outdated; its flow only matters `with_flow`."""
     for reader in readers:
-        if isinstance(reader, FileReader) and current.has_local_files(reader.source, reader.split):
-            split = reader.split if with_flow else reader.split.model_copy(update={"flow": None})
-            manifest = reader.source.manifest.model_copy(update={"datasets": (split,)})
-            current.check_up_to_date(replace(reader.source, manifest=manifest))
-
-
-def read_weights(readers: Sequence[Reader]) -> list[float]:
-    """Return the weight of each dataset in its manifest; validation and test data have 1."""
-    splits = [r.split if isinstance(r, (FileReader, StoreView)) else None for r in readers]
-    return [
-        split.weight or 1.0 if split and split.split not in ("val", "test") else 1.0
-        for split in splits
-    ]
+        reader.check_current(with_flow="flow" in chosen_keys)
+    return readers, chosen_keys
 
 
 def _open_splits(source: Place | Store) -> list[tuple[str | None, Reader]]:
@@ -87,10 +69,15 @@ def _open_splits(source: Place | Store) -> list[tuple[str | None, Reader]]:
     store = source if isinstance(source, Store) else names.find_store(source)
     if store is not None:
         fit.check_against_dataset(store)
-        return [(stores.find_split_name(store, catalogue.data_root(None)), store)]
+        return [(stores.find_split_name(store, catalogue.data_root(None)), StoreReader(store))]
     assert not isinstance(source, Store)
     opened = names.open_source(source)
     return [
-        (split.split, stores.open_store(opened, split) or FileReader(opened, split))
+        (split.split, wrap_store(stores.open_store(opened, split) or FileReader(opened, split)))
         for split in opened.manifest.datasets
     ]
+
+
+def wrap_store(opened: Reader | Store) -> Reader:
+    """Return a reader of an open store; a reader as it is."""
+    return StoreReader(opened) if isinstance(opened, Store) else opened

@@ -210,7 +210,7 @@ class TransformRunner:
             return torch.empty((count, *like.shape), dtype=dtype)
         *first, channels, height, width = like.shape
         kind = np.float32 if dtype == torch.float32 else np.uint8
-        array = self._buffers.take((count, *first, height, width, channels), kind)
+        array = self._buffers.take_output((count, *first, height, width, channels), kind)
         return torch.from_numpy(array).movedim(-1, -3)
 
 

@@ -6,25 +6,21 @@ from dataclasses import replace
 from functools import partial
 from itertools import groupby
 
-import numpy as np
 import torch
 
 from vsodpipe import models
-from vsodpipe.datasets import mask_survey
-from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError, counted, shell
-from vsodpipe.io import images
-from vsodpipe.manifest import current, mask_reading
+from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import Source, Split, require_flow
 from vsodpipe.models import choose, frozen
 from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.runtime.devices import copy_to_device
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import view
-from vsodpipe.store.reader import Store
 from vsodpipe.stream import loader, transforms
 from vsodpipe.stream.loader import Clips
 from vsodpipe.stream.readers import FileReader, Reader, Sample
+from vsodpipe.stream.store_reader import StoreReader
 from vsodpipe.train import stores
 from vsodpipe.train.distributed import Distributed
 from vsodpipe.train.run_folder import Job
@@ -196,19 +192,7 @@ def describe_data(stage: Stage, data: StageData) -> list[str]:
 def report_masks(stage: Stage, clips: Clips, data: StageData, reporter: Reporter) -> None:
     """Report how the masks of every dataset are read and their share of foreground."""
     for reader in clips.readers if stage.data.labels else ():
-        split = data.training.split(reader.dataset)
-        if not isinstance(reader, Store):
-            mask_reading.report_masks(split, data.training.of(split).root, reporter)
-            continue
-        annotated = np.flatnonzero(reader.has("gt"))
-        chosen = annotated[images.spaced(range(len(annotated)), mask_survey.SAMPLE_SIZE)]
-        videos = np.searchsorted(reader.offsets, chosen, "right") - 1
-        places = zip(videos.tolist(), (chosen - reader.offsets[videos]).tolist(), strict=True)
-        shares = [float(np.mean(reader.read(*place, "gt"))) for place in places]
-        reading = MaskEncoding.parse(split.masks) if split.masks else WHITE_ON_BLACK
-        exact = len(chosen) == len(annotated)
-        survey = mask_survey.Survey(reading, float(np.mean(shares)), len(chosen), exact)
-        mask_survey.report_surveys(split.dataset, [survey], reporter)
+        reader.report_masks(data.training.split(reader.dataset), reporter)
 
 
 def open_clips(
@@ -224,13 +208,13 @@ def open_clips(
 ) -> Clips:
     """Return the training clips of this rank.
 
-    `stores.open_readers` and `Clips` explain the keyword arguments.
+    `stores.open_stores` and `Clips` explain the keyword arguments.
     For a GPU they stay uint8 until they are on the device, which saves three quarters of the copy.
     """
     if job.device != "cpu" and stage.data.without_flow != "zero":
         stage = replace(stage, data=replace(stage.data, uint8=True))
-    open_readers = partial(
-        stores.open_readers,
+    open_stores = partial(
+        stores.open_stores,
         job,
         stage,
         reporter=reporter,
@@ -242,14 +226,10 @@ def open_clips(
     for _, group in groupby(splits, lambda split: data.source.of(split).root):
         neighbours = list(group)
         names = tuple(split.dataset for split in neighbours)
-        opened = open_readers(data.source.of(neighbours[0]), names)
-        # files are listed without the held-out videos; a store has them all
-        readers += [
-            view.select_frames(reader, split)
-            if isinstance(reader, Store)
-            else FileReader(data.training, data.training.split(split.dataset))
-            for split, reader in zip(neighbours, opened, strict=True)
-        ]
+        if opened := open_stores(data.source.of(neighbours[0]), names):
+            readers += map(StoreReader, map(view.select_frames, opened, neighbours))
+        else:  # files are listed without the held-out videos; a store has them all
+            readers += [FileReader(data.training, data.training.split(name)) for name in names]
     weights = [data.training.split(name).weight or 1.0 for name in data.datasets]
     return Clips(
         readers,

@@ -9,8 +9,7 @@ from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import Split
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats.leaks import Leak, LeakSearch, find_named_leaks
-from vsodpipe.stats.readers import DatasetReader, open_reader, read_from_store
-from vsodpipe.store.reader import Store
+from vsodpipe.stats.readers import DatasetReader, open_reader
 from vsodpipe.train.stage_run import StageRun
 
 MAX_FRAMES_AT_START = 5000
@@ -70,8 +69,8 @@ def _open_frames(run: StageRun, split: Split) -> DatasetReader:
     source = run.data.source.of(split)
     if not current.has_local_files(source, split):
         for reader in run.clips.readers:
-            if isinstance(reader, Store) and reader.dataset == split.dataset:
-                return read_from_store(reader, split)
+            if reader.dataset == split.dataset:
+                return reader.open_for_statistics(split)
     return open_reader(source, split, frames_only=True)
 
 

@@ -26,13 +26,12 @@ from vsodpipe.manifest import build, current, schema, subset
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models import contract, own_file, recipe
 from vsodpipe.models.recipe_toml import list_assignments
-from vsodpipe.resolve import names, stores
+from vsodpipe.resolve import names
 from vsodpipe.runtime.global_state import keep_global_state
 from vsodpipe.runtime.progress import Reporter, is_main_process
 from vsodpipe.store.reader import Store
-from vsodpipe.store.view import StoreView
 from vsodpipe.stream.dataset import VideoDataset
-from vsodpipe.stream.readers import FileReader, Reader
+from vsodpipe.stream.store_reader import StoreReader
 from vsodpipe.train import job
 
 DEFAULT_SIZE = (384, 384)
@@ -195,11 +194,11 @@ def _list_splits(item: DataArgument, role: str, with_val: bool) -> list[tuple[So
     if isinstance(item, VideoDataset):
         pairs: list[tuple[Source, Split]] = []
         chosen = set(item.videos)
-        for source, split in map(_describe_reader, item.readers):
+        for source, split in (reader.describe_source() for reader in item.readers):
             videos = tuple(v for v in split.videos if f"{split.dataset}/{v.name}" in chosen)
             pairs += [(source, split.model_copy(update={"videos": videos}))] if videos else []
     elif isinstance(item, Store):
-        pairs = [_describe_reader(item)]
+        pairs = [StoreReader(item).describe_source()]
     else:
         opened = names.open_source(item)
         pairs = [(opened.of(split), split) for split in opened.manifest.datasets]
@@ -215,17 +214,6 @@ def _list_splits(item: DataArgument, role: str, with_val: bool) -> list[tuple[So
             f"{', '.join(tests)} is test data but serves as {role}: its scores will be biased."
         )
     return [(source, split.model_copy(update={"split": role})) for source, split in pairs]
-
-
-def _describe_reader(reader: Reader) -> tuple[Source, Split]:
-    """Return the root and the manifest entry of what a reader reads."""
-    if isinstance(reader, StoreView):
-        return stores.describe_store(reader.whole), reader.split
-    if isinstance(reader, Store):
-        source = stores.describe_store(reader)
-        return source, source.manifest.datasets[0]
-    assert isinstance(reader, FileReader)
-    return reader.source.of(reader.split), reader.split
 
 
 def _adopt_sampling(stage: recipe.Stage, dataset: VideoDataset, name: str) -> recipe.Stage:

@@ -31,7 +31,7 @@ from vsodpipe.pack.features.add_features import Compute
 from vsodpipe.redaction import redact
 from vsodpipe.runtime import locks
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.store.reader import CACHE_BYTES, Store
+from vsodpipe.store.reader import CACHE_BYTES
 from vsodpipe.stream.loader import Clips
 from vsodpipe.train import data_hashes
 from vsodpipe.train.distributed import Distributed
@@ -171,13 +171,13 @@ def build_provenance(
         "stages_from_files": [
             stage.name
             for stage, part in zip(job.stages, clips, strict=True)
-            if not any(isinstance(reader, Store) for reader in part.readers)
+            if not any(reader.packing for reader in part.readers)
         ],
         "features": {
-            reader.dataset: dict(reader.features.layout.provenance)
+            reader.dataset: reader.packing.features
             for part in clips
             for reader in part.readers
-            if isinstance(reader, Store) and reader.features is not None
+            if reader.packing and reader.packing.features is not None
         },
         "recipe_also_names": {
             stage.name: list(data.lacking)
@@ -224,14 +224,8 @@ def _hash_frames_and_masks(source: Source, selections: Sequence[StageData]) -> d
 
 def describe_stores(clips: Sequence[Clips]) -> dict[str, str]:
     """Return dataset -> image size and lossy compression, if any, of its training store."""
-    packed = {}
-    for store in (reader for stage_clips in clips for reader in stage_clips.readers):
-        if isinstance(store, Store):
-            sizes = ", ".join("x".join(map(str, group.size)) for group in store.groups)
-            compression = str(store.attributes["compression"])
-            lossy = compression in ("jpeg", "small")
-            packed[store.dataset] = f"{sizes} {compression}" if lossy else sizes
-    return packed
+    readers = (reader for stage_clips in clips for reader in stage_clips.readers)
+    return {reader.dataset: reader.packing.pixels for reader in readers if reader.packing}
 
 
 def find_changed_data(

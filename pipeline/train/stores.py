@@ -15,13 +15,13 @@ from vsodpipe.pack.features.add_features import add_features
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.order import REMOTE_WINDOW
-from vsodpipe.stream.readers import FileReader, Reader
+from vsodpipe.stream.readers import Reader
 from vsodpipe.train.packing import MissingStore, find_obstacle, shorten_url
 from vsodpipe.train.run_folder import Job
 from vsodpipe.train.stage_run import StageRun
 
 
-def open_readers(
+def open_stores(
     job: Job,
     stage: Stage,
     source: Source,
@@ -30,8 +30,8 @@ def open_readers(
     *,
     encoder: nn.Module | None = None,
     from_files: Container[str] = (),
-) -> list[Reader]:
-    """Return a reader for each dataset of a stage, after packing the stores that it lacks.
+) -> list[Store]:
+    """Return the store of each dataset of a stage, packed if need be; none if it reads files.
 
     `data.features` needs the stage's frozen `encoder`. `from_files` are the datasets that the run
     began to read as files, as it has to go on. All ranks must call this together.
@@ -46,7 +46,7 @@ def open_readers(
         required = [_require_store(job, stage, source, split) for split in splits]
         for store in required:
             _warn_of_lost_detail(store, stage, reporter)
-        return [*required]
+        return required
     if stage.data.source == "auto":
         reason = for_stage.describe_unstorable(stage.data)
         if reason or any(name in from_files for name in datasets):
@@ -54,9 +54,9 @@ def open_readers(
         else:
             stores, reason = _provide_stores(job, stage, source, splits, reporter)
             if not reason:
-                return [*stores]
+                return stores
         reporter.say(f"stage {stage.name}: reads image files, because {reason}")
-    return [FileReader(source, split) for split in splits]
+    return []
 
 
 def _provide_stores(
@@ -84,7 +84,7 @@ def _provide_stores(
 
 def describe_readers(stage: Stage, readers: tuple[Reader, ...]) -> list[str]:
     """Return a line that names the stores of a stage; none if it reads files."""
-    urls = [reader.url for reader in readers if isinstance(reader, Store)]
+    urls = [reader.packing.url for reader in readers if reader.packing]
     names = ", ".join(map(shorten_url, urls))
     return [f"stage {stage.name}: streams from {names}"] if urls else []
 

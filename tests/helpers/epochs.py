@@ -2,17 +2,18 @@
 
 import hashlib
 
+from helpers.stores import open_reader
 from vsodpipe import models
 from vsodpipe.models import recipe
 from vsodpipe.resolve.names import open_source
-from vsodpipe.stream import loader, readers
+from vsodpipe.stream import loader
 
 
 def digest(place: str, *options: str) -> list[str | int]:
     """Return manifest hash, samples, and the hash of the batches of the first epoch."""
     stage = recipe.override(models.stages("dbsnet")["debug"], list(options))
     source = open_source(place)
-    clips = loader.Clips([readers.open_reader(source, "TINY_train", stage.data.source)], stage)
+    clips = loader.Clips([open_reader(source, "TINY_train", stage.data.source)], stage)
     hasher = hashlib.sha256()
     for batch in loader.loader(clips, 0, 0, 2):
         for key in sorted(batch):

@@ -5,9 +5,11 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
+from vsodpipe.stream.readers import Reader
+
 
 @dataclass(frozen=True)
-class Made:
+class Made(Reader):
     """Videos with `lengths` frames; the pixels encode video and frame."""
 
     lengths: tuple[int, ...]
@@ -36,7 +38,7 @@ class Made:
     def size(self, video: int) -> tuple[int, int]:
         return self.shape
 
-    def read(self, video: int, frame: int, key: str) -> NDArray[np.uint8]:
+    def read(self, video: int, frame: int, key: str, *, soft: bool = False) -> NDArray[np.uint8]:
         rng = np.random.default_rng([video, frame, len(key)])
         channels = () if key == "gt" else (3,)
         image = rng.integers(0, 2 if key == "gt" else 256, (*self.shape, *channels), np.uint8)

@@ -14,6 +14,7 @@ from vsodpipe import flows
 from vsodpipe.datasets import catalogue
 from vsodpipe.flows import job as flow_job
 from vsodpipe.manifest.schema import Source
+from vsodpipe.pack import fit
 from vsodpipe.pack.job import pack
 from vsodpipe.pack.settings import PackSettings
 from vsodpipe.pack.write import PackResult
@@ -45,6 +46,17 @@ def pack_train(source: Source, target: Path | str, **options: Any) -> PackResult
     run = {key: options.pop(key) for key in ("where", "force") if key in options}
     chosen = PackSettings(**{"size": SIZE, **options})
     return pack(split, source.root, target, chosen, Reporter(quiet=True), **run)
+
+
+def open_reader(source: Source, dataset: str, kind: str, **cache: Any) -> Any:
+    """Return a reader of the files or the store (`kind`) of a dataset."""
+    from vsodpipe.stream.readers import FileReader  # these import torch
+    from vsodpipe.stream.store_reader import StoreReader
+
+    split = source.split(dataset)
+    if kind == "store":
+        return StoreReader(fit.choose_store(source, split, **cache))
+    return FileReader(source, split)
 
 
 def add_vectors(root: Path, form: str = "raw") -> None:

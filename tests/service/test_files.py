@@ -16,7 +16,7 @@ from starlette.testclient import TestClient
 
 from helpers import epochs
 from helpers.routed import served, settings_of
-from helpers.stores import pack_train, use_small_shards
+from helpers.stores import open_reader, pack_train, use_small_shards
 from helpers.zygote import Zygote
 from vsodpipe import errors
 from vsodpipe.io import images, remote
@@ -26,7 +26,6 @@ from vsodpipe.manifest.schema import Source, resolve_root
 from vsodpipe.resolve.names import open_source
 from vsodpipe.service.data import files as data_files
 from vsodpipe.service.server.settings import Settings
-from vsodpipe.stream import readers
 
 BODY = bytes(range(256)) * 12289  # a little more than three chunks
 
@@ -182,7 +181,7 @@ def test_another_process_trains_on_the_same_samples(
 def test_frames_behind_the_url(source: Source, url: str, tmp_path: Path) -> None:
     found = open_source(f"{url}/manifests/tiny.json")
     assert found.root == f"{url}/datasets" and found.sha256() == source.sha256()
-    one, other = (readers.open_reader(s, "TINY_test", "files") for s in (found, source))
+    one, other = (open_reader(s, "TINY_test", "files") for s in (found, source))
     np.testing.assert_array_equal(one.read(0, 3, "flow"), other.read(0, 3, "flow"))
     name = "D/a #1?%41.png"
     image = np.full((4, 4, 3), 9, np.uint8)

@@ -8,13 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from helpers.stores import SIZE, pack_train
+from helpers.stores import SIZE, open_reader, pack_train
 from vsodpipe.errors import DataError, shell
 from vsodpipe.io.images import encode_png, read_image
 from vsodpipe.manifest.schema import Source
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.dataset import VideoDataset
-from vsodpipe.stream.readers import open_reader
 
 
 def beside(source: Source, suffix: str = ".zarr") -> Path:
@@ -22,9 +21,7 @@ def beside(source: Source, suffix: str = ".zarr") -> Path:
 
 
 def opened(source: Source) -> Store:
-    found = open_reader(source, "TINY_train", "store")
-    assert isinstance(found, Store)
-    return found
+    return open_reader(source, "TINY_train", "store").store
 
 
 def turn(file: Path) -> None:

@@ -12,6 +12,7 @@ import pytest
 import torch
 from fsspec.implementations.memory import MemoryFileSystem
 
+from helpers.stores import open_reader
 from helpers.systems import IS_WINDOWS
 from vsodpipe.errors import DataError, RemoteError
 from vsodpipe.io import remote_retry
@@ -22,7 +23,7 @@ from vsodpipe.pack.settings import PackSettings
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import cache as store_cache
 from vsodpipe.store.cache import ShardCache
-from vsodpipe.stream import loader, readers
+from vsodpipe.stream import loader
 
 URL = "memory://bucket/file{}"
 
@@ -140,16 +141,16 @@ def test_a_remote_store_gives_the_samples_of_the_local_one(
     folder = tmp_path / "cache"
     far = replace(source, root="memory://far")
     try:
-        reader = readers.open_reader(far, "TINY_train", "store", cache=folder if cached else None)
+        reader = open_reader(far, "TINY_train", "store", cache=folder if cached else None)
         remote = loader.Clips([reader], stage)
-        near = loader.Clips([readers.open_reader(source, "TINY_train", "store")], stage)
+        near = loader.Clips([open_reader(source, "TINY_train", "store")], stage)
         found = list(loader.loader(remote, 1, 0, 2))
         for a, b in zip(loader.loader(near, 1, 0, 0), found, strict=True):
             assert all(torch.equal(a[key], b[key]) for key in ("img", "gt", "flow"))
             assert a["key"] == b["key"]
         assert folder.is_dir() == cached and not caplog.records
         small = {"cache": folder if cached else None, "cache_bytes": 1000}
-        loader.Clips([readers.open_reader(far, "TINY_train", "store", **small)], stage)
+        loader.Clips([open_reader(far, "TINY_train", "store", **small)], stage)
         said = ["smaller than three windows" in record.getMessage() for record in caplog.records]
         assert said == [True] * cached
     finally:

@@ -12,11 +12,11 @@ from torchvision.transforms import v2
 from torchvision.tv_tensors import Image
 
 from helpers.slow import slow_except
-from helpers.stores import add_vectors, pack_train
+from helpers.stores import add_vectors, open_reader, pack_train
 from vsodpipe.errors import DataError, UsageError, VsodpipeError
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models.recipe import Data, Stage
-from vsodpipe.stream import loader, readers
+from vsodpipe.stream import loader
 from vsodpipe.stream.collate import BatchSample, Fields
 from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.stream.tensor_types import Flow
@@ -44,7 +44,7 @@ def test_batches_equal_those_of_training(source: Source) -> None:
     """Both use the same code and give the same frames."""
     data = Data(datasets=("TINY_train",), sample="clip", clip=3, size=(24, 32))
     clips = loader.Clips(
-        [readers.open_reader(source, "TINY_train", "files")],
+        [open_reader(source, "TINY_train", "files")],
         Stage(name="t", network=None, data=data, batch=4),
     )
     own = train(source, frames_per_clip=3, size=(24, 32))

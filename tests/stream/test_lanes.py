@@ -114,6 +114,6 @@ def test_a_state_without_lanes_keeps_its_order(site, tmp_path):
     for epoch, start in ((0, 3), (1, 0)):
         batches = VideoLoader(data, 3, shuffle=True)
         batches.load_state_dict(state)
-        indices = order.shuffle_epoch([9], [1], 0, epoch, blocks=np.arange(9), window=8)
+        indices = order.plan_epoch([9], [1], 0, epoch, blocks=np.arange(9), window=8).samples
         assert sum(list_frames(batches), []) == [names[index] for index in indices[start:]]
         state = batches.state_dict()

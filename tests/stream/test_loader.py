@@ -19,7 +19,6 @@ from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stream import augmentation, loader, transforms
 from vsodpipe.stream import buffers as stream_buffers
-from vsodpipe.stream.readers import load_clip
 from vsodpipe.stream.sample_table import Visit
 from vsodpipe.train import data as train_data
 from vsodpipe.train.distributed import Distributed
@@ -101,7 +100,7 @@ def test_samples_equal_the_separate_steps() -> None:
         for number, (epoch, position, anchor) in enumerate(items):
             reader, video, _ = found.anchors[anchor]
             pick = found._table.pick_frames(Visit(anchor, (stage.seed, epoch, position)))
-            clip = load_clip(READERS[reader], int(video), pick.frames, ("img", "flow", "gt"))
+            clip = READERS[reader].load_clip(int(video), pick.frames, ("img", "flow", "gt"))
             change = transforms.sample_change(stage.augment, pick.rng())
             clip = augmentation.augment(clip, change, (12, 16))
             want = transforms.to_float(transforms.resize(clip, (8, 10)), stage.data)
@@ -133,6 +132,7 @@ def test_training_on_a_gpu_reads_bytes(source: Source, quiet: Reporter) -> None:
     data = replace(
         DATA, datasets=("TINY_train",), frame_steps={}, mean=(0.4, 0.5, 0.6), std=(0.2, 0.3, 0.4)
     )
+    data = replace(data, source="files")
     stage = replace(STAGE, data=data, batch=2)
 
     def first(stage: Stage, device: str) -> loader.Sample:

@@ -8,8 +8,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from helpers.made_frames import Made
 from vsodpipe.errors import DataError, UsageError
+from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.stream import order
+from vsodpipe.stream.loader import Clips
 
 FULL = [4, 2, 5, 6, 0, 3, 9, 8, 11, 1, 10, 7]
 WEIGHTED = [7, 8, 11, 5, 8, 10, 4, 9, 0]
@@ -30,7 +33,7 @@ def test_samples_appear_according_to_their_weight(
 ) -> None:
     weights = weights[: len(counts)]
     blocks = np.arange(sum(counts)) // width
-    found = order.shuffle_epoch(counts, weights, seed, 1, blocks=blocks, window=window)
+    found = order.plan_epoch(counts, weights, seed, 1, blocks=blocks, window=window).samples
     assert len(found) == order.count_samples(counts, weights)
     often = Counter(found.tolist())
     first = 0
@@ -61,7 +64,7 @@ def test_a_balanced_dataset_gives_no_more_than_the_other() -> None:
 def test_fractional_weights_are_sampled_anew_every_epoch() -> None:
     counts = [40, 10]
     weights = [0.5, 2.0]
-    epochs = [order.shuffle_epoch(counts, weights, 0, epoch) for epoch in range(30)]
+    epochs = [order.plan_epoch(counts, weights, 0, epoch).samples for epoch in range(30)]
     sampled = [frozenset(int(n) for n in e if n < 40) for e in epochs]
     assert all(len(d) == 20 for d in sampled) and len(set(sampled)) == 30
     assert frozenset.union(*sampled) == frozenset(range(40))
@@ -69,10 +72,10 @@ def test_fractional_weights_are_sampled_anew_every_epoch() -> None:
 
 def test_the_order_is_pinned() -> None:
     """Stored values, since a new NumPy version must not change the order of a seed."""
-    assert order.shuffle_epoch([12], [1], 5, 2).tolist() == FULL
-    assert order.shuffle_epoch([8, 4], [0.5, 1.25], 5, 2).tolist() == WEIGHTED
+    assert order.plan_epoch([12], [1], 5, 2).samples.tolist() == FULL
+    assert order.plan_epoch([8, 4], [0.5, 1.25], 5, 2).samples.tolist() == WEIGHTED
     blocks = np.arange(12) // 3
-    assert order.shuffle_epoch([12], [1], 5, 2, blocks=blocks, window=2).tolist() == WINDOWED
+    assert order.plan_epoch([12], [1], 5, 2, blocks=blocks, window=2).samples.tolist() == WINDOWED
 
 
 @given(
@@ -85,16 +88,18 @@ def test_ranks_take_disjoint_parts_of_equal_size(
     samples: int, part: int, world: int, cap: int
 ) -> None:
     batch = part * world
+    stage = Stage(name="t", network=None, data=Data(), batch=batch, steps_per_epoch=cap)
+    readers = [Made((samples,))]
     if world > 1 and samples < batch:
         with pytest.raises(DataError, match="less than a batch"):
-            order.check_ranks(samples, batch, 0, world)
+            Clips(readers, stage, world=world)
         return
-    order.check_ranks(samples, batch, world - 1, world)
-    steps = order.count_steps(samples, batch, cap)
-    for step in range(steps):
-        parts = [list(order.find_positions(step, batch, samples, r, world)) for r in range(world)]
+    whole = Clips(readers, stage)
+    steps = whole.steps()
+    assert 0 < steps <= (cap or steps)
+    ranks = [Clips(readers, stage, rank=rank, world=world).batches(0, 0) for rank in range(world)]
+    for alone, *parts in zip(whole.batches(0, 0), *ranks, strict=True):
         assert len({len(p) for p in parts}) == 1
-        alone = list(order.find_positions(step, batch, samples))
         assert [p for part in parts for p in part] == alone, (
             "steps depend on the number of processes"
         )
@@ -104,15 +109,15 @@ def test_ranks_take_disjoint_parts_of_equal_size(
 
 def test_a_batch_that_ranks_cannot_share() -> None:
     with pytest.raises(UsageError, match="Use --set batch=6"):
-        order.check_ranks(100, 4, 0, 3)
+        Clips([Made((100,))], Stage(name="t", network=None, data=Data(), batch=4), world=3)
 
 
 def test_a_window_of_shards_is_read_at_a_time() -> None:
     blocks = np.arange(960) // 10  # 96 shards
-    found = order.shuffle_epoch([960], [1], 0, 0, blocks=blocks, window=8)
+    found = order.plan_epoch([960], [1], 0, 0, blocks=blocks, window=8).samples
     for start in range(0, 960, 80):
         assert len(set(blocks[found[start : start + 80]])) == 8
-    other = order.shuffle_epoch([960], [1], 0, 1, blocks=blocks, window=8)
+    other = order.plan_epoch([960], [1], 0, 1, blocks=blocks, window=8).samples
     assert set(blocks[found[:80]]) != set(blocks[other[:80]]), (
         "the same shards are mixed in every epoch"
     )
@@ -127,7 +132,8 @@ def test_a_window_shuffles_nearly_as_well_as_a_full_shuffle() -> None:
     def mixed(window: int) -> float:
         blocks = np.arange(total) // 128
         orders = [
-            order.shuffle_epoch([total], [1], 0, e, blocks=blocks, window=window) for e in range(20)
+            order.plan_epoch([total], [1], 0, e, blocks=blocks, window=window).samples
+            for e in range(20)
         ]
         batches = [video[o][: total // 16 * 16].reshape(-1, 16) for o in orders]
         return float(np.mean([len(set(b.tolist())) for rows in batches for b in rows])) / 16
@@ -144,6 +150,6 @@ def test_a_window_shuffles_nearly_as_well_as_a_full_shuffle() -> None:
 def test_a_million_samples_take_about_a_second() -> None:
     blocks = np.arange(10**6) // 128
     start = time.process_time()
-    found = order.shuffle_epoch([10**6], [1], 0, 0, blocks=blocks, window=8)
+    found = order.plan_epoch([10**6], [1], 0, 0, blocks=blocks, window=8).samples
     assert time.process_time() - start < 5, "too slow (0.2 s on an idle core)"
     assert len(np.unique(found)) == 10**6

@@ -10,12 +10,13 @@ from numpy.typing import NDArray
 from PIL import Image
 
 from helpers import write_video
+from helpers.stores import open_reader
 from vsodpipe import models
 from vsodpipe.manifest.build import build_manifests, write_manifest
 from vsodpipe.manifest.schema import Source, read_manifest
 from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.stream import augmentation, loader, readers, transforms
+from vsodpipe.stream import augmentation, loader, transforms
 from vsodpipe.train import data as train_data
 from vsodpipe.train import run_folder
 
@@ -42,7 +43,7 @@ def source_of(root: Path, out: Path) -> Source:
 
 def taken(source: Source, stage: Stage) -> loader.Sample:
     """Return the first batch, its samples in the order of their frames."""
-    reader = readers.open_reader(source, "TINY_train", stage.data.source)
+    reader = open_reader(source, "TINY_train", stage.data.source)
     batch = next(loader.loader(loader.Clips([reader], stage), 0, 0, 0))
     order = np.argsort([key[2] for key in batch["key"]])
     return {k: v[order] if torch.is_tensor(v) else v for k, v in batch.items()}

@@ -8,7 +8,7 @@ import pytest
 import torch
 
 from helpers.stills import as_stills
-from helpers.stores import add_vectors, pack_train
+from helpers.stores import add_vectors, open_reader, pack_train
 from vsodpipe import flows
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError
@@ -18,9 +18,9 @@ from vsodpipe.manifest.schema import Source, read_manifest
 from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
-from vsodpipe.stream import augmentation, loader, readers, transforms
-from vsodpipe.stream.readers import load_clip
+from vsodpipe.stream import augmentation, loader, transforms
 from vsodpipe.stream.sample_table import Visit
+from vsodpipe.stream.store_reader import StoreReader
 
 Size = tuple[int, int]
 STAGE = Stage(
@@ -41,8 +41,8 @@ def test_vectors_flip_and_scale(
     source = read_manifest(write_manifest(made, tmp_path / "m", with_flow)[0])
     suffix = "h5" if container == "hdf5" else "zarr"
     pack_train(source, with_flow / f"TINY_train.{suffix}", container=container, flow="raw")
-    reader = readers.open_reader(source, "TINY_train", "store")
-    stored = torch.from_numpy(reader.read(0, 1, "flow") / np.float32(64))
+    reader = open_reader(source, "TINY_train", "store")
+    stored = torch.from_numpy(reader.store.read(0, 1, "flow") / np.float32(64))
 
     def flow(**options: object) -> torch.Tensor:
         augment = options.pop("augment", Augment())
@@ -75,7 +75,7 @@ def test_a_batch_equals_the_separate_steps(
     made = build_manifests([], with_flow, tmp_path / "m", quiet)["tiny"]
     source = read_manifest(write_manifest(made, tmp_path / "m", with_flow)[0])
     pack_train(source, with_flow / "TINY_train.zarr", flow="both")
-    reader = readers.open_reader(source, "TINY_train", "store")
+    reader = open_reader(source, "TINY_train", "store")
     data = replace(
         STAGE.data, size=size, clip=2, sample="clip", references=3, flow=flow, uint8=True
     )
@@ -87,7 +87,7 @@ def test_a_batch_equals_the_separate_steps(
         for number, item in enumerate(items):
             pick = found._table.pick_frames(Visit(item[2], (stage.seed, *item[:2])))
             frames, *references = (
-                load_clip(reader, pick.video, part, keys, flow)
+                reader.load_clip(pick.video, part, keys, flow)
                 for part, keys in (
                     (pick.frames, ("img", "flow", "gt")),
                     *(((frame,), ("img", "flow")) for frame in pick.references),
@@ -131,7 +131,7 @@ def test_a_frame_without_flow_is_an_error(with_flow: Path, tmp_path: Path, quiet
     made = build_manifests([], with_flow, tmp_path / "m", quiet)["tiny"]
     source = read_manifest(write_manifest(made, tmp_path / "m", with_flow)[0])
     pack_train(source, with_flow / "TINY_train.zarr", flow="raw")
-    reader = readers.open_reader(source, "TINY_train", "store")
+    reader = open_reader(source, "TINY_train", "store")
     data = replace(STAGE.data, flow="vectors")
     for augment in (Augment(), Augment(flip=1.0)):
         found = loader.Clips([reader], replace(STAGE, data=data, augment=augment))
@@ -145,7 +145,7 @@ def test_a_frame_without_flow_is_an_error(with_flow: Path, tmp_path: Path, quiet
 def test_memory_is_kept_for_whole_batches_only(source: Source) -> None:
     """There may be thousands of other sizes in stores of native size."""
     pack_train(source, Path(source.root) / "TINY_train.zarr")
-    reader = readers.open_reader(source, "TINY_train", "store")
+    reader = open_reader(source, "TINY_train", "store")
     for size in ((32, 40), (24, 36), (40, 32)):
         stage = replace(STAGE, data=replace(STAGE.data, size=size, uint8=True))
         found = loader.Clips([reader], stage)
@@ -168,19 +168,19 @@ def test_a_clip_stays_in_its_video_and_may_lack_masks(source: Source, tmp_path: 
         videos.append(video.model_copy(update={"frames": frames}))
     bare = split.model_copy(update={"videos": tuple(videos)})
     pack_train(source, target, split=bare)
-    reader = Store(str(target))
-    assert "gt" not in reader.arrays
-    assert not load_clip(reader, 0, [0, 4], ("img", "gt"), soft=True)["gt"].any()
+    reader = StoreReader(Store(str(target)))
+    assert "gt" not in reader.store.arrays
+    assert not reader.load_clip(0, [0, 4], ("img", "gt"), soft=True)["gt"].any()
     for video, frame in ((0, 5), (1, -1)):
         with pytest.raises(IndexError, match="has [45] frames"):
-            load_clip(reader, video, [frame], ("img",))
-    reader.read_arrays([0], {})
+            reader.load_clip(video, [frame], ("img",))
+    reader.store.read_arrays([0], {})
 
 
 def test_files_have_no_flow_vectors(source: Source) -> None:
-    reader = readers.open_reader(source, "TINY_train", "files")
+    reader = open_reader(source, "TINY_train", "files")
     with pytest.raises(DataError, match="TINY_train: flow vectors need a store"):
-        load_clip(reader, 0, [0], ("img", "flow"), "vectors")
+        reader.load_clip(0, [0], ("img", "flow"), "vectors")
 
 
 @pytest.mark.parametrize("zero_flow", [False, True])
@@ -196,7 +196,7 @@ def test_still_images_in_a_mixture_have_no_motion(
     if kind == "store":
         for split in (bare, still):
             pack_train(source, Path(source.root) / f"{split.dataset}.zarr", split=split)
-    opened = [readers.open_reader(mixed, name, kind) for name in ("TINY_train", "STILL_train")]
+    opened = [open_reader(mixed, name, kind) for name in ("TINY_train", "STILL_train")]
     data = replace(STAGE.data, source=kind, without_flow="zero")
     data = replace(data, mean=(0.4, 0.5, 0.6), normalise_flow=True)
     batch = loader.Clips(opened, replace(STAGE, data=data)).batch([(0, 0, 2), (0, 1, 9 + 2)])
@@ -212,4 +212,4 @@ def test_vectors_need_no_pictures(data_root: Path, tmp_path: Path, quiet: Report
     source = read_manifest(write_manifest(made, tmp_path / "m", data_root)[0])
     assert source.split("TINY_train").flow is None
     pack_train(source, data_root / "TINY_train.zarr", flow="raw")
-    assert readers.open_reader(source, "TINY_train", "store").holds("flow")
+    assert open_reader(source, "TINY_train", "store").holds("flow")

@@ -10,6 +10,7 @@ import torch
 from hypothesis import given
 from hypothesis import strategies as st
 
+from helpers.stores import open_reader
 from vsodpipe import models
 from vsodpipe.errors import DataError
 from vsodpipe.flows.colour import flow_to_picture
@@ -35,7 +36,7 @@ STAGE = Stage(name="t", network=None, data=DATA, augment=AUGMENT, batch=2)
 
 def clips(source: Source, stage: Stage = STAGE) -> loader.Clips:
     names = stage.data.datasets
-    opened = [readers.open_reader(source, name, stage.data.source) for name in names]
+    opened = [open_reader(source, name, stage.data.source) for name in names]
     return loader.Clips(opened, stage)
 
 
@@ -106,11 +107,11 @@ def test_a_store_of_other_files_is_refused(source: Source, tmp_path: Path, quiet
     other = split.model_copy(update={"flow": {**(split.flow or {}), "fingerprint": "other"}})
     pack_job.pack(other, source.root, target, PackSettings((48, 64)), quiet)
     with pytest.raises(DataError, match="Run: vsodpipe pack TINY_train --force --data"):
-        readers.open_reader(source, "TINY_train", "store")
+        open_reader(source, "TINY_train", "store")
     fewer = split.model_copy(update={"videos": split.videos[:1]})
     pack_job.pack(fewer, source.root, target, PackSettings((48, 64)), quiet, force=True)
     with pytest.raises(DataError, match="other frames or another flow"):
-        readers.open_reader(source, "TINY_train", "store")
+        open_reader(source, "TINY_train", "store")
 
 
 def sample_change(options: Augment, seed: int) -> transforms.Change:

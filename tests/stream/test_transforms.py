@@ -194,7 +194,7 @@ def test_looked_up_colours_equal_the_formula(mirrored, angle):
 def test_augmentations_equal_those_of_torchvision(source, size, soft):
     reference = runpy.run_path(str(ROOT / "benchmarks/stream_augment.py"))["augment"]
     files = readers.FileReader(source, source.split("TINY_train"))
-    clip = readers.load_clip(files, 0, [0, 1], ("img", "flow", "gt"), soft=soft)
+    clip = files.load_clip(0, [0, 1], ("img", "flow", "gt"), soft=soft)
     options = models.stages("dbsnet")["finetune"].augment
     for seed in range(12):
         change = transforms.sample_change(options, np.random.default_rng(seed))

@@ -11,6 +11,7 @@ import pytest
 import torch
 
 from helpers import small_networks
+from helpers.stores import open_reader
 from vsodpipe import models, synthetic
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
@@ -24,7 +25,6 @@ from vsodpipe.predict import crf, manifest_maps
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import reader
 from vsodpipe.stream.loader import Clips
-from vsodpipe.stream.readers import open_reader
 from vsodpipe.train import data as train_data
 from vsodpipe.train import loop as train_loop
 from vsodpipe.train import run_folder

@@ -10,6 +10,7 @@ from numpy.typing import NDArray
 from torch import Tensor
 
 from helpers.fill import load_reference
+from helpers.stores import open_reader
 from vsodpipe import models
 from vsodpipe.errors import UsageError
 from vsodpipe.io import images
@@ -29,7 +30,7 @@ from vsodpipe.predict import crf
 from vsodpipe.predict.inference.batches import load_sample
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stream.loader import Clips
-from vsodpipe.stream.readers import FileReader, open_reader
+from vsodpipe.stream.readers import FileReader
 from vsodpipe.train import data as train_data
 
 Expected = dict[str, NDArray[Any]]

@@ -238,7 +238,7 @@ def test_a_stage_uses_a_store_only_if_it_fits(source, tmp_path, quiet):
         stage = recipe.override(job.stages[0], assignments)
         data = train_data.select_data(stage, source)
         (reader,) = train_data.open_clips(stage, data, job, job.ranks, quiet).readers
-        return Path(getattr(reader, "url", None) or "files").name
+        return Path(reader.packing.url if reader.packing else "files").name
 
     assert name_reader() == "TINY_train.zarr"
     assert name_reader("data.size=[32, 32]") == "TINY_train.32x32.zarr"

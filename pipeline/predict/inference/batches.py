@@ -10,7 +10,7 @@ from torch import Tensor
 from vsodpipe.models.recipe import Data
 from vsodpipe.predict.inference.groups import Group
 from vsodpipe.stream import transforms
-from vsodpipe.stream.readers import Reader, is_zero_flow, load_clip
+from vsodpipe.stream.readers import ClipReader, is_zero_flow
 
 Sample = dict[str, Tensor]
 
@@ -66,7 +66,7 @@ def choose_input_size(data: Data, native: tuple[int, int]) -> tuple[int, int]:
 
 
 def load_sample(
-    files: Reader, video: int, frames: Sequence[int], data: Data, any_flow_size: bool = False
+    files: ClipReader, video: int, frames: Sequence[int], data: Data, any_flow_size: bool = False
 ) -> Sample:
     """Return float32 tensors (T, 3, h, w) of some `frames`, at the input size of the network.
 
@@ -74,7 +74,7 @@ def load_sample(
     """
     keys = dict.fromkeys(("img", *(key.removeprefix("ref_") for key in data.inputs)))
     read = tuple(key for key in keys if not is_zero_flow(key, files, data))
-    clip = load_clip(files, video, frames, read, data.flow)
+    clip = files.load_clip(video, frames, read, data.flow)
     size = choose_input_size(data, files.size(video))
     is_small = any_flow_size and "flow" in clip and clip["flow"].shape[-1] < size[1]
     small_flow = {"flow": clip.pop("flow")} if is_small else {}

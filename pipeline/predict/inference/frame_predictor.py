@@ -49,7 +49,7 @@ from vsodpipe.runtime.devices import (
     torch_thread_pool,
 )
 from vsodpipe.stream import sampling, transforms
-from vsodpipe.stream.readers import Reader
+from vsodpipe.stream.readers import ClipReader
 
 Saliency = NDArray[np.float32]
 BatchMaps = NDArray[np.float32]
@@ -193,7 +193,7 @@ class FramePredictor:
 
     def video(
         self,
-        files: Reader,
+        files: ClipReader,
         video: int,
         step: int = 1,
         reach: Reach | None = None,
@@ -247,7 +247,7 @@ class FramePredictor:
         yield from collector.release(before=math.inf)
 
     def _load_groups(
-        self, files: Reader, video: int, step: int, reach: Reach, start: int
+        self, files: ClipReader, video: int, step: int, reach: Reach, start: int
     ) -> Iterator[tuple[Group, Sample]]:
         """Yield the groups of a video with their samples; the arguments are those of `video`."""
         traits = self._traits
@@ -262,7 +262,7 @@ class FramePredictor:
             return self.stage.data.size
         return native
 
-    def _bind_forward(self, files: Reader, video: int) -> Forward:
+    def _bind_forward(self, files: ClipReader, video: int) -> Forward:
         """Return a function that runs the network on a batch of this video.
 
         All frames have the same references. A `ReferenceEncoder` encodes them only once, here;

@@ -1,15 +1,19 @@
 """A sliding window over the frames of a video and their flow, from which the networks read."""
 
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
+
+import numpy as np
+import torch
 
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Flow
 from vsodpipe.io.memory import Image
 from vsodpipe.predict.flow.live import LiveFlow
 from vsodpipe.predict.inputs.video_source import VideoSource
+from vsodpipe.stream.transforms import ClipTensors
 
 
 @dataclass(frozen=True)
@@ -82,7 +86,7 @@ class FrameWindow:
 
 @dataclass(frozen=True)
 class WindowReader:
-    """The frames of a window with one kind of flow, as a `Reader` for a network."""
+    """The frames of a window with one kind of flow, as a `ClipReader` for a network."""
 
     window: FrameWindow
     flow: LiveFlow | None
@@ -109,10 +113,6 @@ class WindowReader:
             self.window.source.frame_name(number) for number in range(self.window.source.length)
         ]
 
-    def annotated(self, video: int) -> list[bool]:
-        """Return False for every frame."""
-        return [False] * self.window.source.length
-
     def size(self, video: int) -> tuple[int, int]:
         """Return the native (height, width)."""
         return self._size
@@ -130,3 +130,10 @@ class WindowReader:
         if key != "flow" or self.flow is None:
             raise DataError(f"video {self.videos[0]}: has no {key}.")
         return content.flow[self.flow]
+
+    def load_clip(
+        self, video: int, frames: Sequence[int], keys: Sequence[str], flow: str = "picture"
+    ) -> ClipTensors:
+        """Return frames as tensors (T, C, H, W); the flow has its own form and size."""
+        arrays = {key: np.stack([self.read(video, f, key) for f in frames]) for key in keys}
+        return {key: torch.from_numpy(array).permute(0, 3, 1, 2) for key, array in arrays.items()}

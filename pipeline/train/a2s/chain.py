@@ -31,6 +31,7 @@ from vsodpipe.models.choose import (
     warn_of_full_recipe,
 )
 from vsodpipe.models.networks import _a2s_tasks as a2s_tasks
+from vsodpipe.pack import fit
 from vsodpipe.pack import job as pack_job
 from vsodpipe.pack.settings import PackSettings
 from vsodpipe.predict import job as predict_job
@@ -39,8 +40,6 @@ from vsodpipe.runtime import devices
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import evaluate, match_maps, protocols
-from vsodpipe.store.reader import Store
-from vsodpipe.stream.readers import open_reader
 from vsodpipe.train import continuing, run_folder
 from vsodpipe.train.a2s import pseudo_labels
 from vsodpipe.train.one_network import train_network
@@ -357,8 +356,7 @@ def _pack_pseudo_dataset(
     source: Source, trained: str, labelled: Source, name: str, store: Path, reporter: Reporter
 ) -> None:
     """Pack a training set with pseudo labels like the store of the original."""
-    opened = open_reader(source, trained, "store")
-    assert isinstance(opened, Store)
+    opened = fit.choose_store(source, source.split(trained))
     videos = range(len(opened.videos))
     sizes = {opened.stored_size(int(opened.offsets[video])) for video in videos}
     own = all(opened.stored_size(int(opened.offsets[v])) == opened.size(v) for v in videos)

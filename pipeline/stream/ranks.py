@@ -1,0 +1,80 @@
+"""Which part of each batch a process takes in multi-GPU training (DDP)."""
+
+import logging
+import os
+from dataclasses import dataclass
+
+import torch
+
+from vsodpipe.errors import UsageError
+
+log = logging.getLogger(__name__)
+
+
+def is_distributed() -> bool:
+    """Return whether this process has joined a process group."""
+    return torch.distributed.is_available() and torch.distributed.is_initialized()
+
+
+@dataclass
+class Ranks:
+    """Rank and world size. What is not named comes from `torch.distributed`, when it is needed."""
+
+    named_rank: int | None = None
+    named_world_size: int | None = None
+    batch_name: str = "batch_size"
+    """What the user calls the batch size."""
+    remedy: str = "Use a multiple of {ranks}, or world_size=1 to get all samples in this process."
+    """For a batch that `ranks` cannot share; `batch` is the next size that they can."""
+    has_warned: bool = False
+
+    @property
+    def world_size(self) -> int:
+        """Number of ranks."""
+        if self.named_world_size is not None:
+            return self.named_world_size
+        return torch.distributed.get_world_size() if is_distributed() else 1
+
+    @property
+    def rank(self) -> int:
+        """Rank of this process."""
+        if self.named_rank is not None:
+            return self.named_rank
+        return torch.distributed.get_rank() if self.world_size > 1 and is_distributed() else 0
+
+    def check_batch(self, batch: int) -> None:
+        """Raise UsageError unless this is one of ranks that can share a batch equally."""
+        ranks = self.world_size
+        if batch % ranks:
+            raise UsageError(
+                f"{self.batch_name}: {batch} samples per step cannot be divided among {ranks} "
+                f"ranks. {self.remedy.format(ranks=ranks, batch=-(-batch // ranks) * ranks)}"
+            )
+        if not 0 <= self.rank < ranks:
+            raise UsageError(f"rank: expected 0 to {ranks - 1}, got {self.rank}.")
+
+    def find_positions(self, step: int, batch: int, samples: int) -> range:
+        """Return this rank's positions in an epoch of `samples`; those past its end are padding."""
+        start = step * batch
+        share = -(-min(batch, samples - start) // self.world_size)
+        return range(start + self.rank * share, start + (self.rank + 1) * share)
+
+    def warn_of_assumptions(self, batch: int) -> None:
+        """Warn once of what was assumed about the ranks of a distributed job."""
+        if self.has_warned:
+            return
+        self.has_warned = True
+        if is_distributed():
+            if self.named_world_size is None and self.world_size > 1 and self.rank == 0:
+                log.warning(
+                    f"VideoLoader: each of the {self.world_size} ranks of torch.distributed gets "
+                    f"{batch // self.world_size} samples of a batch of {batch}. With "
+                    "world_size=1, a process gets all samples."
+                )
+        elif self.named_rank is None and self.world_size > 1:
+            log.warning("VideoLoader: world_size is given without a rank, so this is rank 0.")
+        elif self.named_world_size is None and os.environ.get("WORLD_SIZE", "1") not in ("", "1"):
+            log.warning(
+                "VideoLoader: WORLD_SIZE is set, but torch.distributed is not initialised, so "
+                "every process gets all samples. Initialise it, or pass rank and world_size."
+            )

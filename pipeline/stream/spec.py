@@ -1,0 +1,157 @@
+"""What a VideoDataset reads, worked out from its arguments or from a recipe."""
+
+from collections.abc import Container, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from vsodpipe import models
+from vsodpipe.errors import UsageError, unknown
+from vsodpipe.models.recipe import Data, Stage, override
+from vsodpipe.models.recipe_toml import list_assignments
+from vsodpipe.pack.settings import PackSettings
+from vsodpipe.store.reader import Store
+from vsodpipe.stream import arguments, packed, selection, sources
+from vsodpipe.stream.readers import Reader, is_zero_flow
+from vsodpipe.stream.sources import Place
+
+
+@dataclass(frozen=True, kw_only=True)
+class DatasetSpec:
+    """Open datasets, and how their samples are taken. Every VideoDataset is made from one."""
+
+    readers: Sequence[Reader]
+    fastest_readers: Sequence[Reader]
+    """The same frames as `readers`, from a store where that gives the same samples."""
+    stage: Stage
+    """Clips, inputs, augmentation and normalisation, in the terms of a recipe."""
+    keys: tuple[str, ...]
+    weights: Sequence[float] | None
+    held_out: Container[tuple[str, str]]
+    """(dataset, video) of the videos that give no samples."""
+    size: tuple[int, int] | None
+    """The size of all samples; None if it depends on the video."""
+    sizes: Sequence[Sequence[tuple[int, int]]] | None = None
+    """The size of the samples of each video of each reader; None if they are as stored."""
+    frame_step: int | None = None
+    """See `SampleTable`."""
+    compose_flow: bool = True
+    adds_vectors: bool = False
+    """Whether samples have flow vectors beside their flow images."""
+    tuple_names: tuple[str, ...] | None = None
+    warns_of_unused_videos: bool = True
+
+
+def specify_stage(
+    readers: Sequence[Reader],
+    stage: Stage,
+    weights: Sequence[float] | None,
+    held_out: Container[tuple[str, str]],
+) -> DatasetSpec:
+    """Return the samples that `stage` takes of `readers`."""
+    data = stage.data
+    return DatasetSpec(
+        readers=readers,
+        fastest_readers=readers,
+        stage=stage,
+        keys=tuple(dict.fromkeys((*data.inputs, *(("gt",) if data.labels else ())))),
+        weights=weights,
+        held_out=held_out,
+        size=(data.size[0], data.size[1]),
+    )
+
+
+def specify_recipe(
+    model: str,
+    source: Place | Store | Sequence[Any],
+    split: str | None,
+    stage: str | None,
+    settings: Sequence[str] | Mapping[str, Any],
+    videos: Sequence[str] | None,
+) -> DatasetSpec:
+    """Check the arguments of `VideoDataset.from_recipe`, and open its source."""
+    stages = models.stages(model)
+    if stage is not None and stage not in stages:
+        raise unknown("stage", stage, stages)
+    recipe = override(stages[stage or next(iter(stages))], list_assignments(settings))
+    recipe = replace(recipe, data=replace(recipe.data, features=False))
+    data = recipe.data
+    readers = sources.open_readers(source, split)
+    for reader in readers:
+        needed = [key for key in selection.KEYS if key in data.inputs or key == "img"]
+        needed = [key for key in needed if not is_zero_flow(key, reader, data)]
+        selection.choose_keys([reader], needed, data.flow)
+        reader.check_current(with_flow=True)
+    weights = [reader.weight for reader in readers]
+    return specify_stage(readers, recipe, weights, selection.exclude_videos(readers, videos))
+
+
+def specify_arguments(
+    source: Place | Store | Sequence[Any],
+    split: str | None,
+    *,
+    frames_per_clip: int | None,
+    step_between_clips: int,
+    frame_step: int,
+    size: tuple[int, int] | int | str | None,
+    keys: Sequence[str] | None,
+    flow: str,
+    videos: Sequence[str] | None,
+    uint8: bool,
+    compose_flow: bool | None,
+    weighted: bool,
+    as_tuple: Sequence[str] | None,
+) -> DatasetSpec:
+    """Check these arguments of `VideoDataset`, and open its source."""
+    arguments.check_clips(frames_per_clip, step_between_clips, frame_step)
+    arguments.check_optional_flags(compose_flow=compose_flow)
+    arguments.check_flag("weighted", weighted)
+    resizing = None if size is None else PackSettings(size=arguments.parse_size(size))
+    form, adds_vectors = arguments.parse_flow(flow)
+    tuple_names = arguments.parse_tuple(as_tuple, keys)
+    if keys is None and tuple_names is not None:
+        keys = selection.list_read_keys(tuple_names)
+    readers, chosen_keys = sources.open_with_keys(
+        source, split, keys, "vectors" if adds_vectors else form
+    )
+    adds_vectors = adds_vectors and "flow" in chosen_keys
+    if selection.VECTORS_KEY in (tuple_names or ()) and not adds_vectors:
+        raise UsageError(f"as_tuple: {selection.VECTORS_KEY} needs flow='both'. Add that.")
+    if "flow" in chosen_keys and form == "picture" and (frames_per_clip or 1) > 1:
+        arguments.check_flow_images(frame_step, compose_flow)
+    data = _describe_sampling(readers, chosen_keys, frames_per_clip, step_between_clips)
+    sizes = None if resizing is None else [_list_sizes(reader, resizing) for reader in readers]
+    distinct_sizes = {size for by_video in sizes or () for size in by_video}
+    return DatasetSpec(
+        readers=readers,
+        stage=Stage(name="dataset", network=None, data=replace(data, flow=form, uint8=uint8)),
+        keys=chosen_keys,
+        weights=[reader.weight for reader in readers] if weighted and len(readers) > 1 else None,
+        held_out=selection.exclude_videos(readers, videos),
+        fastest_readers=[packed.choose_fastest(reader, chosen_keys) for reader in readers],
+        size=distinct_sizes.pop() if len(distinct_sizes) == 1 else None,
+        sizes=sizes,
+        frame_step=frame_step,
+        compose_flow=compose_flow is None or bool(compose_flow),
+        adds_vectors=adds_vectors,
+        tuple_names=tuple_names,
+    )
+
+
+def _list_sizes(reader: Reader, settings: PackSettings) -> list[tuple[int, int]]:
+    """Return the size at which `pack` would store each video."""
+    return [settings.choose_size(reader.size(video)) for video in range(len(reader.videos))]
+
+
+def _describe_sampling(
+    readers: Sequence[Reader], keys: Sequence[str], frames_per_clip: int | None, stride: int
+) -> Data:
+    """Return the arguments of a VideoDataset in the terms of a recipe."""
+    is_cached = any(reader.is_cached for reader in readers)
+    return Data(
+        inputs=tuple(key for key in keys if key != "gt"),
+        labels="gt" in keys,
+        sample="frame" if frames_per_clip is None else "clip",
+        clip=frames_per_clip or 1,
+        anchor_stride={reader.dataset: stride for reader in readers},
+        window=None if is_cached else 0,
+    )

@@ -1,0 +1,213 @@
+"""Reading the frames of a dataset from a store."""
+
+import logging
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe.datasets import mask_survey
+from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
+from vsodpipe.errors import DataError, RemoteError, UsageError
+from vsodpipe.flows.files import STEPS
+from vsodpipe.io import images
+from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.redaction import redact
+from vsodpipe.resolve import stores
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.stats import readers as stats_readers
+from vsodpipe.store.reader import Store
+from vsodpipe.store.view import StoreView
+from vsodpipe.stream.flow_changes import compose_vectors
+from vsodpipe.stream.readers import Allocator, Clip, Packing, Reader, Rows, get_weight
+from vsodpipe.stream.sampling import find_shot
+
+log = logging.getLogger(__name__)
+
+WHITE = np.uint8(255)
+"""Foreground in a soft mask."""
+
+
+class StoreReader(Reader):
+    """A store, or the part of one that a manifest lists. `Reader` explains the methods."""
+
+    reads_in_bulk = True
+    has_vectors = True
+
+    def __init__(self, store: Store) -> None:
+        self.store = store
+        self.is_remote = "://" in store.url
+        self.is_cached = bool(store.cache_bytes)
+        self._whole = store.whole if isinstance(store, StoreView) else store
+        self._split = store.split if isinstance(store, StoreView) else None
+
+    @property
+    def dataset(self) -> str:
+        return self.store.dataset
+
+    @property
+    def videos(self) -> list[str]:
+        return self.store.videos
+
+    @property
+    def is_still(self) -> bool:
+        return self.store.is_still
+
+    @property
+    def weight(self) -> float:
+        return 1.0 if self._split is None else get_weight(self._split)
+
+    @property
+    def packing(self) -> Packing:
+        store = self.store
+        sizes = ", ".join("x".join(map(str, group.size)) for group in store.groups)
+        compression = str(store.attributes["compression"])
+        pixels = f"{sizes} {compression}" if compression in ("jpeg", "small") else sizes
+        features = None if store.features is None else dict(store.features.layout.provenance)
+        return Packing(store.url, pixels, features)
+
+    def holds(self, key: str) -> bool:
+        return self.store.holds(key)
+
+    def frames(self, video: int) -> Sequence[str]:
+        return self.store.slice_names(video)
+
+    def annotated(self, video: int) -> list[bool]:
+        return self.store.annotated(video)
+
+    def flag_annotated(self) -> tuple[Rows, NDArray[np.bool_]]:
+        return self.store.offsets, self.store.has("gt")
+
+    def cuts(self, video: int) -> Sequence[int]:
+        return self.store.cuts(video)
+
+    def size(self, video: int) -> tuple[int, int]:
+        return self.store.size(video)
+
+    def stored_size(self, video: int) -> tuple[int, int]:
+        return self.store.stored_size(int(self.store.offsets[video]))
+
+    def read(self, video: int, frame: int, key: str, *, soft: bool = False) -> NDArray[Any]:
+        image = self.store.read(video, frame, _name_array(key, "picture"))
+        return image * WHITE if soft and key == "gt" else image
+
+    def read_clips(
+        self,
+        clips: Sequence[Clip],
+        out: Mapping[str, NDArray[Any]],
+        flow: str = "picture",
+        *,
+        soft: bool = False,
+        take: Allocator = np.empty,
+    ) -> None:
+        store = self.store
+        rows = np.concatenate([store.rows(video, frames) for video, frames in clips])
+        into = {}
+        for key, array in out.items():
+            name = _name_array(key, flow)
+            if key == "gt" and name not in store.arrays:
+                array[...] = 0
+                continue
+            if key == "gt":
+                into[name] = array[..., 0]
+                continue
+            store.require(rows, name)
+            if key == "occlusion":
+                into[name] = array[..., 0]
+            elif key == "depth":  # one channel in the store
+                into[name] = take(array.shape[:-1], np.uint8)
+            else:
+                into[name] = take(array.shape, np.int16) if name == "flow" else array
+        store.read_arrays(rows, into)
+        for key, array in out.items():
+            stored = into.get(_name_array(key, flow), array)
+            if key == "gt" and soft:
+                np.multiply(array, WHITE, out=array)
+            elif key == "depth":
+                array[...] = stored[..., None]
+            elif stored.dtype == np.int16:
+                np.multiply(stored, np.float32(1 / STEPS), out=array)
+
+    def compose_flow(self, clip: Clip, step: int, flow: NDArray[np.float32]) -> None:
+        store = self.store
+        video, frames = clip
+        record = store.attributes["flow_vectors"]["record"] or {}
+        gap = record.get("gap", 1)
+        stride = -gap if record.get("direction") == "backward" else gap
+        shot = find_shot(store.cuts(video), frames[0], len(store.slice_names(video)))
+        for frame, out in zip(frames, flow, strict=True):
+            starts = (frame + stride * number for number in range(1, -(-step // gap)))
+            further = [start for start in starts if start + stride in shot]
+            fields = np.empty((1 + len(further), *out.shape), np.float32)
+            fields[0] = out
+            if further:
+                self.read_clips([(video, further)], {"flow": fields[1:]}, "vectors")
+            out[...] = compose_vectors(fields) * np.float32(step / (len(fields) * gap))
+
+    def read_features(self, clip: Clip) -> NDArray[np.float16]:
+        cached = self.store.features
+        if cached is None:
+            return super().read_features(clip)
+        rows = self.store.rows(*clip).tolist()
+        features = np.empty((len(rows), *cached.layout.shape), np.float16)
+        cached.read_into(rows, features)
+        return features
+
+    def number_shards(self, videos: Rows, frames: Rows) -> NDArray[np.integer[Any]]:
+        return self.store.number_shards(self.store.offsets[videos] + frames)
+
+    def download(self, video: int, frame: int, keys: Collection[str], flow: str) -> None:
+        store = self.store
+        arrays = {store.name_source(_name_array(key, flow)) for key in keys} & set(store.arrays)
+        with suppress(DataError, RemoteError):
+            store.prefetch([int(store.offsets[video]) + frame], sorted(arrays))
+
+    def warn_of_small_cache(self, window: int) -> None:
+        store = self.store
+        if store.cache_bytes is None:
+            return
+        count = sum(group.shards for group in store.groups)
+        shards = 3 * window  # two windows are in use, and one is downloaded ahead
+        needed = store.nbytes * min(shards, count) // count / 2**30
+        limit = store.cache_bytes / 2**30
+        if limit < needed:
+            log.warning(
+                f"{redact(store.url)}: the cache of {limit:.1f} GB is smaller than three "
+                f"windows of shards ({needed:.1f} GB), which will be downloaded several times. "
+                f"Use --cache-size {needed + 0.1:.1f} or more."
+            )
+
+    def check_flow(self, flow: str) -> None:
+        store = self.store
+        if store.name_source(_name_array("flow", flow)) not in store.arrays:
+            missing, stored = ("vectors", "images") if flow == "vectors" else ("images", "vectors")
+            raise UsageError(
+                f"{store.url} has no flow {missing}, only {stored}. Use flow={stored!r}, or pack "
+                "it again with --flow both."
+            )
+
+    def describe_source(self) -> tuple[Source, Split]:
+        source = stores.describe_store(self._whole)
+        return source, self._split or source.manifest.datasets[0]
+
+    def report_masks(self, split: Split, reporter: Reporter) -> None:
+        store = self.store
+        annotated = np.flatnonzero(store.has("gt"))
+        chosen = annotated[images.spaced(range(len(annotated)), mask_survey.SAMPLE_SIZE)]
+        videos = np.searchsorted(store.offsets, chosen, "right") - 1
+        places = zip(videos.tolist(), (chosen - store.offsets[videos]).tolist(), strict=True)
+        shares = [float(np.mean(store.read(*place, "gt"))) for place in places]
+        reading = MaskEncoding.parse(split.masks) if split.masks else WHITE_ON_BLACK
+        exact = len(chosen) == len(annotated)
+        survey = mask_survey.Survey(reading, float(np.mean(shares)), len(chosen), exact)
+        mask_survey.report_surveys(split.dataset, [survey], reporter)
+
+    def open_for_statistics(self, split: Split) -> stats_readers.DatasetReader:
+        return stats_readers.read_from_store(self.store, split)
+
+
+def _name_array(key: str, flow: str) -> str:
+    """Return the name of a sample key in a store; `flow` is "picture" or "vectors"."""
+    return "flow_picture" if key == "flow" and flow == "picture" else key

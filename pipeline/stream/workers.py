@@ -1,0 +1,179 @@
+"""Turning visits into batches in the worker processes of torch's DataLoader."""
+
+import math
+import multiprocessing
+import pickle
+import signal
+import threading
+import warnings
+from collections import deque
+from collections.abc import Generator, Iterable, Iterator
+from functools import cache
+from multiprocessing import connection
+from multiprocessing.context import BaseContext
+from multiprocessing.process import BaseProcess
+from typing import Any
+from weakref import WeakSet
+
+import torch
+from torch.utils.data import DataLoader, Dataset
+
+from vsodpipe.errors import UsageError, VsodpipeError
+from vsodpipe.runtime import allocator
+from vsodpipe.stream.buffers import Buffers, map_in_order
+from vsodpipe.stream.dataset import VideoDataset
+from vsodpipe.stream.handover import Packer, Parcel
+from vsodpipe.stream.sample_table import Visit
+
+BATCHES_AHEAD = 2
+"""Batches that each worker prepares ahead."""
+_UNPACKED_AHEAD = 1
+"""Batches that a thread of the main process copies out of shared memory ahead."""
+_EXIT_SECONDS = 0.5
+"""Time that a dying worker gets to end, after its connection has failed."""
+
+_all_processes: WeakSet[BaseProcess] = WeakSet()
+"""The workers of all loaders."""
+
+
+class _Batches(Dataset[Parcel | VsodpipeError]):
+    """What a worker runs: its index is the visits of a batch."""
+
+    def __init__(self, dataset: VideoDataset, blocks: int) -> None:
+        self._dataset = dataset
+        self._packer = Packer(blocks)
+
+    def __getitem__(self, visits: list[Visit]) -> Parcel | VsodpipeError:
+        try:
+            return self._packer.pack(self._dataset.begin_batch(visits)())
+        except VsodpipeError as error:  # torch would put a traceback into its message
+            return error
+
+
+class _Steps:
+    """The sampler of the DataLoader: the visits of the current loop."""
+
+    visits: Iterable[list[Visit]] = ()
+
+    def __iter__(self) -> Iterator[list[Visit]]:
+        return iter(self.visits)
+
+
+def _prepare_worker(number: int) -> None:
+    allocator.reuse_memory()
+
+
+class Workers:
+    """`count` processes that load batches of `dataset`. They end with this object."""
+
+    def __init__(
+        self, dataset: VideoDataset, count: int, context: str | BaseContext | None
+    ) -> None:
+        self._setup = (dataset, dataset.transform, count)
+        # Workers take turns, and get their next visits only when a batch of theirs is received.
+        blocks = BATCHES_AHEAD + math.ceil((1 + _UNPACKED_AHEAD) / count)
+        self._mapped_blocks: deque[torch.Tensor] = deque(maxlen=count * blocks)
+        """torch maps shared memory anew unless a tensor still refers to it."""
+        self._buffers = Buffers()
+        self._steps = _Steps()
+        self._processes: list[BaseProcess] = []
+        self._loader = DataLoader(
+            _Batches(dataset, blocks),
+            batch_size=None,
+            sampler=self._steps,
+            num_workers=count,
+            worker_init_fn=_prepare_worker,
+            multiprocessing_context=context,
+            generator=torch.Generator(),  # or it would draw from the caller's
+            prefetch_factor=BATCHES_AHEAD,
+            persistent_workers=True,
+        )
+
+    def is_usable(self, dataset: VideoDataset, count: int) -> bool:
+        """Return whether these are `count` living workers with this dataset and its transform."""
+        is_alive = all(process.is_alive() for process in self._processes)
+        return is_alive and self._setup == (dataset, dataset.transform, count)
+
+    def load_batches(self, visits: Iterable[list[Visit]]) -> Generator[Any, None, None]:
+        """Yield the batch of each list of `visits`. Raises VsodpipeError if a worker dies."""
+        if not self._processes:
+            self._start_processes()
+        self._steps.visits = visits
+        try:
+            for batch in map_in_order(self._unpack, self._loader, 1, _UNPACKED_AHEAD):
+                yield batch
+                self._check_alive(0)
+                if self._steps.visits is not visits:
+                    raise UsageError(
+                        "VideoLoader: another loop has taken over its workers. Give each of two "
+                        "simultaneous loops its own loader."
+                    )
+        except (RuntimeError, OSError, EOFError):
+            self._check_alive(_EXIT_SECONDS)
+            raise
+
+    def _start_processes(self) -> None:
+        earlier = multiprocessing.active_children()
+        try:
+            with warnings.catch_warnings():
+                warnings.filterwarnings("ignore", "Got pickle error")
+                iter(self._loader)
+        except (pickle.PicklingError, AttributeError, TypeError) as error:
+            raise UsageError(
+                f"num_workers: the dataset cannot be sent to a new process: {error}. Define its "
+                "transform at the top level of a module, or use num_workers=0."
+            ) from error
+        except BrokenPipeError:
+            raise _explain_exit(1) from None
+        self._processes = [p for p in multiprocessing.active_children() if p not in earlier]
+        _all_processes.update(self._processes)
+        if hasattr(signal, "SIGCHLD") and threading.current_thread() is threading.main_thread():
+            _defer_deaths()
+
+    def _unpack(self, parcel: Parcel | VsodpipeError) -> Any:
+        if isinstance(parcel, VsodpipeError):
+            raise parcel
+        self._mapped_blocks.append(parcel.block)
+        return parcel.unpack(self._buffers)
+
+    def _check_alive(self, seconds: float) -> None:
+        """Raise VsodpipeError if a worker has ended, or does within `seconds`."""
+        ended = connection.wait([process.sentinel for process in self._processes], seconds)
+        for process in self._processes:
+            if process.sentinel in ended:
+                process.join()
+                raise _explain_exit(process.exitcode or 0) from None
+
+
+@cache
+def _defer_deaths() -> None:
+    """Leave the death of our workers to the next batch, which explains it.
+
+    torch's signal handler would raise its own error anywhere, as while a checkpoint is written.
+    """
+    handler = signal.getsignal(signal.SIGCHLD)
+    if not callable(handler):
+        return
+
+    def handle_exit(number: int, frame: Any) -> None:
+        try:
+            handler(number, frame)
+        except RuntimeError as error:
+            if not any(f"(pid {process.pid})" in str(error) for process in _all_processes):
+                raise
+
+    signal.signal(signal.SIGCHLD, handle_exit)
+
+
+def _explain_exit(code: int) -> VsodpipeError:
+    """Return the error for a worker with this exit code, which is negative after a signal."""
+    if code < 0:
+        return VsodpipeError(
+            f"VideoLoader: a worker process died ({signal.strsignal(-code)}), perhaps for lack of "
+            "memory or of space in /dev/shm. Lower num_workers, or use num_workers=0."
+        )
+    return VsodpipeError(
+        f"VideoLoader: a worker process ended with exit code {code}. Unless workers are forked, "
+        'they import your script: put its work below if __name__ == "__main__", or use '
+        "num_workers=0."
+    )

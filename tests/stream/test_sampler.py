@@ -1,0 +1,140 @@
+"""The sampler of `train` and VideoLoader: seeds, saved states, and clips per video."""
+
+from collections import Counter
+from dataclasses import replace
+
+import pytest
+import torch
+
+from helpers.made_frames import Made
+from vsodpipe.errors import DataError, UsageError
+from vsodpipe.models.recipe import Augment, Data, Stage
+from vsodpipe.stream import loader
+from vsodpipe.stream.dataset import VideoDataset
+from vsodpipe.stream.spec import specify_stage
+from vsodpipe.stream.video_loader import VideoLoader
+
+STAGE = Stage(name="t", network=None, data=Data(size=(12, 16), clip=4), batch=4)
+
+
+class WithCut(Made):
+    def cuts(self, video):
+        return [6]
+
+
+class Stills(Made):
+    is_still = True
+
+
+def make_dataset(*readers, weights=None, frame_step=1, kind=VideoDataset, transform=None):
+    spec = replace(specify_stage(readers, STAGE, weights, ()), frame_step=frame_step)
+    return kind(spec, transform=transform)
+
+
+def list_clips(batches):
+    """Return the video and first frame of each clip, which `Made` writes into the pixels."""
+    pixels = torch.cat([batch["img"][:, 0, :2, 0, 0] for batch in batches])
+    return [*map(tuple, (255 * pixels).round().int().tolist())]
+
+
+def test_a_transform_gets_other_random_numbers_in_each_epoch():
+    data = make_dataset(Made((5,)), transform=lambda sample: {"draw": torch.rand(())})
+    batches = VideoLoader(data, 2)
+    assert len(torch.cat([batch["draw"] for _ in range(3) for batch in batches]).unique()) == 15
+
+
+def test_a_training_gets_other_augmentations_in_each_epoch():
+    clips = loader.Clips([Made((1,))], replace(STAGE, augment=Augment(brightness=(0.1, 1.0))))
+    images = [batch["img"] for epoch in (0, 1, 2, 0) for batch in loader.loader(clips, epoch, 0, 0)]
+    assert len(torch.cat(images).unique(dim=0)) == 3
+
+
+def test_the_state_of_a_released_training_resumes():
+    state = loader.StreamState(seed=0, epoch=2, index=4, order="470cc6f270012456")
+    assert loader.Clips([Made((9, 5))], STAGE).resume(state) == (2, 1)
+    drawing = replace(STAGE, data=replace(STAGE.data, clips_per_video=7))
+    for clips in (loader.Clips([Made((9, 6))], STAGE), loader.Clips([Made((9, 5))], drawing)):
+        with pytest.raises(DataError, match="have changed"):
+            clips.resume(state)
+
+
+def test_each_video_gives_as_many_clips_and_each_clip_is_as_likely():
+    data = make_dataset(Made((15, 5, 2)))
+    batches = VideoLoader(data, 4, shuffle=True, clips_per_video=3)
+    clips = sorted(list_clips(batches))
+    assert len(batches) == 3 and [video for video, _ in clips] == [0, 0, 0, 1, 1, 1, 2, 2, 2]
+    assert [start - clips[0][1] for _, start in clips[:3]] == [0, 4, 8]
+    assert set(clips[3:6]) == {(1, 0), (1, 1)}
+    counts = Counter(n for epoch in range(400) for n in batches.plan_epoch(epoch).samples if n < 15)
+    assert sorted(counts) == list(range(12)) and all(70 < n < 130 for n in counts.values())
+
+
+@pytest.mark.parametrize("reader", [Made((14,)), Made((14,), every=3), WithCut((14,))])
+@pytest.mark.parametrize("frame_step", [1, 2, 9])
+def test_distinct_clips_come_once(reader, frame_step):
+    data = make_dataset(reader, frame_step=frame_step)
+    distinct = sorted(set(list_clips(VideoLoader(data, 14))))
+    assert list_clips(VideoLoader(data, 14, clips_per_video=len(distinct))) == distinct
+
+
+def test_without_shuffling_every_epoch_has_the_same_clips():
+    batches = VideoLoader(make_dataset(Made((15,))), 2, clips_per_video=2)
+    assert list_clips(batches) == list_clips(batches) == [(0, 3), (0, 9)]
+
+
+def test_clips_per_video_resume_and_divide_among_ranks():
+    data = make_dataset(Made((15, 9, 7)))
+    options = {"batch_size": 4, "shuffle": True, "clips_per_video": 4}
+    first = VideoLoader(data, **options)
+    loop = iter(first)
+    next(loop)
+    state = first.state_dict()
+    ranks = [VideoLoader(data, **options, rank=rank, world_size=2) for rank in range(2)]
+    for rank in ranks:
+        rank.load_state_dict(state)
+    assert list_clips(part for step in zip(*ranks, strict=True) for part in step) == list_clips(
+        loop
+    )
+    with pytest.raises(DataError, match="clips_per_video is 4 in the state, but None"):
+        VideoLoader(data, 4, shuffle=True).load_state_dict(state)
+
+
+def test_weights_apply_to_the_drawn_clips_and_still_images_come_once():
+    class ByIndex(VideoDataset):
+        def __getitem__(self, index):
+            return super().__getitem__(int(index))
+
+    readers = Made((30,), "A"), Made((6,), "B"), Stills((1,), "C")
+    plain, by_index = (
+        next(iter(VideoLoader(data, 99, shuffle=True, clips_per_video=2)))
+        for kind in (VideoDataset, ByIndex)
+        for data in [make_dataset(*readers, weights=[2.5, 1, 1], kind=kind)]
+    )
+    assert Counter(plain["video"]) == {"A/v0": 5, "B/v0": 2, "C/v0": 1}
+    assert plain["img"].equal(by_index["img"])
+
+
+@pytest.mark.parametrize("window", [0, 2])
+def test_the_recipe_key_gives_the_same_clips(window):
+    stage = replace(STAGE, data=replace(STAGE.data, clips_per_video=4, window=window))
+    readers = [Made((15, 7, 30))]
+    trained = list_clips(loader.loader(loader.Clips(readers, stage), 0, 0, 0))
+    assert Counter(video for video, _ in set(trained)) == {0: 4, 1: 4, 2: 4}
+    data = VideoDataset(specify_stage(readers, stage, None, ()))
+    assert list_clips(VideoLoader(data, 4, shuffle=True)) == trained
+
+
+@pytest.mark.parametrize(
+    "options, words",
+    [
+        ({"clips_per_video": 0}, "clips_per_video: expected"),
+        ({"num_workers": -1}, "num_workers: expected"),
+        ({"multiprocessing_context": "thread"}, "expected one of .*spawn"),
+        ({"sampler": [0]}, "sampler: .*clips_per_video"),
+        ({"collate_fn": list}, "collate_fn: .*as_tuple"),
+        ({"pin_memory": True}, "pin_memory: .*Remove it"),
+    ],
+)
+def test_wrong_arguments_say_what_to_use(options, words):
+    with pytest.raises(UsageError, match=words):
+        VideoLoader(make_dataset(Made((5,))), **options)

@@ -1,0 +1,173 @@
+"""VideoLoader with worker processes: the same batches, resuming, downloads, and failures."""
+
+import itertools
+import multiprocessing
+import os
+import pickle
+import signal
+import time
+from collections import Counter
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+import torch
+from torchvision.transforms import v2
+
+from helpers.slow import slow_except
+from helpers.stores import pack_train, serve_folder, use_small_shards
+from helpers.systems import needs_posix
+from vsodpipe.errors import DataError, UsageError, VsodpipeError
+from vsodpipe.store.reader import Store
+from vsodpipe.stream import handover, video_loader
+from vsodpipe.stream.buffers import Buffers
+from vsodpipe.stream.dataset import VideoDataset
+from vsodpipe.stream.video_loader import VideoLoader
+
+pytestmark = [
+    needs_posix("fork"),
+    pytest.mark.filterwarnings("ignore:This DataLoader will create"),  # on a single core
+    pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning"),
+]
+AUGMENT = v2.Compose([v2.RandomHorizontalFlip(), v2.RandomCrop(30), v2.ColorJitter(0.4, hue=0.1)])
+
+
+def train(source, **options):
+    return VideoDataset(source.file, "train", turn_flow=True, **options)
+
+
+def load(data, workers, method="fork", batch_size=2, **options):
+    return VideoLoader(
+        data,
+        batch_size,
+        shuffle=True,
+        num_workers=workers,
+        multiprocessing_context=method,
+        **options,
+    )
+
+
+def describe(value):
+    """Return a batch as plain values, with all of its types and layouts."""
+    if torch.is_tensor(value):
+        return value.dtype, value.shape, value.stride(), value.numpy().tobytes()
+    if isinstance(value, (dict, list, tuple)):
+        return type(value), [*map(describe, value.items() if isinstance(value, dict) else value)]
+    return value
+
+
+@pytest.mark.parametrize("method", slow_except(["fork"], ["fork", "spawn", "forkserver"]))
+def test_workers_give_the_same_batches_and_last_across_epochs(source, method):
+    data = train(source, frames_per_clip=2, transform=AUGMENT)
+    earlier = set(multiprocessing.active_children())
+    generator = torch.get_rng_state()
+    in_threads = load(data, 0)
+    in_workers = load(data, 2, method)
+    processes = set()
+    for _ in range(2):
+        assert describe(list(in_workers)) == describe(list(in_threads))
+        processes |= set(multiprocessing.active_children()) - earlier
+    assert len(processes) == 2 and torch.get_rng_state().equal(generator)
+    assert pickle.loads(pickle.dumps(in_workers)).state_dict() == in_threads.state_dict()
+    del in_workers
+    assert not any(process.is_alive() for process in processes)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("workers", [1, 2, 3])
+def test_a_worker_never_overwrites_a_batch_that_is_being_received(source, monkeypatch, workers):
+    unpack = handover.Parcel.unpack
+    monkeypatch.setattr(handover.Parcel, "unpack", lambda *a: time.sleep(0.03) or unpack(*a))
+    data = train(source, transform=AUGMENT)
+    ours, expected = (list(load(data, count, clips_per_video=16)) for count in (workers, 0))
+    assert describe(ours) == describe(expected)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("before, after", [(2, 0), (0, 1), (1, 2)])
+def test_a_state_resumes_with_other_workers(source, before, after):
+    data = train(source, transform=AUGMENT, as_tuple=("img", "gt", "valid", "size"))
+    whole, stopped, resumed = (load(data, n, rank=1, world_size=2) for n in (0, before, after))
+    epochs = [list(whole) for _ in range(2)]
+    list(itertools.islice(stopped, 2))
+    resumed.load_state_dict(stopped.state_dict())
+    assert describe(list(resumed)) == describe(epochs[0][2:])
+    assert describe(list(stopped)) == describe(epochs[1]), "batches of a left loop came later"
+
+
+@pytest.mark.slow
+def test_workers_download_only_the_share_of_their_node_and_once(source, tmp_path, monkeypatch):
+    use_small_shards(monkeypatch, 1)
+    pack_train(source, tmp_path / "far/t.zarr")
+    with serve_folder(tmp_path / "far") as (url, requests):
+        for rank in range(2):
+            data = VideoDataset(Store(f"{url}/t.zarr", tmp_path / f"cache{rank}"))
+            list(load(data, 2, rank=rank, world_size=2, drop_last=True))
+    assert list(Counter(path for path, _ in requests if "/img/" in path).values()) == [1] * 8
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "end, words",
+    [
+        (lambda _: os.kill(os.getpid(), signal.SIGKILL), r"died \(Killed"),
+        (lambda _: os._exit(3), "ended with exit code 3"),
+    ],
+)
+def test_a_worker_that_dies_gives_one_error(source, end, words):
+    batches = load(train(source, transform=end), 2)
+    with pytest.raises(VsodpipeError, match=f"a worker process {words}.*num_workers=0"):
+        list(batches)
+    batches.dataset.transform = None
+    assert len(list(batches)) == 5
+
+
+@pytest.mark.slow
+def test_a_death_during_the_callers_step_gives_the_same_error(source):
+    batches = load(train(source, transform=lambda _: {"pid": os.getpid()}), 2, clips_per_video=30)
+    with pytest.raises(VsodpipeError, match="a worker process died"):
+        for step, batch in enumerate(batches):
+            if step == 0:
+                os.kill(int(batch["pid"][0]), signal.SIGKILL)
+                time.sleep(0.3)
+    assert len(list(batches)) == 30
+
+
+@pytest.mark.slow
+def test_errors_in_workers_keep_their_type(source):
+    with pytest.raises(ZeroDivisionError):
+        list(load(train(source, transform=lambda _: 1 / 0), 1))
+    data = train(source)
+    Path(source.root, "TINY_train/ball/RGB/00002.jpg").write_bytes(b"no image")
+    with pytest.raises(DataError, match=r"^[^\n]*00002.jpg[^\n]*$"):
+        list(load(data, 1))
+
+
+@pytest.mark.slow
+def test_misuse_of_workers_is_explained(source):
+    with pytest.raises(UsageError, match="top level of a module"):
+        list(load(train(source, transform=lambda sample: sample), 1, "spawn"))
+    batches = load(train(source), 1)
+    with pytest.raises(UsageError, match="another loop"):
+        list(zip(batches, batches, strict=True))
+    batches.dataset.transform = v2.CenterCrop(5)
+    assert next(iter(batches))["img"].shape[-1] == 5
+
+
+def test_any_tensor_is_handed_over():
+    tensor = torch.arange(24.0).view(2, 3, 4)
+    tensors = [tensor[1], tensor[..., ::2], tensor.mT, tensor[:0], tensor.sum(), tensor > 3]
+    tensors += [tensor.bfloat16(), tensor[:1].expand(5, 3, 4)]
+    packer = handover.Packer(1)
+    for batch in ([], tensors[:1], tensors):
+        torch.testing.assert_close(packer.pack(batch).unpack(Buffers()), batch, rtol=0, atol=0)
+
+
+@pytest.mark.parametrize("step_seconds, hints", [(0.1, 1), (9, 0)])
+def test_a_slow_transform_gets_one_hint(source, monkeypatch, caplog, step_seconds, hints):
+    seconds = []
+    monkeypatch.setattr(video_loader, "time", SimpleNamespace(perf_counter=lambda: sum(seconds)))
+    batches = load(train(source, transform=lambda sample: seconds.append(0.3) or sample), 0)
+    for _ in itertools.chain(batches, batches):
+        seconds.append(step_seconds)
+    assert caplog.text.count("Pass num_workers=2") == hints
