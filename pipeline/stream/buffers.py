@@ -49,12 +49,13 @@ class Buffers:
         return type(self), ()
 
     @cached_property
-    def _has_gpu(self) -> bool:
+    def has_gpu(self) -> bool:
+        """Whether batches may go to a GPU."""
         return torch.cuda.is_available()  # a slow call
 
     def take_output(self, shape: tuple[int, ...], kind: Any) -> NDArray[Any]:
         """Return an array that goes to the network: pinned with a GPU, except in a worker."""
-        return self.take(shape, kind, get_worker_info() is None and self._has_gpu)
+        return self.take(shape, kind, get_worker_info() is None and self.has_gpu)
 
     def take(self, shape: tuple[int, ...], kind: Any, pinned: bool = False) -> NDArray[Any]:
         """Return an uninitialised array of `shape` and dtype `kind`, page-locked if `pinned`."""

@@ -31,6 +31,7 @@ from vsodpipe.stream.batch import BatchBuilder
 from vsodpipe.stream.collate import Batch, Fields, TupleSample, collate_samples, split_batch
 from vsodpipe.stream.prefetch import create_shard_window
 from vsodpipe.stream.random_state import keep_random_state, seed_generators
+from vsodpipe.stream.readers import Allocator
 from vsodpipe.stream.sample_table import SampleTable, Visit
 from vsodpipe.stream.sources import Place
 from vsodpipe.stream.spec import DatasetSpec, specify_arguments, specify_recipe
@@ -294,6 +295,11 @@ class VideoDataset(Dataset[Any]):
         else:
             load = partial(self.finish, self.read([*map(SampleIndex.of, visits)]))
         return lambda: _collate_visits(load([visit.seed for visit in visits]), visits)
+
+    def write_results_to(self, take: Allocator) -> None:
+        """Let the transform write into memory of `take`, which lasts until the next batch."""
+        if not any(map(self.overrides, ("__getitem__", "__getitems__", "finish"))):  # may keep it
+            self._runner.take = take
 
     def _call_subclass(self, indices: Sequence[int], seeds: Sequence[Sequence[int]]) -> list[Any]:
         """Return the samples from the methods of a subclass, with seeded global generators."""

@@ -19,7 +19,8 @@ from torchvision.transforms.v2 import functional as F
 
 from vsodpipe.stream import kernels
 
-Kernel = Callable[[kernels.Image], kernels.Image]
+Kernel = Callable[..., kernels.Image]
+"""Takes an image, and `out` for its result."""
 Arguments = Mapping[str, Any]
 """The arguments of a functional, by name."""
 
@@ -82,12 +83,12 @@ def _choose_colour_change(
     if not isinstance(factor, (int, float)) or not low <= factor <= high:
         return None
     adjust = getattr(kernels, f"adjust_{name}")
-    return lambda image: adjust(image, factor)
+    return lambda image, out: adjust(image, factor, out)
 
 
 def _choose_flip(images: Tensor, arguments: Arguments) -> Kernel | None:
     is_interleaved = images.shape[-3] == 3 and images.stride(-3) == 1  # else torch is as fast
-    return (lambda image: cv2.flip(image, 1)) if is_interleaved else None
+    return (lambda image, out: cv2.flip(image, 1, out)) if is_interleaved else None
 
 
 def _choose_conversion(images: Tensor, arguments: Arguments) -> Kernel | None:
@@ -161,8 +162,10 @@ def run_functional(name: str, images: Tensor, arguments: Arguments, kind: str = 
         return result
     channels, height, width = images.shape[-3:]
     frames = images.numpy().reshape(-1, channels, height, width)
-    changed = [kernel(_interleave(frame)) for frame in frames]
-    array = changed[0] if len(changed) == 1 else np.stack(changed)
+    dtype = np.float32 if kernel is kernels.convert_to_float else frames.dtype
+    array = np.empty((len(frames), height, width, channels), dtype)
+    for frame, out in zip(frames, array, strict=True):
+        kernel(_interleave(frame), out=out)
     array = array.reshape(*images.shape[:-3], height, width, channels)
     return torch.from_numpy(array).movedim(-1, -3)
 

@@ -1,7 +1,8 @@
 """Image operations in OpenCV that equal torchvision's up to rounding.
 
 The augmentation of recipes and the v2 transforms of users both run on them. They take one image,
-uint8 RGB (H, W, 3) unless they say otherwise, so that it stays in the CPU cache.
+uint8 RGB (H, W, 3) unless they say otherwise, so that it stays in the CPU cache. The result is
+written to `out` if that is given, a contiguous array of its shape and type.
 """
 
 from collections.abc import Sequence
@@ -25,58 +26,58 @@ _FLOAT_TO_LEVELS = 255.999
 """The factor with which torchvision turns 0..1 into uint8."""
 
 
-def adjust_brightness(image: Image, factor: float) -> Image:
+def adjust_brightness(image: Image, factor: float, out: Image | None = None) -> Image:
     """Blend an image with black."""
-    return _scale_levels(image, factor, 0.0)
+    return _scale_levels(image, factor, 0.0, out)
 
 
-def adjust_contrast(image: Image, factor: float) -> Image:
+def adjust_contrast(image: Image, factor: float, out: Image | None = None) -> Image:
     """Blend an image with its mean grey."""
     mean_grey = float(_LUMA @ cv2.mean(image)[:3]) + _TRUNCATE
-    return _scale_levels(image, factor, (1 - factor) * mean_grey)
+    return _scale_levels(image, factor, (1 - factor) * mean_grey, out)
 
 
-def adjust_saturation(image: Image, factor: float) -> Image:
+def adjust_saturation(image: Image, factor: float, out: Image | None = None) -> Image:
     """Blend an image with its grey version."""
     mix = factor * np.eye(3) + (1 - factor) * _LUMA
     offset = np.full((3, 1), (2 - factor) * _TRUNCATE)  # of the grey and of the result
-    return cv2.transform(image, np.hstack([mix, offset]))
+    return cv2.transform(image, np.hstack([mix, offset]), out)
 
 
-def adjust_sharpness(image: Image, factor: float) -> Image:
+def adjust_sharpness(image: Image, factor: float, out: Image | None = None) -> Image:
     """Blend an image with its smoothed version; the border stays as it is."""
-    if min(image.shape[:2]) <= 2:
-        return image
     blur = (1 - factor) * _BOX_SHARE
-    sharpened = cv2.addWeighted(image, 1 - blur, cv2.blur(image, (3, 3)), blur, _TRUNCATE)
+    sharpened = cv2.addWeighted(image, 1 - blur, cv2.blur(image, (3, 3)), blur, _TRUNCATE, out)
     sharpened[[0, -1]] = image[[0, -1]]
     sharpened[:, [0, -1]] = image[:, [0, -1]]
     return sharpened
 
 
-def adjust_hue(image: Image, turns: float) -> Image:
+def adjust_hue(image: Image, turns: float, out: Image | None = None) -> Image:
     """Shift the hue by a fraction of the colour circle."""
     # as float, since uint8 has only 256 hues
     colours = convert_to_float(image)
     cv2.cvtColor(colours, cv2.COLOR_RGB2HSV, colours)
     colours[..., 0] += np.float32(turns % 1 * 360)
     cv2.cvtColor(colours, cv2.COLOR_HSV2RGB, colours)
-    return _scale_levels(colours, _FLOAT_TO_LEVELS, 0.0)
+    return _scale_levels(colours, _FLOAT_TO_LEVELS, 0.0, out)
 
 
-def _scale_levels(image: Image, factor: float, offset: float) -> Image:
-    return cv2.addWeighted(image, factor, image, 0.0, offset + _TRUNCATE, dtype=cv2.CV_8U)
+def _scale_levels(image: Image, factor: float, offset: float, out: Image | None) -> Image:
+    return cv2.addWeighted(image, factor, image, 0.0, offset + _TRUNCATE, out, cv2.CV_8U)
 
 
-def convert_to_float(image: Image) -> Image:
+def convert_to_float(image: Image, out: Image | None = None) -> Image:
     """Return an image as float32 in 0..1."""
-    return cv2.addWeighted(image, 1 / 255, image, 0.0, 0.0, dtype=cv2.CV_32F)
+    return cv2.addWeighted(image, 1 / 255, image, 0.0, 0.0, out, cv2.CV_32F)
 
 
-def normalize(image: Image, mean: Sequence[float], std: Sequence[float]) -> Image:
+def normalize(
+    image: Image, mean: Sequence[float], std: Sequence[float], out: Image | None = None
+) -> Image:
     """Return (image - mean) / std of a float32 image."""
     scale = 1 / np.asarray(std, np.float64)
-    return cv2.transform(image, np.column_stack([np.diag(scale), -scale * np.asarray(mean)]))
+    return cv2.transform(image, np.column_stack([np.diag(scale), -scale * np.asarray(mean)]), out)
 
 
 def make_rotation(size: tuple[int, int], angle: float, stretch: float = 1.0) -> NDArray[Any]:
@@ -89,19 +90,35 @@ def make_rotation(size: tuple[int, int], angle: float, stretch: float = 1.0) -> 
     return np.column_stack([linear, centre - linear @ centre])
 
 
-def warp(image: Image, matrix: NDArray[Any], fill: Sequence[float], *, nearest: bool) -> Image:
+def warp(
+    image: Image,
+    matrix: NDArray[Any],
+    fill: Sequence[float],
+    *,
+    nearest: bool,
+    out: Image | None = None,
+) -> Image:
     """Apply an affine `matrix` to an image of any type, bilinearly unless `nearest`."""
     if image.shape[2:] == (2,):  # OpenCV would round positions to 1/32 pixel
         planes = zip(cv2.split(image), (fill[0], fill[-1]), strict=True)
-        return cv2.merge([warp(plane, matrix, [value], nearest=nearest) for plane, value in planes])
+        return cv2.merge(
+            [warp(plane, matrix, [value], nearest=nearest) for plane, value in planes], out
+        )
     interpolation = cv2.INTER_NEAREST if nearest else cv2.INTER_LINEAR
-    return cv2.warpAffine(image, matrix, image.shape[1::-1], flags=interpolation, borderValue=fill)
+    return cv2.warpAffine(image, matrix, image.shape[1::-1], out, interpolation, borderValue=fill)
 
 
-def rotate(image: Image, angle: float, fill: Sequence[float] | None, *, nearest: bool) -> Image:
+def rotate(
+    image: Image,
+    angle: float,
+    fill: Sequence[float] | None,
+    *,
+    nearest: bool,
+    out: Image | None = None,
+) -> Image:
     """Rotate an image (H, W, C) of any type; `fill` has the value of each channel outside it."""
     size = image.shape[:2]
-    rotated = warp(image, make_rotation(size, angle), fill or (0,), nearest=nearest)
+    rotated = warp(image, make_rotation(size, angle), fill or (0,), nearest=nearest, out=out)
     if fill is not None and not nearest:
         # torchvision blends the edge with black, and the result with the fill
         edge, coverage = _find_edge(size, angle)

@@ -18,6 +18,7 @@ from vsodpipe.stream.arguments import ADD_NORMALIZE
 from vsodpipe.stream.buffers import Buffers
 from vsodpipe.stream.collate import Batch
 from vsodpipe.stream.random_state import RandomState, keep_random_state, seed_generators
+from vsodpipe.stream.readers import Allocator
 from vsodpipe.stream.selection import TENSOR_KEYS
 from vsodpipe.stream.transforms import MASKS
 
@@ -53,7 +54,8 @@ class TransformRunner:
         self._clips = clips
         self._turn_flow = turn_flow
         self._normalize_flow = normalize_flow
-        self._buffers = Buffers()
+        self.take: Allocator = Buffers().take_output
+        """Gives the memory of the transformed images."""
         self._warn_of_range = WarnOnce(
             "transform: Normalize changes the frames, but flow images stay in 0..1. Pass "
             "VideoDataset(normalize_flow=True) to normalise them alike, or normalize_flow=False to "
@@ -210,7 +212,7 @@ class TransformRunner:
             return torch.empty((count, *like.shape), dtype=dtype)
         *first, channels, height, width = like.shape
         kind = np.float32 if dtype == torch.float32 else np.uint8
-        array = self._buffers.take_output((count, *first, height, width, channels), kind)
+        array = self.take((count, *first, height, width, channels), kind)
         return torch.from_numpy(array).movedim(-1, -3)
 
 

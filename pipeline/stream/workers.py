@@ -1,12 +1,10 @@
 """Turning visits into batches in the worker processes of torch's DataLoader."""
 
-import math
 import multiprocessing
 import pickle
 import signal
 import threading
 import warnings
-from collections import deque
 from collections.abc import Generator, Iterable, Iterator
 from functools import cache
 from multiprocessing import connection
@@ -20,15 +18,15 @@ from torch.utils.data import DataLoader, Dataset
 
 from vsodpipe.errors import UsageError, VsodpipeError
 from vsodpipe.runtime import allocator
-from vsodpipe.stream.buffers import Buffers, map_in_order
+from vsodpipe.stream.buffers import map_in_order
 from vsodpipe.stream.dataset import VideoDataset
-from vsodpipe.stream.handover import Packer, Parcel
+from vsodpipe.stream.handover import MAX_LENT, Packer, Parcel, Unpacker
 from vsodpipe.stream.sample_table import Visit
 
 BATCHES_AHEAD = 2
 """Batches that each worker prepares ahead."""
 _UNPACKED_AHEAD = 1
-"""Batches that a thread of the main process copies out of shared memory ahead."""
+"""Batches that a thread of the main process unpacks ahead, as that may be a copy."""
 _EXIT_SECONDS = 0.5
 """Time that a dying worker gets to end, after its connection has failed."""
 
@@ -39,11 +37,13 @@ _all_processes: WeakSet[BaseProcess] = WeakSet()
 class _Batches(Dataset[Parcel | VsodpipeError]):
     """What a worker runs: its index is the visits of a batch."""
 
-    def __init__(self, dataset: VideoDataset, blocks: int) -> None:
+    def __init__(self, dataset: VideoDataset) -> None:
         self._dataset = dataset
-        self._packer = Packer(blocks)
+        self._packer = Packer()
 
     def __getitem__(self, visits: list[Visit]) -> Parcel | VsodpipeError:
+        self._dataset.write_results_to(self._packer.take)
+        self._packer.begin()
         try:
             return self._packer.pack(self._dataset.begin_batch(visits)())
         except VsodpipeError as error:  # torch would put a traceback into its message
@@ -70,15 +70,11 @@ class Workers:
         self, dataset: VideoDataset, count: int, context: str | BaseContext | None
     ) -> None:
         self._setup = (dataset, dataset.transform, count)
-        # Workers take turns, and get their next visits only when a batch of theirs is received.
-        blocks = BATCHES_AHEAD + math.ceil((1 + _UNPACKED_AHEAD) / count)
-        self._mapped_blocks: deque[torch.Tensor] = deque(maxlen=count * blocks)
-        """torch maps shared memory anew unless a tensor still refers to it."""
-        self._buffers = Buffers()
+        self._unpacker = Unpacker(count * (BATCHES_AHEAD + 2) + MAX_LENT)
         self._steps = _Steps()
         self._processes: list[BaseProcess] = []
         self._loader = DataLoader(
-            _Batches(dataset, blocks),
+            _Batches(dataset),
             batch_size=None,
             sampler=self._steps,
             num_workers=count,
@@ -133,8 +129,7 @@ class Workers:
     def _unpack(self, parcel: Parcel | VsodpipeError) -> Any:
         if isinstance(parcel, VsodpipeError):
             raise parcel
-        self._mapped_blocks.append(parcel.block)
-        return parcel.unpack(self._buffers)
+        return self._unpacker.unpack(parcel)
 
     def _check_alive(self, seconds: float) -> None:
         """Raise VsodpipeError if a worker has ended, or does within `seconds`."""

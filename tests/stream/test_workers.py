@@ -1,5 +1,6 @@
 """VideoLoader with worker processes: the same batches, resuming, downloads, and failures."""
 
+import copy
 import itertools
 import multiprocessing
 import os
@@ -20,7 +21,6 @@ from helpers.systems import needs_posix
 from vsodpipe.errors import DataError, UsageError, VsodpipeError
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import handover, video_loader
-from vsodpipe.stream.buffers import Buffers
 from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.stream.video_loader import VideoLoader
 
@@ -74,10 +74,10 @@ def test_workers_give_the_same_batches_and_last_across_epochs(source, method):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("workers", [1, 2, 3])
-def test_a_worker_never_overwrites_a_batch_that_is_being_received(source, monkeypatch, workers):
-    unpack = handover.Parcel.unpack
-    monkeypatch.setattr(handover.Parcel, "unpack", lambda *a: time.sleep(0.03) or unpack(*a))
+@pytest.mark.parametrize("workers", [1, 3])
+@pytest.mark.parametrize("lent", [0, 4, 99])
+def test_batches_in_use_never_change(source, monkeypatch, workers, lent):
+    monkeypatch.setattr(handover, "MAX_LENT", lent)
     data = train(source, transform=AUGMENT)
     ours, expected = (list(load(data, count, clips_per_video=16)) for count in (workers, 0))
     assert describe(ours) == describe(expected)
@@ -158,9 +158,28 @@ def test_any_tensor_is_handed_over():
     tensor = torch.arange(24.0).view(2, 3, 4)
     tensors = [tensor[1], tensor[..., ::2], tensor.mT, tensor[:0], tensor.sum(), tensor > 3]
     tensors += [tensor.bfloat16(), tensor[:1].expand(5, 3, 4)]
-    packer = handover.Packer(1)
+    packer = handover.Packer()
     for batch in ([], tensors[:1], tensors):
-        torch.testing.assert_close(packer.pack(batch).unpack(Buffers()), batch, rtol=0, atol=0)
+        packer.begin()
+        torch.testing.assert_close(handover.Unpacker(1).unpack(packer.pack(batch)), batch)
+
+
+def test_shared_memory_is_reused_and_bounded():
+    packer = handover.Packer()
+    unpacker = handover.Unpacker(9)
+
+    def send(value):
+        packer.begin()
+        tensor = torch.from_numpy(packer.take((2, 2048), "float32")).fill_(value)
+        return copy.copy(packer.pack(tensor))  # rebuilt as in the receiving process
+
+    for value in range(5):
+        send(value)
+        assert unpacker.unpack(send(value)).eq(value).all()
+    assert len(packer._blocks) == 1 and len(packer._blocks[0]) == 4 * 4096 + handover.PAGE_BYTES
+    rows = [unpacker.unpack(send(value))[0] for value in range(20)]
+    assert [int(row[0]) for row in rows] == list(range(20))
+    assert len(packer._blocks) <= handover.MAX_LENT + 1
 
 
 @pytest.mark.parametrize("step_seconds, hints", [(0.1, 1), (9, 0)])
