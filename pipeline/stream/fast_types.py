@@ -26,6 +26,8 @@ Arguments = Mapping[str, Any]
 
 MAX_FACTOR = 3.0
 """Largest factor of a colour change in OpenCV; it multiplies the differences of rounding."""
+_ROTATION_MODES = ("nearest",) if cv2.getVersionMajor() < 5 else ("nearest", "bilinear")
+"""OpenCV 4 interpolates in steps of 1/32 pixel, which is more than a difference of rounding."""
 
 
 class _StandIn(type(Tensor)):  # type: ignore[misc]
@@ -111,7 +113,7 @@ def _choose_rotation(images: Tensor, arguments: Arguments) -> Kernel | None:
     # at multiples of 15 degrees, whole lines of pixels can lie midway between two neighbours
     if not isinstance(angle, (int, float)) or angle % 15 == 0:
         return None
-    if arguments.get("expand") or arguments.get("center") or mode not in ("nearest", "bilinear"):
+    if arguments.get("expand") or arguments.get("center") or mode not in _ROTATION_MODES:
         return None
     if fill is None and arguments.get("fill") is not None:
         return None

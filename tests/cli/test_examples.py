@@ -10,9 +10,11 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+import torch
 
 from helpers import ROOT
 from vsodpipe import flows, models
+from vsodpipe.flows.colour import flow_to_picture
 
 PROGRAMS = {
     "own_training_loop": "loss of the last batch",
@@ -46,7 +48,7 @@ def smaller(text: str) -> str:
 
 def test_every_program_is_listed() -> None:
     files = {file.stem for file in (ROOT / "examples").glob("*.py")}
-    assert files == {*PROGRAMS, *LAUNCHED, "ptlflow_engine"}
+    assert files == {*PROGRAMS, *LAUNCHED, "ptlflow_engine", "augment_with_albumentations"}
     table = (ROOT / "examples/README.md").read_text(encoding="utf-8")
     assert all(f"({name}.py)" in table for name in files)
 
@@ -85,6 +87,32 @@ def test_a_program_of_two_processes_runs_and_continues(name, made, tmp_path):
         ended = subprocess.run(call, cwd=tmp_path, capture_output=True, text=True)
         assert ended.returncode == 0 and words in ended.stdout, ended.stdout + ended.stderr
         assert is_continued or "each of the 2 ranks" in ended.stderr
+
+
+@pytest.mark.slow
+def test_flow_follows_albumentations(made, monkeypatch):
+    monkeypatch.setenv("NO_ALBUMENTATIONS_UPDATE", "1")  # or its import asks PyPI
+    pytest.importorskip("albumentations")
+    program = str(ROOT / "examples/augment_with_albumentations.py")
+    augment = runpy.run_path(program)["augment"]
+    gt = np.zeros((80, 120, 1), np.uint8)
+    gt[30:40, 45:55] = 1
+    gt[42:52, 61:71] = 2  # where the first square goes
+    vectors = np.full((80, 120, 2), (16, 12), np.float32)
+
+    def run(flow, seed):
+        np.random.seed(seed)
+        sample = {"img": gt.repeat(3, 2), "flow": flow, "gt": gt}
+        return augment({key: torch.from_numpy(a).permute(2, 0, 1) for key, a in sample.items()})
+
+    for seed in range(12):
+        moved = run(vectors, seed)
+        start, end = (np.argwhere(moved["gt"][0] == label).mean(0)[::-1] for label in (1, 2))
+        np.testing.assert_allclose(moved["flow"][:, 40, 60], end - start, atol=1)
+        image = run(flow_to_picture(vectors), seed)["flow"].transpose(1, 2, 0).astype(int)
+        np.testing.assert_allclose(image, flow_to_picture(moved["flow"].transpose(1, 2, 0)), atol=5)
+    ended = subprocess.run([sys.executable, program], cwd=made, capture_output=True, text=True)
+    assert "augmented frames" in ended.stdout and "transform" not in ended.stderr, ended.stderr
 
 
 def test_an_estimator_of_ptlflow(tmp_path: Path) -> None:
