@@ -72,6 +72,14 @@ class DerivedFlow(Tensor):
         result = super().__torch_function__(func, (), args, kwargs)
         return trace_operation(func, args, kwargs or {}, result)
 
+    # torch has these two only for the exact type
+
+    def __format__(self, spec: str) -> str:
+        return format(self.as_subclass(Tensor), spec)
+
+    def __deepcopy__(self, memo: Any) -> Tensor:
+        return self.clone()
+
 
 def trace_operation(func: Any, args: Sequence[Any], kwargs: Mapping[str, Any], result: Any) -> Any:
     """Note what an operation on flow means for its directions; return its `result`, traced."""

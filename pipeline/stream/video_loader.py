@@ -45,7 +45,7 @@ class VideoLoader(Sampler):
         world_size: Number of ranks, by default that of `torch.distributed`. With 1, this
             process gets all samples.
         num_workers: Processes that read and transform, and last across epochs. With 0, the
-            transform runs in the caller's thread. Without a transform, 0 is fastest.
+            transform runs in the caller's thread. Without a transform, 0 is enough.
         multiprocessing_context: How workers start: "fork", "spawn" or "forkserver". By default as
             set in `multiprocessing`.
         clips_per_video: Take so many samples of each video in each epoch, evenly spaced over its

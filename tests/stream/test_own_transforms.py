@@ -1,5 +1,8 @@
 """Functions, and transforms after loading, give right masks and flow, or a warning."""
 
+import copy
+import pickle
+
 import numpy as np
 import pytest
 import torch
@@ -117,7 +120,12 @@ def test_flow_that_moves_unseen_gets_a_warning(change, operation, caplog):
     assert not operation or f"goes through {operation}" in caplog.text
 
 
-def test_traced_flow_mixes_with_other_types():
+def test_traced_flow_behaves_like_a_plain_tensor():
+    def measure(sample):
+        assert pickle.loads(pickle.dumps(sample))["img"].equal(copy.deepcopy(sample)["img"])
+        return {"top": float(f"{copy.deepcopy(sample['flow_vectors'] + 1).max():.1f}")}
+
+    assert run(measure)["top"].tolist() == [9, 9]
     batch = run(lambda s: {"masked": s["gt"] * (s["flow_vectors"] + 1) * s["gt"]})
     assert batch["masked"].equal(make_batch()["gt"] * (make_batch()["flow_vectors"] + 1))
 
