@@ -1,10 +1,13 @@
 """Measure the costs that grow with a store: CPU time and peak memory for each million frames.
 
     python benchmarks/scale.py [--millions 1 10] [--only batch train]
+    python benchmarks/scale.py --joined 5 --millions 10
 
 The stores have videos of 100 frames of 8x8 pixels with masks; see large_store.py. Each task runs in
 a process of its own, on one thread. What the same task costs for a store of 64 videos, such as
 importing torch, is subtracted. Ten million frames need 1 GB in the temporary folder. Linux only.
+
+With --joined, the frames are in that many stores and one manifest, and nothing is subtracted.
 """
 
 import argparse
@@ -23,7 +26,7 @@ from collections.abc import Callable, Iterator
 from contextlib import chdir
 from functools import partial
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 from unittest import mock
 
 import large_store
@@ -122,6 +125,16 @@ def measure_update(store: Path) -> Costs:
     return costs
 
 
+def measure_manifest(folder: Path, **options: Any) -> Costs:
+    """Join the stores in `folder` with a weight, as `all.json` there."""
+    file = folder / "all.json"
+    file.unlink(missing_ok=True)
+    stores = sorted(folder.glob("*.zarr"))
+    weight = [f"{stores[0].stem}=2"]
+    vp.commands.manifest(stores, name=file.stem, weight=weight, out=folder, quiet=True, **options)
+    return {**read_usage(), "MB of JSON": file.stat().st_size / 1e6}
+
+
 class Task(NamedTuple):
     """A row of the table."""
 
@@ -137,6 +150,15 @@ TASKS = {
     "epoch": Task("starting an epoch with a shard cache", measure_cached_epoch),
     "add": Task("adding a video", measure_update),
 }
+
+MANIFEST_TASKS = {
+    "split": Task("`manifest --hold-out 0.1`", partial(measure_manifest, hold_out=0.1)),
+    "where": Task(
+        "`manifest --where 'frame != 50'`", partial(measure_manifest, where="frame != 50")
+    ),
+    "join": Task("`manifest`", measure_manifest),
+}
+"""They get the folder of the stores. The manifest of the last one is trained on."""
 
 
 def run_task(name: str, store: Path, rounds: int) -> Costs:
@@ -157,6 +179,20 @@ def measure_store(videos: int, names: list[str], rounds: int) -> dict[str, Costs
         store = Path(work, "clips.zarr")
         large_store.write_large_store(store, videos, LENGTH)
         return {name: run_task(name, store, rounds) for name in names}
+
+
+def measure_joined(stores: int, videos: int, rounds: int) -> Iterator[tuple[str, Costs]]:
+    """Yield the costs of `videos` in several `stores`, and of training on one store of them all."""
+    with tempfile.TemporaryDirectory() as work:
+        folder = Path(work, "parts")
+        whole = Path(work, "whole.zarr")
+        for number in range(stores):
+            large_store.write_large_store(folder / f"part{number}.zarr", videos // stores, LENGTH)
+        large_store.write_large_store(whole, videos, LENGTH)
+        for name, task in MANIFEST_TASKS.items():
+            yield task.title, run_task(name, folder, rounds)
+        yield "`train` of one step on that manifest", run_task("train", folder / "all.json", rounds)
+        yield "the same on one store", run_task("train", whole, rounds)
 
 
 def count_requests() -> Iterator[str]:
@@ -202,13 +238,19 @@ def main() -> None:
     parser.add_argument("--millions", type=float, nargs="+", default=[1, 10], help="frames")
     parser.add_argument("--only", nargs="+", choices=TASKS, default=list(TASKS))
     parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--joined", type=int, metavar="STORES")
     parser.add_argument("--task", nargs=2, help=argparse.SUPPRESS)
     options = parser.parse_args()
     if options.task:
         name, store = options.task
-        print(json.dumps(TASKS[name].measure(Path(store))))
+        print(json.dumps((TASKS | MANIFEST_TASKS)[name].measure(Path(store))))
         return
     print(f"{platform.machine()}, Python {platform.python_version()}, 1 thread: {sys.argv}")
+    if options.joined:
+        videos = round(max(options.millions) * 1e6 / LENGTH)
+        for title, costs in measure_joined(options.joined, videos, options.rounds):
+            print(f"| {title} | {', '.join(f'{costs[unit]:.1f} {unit}' for unit in costs)} |")
+        return
     baseline = measure_store(BASELINE_VIDEOS, options.only, options.rounds)
     rows = {name: [TASKS[name].title] for name in options.only}
     for millions in options.millions:

@@ -7,17 +7,21 @@ other videos nor on the form of the dataset, and the held-out share only approac
 import hashlib
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import chain, pairwise
 from typing import TypeVar
 
 from vsodpipe.errors import DataError, UsageError, counted, few
 from vsodpipe.manifest import subset
-from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.manifest.schema import Outline, Source, Split
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.stats.duplicates import connect_items
 from vsodpipe.stats.leaks import RelatedVideos, VideoKey, find_related
 from vsodpipe.stats.recordings import name_recording
 
 T = TypeVar("T", bound=Hashable)
 
+MAX_NAMED_VIDEOS = 6
+"""Videos that a message names of each group that stays together."""
 SEEDS_TRIED = 20
 """Seeds among which a better one is proposed if the held-out share is far from the fraction."""
 
@@ -45,10 +49,10 @@ def name_sides(dataset: str) -> tuple[str, str]:
     return f"{dataset}_train", f"{dataset}_val"
 
 
-def read_sides(source: Source) -> dict[str, dict[str, bool]]:
+def read_sides(manifest: Outline) -> dict[str, dict[str, bool]]:
     """Return `HoldOut.earlier` from a manifest that was split."""
     sides: dict[str, dict[str, bool]] = {}
-    for split in source.manifest.datasets:
+    for split in manifest.datasets:
         videos = sides.setdefault(split.original_name, {})
         videos |= {video.name: split.split == "val" for video in split.videos}
     return sides
@@ -122,12 +126,18 @@ def _report_related(related: RelatedVideos, reporter: Reporter, has_several: boo
                 ["/".join(key) if has_several else key[1] for key in group] for group in groups
             ]
             title = "" if has_several else f"{groups[0][0][0]}: "
-            reporter.say(f"{title}{what} stay on one side: {few(list(map(' + '.join, names)))}")
+            listed = few([_join_names(group) for group in names])
+            reporter.say(f"{title}{what} stay on one side: {listed}")
     if related.common:
         reporter.say(
             f"note: {counted(len(related.common), 'video')} have some frames in common, as of an "
             f"intro ({related.common[0]}). That does not keep them on one side."
         )
+
+
+def _join_names(names: Sequence[str]) -> str:
+    rest = [f"{len(names) - MAX_NAMED_VIDEOS} more"] if len(names) > MAX_NAMED_VIDEOS else []
+    return " + ".join([*names[:MAX_NAMED_VIDEOS], *rest])
 
 
 class _Splitter:
@@ -153,7 +163,7 @@ class _Splitter:
         sides: dict[VideoKey, bool] = {}
         held_out = {}
         for split in self.splits:
-            has_masks = {v.name: any(frame.gt for frame in v.frames) for v in split.videos}
+            has_masks = {v.name: bool(v.list_present("gt").any()) for v in split.videos}
             decided: dict[str, bool] = {}
             for unit in (*self._pieces, *self._copies):
                 if len(own := {sides[key] for key in unit if key in sides}) == 1:
@@ -305,11 +315,13 @@ def _group_by_name(dataset: str, videos: Iterable[str]) -> list[list[str]]:
 
 def _merge_groups(videos: Iterable[T], groups: Iterable[Collection[T]]) -> list[frozenset[T]]:
     """Return the sets of videos that `groups` connect; a video in none is a set of its own."""
-    unit_of = {video: frozenset([video]) for video in videos}
-    for group in groups:
-        unit = frozenset[T]().union(*{unit_of[video] for video in group if video in unit_of})
-        unit_of |= dict.fromkeys(unit, unit)
-    return list(dict.fromkeys(unit_of.values()))
+    numbers = {video: number for number, video in enumerate(videos)}
+    members = ([numbers[video] for video in group if video in numbers] for group in groups)
+    firsts = connect_items(len(numbers), chain.from_iterable(map(pairwise, members)))
+    units: dict[int, list[T]] = {}
+    for video, first in zip(numbers, firsts, strict=True):
+        units.setdefault(first, []).append(video)
+    return [frozenset(unit) for unit in units.values()]
 
 
 def _rank_unit(dataset: str, unit: Collection[str], seed: int) -> tuple[float, str]:

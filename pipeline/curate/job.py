@@ -15,8 +15,8 @@ from vsodpipe.flows import record as flow_record
 from vsodpipe.io.text import LIST_SUFFIXES
 from vsodpipe.manifest import build, current, mask_reading, progress, subset
 from vsodpipe.manifest.layouts.read import read_layout
-from vsodpipe.manifest.schema import Source, Split, read_manifest
-from vsodpipe.resolve import stores
+from vsodpipe.manifest.schema import Source, Split, read_outline
+from vsodpipe.resolve import compact, stores
 from vsodpipe.resolve.names import (
     abbreviate,
     is_in_data_root,
@@ -116,7 +116,8 @@ def save_source(source: Source, out: Path, root: Path, reporter: Reporter) -> li
     if manifest.made_by is not None:
         subset.remove_stale_lists(manifest, out)
     is_data_root = source.root == os.path.realpath(root)
-    return build.write_manifest(manifest, out, root if is_data_root else source.root)
+    data = compact.encode_manifest(manifest, out)
+    return build.write_manifest(manifest, out, root if is_data_root else source.root, data)
 
 
 def _run_check(options: ManifestOptions, root: Path, reporter: Reporter) -> Outcome:
@@ -214,16 +215,20 @@ def _open_names(
 
 def _keep_other_splits(source: Source, out: Path) -> Source:
     """Return `source` with the other datasets of the file that it replaces, if they still exist."""
+    file = out / f"{source.manifest.name}.json"
     try:
-        earlier = read_manifest(out / f"{source.manifest.name}.json")
+        outline = read_outline(file)
+        # without the datasets that are renewed, whose stores may have changed
+        rest = tuple(split for split in outline.datasets if split.dataset not in source.names())
+        if not rest or outline.made_by is not None:
+            return source
+        earlier = compact.expand_outline(outline.model_copy(update={"datasets": rest}), file)
     except DataError:  # no readable manifest yet
         return source
     others = tuple(
-        split
-        for split in earlier.manifest.datasets
-        if split.dataset not in source.names() and _still_exists(earlier.of(split), split)
+        split for split in earlier.manifest.datasets if _still_exists(earlier.of(split), split)
     )
-    if not others or earlier.manifest.made_by is not None:
+    if not others:
         return source
     earlier = replace(earlier, manifest=earlier.manifest.model_copy(update={"datasets": others}))
     return _sort_splits(subset.join_sources([source, earlier], source.manifest.name))
@@ -346,8 +351,8 @@ def _is_whole_group(source: Source, root: Path) -> bool:
 def _read_earlier_sides(options: ManifestOptions) -> dict[str, dict[str, bool]]:
     """Return the sides of the videos in the file that is replaced, if it was split alike."""
     with suppress(DataError):  # no readable manifest yet
-        earlier = read_manifest(options.out / f"{options.name}.json")
-        if f" {shell(*_list_split_options(options))} " in f"{earlier.manifest.made_by} ":
+        earlier = read_outline(options.out / f"{options.name}.json")
+        if f" {shell(*_list_split_options(options))} " in f"{earlier.made_by} ":
             return hold_out.read_sides(earlier)
     return {}
 

@@ -151,7 +151,7 @@ def warn_of_lost(manifest: schema.Manifest, out: Path, reporter: Reporter) -> No
     file = out / f"{manifest.name}.json"
     names = {split.dataset for split in manifest.datasets}
     with suppress(DataError):  # no readable manifest yet
-        lost = [name for name in schema.read_manifest(file).names() if name not in names]
+        lost = [s.dataset for s in schema.read_outline(file).datasets if s.dataset not in names]
         if lost:
             reporter.warn(f"{file} no longer contains {', '.join(lost)}")
 
@@ -163,30 +163,35 @@ def _outside_root_error(name: str | Path, root: Path) -> UsageError:
     )
 
 
-def write_manifest(manifest: schema.Manifest, out: Path, root: Path | str) -> list[Path]:
+def write_manifest(
+    manifest: schema.Manifest, out: Path, root: Path | str, data: bytes | None = None
+) -> list[Path]:
     """Write a txt per split and `NAME.json` to folder `out`; return the paths, JSON first.
 
     The paths in the txt files start with `root`, the folder or URL of the files of `manifest`.
-    A store has no files that other loaders could open, and so gets no txt.
+    A store has no files that other loaders could open, and so gets no txt. `data` is the JSON,
+    if it is encoded already.
     """
     try:
         out.mkdir(parents=True, exist_ok=True)
     except OSError as error:
         raise unwritable(out, error) from error
     with locks.hold_lock(out):
-        return write_files(manifest, out, root)
+        return write_files(manifest, out, root, data)
 
 
-def write_files(manifest: schema.Manifest, out: Path, root: Path | str) -> list[Path]:
+def write_files(
+    manifest: schema.Manifest, out: Path, root: Path | str, data: bytes | None = None
+) -> list[Path]:
     """Do the same as `write_manifest` for a folder that this process has locked."""
     file = out / f"{manifest.name}.json"
-    data = schema.dump(manifest)
+    data = data or schema.dump(manifest)
     if len(data) > schema.MAX_BYTES:
         frames = sum(split.frames for split in manifest.datasets)
         raise UsageError(
             f"{file}: {frames} frames are too many for a manifest, which holds "
-            f"{schema.MAX_BYTES // 2**20} MB. Select fewer, or give a store itself to train "
-            "--manifest, and hold out videos with --set validate.split=train."
+            f"{schema.MAX_BYTES // 2**20} MB. Select fewer, or pack those that are files, and "
+            "name their stores."
         )
     files = row_files(manifest, out)
     for split in (split for split in manifest.datasets if split.dataset in files):
@@ -197,7 +202,7 @@ def write_files(manifest: schema.Manifest, out: Path, root: Path | str) -> list[
     return [file, *files.values()]
 
 
-def row_files(manifest: schema.Manifest, out: Path) -> dict[str, Path]:
+def row_files(manifest: schema.Outline, out: Path) -> dict[str, Path]:
     """Return the txt file in `out` of each dataset that is not a store.
 
     Those of selections and mixtures start with their name (`mix.davis_train.txt`). They are in

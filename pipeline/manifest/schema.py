@@ -38,6 +38,7 @@ from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.remote import STORE_SCHEME
 from vsodpipe.io.text import LIST_SUFFIXES, make_name_key, read_text, shown
+from vsodpipe.manifest import ranges
 
 KINDS = ("img", "gt", "flow", "depth", "thermal")
 """The files that a frame can have."""
@@ -137,6 +138,7 @@ InsidePath = Annotated[Text, AfterValidator(inside)]
 Name = Annotated[Text, AfterValidator(one_part), AfterValidator(make_name_key)]
 Pixels = Annotated[int, Field(gt=0, le=images.MAX_PIXELS)]
 Fingerprint = Annotated[str, Field(pattern=r"^[0-9a-f]{16}$")]
+Positions = Annotated[str, Field(pattern=ranges.PATTERN)]
 FlowRecord = Annotated[
     dict[str, Any],
     AfterValidator(flow_record.validate_metadata),
@@ -183,6 +185,10 @@ class FrameColumns(Sequence[Frame]):
     def list_rows(self) -> list[dict[str, str]]:
         """Return the fields of each frame that are not None."""
 
+    @abstractmethod
+    def select(self, positions: Sequence[int]) -> Self:
+        """Return the frames at these `positions`."""
+
 
 if TYPE_CHECKING:  # `model_copy` may put in `FrameColumns`
     Frames = Sequence[Frame]
@@ -215,6 +221,12 @@ class Video(_StrictModel):
             return self.frames.list_present(kind)
         return np.array([getattr(frame, kind, None) is not None for frame in self.frames], bool)
 
+    def keep_frames(self, positions: Sequence[int]) -> Self:
+        """Return it with only the frames at `positions`; the caller sets its cuts and ends."""
+        if isinstance(self.frames, FrameColumns):
+            return self.model_copy(update={"frames": self.frames.select(positions)})
+        return self.model_copy(update={"frames": tuple(self.frames[n] for n in positions)})
+
     @field_serializer("frames", mode="wrap")
     def _dump_frames(self, frames: Sequence[Frame], dump: SerializerFunctionWrapHandler) -> Any:
         return frames.list_rows() if isinstance(frames, FrameColumns) else dump(frames)
@@ -235,6 +247,17 @@ class Video(_StrictModel):
         return self
 
 
+@pydantic_dataclass(config=ConfigDict(extra="forbid"), slots=True, frozen=True, kw_only=True)
+class VideoReference:
+    """A video of a store. `ranges` are the positions of its frames there, as in `0-49 52 60-99`."""
+
+    name: Name
+    ranges: Annotated[Positions, Field(min_length=1)]
+    cuts: Positions | None = None
+    """As in `Video`, among the frames of `ranges`."""
+    ends: tuple[Name, ...] | None = None
+
+
 class Selection(_StrictModel):
     """A step that has selected frames or videos of a dataset."""
 
@@ -248,9 +271,7 @@ class Selection(_StrictModel):
     """Number of frames that it has selected from."""
 
 
-class Split(_StrictModel):
-    """One dataset of the manifest, such as DAVIS_train, with the metadata of its flow."""
-
+class _SplitHead(_StrictModel):
     dataset: Name
     split: Text | None = None
     origin: Name | None = None
@@ -268,7 +289,6 @@ class Split(_StrictModel):
     """Sampling weight: average number of times a sample is used per epoch (default: 1)."""
     selections: tuple[Selection, ...] | None = None
     """The filters that its frames have passed, in order; absent if there were none."""
-    videos: Annotated[tuple[Video, ...], FailFast(), Field(min_length=1), _require_unique("name")]
 
     @model_validator(mode="after")
     def _check_store(self) -> Self:
@@ -286,6 +306,12 @@ class Split(_StrictModel):
         """Whether `--where` has selected its frames."""
         return any(selection.where is not None for selection in self.selections or ())
 
+
+class Split(_SplitHead):
+    """One dataset of the manifest, such as DAVIS_train, with the metadata of its flow."""
+
+    videos: Annotated[tuple[Video, ...], FailFast(), Field(min_length=1), _require_unique("name")]
+
     @property
     def frames(self) -> int:
         """Number of frames of all videos."""
@@ -302,16 +328,36 @@ class Split(_StrictModel):
         return not has_motion and all(len(video.frames) == 1 for video in self.videos)
 
 
-class Manifest(_StrictModel):
-    """The whole manifest; `root` is relative to the manifest's own file, or absolute, or a URL."""
+class CompactSplit(_SplitHead):
+    """A dataset that may refer to the videos of its store, instead of listing their frames."""
 
-    version: Literal[1] = 1
+    videos: Annotated[
+        tuple[VideoReference | Video, ...], FailFast(), Field(min_length=1), _require_unique("name")
+    ]
+
+    @property
+    def frames(self) -> int:
+        """Number of frames of all videos."""
+        return sum(
+            len(video.frames) if isinstance(video, Video) else ranges.count_positions(video.ranges)
+            for video in self.videos
+        )
+
+
+class _ManifestHead(_StrictModel):
+    version: int
     name: Name
     root: Text
     store: Fingerprint | None = None
     """If `root` is a store, its fingerprint. Paths then name its frames: VIDEO/KIND/FRAME.png."""
     made_by: Text | None = None
     """The command that made a selection or mixture; absent for complete datasets."""
+
+
+class Manifest(_ManifestHead):
+    """The whole manifest; `root` is relative to the manifest's own file, or absolute, or a URL."""
+
+    version: Literal[1] = 1
     datasets: Annotated[
         tuple[Split, ...], FailFast(), Field(min_length=1), _require_unique("dataset")
     ]
@@ -320,6 +366,19 @@ class Manifest(_StrictModel):
         """Return the manifest with other `values` for the fields of each dataset."""
         splits = (split.model_copy(update=values(split)) for split in self.datasets)
         return self.model_copy(update={"datasets": tuple(splits)})
+
+
+class CompactManifest(_ManifestHead):
+    """A manifest that would be too large in version 1; its stores have the names of the frames."""
+
+    version: Literal[2]
+    datasets: Annotated[
+        tuple[CompactSplit, ...], FailFast(), Field(min_length=1), _require_unique("dataset")
+    ]
+
+
+Outline = Manifest | CompactManifest
+"""A manifest as its file has it: with the names of datasets and videos, perhaps not of frames."""
 
 
 @dataclass(frozen=True)
@@ -407,7 +466,18 @@ def require_flow(split: Split, root: str | Path, manifest: Path | None = None) -
 
 
 def read_manifest(file: Path | str) -> Source:
-    """Read the manifest in `file`, a JSON file or fsspec URL.
+    """Read a manifest that lists all its frames, as those of files do. Raises DataError.
+
+    `resolve.compact.load_manifest` also reads those that need their stores for it.
+    """
+    outline = read_outline(file)
+    if isinstance(outline, CompactManifest):
+        raise DataError(f"{file}: refers to stores, but a manifest of files is needed here.")
+    return attach_roots(outline, file)
+
+
+def read_outline(file: Path | str) -> Outline:
+    """Read the manifest in `file`, a JSON file or fsspec URL, without opening any store.
 
     Raises DataError with the first fault.
     """
@@ -418,8 +488,9 @@ def read_manifest(file: Path | str) -> Source:
         words = " ".join(str(error).split())
         raise DataError(f"{file}: not a JSON file ({words}). Run vsodpipe manifest.") from error
     with valid(f"{file}: not a valid manifest", "Rewrite it with vsodpipe manifest."):
-        manifest = Manifest.model_validate(values)
-    return attach_roots(manifest, file)
+        if isinstance(values, dict) and values.get("version") == 2:
+            return CompactManifest.model_validate(values)
+        return Manifest.model_validate(values)
 
 
 def attach_roots(manifest: Manifest, file: Path | str) -> Source:
@@ -483,14 +554,14 @@ def _format_location(step: int | str) -> str:
     return str(step) if is_plain else shown(str(step), 40)
 
 
-def dump(manifest: Manifest) -> bytes:
+def dump(manifest: Outline) -> bytes:
     """Return `manifest` as the bytes of its JSON file."""
-    return TypeAdapter(Manifest).dump_json(manifest, exclude_none=True, indent=1) + b"\n"
+    return TypeAdapter(type(manifest)).dump_json(manifest, exclude_none=True, indent=1) + b"\n"
 
 
 def schema() -> str:
     """Return the JSON Schema of a manifest; `python -m vsodpipe.manifest.schema` prints it."""
-    return json.dumps(Manifest.model_json_schema(), indent=1) + "\n"
+    return json.dumps(TypeAdapter(Outline).json_schema(), indent=1) + "\n"
 
 
 if __name__ == "__main__":

@@ -12,7 +12,7 @@ from contextlib import suppress
 from fnmatch import fnmatchcase
 from pathlib import Path
 
-from vsodpipe.datasets import catalogue
+from vsodpipe.datasets import catalogue, folders
 from vsodpipe.errors import DataError, UsageError, few, shell, unknown, use_slashes
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io.files import remove
@@ -25,7 +25,7 @@ from vsodpipe.manifest.schema import (
     Source,
     Split,
     Video,
-    read_manifest,
+    read_outline,
     valid,
 )
 
@@ -131,17 +131,23 @@ def join_sources(parts: Sequence[Source], name: str) -> Source:
     """Combine the datasets of all `parts` into one manifest, whose `build.relocate` can be saved.
 
     Files share their common parent folder or URL as root, and each store is a root of its own.
-    Raises UsageError for a dataset in two parts, and for files without a common parent.
+    Stores that were packed under one name get those of their files. Raises UsageError for a dataset
+    in two parts, and for files without a common parent.
     """
     members: dict[str, tuple[Source, Split]] = {}
-    for part in parts:
-        for split in part.manifest.datasets:
-            if split.dataset in members:
-                first = members[split.dataset][0].file
-                raise UsageError(
-                    f"{split.dataset} is in {first} and in {part.file}. Remove one of them."
-                )
-            members[split.dataset] = part.of(split), split
+    pairs = [(part.of(split), split) for part in parts for split in part.manifest.datasets]
+    for part, split in pairs:
+        namesakes = {other.location for other, s in pairs if s.dataset == split.dataset}
+        if part.store and len(namesakes) > 1:
+            split = _name_after_store(split, part.location)
+        if split.dataset in members:
+            first = members[split.dataset][0]
+            can_rename = (first.store or part.store) and first.location != part.location
+            raise UsageError(
+                f"{split.dataset} is in {first.file} and in {part.file}. Remove one of them"
+                f"{', or rename a store' if can_rename else ''}."
+            )
+        members[split.dataset] = part, split
     file_roots = [part.root for part, _ in members.values() if part.store is None]
     shared = _find_common_root(file_roots) if file_roots else next(iter(members.values()))[0].root
     roots = {}
@@ -156,6 +162,17 @@ def join_sources(parts: Sequence[Source], name: str) -> Source:
     file = " and ".join(dict.fromkeys(str(part.file) for part in parts))
     has_one_root = set(roots.values()) == {shared}
     return Source(manifest, file, shared, {} if has_one_root else roots, is_built=True)
+
+
+def _name_after_store(split: Split, location: str) -> Split:
+    """Return `split` under the name of its store's file, as a data root would call it."""
+    name = posixpath.basename(use_slashes(location).partition("?")[0])
+    suffix = next((suffix for suffix in folders.STORE_SUFFIXES if name.endswith(suffix)), "")
+    name = make_name_key(name.removesuffix(suffix))
+    # the store of a selection or a stage, NAME.small.zarr, is only a copy
+    if name in ("", split.dataset, split.original_name) or name.startswith(f"{split.dataset}."):
+        return split
+    return split.model_copy(update={"dataset": name, "origin": split.original_name})
 
 
 def _find_common_root(roots: Sequence[str]) -> str:
@@ -211,7 +228,7 @@ def check_name(name: str) -> None:
 def check_name_is_free(name: str, out: Path) -> None:
     """Raise UsageError if a selection or mixture `name` would replace a complete manifest."""
     file = out / f"{name}.json"
-    if file.exists() and read_manifest(file).manifest.made_by is None:
+    if file.exists() and read_outline(file).made_by is None:
         raise UsageError(
             f"--name {name}: {file} has complete datasets and would be overwritten. "
             "Choose another name."
@@ -221,7 +238,7 @@ def check_name_is_free(name: str, out: Path) -> None:
 def remove_stale_lists(manifest: Manifest, out: Path) -> None:
     """Remove txt files of an earlier selection or mixture that are no longer needed."""
     with suppress(DataError):  # no readable manifest yet
-        old = read_manifest(out / f"{manifest.name}.json").manifest
+        old = read_outline(out / f"{manifest.name}.json")
         for file in {*row_files(old, out).values()} - {*row_files(manifest, out).values()}:
             remove(file)
 

@@ -22,8 +22,9 @@ from vsodpipe.io.text import LIST_SUFFIXES, make_name_key
 from vsodpipe.manifest import build, inheritance, mask_reading, subset
 from vsodpipe.manifest import txt as manifest_txt
 from vsodpipe.manifest.layouts import read as layouts_read
-from vsodpipe.manifest.schema import MANIFEST_SUFFIXES, Source, read_manifest
+from vsodpipe.manifest.schema import MANIFEST_SUFFIXES, Source
 from vsodpipe.resolve import stores
+from vsodpipe.resolve.compact import load_manifest
 from vsodpipe.runtime import hints
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.containers import detect_container
@@ -75,7 +76,7 @@ def open_source(
             )
         return _describe_store(store, root, masks_as)
     if "://" in place:
-        return mask_reading.override_encoding(read_manifest(place), masks_as)
+        return mask_reading.override_encoding(load_manifest(place), masks_as)
     _refuse_video_files(place, root)
     if place and path.is_dir():
         manifest = layouts_read.read_layout(path, None, reporter, root, masks_as)
@@ -89,7 +90,7 @@ def open_source(
             raise catalogue.make_not_found_error(place, root, list_datasets(root))
     if path.suffix.lower() == ".json" and not os.path.lexists(path):
         raise _make_missing_manifest_error(path, root)
-    return mask_reading.override_encoding(read_manifest(path), masks_as)
+    return mask_reading.override_encoding(load_manifest(path), masks_as)
 
 
 def find_selection(file: Path) -> Path | None:
@@ -105,7 +106,7 @@ def _mark_selection(source: Source, file: Path) -> Source:
     if sibling is None or len(source.names()) > 1:
         return source
     (listed,) = source.manifest.datasets
-    selection = read_manifest(sibling).manifest
+    selection = load_manifest(sibling).manifest
     lists = build.row_files(selection, file.parent)
     for split in (split for split in selection.datasets if lists.get(split.dataset) == file):
         if [len(v.frames) for v in split.videos] == [len(v.frames) for v in listed.videos]:

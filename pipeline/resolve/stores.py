@@ -172,13 +172,20 @@ def open_store(
     """
     if (place := source.of(split).store) is None:
         return None
-    url, fingerprint = place
+    return view.select_frames(open_unchanged(*place, source.local_file, cache, cache_bytes), split)
+
+
+def open_unchanged(
+    url: str,
+    fingerprint: str,
+    manifest: Path | None,
+    cache: Path | None = None,
+    cache_bytes: int = CACHE_BYTES,
+) -> Store:
+    """Open a store of a `manifest`, which is None unless it is a local file; see `open_store`."""
     store = Store(url, cache, cache_bytes)
-    if store.fingerprint != fingerprint and (command := _format_rewrite(source)):
-        raise DataError(f"{url}: has changed since {source.file} was written. Run: {command}")
+    if store.fingerprint != fingerprint and manifest is not None:
+        if command := manifest_commands.format_rewrite(manifest):
+            raise DataError(f"{url}: has changed since {manifest} was written. Run: {command}")
     filesystem.check_fingerprint(store, fingerprint)
-    return view.select_frames(store, split)
-
-
-def _format_rewrite(source: Source) -> str:
-    return manifest_commands.format_rewrite(source.local_file) if source.local_file else ""
+    return store

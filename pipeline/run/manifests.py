@@ -10,7 +10,8 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest import current
 from vsodpipe.manifest.build import group_in
-from vsodpipe.manifest.schema import Source, read_manifest
+from vsodpipe.manifest.schema import Source, read_outline
+from vsodpipe.resolve.compact import load_manifest
 from vsodpipe.resolve.names import is_in_data_root
 from vsodpipe.run import training
 from vsodpipe.run.datasets import HELD_OUT, Member, Splits
@@ -51,7 +52,7 @@ def find_manifest(
         return named
     for file in _list_candidates(options, splits, networks):
         with suppress(DataError):  # missing or corrupt
-            source = read_manifest(file)
+            source = load_manifest(file)
             if _is_current(source, splits, options.root):
                 return source
     return None
@@ -62,7 +63,7 @@ def check_replaceable(options: RunOptions, splits: Splits) -> None:
     file = name_manifest(options, splits)
     with suppress(DataError):  # missing or corrupt
         names = {dataset.name for dataset in splits.datasets}
-        if lost := [name for name in read_manifest(file).names() if name not in names]:
+        if lost := [s.dataset for s in read_outline(file).datasets if s.dataset not in names]:
             raise UsageError(
                 f"{file} also lists {', '.join(lost)}, and would be replaced. Add that with "
                 "--with, or choose another folder with --manifests."
@@ -85,7 +86,7 @@ def write_manifest(options: RunOptions, splits: Splits, reporter: Reporter) -> S
         data=options.data,
     )
     (files,) = manifest_job.run(job, reporter).value.values()
-    return read_manifest(Path(files[0]))
+    return load_manifest(Path(files[0]))
 
 
 def _list_candidates(

@@ -18,7 +18,7 @@ from vsodpipe.errors import DataError, UsageError, counted
 from vsodpipe.flows import job as flow_job
 from vsodpipe.io.files import link_folder
 from vsodpipe.manifest.build import group_in
-from vsodpipe.manifest.schema import Source, read_manifest
+from vsodpipe.manifest.schema import Source, read_outline
 from vsodpipe.run import baselines, evaluation, inference, manifests, training, trial
 from vsodpipe.run.datasets import Splits, find_splits, has_videos
 from vsodpipe.run.flow import choose_flow
@@ -162,7 +162,7 @@ def _check_datasets_of_run(network: Network, splits: Splits) -> None:
     if (origin := training.read_origin(network)) is None:
         return
     with suppress(DataError):  # its manifest is gone; the new one may be the same
-        earlier = read_manifest(origin).manifest.datasets
+        earlier = read_outline(origin).datasets
         names = {dataset.name for dataset in splits.datasets}
         lost = [s for s in earlier if s.dataset not in names and s.split in ("train", "val", None)]
         if lost or names - {*splits.test_names} - {split.dataset for split in earlier}:

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
+from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import Source, Split, Video
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import duplicates, recordings
@@ -13,6 +14,8 @@ from vsodpipe.stats.results import VideoResults
 from vsodpipe.stats.table import format_ranges
 from vsodpipe.stats.thumbnails import Thumbnails
 
+MAX_COMPARED_FRAMES = 5_000_000
+"""Frames up to which a split looks for near-duplicates, which takes over 1 GB for each million."""
 VideoKey = tuple[str, str]
 """The names of a dataset and of one of its videos."""
 
@@ -160,8 +163,25 @@ class RelatedVideos:
     """Frames that many videos share, such as an intro. They relate no videos."""
 
 
+def _find_identical(source: Source, splits: Sequence[Split]) -> Iterator[tuple[VideoKey, VideoKey]]:
+    """Yield the pairs of videos with the same fingerprint, for which a store reads no frame."""
+    firsts: dict[str, VideoKey] = {}
+    for split in splits:
+        for video, contents in current.fingerprint_videos(source, split, ("img",)).items():
+            key = split.dataset, video
+            if (first := firsts.setdefault(contents["img"], key)) != key:
+                yield first, key
+
+
 def find_related(source: Source, splits: Sequence[Split], reporter: Reporter) -> RelatedVideos:
     """Return the related videos among those of `splits`, within and across these datasets."""
+    if (count := sum(split.frames for split in splits)) > MAX_COMPARED_FRAMES:
+        reporter.warn(
+            f"{count} frames are too many to search for near-duplicates (the limit is "
+            f"{MAX_COMPARED_FRAMES}). Only identical videos, and those named as pieces of one "
+            "recording, stay on one side."
+        )
+        return RelatedVideos(list(_find_identical(source, splits)), [], [])
     readers = [open_reader(source, split, frames_only=True) for split in splits]
     results = VideoResults(readers, frames_only=True)
     thumbnails: list[Thumbnails] = [arrays["thumbnails"] for arrays in results.complete(reporter)]

@@ -36,11 +36,13 @@ def name_recording(dataset: str, video: str) -> str:
 
 def are_numbered_as_one(first: Video, second: Video) -> bool:
     """Return whether the frame numbers of two videos interleave, or continue each other."""
-    names = [frame.name for video in (first, second) for frame in video.frames]
-    numbers = frame_names.parse_frame_numbers(names)
-    if first.size != second.size or len(numbers) < len(names):  # also if a name is in both
+    names = [*first.list_names(), *second.list_names()]
+    if first.size != second.size or len(set(names)) < len(names):
         return False
-    own, other = (sorted(numbers[f.name] for f in video.frames) for video in (first, second))
+    numbers = frame_names.parse_frame_numbers(names)
+    if len(numbers) < len(names):
+        return False
+    own, other = (sorted(numbers[n] for n in video.list_names()) for video in (first, second))
     if not set(own).isdisjoint(other):  # each counts its own frames, under other names
         return False
     step = min([*np.diff(own), *np.diff(other)], default=1)

@@ -44,13 +44,20 @@ class _Batch:
 class VideoResults:
     """The measures of all videos of some datasets; with `frames_only`, just their thumbnails.
 
-    It starts with what is kept, unless `force`. `complete` computes the rest.
+    It starts with what is kept, unless `force`. `complete` computes the rest. Unless it
+    `has_thumbnails`, these stay in memory only for videos whose cuts are yet to be found.
     """
 
     def __init__(
-        self, readers: Sequence[DatasetReader], *, frames_only: bool = False, force: bool = False
+        self,
+        readers: Sequence[DatasetReader],
+        *,
+        frames_only: bool = False,
+        force: bool = False,
+        has_thumbnails: bool = True,
     ) -> None:
         self.readers = readers
+        self.has_thumbnails = has_thumbnails
         self.videos = [(reader, video) for reader in readers for video in reader.split.videos]
         self._frames_only = frames_only
         self._inputs = [
@@ -96,7 +103,7 @@ class VideoResults:
             for batch, results in batches:
                 self._check_unchanged(batch)
                 for number, arrays in zip(batch.numbers, results, strict=True):
-                    self._arrays[number] = arrays
+                    self._arrays[number] = self._drop_unneeded(number, arrays)
                     is_writable = is_writable and self.save(number, arrays, reporter)
 
     def _form_batches(self) -> Iterator[_Batch]:
@@ -140,7 +147,13 @@ class VideoResults:
         except (OSError, SafetensorError):
             return None
         frames = len(self.videos[number][1].frames)
-        return arrays if {len(values) for values in arrays.values()} == {frames} else None
+        is_whole = {len(values) for values in arrays.values()} == {frames}
+        return self._drop_unneeded(number, arrays) if is_whole else None
+
+    def _drop_unneeded(self, number: int, arrays: Arrays) -> Arrays:
+        if self.has_thumbnails or self.videos[number][1].cuts is None:
+            return arrays
+        return {name: values for name, values in arrays.items() if name != "thumbnails"}
 
     def save(self, number: int, arrays: Arrays, reporter: Reporter) -> bool:
         """Keep the arrays of a video. Warns and returns False if that is not possible."""
@@ -163,7 +176,7 @@ def keep_part(
 
     Warns and returns False if they cannot be written.
     """
-    part = video.model_copy(update={"frames": tuple(video.frames[n] for n in positions)})
+    part = video.keep_frames(positions)
     whole, own = (VideoResults([reader.select([v])], frames_only=True) for v in (video, part))
     if whole.missing or not own.missing:
         return True

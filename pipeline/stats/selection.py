@@ -5,7 +5,7 @@ import numpy as np
 from vsodpipe.errors import DataError, counted, few
 from vsodpipe.manifest.schema import Manifest, Selection, Source, Video
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.stats import where
+from vsodpipe.stats import leaks, where
 from vsodpipe.stats.results import keep_part
 from vsodpipe.stats.table import FrameTable, compute_table, list_frames
 
@@ -20,7 +20,7 @@ def select_frames(source: Source, expression: where.Expression, reporter: Report
     if knows_cuts and not where.needs_measures(expression):
         table = list_frames(source)
     else:
-        table = compute_table(source, reporter)
+        table = compute_table(source, reporter, with_duplicates=where.needs_duplicates(expression))
     terms = list(where.evaluate_terms(expression, table))
     reports = [_describe_term(term, table) for term in terms]
     is_selected = np.logical_and.reduce([term.rows for term in terms])
@@ -50,7 +50,8 @@ def select_frames(source: Source, expression: where.Expression, reporter: Report
         selection = Selection(where=expression.text, thresholds=thresholds, of_frames=split.frames)
         selections = split.selections if is_whole else (*(split.selections or ()), selection)
         splits.append(split.model_copy(update={"videos": videos, "selections": selections}))
-    _keep_thumbnails(table, is_selected, reporter)
+    if np.count_nonzero(is_selected) <= leaks.MAX_COMPARED_FRAMES:
+        _keep_thumbnails(table, is_selected, reporter)
     return source.manifest.model_copy(update={"datasets": tuple(splits)})
 
 
@@ -71,14 +72,11 @@ def _select_in_video(
     if not len(positions):
         return None
     cuts = tuple((1 + np.flatnonzero((np.diff(positions) > 1) | is_cut[positions[1:]])).tolist())
-    frames = video.frames
-    if len(positions) < len(frames):
-        frames = tuple(frames[position] for position in positions.tolist())
-    all_names = video.list_names()
-    names = {all_names[position] for position in positions.tolist()}
+    part = video.keep_frames(positions.tolist()) if len(positions) < len(video.frames) else video
+    names = set(part.list_names())
     knows_ends = marks_ends or video.ends is not None
     ends = tuple(name for name in video.list_ends() if name in names) if knows_ends else None
-    return video.model_copy(update={"frames": frames, "cuts": cuts, "ends": ends})
+    return part.model_copy(update={"cuts": cuts, "ends": ends})
 
 
 def _describe_term(term: where.TermResult, table: FrameTable) -> str:

@@ -111,14 +111,20 @@ class FrameTable:
 
 
 def compute_table(
-    source: Source, reporter: Reporter, *, cluster: str | None = None, force: bool = False
+    source: Source,
+    reporter: Reporter,
+    *,
+    cluster: str | None = None,
+    force: bool = False,
+    with_duplicates: bool = True,
 ) -> FrameTable:
     """Return the table of a manifest; only videos without kept results are read, or all if `force`.
 
-    Raises DataError for data that cannot be read.
+    Only `with_duplicates` are videos compared, which takes most of the memory. Raises DataError
+    for data that cannot be read.
     """
     readers = open_readers(source)
-    results = VideoResults(readers, force=force)
+    results = VideoResults(readers, force=force, has_thumbnails=with_duplicates)
     for reader in readers:
         if any(len(video.frames) > 1 for video in reader.split.videos):
             reporter.say(f"{reader.split.dataset}: motion from {reader.flow.description}")
@@ -149,6 +155,9 @@ def assemble_table(results: VideoResults, arrays: Sequence[Arrays]) -> FrameTabl
         cuts = _detect_cuts(own["thumbnails"]) if video.cuts is None else video.cuts
         columns["cut"][start + np.array(cuts, np.int64)] = True
     _end_shots(columns, offsets)
+    if not results.has_thumbnails:
+        originals = np.broadcast_to(-1, offsets[-1])
+        return FrameTable(results.videos, offsets, columns, originals, (), len(results.missing))
     overlaps = duplicates.find_overlaps([own["thumbnails"] for own in arrays])
     originals = _find_originals(overlaps, offsets)
     columns["duplicate"] = originals >= 0

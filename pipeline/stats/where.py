@@ -13,7 +13,7 @@ import re
 import warnings
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
-from functools import reduce
+from functools import lru_cache, reduce
 from itertools import pairwise
 from typing import Any, Literal
 
@@ -23,7 +23,6 @@ from numpy.typing import NDArray
 from vsodpipe.datasets import frame_names
 from vsodpipe.errors import DataError, UsageError, similar, unknown
 from vsodpipe.io.text import make_name_key
-from vsodpipe.manifest.schema import Video
 from vsodpipe.stats.columns import COLUMNS, FLAGS, MEASURES, TEXTS
 from vsodpipe.stats.table import FrameTable
 
@@ -224,14 +223,20 @@ def evaluate_terms(expression: Expression, table: FrameTable) -> Iterator[TermRe
 
 def needs_measures(expression: Expression) -> bool:
     """Return whether an expression has a column besides the names of dataset, video and frame."""
+    columns = {name for _, condition in expression.terms for name in _list_columns(condition)}
+    return not columns <= {"dataset", "video", "frame"}
 
-    def is_measured(condition: _Condition) -> bool:
-        if isinstance(condition, _Combination):
-            return any(map(is_measured, condition.parts))
-        columns = (side.value for side in (condition.left, condition.right) if side.is_column)
-        return not set(columns) <= {"dataset", "video", "frame"}
 
-    return any(is_measured(condition) for _, condition in expression.terms)
+def needs_duplicates(expression: Expression) -> bool:
+    """Return whether an expression has a column for which all videos have to be compared."""
+    columns = {name for _, condition in expression.terms for name in _list_columns(condition)}
+    return not columns.isdisjoint({"duplicate", "duplicate_of"})
+
+
+def _list_columns(condition: _Condition) -> list[str]:
+    if isinstance(condition, _Combination):
+        return [name for part in condition.parts for name in _list_columns(part)]
+    return [side.value for side in (condition.left, condition.right) if side.is_column]
 
 
 def enclose_term(text: str, condition: _Condition) -> str:
@@ -314,7 +319,7 @@ class _Evaluator:
         if operand.kind == "median":
             values = table.compute_medians(operand.value)
         elif operand.value == "frame":
-            values = np.array([number for _, v in table.videos for number in _number_frames(v)])
+            values = np.concatenate([_number_frames(*v.list_names()) for _, v in table.videos])
         else:
             values = table.columns[operand.value].astype(np.float64)
         if np.isnan(values).all():
@@ -326,6 +331,7 @@ class _Evaluator:
         return values
 
 
-def _number_frames(video: Video) -> list[float]:
-    numbers = frame_names.parse_frame_numbers(frame.name for frame in video.frames)
-    return [numbers.get(frame.name, np.nan) for frame in video.frames]
+@lru_cache(maxsize=256)  # the frames of many videos have the same names
+def _number_frames(*names: str) -> NDArray[Any]:
+    numbers = frame_names.parse_frame_numbers(names)
+    return np.array([numbers.get(name, np.nan) for name in names])

@@ -1,7 +1,7 @@
 """The frames of a stored video as a manifest lists them, without an object for each."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import overload
+from typing import Self, overload
 
 import numpy as np
 from numpy.typing import NDArray
@@ -40,7 +40,20 @@ class StoredFrames(FrameColumns):
         return (Frame(**row) for row in self.list_rows())
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, Sequence) and tuple(self) == tuple(other)
+        if isinstance(other, StoredFrames) and np.array_equal(self.names.table, other.names.table):
+            return self._video == other._video and all(
+                np.array_equal(self.list_present(kind), other.list_present(kind))
+                for kind in {*self._present, *other._present}
+            )
+        if not isinstance(other, Sequence) or len(self) != len(other):
+            return False
+        return tuple(self) == tuple(other)
+
+    def select(self, positions: Sequence[int]) -> Self:
+        """See `FrameColumns`."""
+        rows = np.asarray(positions, np.int64)
+        present = {kind: flags[rows] for kind, flags in self._present.items()}
+        return type(self)(self._video, FrameNames(self.names.table[rows]), present)
 
     def list_names(self) -> list[str]:
         """See `FrameColumns`."""

@@ -12,6 +12,8 @@ from helpers import guides, write_video
 from helpers.cluster import start_scheduler
 from helpers.videos import render_shot, write_file, write_masks
 from vsodpipe import VideoDataset, commands, models
+from vsodpipe.manifest import schema
+from vsodpipe.stats import leaks
 
 s3fs = pytest.importorskip("s3fs", reason="s3fs is not installed (pip install s3fs)")
 
@@ -107,16 +109,27 @@ def test_the_job_leads_from_a_bucket_to_metrics(s3_server, on_cluster, run, fork
     assert all(name in out for name in ("city_val", "wild_val"))
 
 
-def test_the_loop_packs_stores_that_stream_as_one_dataset(s3_server, on_cluster, run):
-    head, command, _ = read_commands("Pack a million clips", on_cluster)
-    parts = re.findall(r"\d", head)[:2]
+def test_the_loop_packs_stores_for_one_training(s3_server, on_cluster, run, monkeypatch):
+    head, pack, _, manifest, train = read_commands("Pack a million clips", on_cluster)
+    parts = re.findall(r"\d", head)
     for part in parts:
-        write_file(f"upload/raw/{part}/clip.mp4", render_shot(int(part), 3))
+        for number, name in enumerate((f"a{part}", f"b{part}")):
+            write_file(f"upload/raw/{part}/{name}.mp4", render_shot(2 * int(part) + number, 4))
+            write_masks(f"upload/masks/{name}", range(4))
     s3fs.S3FileSystem().put("upload/", "bucket", recursive=True)
     for part in parts:
-        run(command.replace("$part", part))
-    samples = VideoDataset([f"s3://bucket/clips{part}.zarr" for part in parts])
-    assert len(samples) == 6 and samples[5]["flow"].any()
+        run(pack.replace("$part", part), "--size", "32")
+    monkeypatch.setattr(schema, "MAX_BYTES", 10_000)
+    monkeypatch.setattr(leaks, "MAX_COMPARED_FRAMES", 10)
+    stores = [f"s3://bucket/clips{part}.zarr" for part in parts]
+    run(manifest.replace("s3://bucket/clips{0..4}.zarr", " ".join(stores)))  # as bash expands it
+    assert schema.read_outline("manifests/million.json").version == 2
+    run(train, *SHORT)
+    (folder,) = Path("runs").iterdir()
+    assert (folder / "checkpoints/best.pt").is_file()
+    assert all(f"clips{part}_train" in (folder / "run.json").read_text() for part in parts)
+    samples = VideoDataset("manifests/million.json", split="train")
+    assert len(samples) == 5 * 4 and samples[19]["flow"].any()
 
 
 def test_training_reads_a_bucket_through_a_cache(s3_server, run):

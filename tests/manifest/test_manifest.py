@@ -288,7 +288,7 @@ def test_flow_records_edited_by_hand(
 @pytest.mark.parametrize(
     ("change", "words"),
     [
-        ({"version": 2}, "at version"),
+        ({"version": 3}, "at version"),
         ({"datasets": []}, "at datasets"),
         ({"datasets": "x"}, "at datasets"),
         ({"more": 1}, "at more"),

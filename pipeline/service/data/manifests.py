@@ -4,7 +4,7 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe.datasets import folders
-from vsodpipe.manifest.schema import read_manifest
+from vsodpipe.manifest.schema import read_outline
 from vsodpipe.service.data.inventory import Inventory, read_dataset_names
 
 
@@ -26,6 +26,6 @@ def _describe_manifest(file: Path) -> dict[str, Any]:
             "videos": [video.name for video in split.videos],
             "frames": split.frames,
         }
-        for split in read_manifest(file).manifest.datasets
+        for split in read_outline(file).datasets
     ]
     return {"name": file.name, "modified": file.stat().st_mtime, "splits": splits}

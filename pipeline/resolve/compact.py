@@ -1,0 +1,135 @@
+"""Manifests of any size. One that is too large to list its frames refers to those of its stores.
+
+That compact form exists only in the file: reading it gives the manifest that was written.
+"""
+
+from functools import cache
+from pathlib import Path
+
+import numpy as np
+
+from vsodpipe.errors import DataError
+from vsodpipe.manifest import ranges, schema
+from vsodpipe.manifest.schema import (
+    CompactManifest,
+    CompactSplit,
+    Manifest,
+    Source,
+    Split,
+    Video,
+    VideoReference,
+)
+from vsodpipe.resolve import stores
+from vsodpipe.store.stored_frames import StoredFrames
+
+_FRAME_BYTES = len('      {\n       "name": ""\n      }\n')
+"""What a frame takes in a file of version 1 at least, without its name and paths."""
+_PATH_BYTES = len(',\n       "": "//.png"')
+"""What each of its paths in a store adds, without the names of video, kind and frame."""
+
+
+def load_manifest(file: Path | str) -> Source:
+    """Read a manifest of any version from a JSON file or fsspec URL.
+
+    Raises DataError with the first fault, and if a store that it refers to has changed.
+    """
+    return expand_outline(schema.read_outline(file), file)
+
+
+def expand_outline(outline: schema.Outline, file: Path | str) -> Source:
+    """Return the manifest in `file` with all its frames; see `load_manifest`."""
+    if isinstance(outline, Manifest):
+        return schema.attach_roots(outline, file)
+    index_videos = cache(_index_videos)  # both sides of a split have one store
+    splits = []
+    with schema.valid(f"{file}: not a valid manifest", schema.REWRITE):
+        for split in outline.datasets:
+            store = _locate_store(outline, split, file)
+            stored = index_videos(*store, file) if store else {}
+            place = f"{file}: {split.dataset}"
+            videos = tuple(
+                video if isinstance(video, Video) else _expand_video(video, stored, place)
+                for video in split.videos
+            )
+            splits.append(Split.model_validate(dict(split, videos=videos)))
+        manifest = Manifest.model_validate(dict(outline, version=1, datasets=tuple(splits)))
+    return schema.attach_roots(manifest, file)
+
+
+def _locate_store(
+    outline: schema.Outline, split: Split | CompactSplit, file: Path | str
+) -> tuple[str, str] | None:
+    """Return the path or URL and the fingerprint of the store of a dataset; None for files."""
+    fingerprint = outline.store if split.root is None else split.store
+    root = outline.root if split.root is None else split.root
+    return (schema.resolve_root(root, file), fingerprint) if fingerprint else None
+
+
+def _index_videos(url: str, fingerprint: str, file: Path | str) -> dict[str, Video]:
+    store = stores.open_unchanged(url, fingerprint, None if "://" in str(file) else Path(file))
+    return {video.name: video for video in stores.describe_videos(store)}
+
+
+def _expand_video(reference: VideoReference, stored: dict[str, Video], place: str) -> Video:
+    video = stored.get(reference.name)
+    if video is None:
+        raise DataError(f"{place}: no store has its video {reference.name}. {schema.REWRITE}")
+    try:
+        if reference.ranges != ranges.format_all(len(video.frames)):
+            video = video.keep_frames(ranges.parse_positions(reference.ranges, len(video.frames)))
+        cuts = None
+        if reference.cuts is not None:
+            cuts = tuple(ranges.parse_positions(reference.cuts, len(video.frames), lowest=1))
+    except ValueError as error:
+        raise DataError(f"{place}/{reference.name}: {error}. {schema.REWRITE}") from error
+    if (cuts, reference.ends) == (video.cuts, video.ends):
+        return video
+    return video.model_copy(update={"cuts": cuts, "ends": reference.ends})
+
+
+def encode_manifest(manifest: Manifest, folder: Path) -> bytes:
+    """Return the file of a manifest in `folder`: of version 1 if that fits the limit, else of 2.
+
+    Only stores get shorter, so a manifest of files can still be too large.
+    """
+    if _may_fit(manifest) and len(data := schema.dump(manifest)) <= schema.MAX_BYTES:
+        return data
+    file = folder / f"{manifest.name}.json"
+    splits = []
+    for split in manifest.datasets:
+        store = _locate_store(manifest, split, file)
+        stored = _index_videos(*store, file) if store else {}
+        videos = tuple(_refer_to_video(video, stored.get(video.name)) for video in split.videos)
+        splits.append(CompactSplit.model_validate(dict(split, videos=videos)))
+    return schema.dump(CompactManifest.model_validate(dict(manifest, version=2, datasets=tuple(splits))))
+
+
+def _may_fit(manifest: Manifest) -> bool:
+    """Return False if version 1 is surely too large, without the gigabytes that trying takes."""
+    size = 0
+    for video in (video for split in manifest.datasets for video in split.videos):
+        size += _FRAME_BYTES * len(video.frames)
+        if isinstance(video.frames, StoredFrames):
+            lengths = np.count_nonzero(video.frames.names.table, axis=1)
+            size += int(lengths.sum())
+            for kind in video.contents or ():
+                own = lengths[video.list_present(kind)]
+                size += int(own.sum()) + len(own) * (_PATH_BYTES + 2 * len(kind) + len(video.name))
+        if size > schema.MAX_BYTES:
+            return False
+    return True
+
+
+def _refer_to_video(video: Video, stored: Video | None) -> Video | VideoReference:
+    """Return a reference to the `stored` video; `video` itself if it is not just a part of that."""
+    if stored is None or (video.size, video.contents) != (stored.size, stored.contents):
+        return video
+    text = ranges.format_all(len(stored.frames))
+    if video.frames != stored.frames:
+        names = set(video.list_names())
+        positions = [n for n, name in enumerate(stored.list_names()) if name in names]
+        if video.frames != stored.keep_frames(positions).frames:  # the manifest was edited
+            return video
+        text = ranges.format_positions(positions)
+    cuts = None if video.cuts is None else ranges.format_positions(video.cuts)
+    return VideoReference(name=video.name, ranges=text, cuts=cuts, ends=video.ends)
