@@ -140,7 +140,7 @@ def format_remedy(
     proposed = flow_hints.propose_options(dataset, dataset_root)
     pairs = zip(proposed[::2], proposed[1::2], strict=True)
     settings = [word for pair in pairs if pair[0] not in more.split() for word in pair]
-    names = lists[:1] or [dataset, *data_option(dataset_root)]
+    names = (lists[0],) if lists else (dataset, *data_option(dataset_root))
     flow = shell("vsodpipe", "flow", *names, *settings)
     if lists:
         update = manifest_commands.format_conversion(lists[:1])

@@ -165,9 +165,11 @@ def _list_flow_places(folder: Path) -> Iterator[tuple[Path, str, str]]:
     if is_list(folder):
         silent = Reporter(quiet=True)
         silent.console.quiet = True
-        for place in (video.place for video in read_list(folder, None, silent).videos):
+        listed = read_list(folder, None, silent)
+        for place in (video.place for video in listed.videos):
             inner = place.flow_inner
             yield (place.flow_base, "", inner) if place.is_flat else (place.flow_base, inner, "")
+        yield from _list_flow_places(Path(listed.root))  # the videos of its other splits
     elif layout := catalogue.layout_of(folder):
         for video in catalogue.video_names(folder, layout):
             yield *layout.flow_place(folder, video), ""

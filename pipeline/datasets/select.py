@@ -38,7 +38,8 @@ def find_videos(
         name.lower().endswith((".json", *LIST_SUFFIXES)) and Path(name).is_file() for name in names
     ):
         raise UsageError(
-            f"{few(names)}: this command reads videos, not a manifest. Name its datasets instead."
+            f"{few(names)}: this command reads videos, not a manifest. Name its datasets "
+            f"{'or lists ' if takes_lists else ''}instead."
         )
     for name in filter(catalogue.is_bare, names):
         dataset = root / name

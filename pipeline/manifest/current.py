@@ -16,7 +16,7 @@ from vsodpipe.io import images
 from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints
 from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest import mask_reading
-from vsodpipe.manifest.schema import KINDS, Manifest, Source, Split, Video
+from vsodpipe.manifest.schema import KINDS, REWRITE, Manifest, Source, Split, Video
 from vsodpipe.runtime.progress import Reporter
 
 _COMPARED_MASKS = 4
@@ -240,8 +240,10 @@ def format_remedy(source: Source, split: Split) -> str:
     if source.manifest.made_by is not None:
         rewrite = manifest_commands.format_rewrite(Path(source.file))
         return f"Run: {rewrite or source.manifest.made_by}"
-    folder = _locate_dataset(source, split).parent
-    data = catalogue.data_option(folder)
+    folder = _locate_dataset(source, split)
+    if split.files is None and not catalogue.is_dataset(folder):  # of a list, or a published layout
+        return REWRITE
+    data = catalogue.data_option(folder.parent)
     file = Path(source.file)
     out = manifest_commands.list_out_option(file.parent) if file.suffix == ".json" else ()
     return f"Run: {shell('vsodpipe', 'manifest', source.manifest.name, *out, *data)}"

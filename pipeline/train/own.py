@@ -22,11 +22,11 @@ from vsodpipe.errors import (
     shell,
 )
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest import build, current, schema, subset
+from vsodpipe.manifest import build, current, subset
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models import contract, own_file, recipe
 from vsodpipe.models.recipe_toml import list_assignments
-from vsodpipe.resolve import names
+from vsodpipe.resolve import compact, names
 from vsodpipe.runtime.global_state import keep_global_state
 from vsodpipe.runtime.progress import Reporter, is_main_process
 from vsodpipe.store.reader import Store
@@ -180,10 +180,10 @@ def _join_data(
                     stage = _adopt_sampling(stage, item, split.dataset)
     joined = subset.join_sources(parts, "fit")
     joined = replace(joined, manifest=current.add_fingerprints(joined))
-    content = schema.dump(build.relocate(joined, names.MANIFESTS))
+    content = compact.encode_manifest(build.relocate(joined, names.MANIFESTS), names.MANIFESTS)
     file = names.MANIFESTS / f"fit-{hashlib.sha256(content).hexdigest()[:8]}.json"
     write_bytes(file, content)
-    return schema.read_manifest(file), stage
+    return compact.load_manifest(file), stage
 
 
 def _list_splits(item: DataArgument, role: str, with_val: bool) -> list[tuple[Source, Split]]:

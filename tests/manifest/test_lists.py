@@ -128,6 +128,24 @@ def test_flow_that_does_not_fit_is_not_used(run, fault):
     assert read_split("manifests/train.json").flow["engine"]["preset"] == "fast"
 
 
+def test_the_second_split_is_advised_the_flow_of_the_first(run):
+    Path("val.txt").write_text("".join(write_list(DAVIS)[FRAMES:]))
+    run("flow train.txt --video cat --engine dis --preset fast")
+    assert "Next: vsodpipe flow val.txt --engine dis --preset fast &&" in run("manifest val.txt")
+
+
+def test_a_list_needs_no_import(run):
+    write_list(DAVIS)
+    assert "vsodpipe manifest train.txt" in run("import --own pets train.txt", code=2)
+
+
+def test_an_outdated_manifest_does_not_take_its_list_for_a_folder(run):
+    write_list(DAVIS)
+    run("flow train.txt --engine dis && manifest train.txt")
+    run("flow train.txt --engine dis --preset fast --force")
+    assert "with the command that made it" in run("pack manifests/train.json", code=2)
+
+
 def test_a_cut_moves_to_the_next_listed_frame(run):
     for number, frame in enumerate([*render_shot(0, 7), *render_shot(1, 7)]):
         save(f"cat/RGB/{number}.png", frame)

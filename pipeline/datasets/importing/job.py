@@ -9,7 +9,8 @@ from vsodpipe.datasets.card import load_cards
 from vsodpipe.datasets.importing.data_folder import ImportSettings
 from vsodpipe.datasets.importing.official import import_dataset
 from vsodpipe.datasets.importing.own import import_own
-from vsodpipe.errors import UsageError, counted
+from vsodpipe.datasets.lists.videos import is_list
+from vsodpipe.errors import UsageError, counted, shell
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 
@@ -33,6 +34,11 @@ def run(options: ImportOptions, reporter: Reporter) -> Outcome:
     root = catalogue.data_root(options.data)
     name = options.name
     card = None
+    if file := next(filter(is_list, options.source), None):
+        raise UsageError(
+            f"{file}: a list needs no import. For frames, run {shell('vsodpipe', 'manifest', file)}"
+            f" and for videos, {shell('vsodpipe', 'pack', file)}"
+        )
     if options.own:
         imported = [import_own(name, options.source, root, reporter, options)]
     else:
