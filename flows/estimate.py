@@ -36,7 +36,7 @@ MIN_ANNOUNCED_BATCHES = 20
 """Size of a job from which its duration is measured in advance, at a tenth of its time or less."""
 LONG_SECONDS = 600
 """Duration of a job above which a faster setting is proposed."""
-CPU_RAFT_ITERATIONS = 8
+CPU_RAFT_ITERATIONS = 9
 """Mean iterations of `hints.CPU_RAFT` on DAVIS_train. Random weights would not stop early."""
 
 Sizes = Mapping[str, tuple[int, int]]

@@ -137,7 +137,10 @@ def _propose_next(options: PackOptions, packed: list[_Packed], stage: Stage | No
     """Return the command to run next: a training, a manifest for it, or else a preview."""
     network = []
     if stage is not None:
-        network = [str(options.network), *(["--stage", stage.name] if options.stage else [])]
+        from vsodpipe.pack.features import for_network
+
+        name = str(options.network)
+        network = [name, *(for_network.list_stage_flags(name, stage) if options.stage else [])]
     # the manifest of several datasets serves only if it has the flow of all training videos
     unlisted = [
         store
