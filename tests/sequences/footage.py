@@ -30,7 +30,8 @@ def render_frame(video: Video, frame: int) -> tuple[np.ndarray, np.ndarray]:
     image = _render_texture(video.recording + 5000 * is_second_shot, NATIVE).copy()
     mask = np.zeros(NATIVE, np.uint8)
     left = 2 + 2 * (video.start + frame)
-    place = np.s_[10 : 10 + SIDE, left : left + SIDE]
+    top = 4 + 6 * (video.recording % 3)  # so that the masks of another video are noticed
+    place = np.s_[top : top + SIDE, left : left + SIDE]
     image[place] = _render_texture(video.recording + 1000, (SIDE, SIDE))
     mask[place] = 255
     return image, mask
@@ -55,6 +56,13 @@ def remove_video(folder: str, name: str) -> None:
     patterns = (f"*/{name}_0*", f"*/{name}.flow.json", f"*/{name}") if folder == FLAT else (name,)
     for path in [path for pattern in patterns for path in Path(folder).glob(pattern)]:
         shutil.rmtree(path) if path.is_dir() else path.unlink()
+
+
+def rename_frames(folder: str, name: str) -> None:
+    """Give the frames and masks of a video in a folder of its own another prefix."""
+    for kind in ("RGB", "GT"):
+        for file in list(Path(folder, name, kind).glob("*.png")):
+            file.rename(file.with_name(f"x_{file.name}"))
 
 
 def add_clip(name: str, video: Video) -> None:

@@ -135,8 +135,9 @@ class Commands(RuleBasedStateMachine):
     @rule(decoding=DECODE_OPTIONS, options=STORE_OPTIONS)
     def pack_clips(self, decoding: tuple, options: tuple) -> None:
         stored = self.model.stores.get("datasets/clips.zarr")
-        # a store knows where the masks of its own videos are; no video file is ever removed
-        is_complete = stored is not None and len(stored.videos) == len(self.model.clips)
+        # a store knows where the masks of its own videos are
+        known = {video.recording for video in stored.videos.values()} if stored else set()
+        is_complete = known >= {video.recording for video in self.model.clips.values()}
         masks = () if is_complete else ("--masks", footage.MASKS)
         self.player.play("pack", "./clips", *masks, *decoding, *options)
 
@@ -225,6 +226,27 @@ class Commands(RuleBasedStateMachine):
         else:
             os.rename(f"{place}/{old}", f"{place}/{new}")
             self._set_videos(place, videos)
+
+    @rule(choice=CHOICE, is_kept=st.booleans())
+    def reuse_name(self, choice: int, is_kept: bool) -> None:
+        """Replace a video file by another; the old one `is_kept` under a new name, or is gone."""
+        name = pick(self.model.clips, choice)
+        video = Video(next(self.numbers))
+        self.player.log.append(f"# a new video takes the name {name} in clips; {is_kept=}")
+        if is_kept:
+            moved = f"moved{video.recording}"
+            self.model.clips[moved] = self.model.clips[name]
+            os.rename(footage.CLIPS / f"{name}.avi", footage.CLIPS / f"{moved}.avi")
+            os.rename(footage.MASKS / name, footage.MASKS / moved)
+        footage.add_clip(name, video)
+        self.model.clips[name] = video
+
+    @rule(choice=CHOICE)
+    def rename_frames(self, choice: int) -> None:
+        place = "datasets/B_train"
+        name = pick(self.model.folders[place].videos, choice)
+        self.player.log.append(f"# rename the frames of {name} in {place}")
+        footage.rename_frames(place, name)
 
     @rule(choice=CHOICE)
     def remove_video(self, choice: int) -> None:

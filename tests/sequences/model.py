@@ -100,6 +100,8 @@ class Model:
     manifests: dict[str, Manifest] = field(default_factory=dict)
     clips: dict[str, Video] = field(default_factory=dict)
     """The video files in `clips`, by name."""
+    packed_files: dict[int, str] = field(default_factory=dict)
+    """The name that the file of each recording had when it was last packed."""
 
 
 def select_frames(dataset: Dataset, where: str) -> Dataset:

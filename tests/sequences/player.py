@@ -260,10 +260,19 @@ class Player:
 
     def _list_clips(self, stored: Dataset | None, options: dict[str, Any]) -> Dataset:
         """Return the videos that a store gets from the video files; it knows them by content."""
-        videos = {name: video.find_cut() for name, video in self.model.clips.items()}
-        for name, old in stored.videos.items() if stored else ():
-            videos = {n: v for n, v in videos.items() if v.recording != old.recording}
+        files = {video.recording: name for name, video in self.model.clips.items()}
+        before = stored.videos if stored else {}
+        known = {old.recording for old in before.values()}
+        new = {n: v.find_cut() for n, v in self.model.clips.items() if v.recording not in known}
+        videos = {}
+        for name, old in before.items():
             videos[name] = model.Video(old.recording, has_cut=old.has_cut).find_cut()
+            if old.recording not in files:  # it was replaced, if a new video has its file
+                videos[name] = new.pop(self.model.packed_files[old.recording], videos[name])
+        for name, video in new.items():
+            names = (name, f"clips-{name}", *(f"clips-{name}-{n}" for n in range(2, 99)))
+            videos[next(free for free in names if free not in videos)] = video
+        self.model.packed_files |= files
         name = Path(options["out"] or "clips").stem
         return Dataset(name, None, videos)
 

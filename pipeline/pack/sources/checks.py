@@ -27,7 +27,7 @@ def check_masks(videos: Sequence[ScannedVideo], stored: Sequence[ScannedVideo]) 
         labels = video.labels
         if "gt" not in labels.arrays:
             old = before.get(video.name)
-            is_own_layout = bool(video.frames.files)
+            is_own_layout = old is not None and "gt" in dict(old.fingerprints)
             if old and "gt" in old.arrays and not is_own_layout and not labels.left_out:
                 raise DataError(
                     f"{video.url}: its stored masks would be lost. Name their folder with --masks, "
@@ -66,6 +66,37 @@ def check_moved_masks(videos: Sequence[ScannedVideo], stored: Sequence[ScannedVi
                 f"{video.url}: has moved, and would lose {counted(lost, 'stored mask')}. Pack it "
                 "with --masks none first, then add the new masks."
             )
+
+
+def check_reused_names(
+    videos: Sequence[ScannedVideo], stored: Sequence[ScannedVideo], reporter: Reporter
+) -> None:
+    """Warn if a file has new content, but the masks under its name are still the old ones.
+
+    It may only have been encoded again. Raises DataError if their video is still in the store.
+    """
+    by_url = {video.url: video for video in stored if "gt" in video.labels.arrays}
+    known_pairs = {(video.frames.content, video.labels.content) for video in stored}
+    by_content = {video.frames.content: video for video in videos}
+    changed = []
+    for video in videos:
+        old = by_url.get(video.url)
+        if old is None or old.stamp == video.stamp or old.labels.content != video.labels.content:
+            continue
+        if (video.frames.content, video.labels.content) in known_pairs:
+            continue
+        owner = by_content.get(old.frames.content)
+        if owner is not None and owner.labels.content != old.labels.content:
+            raise DataError(
+                f"{video.url}: would get the masks of the video that had this name, and is now "
+                f"{owner.url}. Rename the masks as you have renamed the videos."
+            )
+        changed.append(video.name)
+    if changed:
+        reporter.warn(
+            f"the frames of {few(changed)} have changed, but not the masks. If these are other "
+            "videos now, replace their masks too, and pack again."
+        )
 
 
 def check_related(url: str, videos: Sequence[ScannedVideo], stored: Sequence[ScannedVideo]) -> None:

@@ -33,6 +33,7 @@ from vsodpipe.pack.sources.scanned import (
     ScannedVideo,
     compress,
     compress_numbers,
+    decompress,
 )
 from vsodpipe.pack.sources.settings import DecodeSettings
 
@@ -83,15 +84,25 @@ class Scanner:
         self, source: ListedVideo, known: ScannedVideo | None, stored: ScannedVideo | None
     ) -> ScannedVideo:
         stamp = source.stamp or listing.read_stamp(source.url)
-        if known is not None and known.stamp == stamp and known.url == source.url:
+        if known is not None and known.stamp == stamp and _has_same_files(known, source):
             frames = known.frames
         elif source.frames:
             frames = _scan_folder(source, self.settings)
         else:
             frames = _scan_file(listing.locate_file(source.url, stamp), self.settings)
+        if stored and stored.stamp != stamp and stored.frames.content != frames.content:
+            stored = None  # another video has taken its name, but not its masks
         cached = known.labels if known else Labels()
         scanned_labels = labels.scan_labels(source, frames, self.masks, stored, cached)
         return ScannedVideo(source.url, source.name, stamp, frames, scanned_labels)
+
+
+def _has_same_files(known: ScannedVideo, source: ListedVideo) -> bool:
+    """Return whether a video and its frames have kept their names, which no stamp covers."""
+    if known.url != source.url:
+        return False
+    files = {(frame.name, str(frame.img)) for frame in source.frames}
+    return not known.frames.files or files.issuperset(map(tuple, decompress(known.frames.files)))
 
 
 def list_files(batch: Sequence[ScanRequest]) -> Iterator[object]:

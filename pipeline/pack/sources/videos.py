@@ -104,6 +104,7 @@ class DecodedSource:
         if videos and not is_stored:
             checks.check_masks(videos, context.stored)
             checks.check_moved_masks(videos, context.stored)
+            checks.check_reused_names(videos, context.stored, context.reporter)
             checks.report_changes(videos, context.stored, context.reporter)
             context.journal.save_order([redact(video.url) for video in videos])
         listed_urls = {video.url for video in self.videos}
@@ -137,7 +138,8 @@ class DecodedSource:
             if old and "gt" in dict(old.labels.fingerprints) and not source.has_masks:
                 source = listing.add_dataset_masks(source)  # it was packed with its dataset
             has_files = source.mask_folder is not None or source.frames
-            if known and not has_files and known.labels == (old.labels if old else Labels()):
+            own_labels = old.labels if old and old.stamp == source.stamp else Labels()
+            if known and not has_files and known.labels == own_labels:
                 results[source.url] = replace(known, name=source.name)
             else:
                 known = known or (earlier[-1] if earlier else None)
