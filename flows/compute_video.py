@@ -14,7 +14,7 @@ from pathlib import Path
 from vsodpipe.datasets import flow_hints
 from vsodpipe.datasets.catalogue import VideoFiles
 from vsodpipe.errors import DataError, VsodpipeError
-from vsodpipe.flows import Engine, IterationTally, shared_folder, shots
+from vsodpipe.flows import Engine, IterationTally, integrity, shared_folder, shots
 from vsodpipe.flows import pairs as flow_pairs
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.colour import longest_motion
@@ -28,12 +28,14 @@ from vsodpipe.flows.video import (
     Output,
     check_length,
     count_entries,
-    has_all_entries,
     hash_sources,
+    is_intact,
+    list_flow_files,
 )
 from vsodpipe.flows.writers import create_writer
 from vsodpipe.io import derived
 from vsodpipe.io.files import remove
+from vsodpipe.io.fingerprints import read_fingerprint
 from vsodpipe.io.thumbnails import Change
 from vsodpipe.runtime.background import read_ahead, run_behind
 
@@ -77,6 +79,8 @@ class _OpenOutput:
     """An output folder that this process writes."""
 
     output: Output
+    draft: Path
+    """Where its files are until it is complete."""
     record: derived.Record
     journal: Journal
     writer: FlowWriter
@@ -121,6 +125,8 @@ def compute_video_flow(
             if written.entries:
                 folder.record.made["entries"] = written.entries
             folder.record.made[flow_record.CUTS] = written.cuts.get(task.video.name, [])
+            files = list_flow_files(task.video, folder.output.form, folder.draft)
+            folder.record.made[integrity.CONTENT] = read_fingerprint(files)
     return written
 
 
@@ -270,7 +276,7 @@ def _open_outputs(
         if options.engine_files:
             record.made[flow_hints.FILES] = options.engine_files
         inputs = partial(hash_sources, video)
-        is_whole = partial(has_all_entries, video, output)
+        is_whole = partial(is_intact, video, output, force=True)
         file = output.record_file
         if output.shared_as:
             draft = shared_folder.build_result(
@@ -298,7 +304,7 @@ def _open_outputs(
         )
         if journal.last.pairs:
             writer.load_state(journal.last.state)
-        opened.append(_OpenOutput(output, record, journal, writer, journal.last))
+        opened.append(_OpenOutput(output, folder, record, journal, writer, journal.last))
     return opened
 
 

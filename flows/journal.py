@@ -2,7 +2,7 @@
 
 Each line is a checkpoint in JSON: the number of frame pairs that are done, the state of the writer,
 and the checksums of the files that were written or discarded since the line before. A line is
-appended only when its files are complete. Files that no line lists are never reused.
+appended only when its files are on the disk. Files that no line lists are never reused.
 """
 
 import json
@@ -12,7 +12,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.io import derived
+from vsodpipe.io import derived, sync
 from vsodpipe.io.files import remove
 
 
@@ -49,8 +49,12 @@ class Journal:
 
     def commit(self, checkpoint: Checkpoint) -> None:
         """Append a checkpoint. No thread may write meanwhile."""
+        names = [Path(name) for name, checksum in self._changes.items() if checksum is not None]
+        paths = (path for name in (Path(derived.PLAN), *names) for path in (name, *name.parents))
+        sync.sync_paths(self._folder / path for path in paths)
         with open(self._file, "a", encoding="ascii") as journal:
             journal.write(json.dumps({**asdict(checkpoint), "files": self._changes}) + "\n")
+        sync.sync_paths([self._file, self._folder])
         self.last = checkpoint
         for name, checksum in self._changes.items():
             if checksum is None:
@@ -60,8 +64,8 @@ class Journal:
     def restore(self) -> str | None:
         """Return the folder to its last checkpoint, which becomes `last`.
 
-        If a file differs from what was written, as after a power failure, the folder is emptied and
-        the name of that file is returned.
+        If a file differs from what was written, the folder is emptied and the name of that file is
+        returned.
         """
         text = self._file.read_bytes() if self._file.is_file() else b""
         lines = text.split(b"\n")[:-1]  # a kill may have cut the last one

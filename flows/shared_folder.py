@@ -11,7 +11,7 @@ from pathlib import Path
 
 from vsodpipe.datasets import folders, frame_names
 from vsodpipe.errors import DataError
-from vsodpipe.io import derived
+from vsodpipe.io import derived, sync
 from vsodpipe.io.files import get_partial_path
 from vsodpipe.io.text import make_name_key
 
@@ -80,9 +80,11 @@ def build_result(
         yield draft
         derived.check_unchanged(record_file, record, inputs)
         record_file.unlink(missing_ok=True)
+        sync.sync_path(record_file.parent)
         _remove_images(record_file.parent, video)
-        for file in folders.list_images(draft):
+        for file in folders.list_images(draft):  # which their journal has synced
             os.replace(file, record_file.with_name(file.name))
+        sync.sync_path(record_file.parent)
         (draft / folders.FLOW_RECORD).write_bytes(record.dump())
 
 

@@ -9,14 +9,14 @@ from typing import Any
 from vsodpipe.datasets import folders
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.errors import DataError
-from vsodpipe.flows import Engine, shared_folder
+from vsodpipe.flows import Engine, integrity, shared_folder
 from vsodpipe.flows import pairs as flow_pairs
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.flows.formats import OUTPUT_FORMATS
 from vsodpipe.io import derived
 from vsodpipe.io import video as video_files
-from vsodpipe.io.fingerprints import compute_digests
+from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints, read_fingerprint
 
 
 @dataclass(frozen=True)
@@ -173,12 +173,46 @@ def is_done(
         flow_record.make_derived_record({**output.record, "source": made_from}),
         force=force,
         chosen=video.flow_is_elsewhere,
-        is_whole=partial(has_all_entries, video, output),
+        is_whole=partial(is_intact, video, output, force=force, say=say),
         say=say,
     )
 
 
-def has_all_entries(video: VideoFiles, output: Output, found: derived.Record) -> bool:
+def is_intact(
+    video: VideoFiles,
+    output: Output,
+    found: derived.Record,
+    *,
+    force: bool,
+    say: Callable[[str], None] = lambda _: None,
+) -> bool:
+    """Return whether the files of `output`, whose flow.json is `found`, can stay.
+
+    Missing and undecodable files cannot. Other changes may be the user's, so they need `force`.
+    That also reads the files whose size and times have not changed.
+    """
+    if not _has_all_entries(video, output, found):
+        return False
+    files = list_flow_files(video, output.form, output.folder)
+    content = found.made.get(integrity.CONTENT)
+    if content is None:
+        is_suspect = force or not all(file.stat().st_size for file in files.values())
+        return not is_suspect or integrity.is_decodable(output.folder, output.form, files)
+    if force:
+        return read_fingerprint(files) == content
+    if compute_fingerprints([files]) != [content]:
+        if not integrity.is_decodable(output.folder, output.form, files):
+            return False
+        say(f"note: the flow of {video.name} was edited or damaged; --force computes it again.")
+    return True
+
+
+def list_flow_files(video: VideoFiles, form: str, folder: Path) -> dict[str, Path]:
+    """Return the files that `folder` has of the flow of `video`, by name."""
+    return integrity.list_files(folder, form, [frame.name for frame in video.frames])
+
+
+def _has_all_entries(video: VideoFiles, output: Output, found: derived.Record) -> bool:
     """Return whether the folder of `output`, whose flow.json is `found`, has all its entries."""
     if output.form == "raw" and found.made:
         from vsodpipe.flows import raw  # for its zarr, which takes half a second to import

@@ -45,6 +45,10 @@ class Checkpoint:
     """Whether this is only a state dict of the user's own network; `stage` then has defaults."""
 
 
+class DamagedCheckpointError(WeightsError):
+    """A file does not load, or differs from its checksums."""
+
+
 def save(
     file: Path,
     model: str,
@@ -140,7 +144,11 @@ def load(file: Path) -> Any:
             ) from error
         if isinstance(error, torch_file.CompressedFileError):
             raise WeightsError(f"{file}: {error}.") from error
-        raise WeightsError(
+        if isinstance(error, torch_file.ChecksumError):
+            raise DamagedCheckpointError(
+                f"{file}: corrupt: {error}. Copy it again, or use another checkpoint of its run."
+            ) from error
+        raise DamagedCheckpointError(
             f"{file}: not a checkpoint of plain tensors, or corrupt. Expected a run folder or a "
             "file from torch.save or safetensors."
         ) from error

@@ -22,6 +22,9 @@ if os.environ.pop("PYTHONDONTWRITEBYTECODE", ""):
     sys.pycache_prefix = cache_folder
     sys.dont_write_bytecode = False
 
+# Tests do not wait for the disk; `faults/power.py` checks what is synced, and when.
+os.fsync = lambda descriptor: None
+
 # Imports make no garbage, and there are hundreds of thousands of objects to look through.
 gc.disable()
 

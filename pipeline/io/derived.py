@@ -233,7 +233,7 @@ def can_reuse_record(
         say(f"{folder}: recreating it, because the input has changed: {few(changed)}.")
         return False
     if not is_whole(found):
-        say(f"{folder}: recreating missing files.")
+        say(f"{folder}: recreating missing or damaged files.")
         return False
     return True
 

@@ -1,4 +1,7 @@
-"""Reading files and URLs, and atomic writing."""
+"""Reading files and URLs, and atomic writing.
+
+What is written here survives a power failure: its data is synced, then renamed, then its folder.
+"""
 
 import json
 import os
@@ -10,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe.errors import DataError, is_in_use, unwritable, use_slashes
-from vsodpipe.io import remote
+from vsodpipe.io import remote, sync
 from vsodpipe.runtime import locks
 
 MAX_JSON_BYTES = 2**26
@@ -62,7 +65,7 @@ def write_bytes(path: Path, data: bytes) -> None:
             # FileNotFoundError: another process has just renamed the partial file
             with suppress(FileNotFoundError), locks.hold_lock(partial):
                 partial.write_bytes(data)
-                replace_file(partial, path)
+                move_into_place(partial, path)
                 return
 
 
@@ -81,24 +84,27 @@ def replace_atomically(path: Path) -> Iterator[Path]:
 
 def move_into_place(partial: Path, path: Path) -> None:
     """Replace `path` with `partial`, a finished file or folder."""
+    sync.sync_tree(partial)
     if partial.is_dir():  # a rename cannot replace a folder that is not empty
         remove_atomically(path)
     replace_file(partial, path)
 
 
 def replace_file(source: Path, target: Path) -> None:
-    """Do what `os.replace` does; on Windows, wait while a reader or a virus scanner is in the way.
+    """Rename `source`, whose content is on the disk, to `target`, and sync the folder of that.
 
-    Raises OSError.
+    On Windows, it waits while a reader or a virus scanner is in the way. Raises OSError.
     """
     deadline = time.monotonic() + BUSY_SECONDS
     while True:
         try:
-            return os.replace(source, target)
+            os.replace(source, target)
+            break
         except PermissionError as error:
             if not is_in_use(error) or time.monotonic() > deadline:
                 raise
         time.sleep(0.02)
+    sync.sync_path(target.parent)
 
 
 @contextmanager
@@ -109,7 +115,7 @@ def _use_partial_path(path: Path, resume: bool = False) -> Iterator[Path]:
     """
     partial = get_partial_path(path)
     try:
-        path.parent.mkdir(parents=True, exist_ok=True)
+        sync.make_folders(path.parent)
         yield partial
     except BaseException as error:
         if not resume or isinstance(error, DataError):
@@ -144,7 +150,7 @@ def lock_partial_folder(path: Path, say: Callable[[str], None]) -> Iterator[Path
     with ExitStack() as stack:
         while True:
             try:
-                partial.mkdir(parents=True, exist_ok=True)
+                sync.make_folders(partial)
                 stack.enter_context(locks.hold_lock(partial, report_wait))
                 break
             except FileNotFoundError:  # the process before has just renamed or deleted it

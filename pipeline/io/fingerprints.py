@@ -46,6 +46,11 @@ def compute_fingerprints(groups: Iterable[Mapping[str, Path | str]]) -> list[str
     return [_combine_digests(dict(zip(files, contents, strict=False))) for files in groups]
 
 
+def read_fingerprint(files: Mapping[str, Path | str]) -> str:
+    """Return the result of `compute_fingerprints` for one group, reading all its files."""
+    return _combine_digests({name: _hash_file(file) for name, file in files.items()})
+
+
 def _combine_digests(digest_by_name: Mapping[str, str]) -> str:
     rows = sorted(f"{name}\0{digest}\n" for name, digest in digest_by_name.items())
     return hashlib.sha256("".join(rows).encode(errors="surrogateescape")).hexdigest()[:16]

@@ -336,4 +336,11 @@ def _make_damage_error(path: str | Path, error: Exception) -> DataError:
     reason = summarise_error(error)
     if "cannot identify image file" in reason:
         reason = "not an image"
-    return DataError(f"{path}: damaged image ({reason}). Restore the file and run again.")
+    return DataError(f"{path}: damaged image ({reason}). {propose_repair(path)}")
+
+
+def propose_repair(path: str | Path) -> str:
+    """Return the remedy for a damaged image, which may be flow that can be computed again."""
+    if "://" not in str(path) and any(Path(path).parent.glob("*flow.json")):
+        return "Run its vsodpipe flow command again with --force: it computes only damaged videos."
+    return "Restore the file and run again."

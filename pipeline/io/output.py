@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from vsodpipe.errors import MissingFileError
-from vsodpipe.io import files, remote, remote_listing
+from vsodpipe.io import files, remote, remote_listing, sync
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -89,8 +89,10 @@ class OutputFolder:
     def remove(self, names: Iterable[str]) -> None:
         """Delete files, ignoring missing ones."""
         if folder := self._local_folder:
-            for name in names:
-                (folder / name).unlink(missing_ok=True)
+            paths = [folder / name for name in names]
+            for path in paths:
+                path.unlink(missing_ok=True)
+            sync.sync_paths(path.parent for path in paths)
         else:
             remote.remove_files([remote.join_url(self.url, name) for name in names])
 
@@ -107,7 +109,7 @@ class OutputFolder:
     def move(self, name: str, target: str) -> None:
         """Replace the file `target` with the file `name`."""
         if folder := self._local_folder:
-            (folder / target).parent.mkdir(parents=True, exist_ok=True)
+            sync.make_folders((folder / target).parent)
             files.replace_file(folder / name, folder / target)
         else:
             remote.move_file(remote.join_url(self.url, name), remote.join_url(self.url, target))

@@ -33,11 +33,16 @@ class CompressedFileError(ValueError):
     """The file has compressed entries."""
 
 
+class ChecksumError(ValueError):
+    """The content of the file differs from what was saved."""
+
+
 def load_safely(file: Path) -> Any:
     """Load a file written by `torch.save` or safetensors to the CPU: tensors and plain values only.
 
-    Raises PackedError for compressed entries: torch never writes them but would unpack them, so a
-    small file could fill the memory. Other errors of torch have no common type.
+    Raises CompressedFileError for compressed entries: torch never writes them but would unpack
+    them, so a small file could fill the memory. Raises ChecksumError for damaged entries, which
+    torch would load. Other errors of torch have no common type.
     """
     if _is_safetensors(file):
         from safetensors.torch import load as load_safetensors
@@ -53,7 +58,25 @@ def load_safely(file: Path) -> Any:
                 raise CompressedFileError(
                     "it has compressed entries, which torch.save never writes"
                 )
+            _verify_checksums(archive)
         return torch.load(file, map_location="cpu", weights_only=True)
+
+
+def _verify_checksums(archive: zipfile.ZipFile) -> None:
+    """Raise ChecksumError for a damaged entry. If no checksum fits, torch has written none."""
+    entries = [entry for entry in archive.infolist() if entry.file_size]
+    if sum(entry.compress_size for entry in entries) > os.path.getsize(str(archive.filename)):
+        raise ChecksumError("its entries overlap")
+    damaged = []
+    for entry in entries:
+        try:
+            with archive.open(entry) as stream:
+                while stream.read(2**20):
+                    pass
+        except zipfile.BadZipFile:
+            damaged.append(entry.filename)
+    if 0 < len(damaged) < len(entries):
+        raise ChecksumError(f"checksum mismatch in {few(damaged)}")
 
 
 def _is_safetensors(file: Path) -> bool:

@@ -25,6 +25,7 @@ from vsodpipe.flows import others as flow_others
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import make_relative, replace_atomically, write_bytes
+from vsodpipe.io.sync import make_folders
 from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest import current, inheritance, mask_reading, schema
 from vsodpipe.runtime import locks
@@ -173,7 +174,7 @@ def write_manifest(
     if it is encoded already.
     """
     try:
-        out.mkdir(parents=True, exist_ok=True)
+        make_folders(out)
     except OSError as error:
         raise unwritable(out, error) from error
     with locks.hold_lock(out):

@@ -52,7 +52,10 @@ def _prepare_repair(store: Store, damaged: set[str], reporter: Reporter) -> str:
     if store.container == "zarr" and not remote.is_web_url(store.url):
         try:
             PackJournal(OutputFolder(store.url)).save_damaged(damaged)
-            return "Run its vsodpipe pack command again: it rebuilds the damaged shards."
+            return (
+                "Run its vsodpipe pack command again: it rebuilds the damaged shards. So does "
+                "train, for a store of its own."
+            )
         except VsodpipeError as error:
             reporter.warn(f"the damaged shards are not noted for pack: {error}")
     return "Copy it again, or re-pack it with --force."

@@ -14,14 +14,14 @@ from typing import Any
 import numpy as np
 
 from vsodpipe.errors import VsodpipeError
-from vsodpipe.io.files import is_leftover, replace_file
+from vsodpipe.io.files import is_leftover, move_into_place
 from vsodpipe.pack import metadata
 from vsodpipe.pack.features import outgrown_features
 from vsodpipe.pack.journal import Note, PackJournal
 from vsodpipe.pack.layout import Shard, ShardLayout
 from vsodpipe.pack.source import Provenance
 from vsodpipe.pack.stored import SOURCES, StoredState
-from vsodpipe.store import features, hdf5_format, schema, zarr_format
+from vsodpipe.store import features, hdf5_format, schema, spare_metadata, zarr_format
 from vsodpipe.store.reader import Store
 from vsodpipe.store.zarr_format import COMMIT, ROOT, STAGED
 
@@ -60,7 +60,7 @@ def commit_store(commit: Commit) -> None:
     if layout.settings.container == "hdf5":
         folder = Path(output.url)
         hdf5_format.assemble(folder / HDF5_FILE, attributes, tables, folder)
-        replace_file(folder / HDF5_FILE, Path(stored.url))
+        move_into_place(folder / HDF5_FILE, Path(stored.url))
         journal.discard()
         return
     files = dict(zarr_format.encode_metadata_files(attributes, tables))
@@ -71,7 +71,9 @@ def commit_store(commit: Commit) -> None:
     kept, markers = outgrown_features.plan_survival(
         output, existing, old, attributes["videos"], tables
     )
-    files |= {**commit.provenance.files, **markers}
+    files |= commit.provenance.files
+    files[spare_metadata.FILE] = spare_metadata.encode_files(files)
+    files |= markers
     for name, data in files.items():
         journal.staging.write(name, data)
     staged = list(files)  # only these: an earlier plan may have staged other shards

@@ -4,13 +4,14 @@ A job cannot read a whole store. It verifies the shards that `store --check` has
 journal, and those that are missing or have another size than the store's metadata says.
 """
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, few
+from vsodpipe.io.output import OutputFolder
 from vsodpipe.pack.layout import Shard, ShardLayout
-from vsodpipe.store import zarr_format
+from vsodpipe.store import spare_metadata, zarr_format
 from vsodpipe.store.reader import Store
 
 
@@ -28,6 +29,14 @@ class Damage:
     def has_frames(self, array: str, indices: range) -> bool:
         """Return whether `array` is damaged in any of these frames."""
         return array in self.frames and not self.frames[array].isdisjoint(indices)
+
+
+def restore_metadata(output: OutputFolder, say: Callable[[str], None]) -> None:
+    """Replace damaged metadata and tables of a store by their spare copies."""
+    if repairs := spare_metadata.find_repairs(output.url):
+        for name, data in repairs.items():
+            output.write(name, data)
+        say(f"{output.url}: restored {few(list(repairs))} from its spare copy.")
 
 
 def name_shard_file(store: Store, index: int, array: str) -> str:

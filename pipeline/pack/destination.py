@@ -54,6 +54,11 @@ class Destination:
             raise _make_occupied_error(self.name)
         return attributes
 
+    def has_lost_root(self) -> bool:
+        """Return whether a folder without valid attributes has the tables of a store."""
+        tables = ("video_offset", "stored_crc32c")
+        return all(self.output.read(f"{table}/{ROOT}") is not None for table in tables)
+
 
 def check_name(url: str, container: Container) -> None:
     """Raise UsageError if the suffix of `url` does not fit the container."""

@@ -11,7 +11,7 @@ from pathlib import Path
 from vsodpipe.errors import DataError
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Data
-from vsodpipe.pack import destination, fit, parts
+from vsodpipe.pack import destination, fit, journal, parts
 from vsodpipe.pack.settings import PackSettings
 from vsodpipe.pack.sources.settings import parse_settings
 from vsodpipe.store import filesystem
@@ -129,6 +129,8 @@ def _find_own_store(
     damage = None
     for url in urls:
         if "://" not in url and not Path(url).exists():
+            continue
+        if url == urls[0] and Path(url, journal.DAMAGED).exists():  # packing it repairs it
             continue
         try:
             store = Store(url, cache, cache_bytes)

@@ -1,23 +1,24 @@
-"""Finishing the last step of an update that was interrupted, before a command opens its store."""
+"""Before a command opens a store: finishing an interrupted update, and restoring its metadata."""
 
 from collections.abc import Callable
 from typing import TypeVar
 
 from vsodpipe.io import remote
-from vsodpipe.pack import claim, commit, destination
+from vsodpipe.pack import claim, commit, damage, destination
 from vsodpipe.pack.journal import PackJournal
+from vsodpipe.store.spare_metadata import DamagedMetadataError
 from vsodpipe.store.zarr_format import COMMIT, UnfinishedUpdateError
 
 T = TypeVar("T")
 
 
 def open_after_finishing(open_stores: Callable[[], T], say: Callable[[str], None]) -> T:
-    """Return `open_stores()`, after finishing each unfinished update that makes it fail."""
+    """Return `open_stores()`, after finishing or restoring each store that makes it fail."""
     finished = set()
     while True:
         try:
             return open_stores()
-        except UnfinishedUpdateError as error:
+        except (UnfinishedUpdateError, DamagedMetadataError) as error:
             if error.url in finished or remote.is_web_url(error.url):
                 raise
             url = error.url
@@ -25,4 +26,5 @@ def open_after_finishing(open_stores: Callable[[], T], say: Callable[[str], None
             if place.output.read(COMMIT) is not None:  # else its own job has finished it meanwhile
                 commit.finish_commit(PackJournal(claim.claim_store(place.output)))
                 say(f"{url}: finished its interrupted update.")
+            damage.restore_metadata(place.output, say)
         finished.add(url)

@@ -109,7 +109,9 @@ class _StoreUpdate(Generic[V]):
         if COMMIT in self._files:
             commit.finish_commit(PackJournal(claim.claim_store(place.output)))
             self._files = self._journal.list_files()
-        self._attributes = place.read_attributes(self._files)
+        if request.is_disposable:  # for other stores, the plan has seen to that
+            damage.restore_metadata(place.output, reporter.say)
+        self._attributes = self._read_attributes()
         self._removal = losses.Removal(request.remove)
 
     def run(self) -> PackResult:
@@ -138,6 +140,20 @@ class _StoreUpdate(Generic[V]):
         computed = len(after - before)
         path = self._place.name
         return PackResult(path, attributes, layout, listing, computed, removed, is_kept)
+
+    def _read_attributes(self) -> dict[str, Any]:
+        """Return the attributes of the store; empty if it is new, or has lost them."""
+        place = self._place
+        try:
+            return place.read_attributes(self._files)
+        except DataError:
+            if not place.has_lost_root():
+                raise
+        problem = f"{place.name}: its zarr.json is corrupt, so its videos and settings are unknown"
+        if not (self._request.force or self._request.is_disposable):
+            raise DataError(f"{problem}. Name all of them, and add --force to pack them again.")
+        self._reporter.warn(f"{problem}. It gets only those of this command.")
+        return {}
 
     def _report_rewrite(
         self, removed: Sequence[str], stored: StoredState[V], layout: ShardLayout[V]

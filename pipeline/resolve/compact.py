@@ -101,7 +101,9 @@ def encode_manifest(manifest: Manifest, folder: Path) -> bytes:
         stored = _index_videos(*store, file) if store else {}
         videos = tuple(_refer_to_video(video, stored.get(video.name)) for video in split.videos)
         splits.append(CompactSplit.model_validate(dict(split, videos=videos)))
-    return schema.dump(CompactManifest.model_validate(dict(manifest, version=2, datasets=tuple(splits))))
+    return schema.dump(
+        CompactManifest.model_validate(dict(manifest, version=2, datasets=tuple(splits)))
+    )
 
 
 def _may_fit(manifest: Manifest) -> bool:

@@ -19,6 +19,7 @@ from vsodpipe.manifest import inheritance, schema
 from vsodpipe.manifest.schema import Manifest, Source, Split, Video
 from vsodpipe.store import filesystem, view
 from vsodpipe.store.reader import CACHE_BYTES, Store
+from vsodpipe.store.spare_metadata import DamagedMetadataError
 from vsodpipe.store.stored_frames import StoredFrames
 from vsodpipe.store.zarr_format import UnfinishedUpdateError
 
@@ -45,7 +46,7 @@ def open_stores(root: Path, only: Collection[str] = ()) -> dict[str, Store]:
         try:
             if (store := _open_dataset(name, path)) is not None:
                 stores[name] = store
-        except UnfinishedUpdateError as error:
+        except (UnfinishedUpdateError, DamagedMetadataError) as error:
             if keys:
                 raise
             log.warning("left out: %s", error)
@@ -66,7 +67,7 @@ def _open_dataset(name: str, path: Path) -> Store | None:
         return None
     try:
         store = Store(str(path))
-    except UnfinishedUpdateError:
+    except (UnfinishedUpdateError, DamagedMetadataError):
         raise
     except DataError:  # commands that name its path report this
         return None

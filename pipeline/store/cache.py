@@ -5,6 +5,7 @@ atomic rename. A deleted file is downloaded again, and an open one stays readabl
 """
 
 import hashlib
+import logging
 import os
 import tempfile
 import threading
@@ -17,7 +18,10 @@ from typing import BinaryIO
 from vsodpipe.errors import DataError
 from vsodpipe.io import remote
 from vsodpipe.io.files import remove
+from vsodpipe.redaction import redact
 from vsodpipe.runtime import locks
+
+log = logging.getLogger(__name__)
 
 PART_BYTES = 2 * 2**20
 """Files are downloaded in parts of this size, many at once, as a single connection is slow; larger
@@ -59,8 +63,7 @@ class ShardCache:
         """
         if self._process != os.getpid():  # threads that held a lock do not survive a fork
             self._reset_state()
-        name = hashlib.sha256(f"{url}\n{tag}".encode()).hexdigest()
-        path = self.folder / f"{name[:32]}.shard"
+        path = self._locate_file(url, tag)
         with self._lock:
             download = self._downloads.setdefault(path, threading.Lock())
         with download:  # other threads wait for the first one
@@ -69,6 +72,19 @@ class ShardCache:
             except FileNotFoundError:
                 self._download_once(url, path)
         return path
+
+    def discard_file(self, url: str, tag: str = "") -> bool:
+        """Delete a damaged copy of `url`, with a note; return whether there was one."""
+        try:
+            self._locate_file(url, tag).unlink()
+        except OSError:
+            return False
+        log.warning(f"{redact(url)}: its copy in {self.folder} is damaged; downloading it again")
+        return True
+
+    def _locate_file(self, url: str, tag: str) -> Path:
+        name = hashlib.sha256(f"{url}\n{tag}".encode()).hexdigest()
+        return self.folder / f"{name[:32]}.shard"
 
     def _download_once(self, url: str, path: Path) -> None:
         """Download `url` to `path`, or wait for the process that does.

@@ -7,7 +7,8 @@ from typing import Literal
 
 from vsodpipe.errors import DataError, RefusedError
 from vsodpipe.io import remote
-from vsodpipe.store import hdf5_format, schema, zarr_format
+from vsodpipe.store import hdf5_format, schema, spare_metadata, zarr_format
+from vsodpipe.store.cache import ShardCache
 from vsodpipe.store.fetch import Files
 from vsodpipe.store.zip_files import ZipFiles
 
@@ -61,6 +62,19 @@ def open_container(
     """Return the files and the metadata of a store. Raises DataError if it is not a valid one."""
     if container == "zarr":
         zarr_format.check_update_finished(url)
+    try:
+        return _load_container(url, container, cache, cache_bytes)
+    except DataError:
+        if container == "zarr":
+            spare_metadata.check_metadata(url)
+        elif cache and ShardCache(cache, cache_bytes).discard_file(url):
+            return _load_container(url, container, cache, cache_bytes)
+        raise
+
+
+def _load_container(
+    url: str, container: Container, cache: Path | None, cache_bytes: int
+) -> tuple[Files, schema.Parts]:
     files = (ZipFiles if container == "zip" else Files)(url, cache, cache_bytes)
     load = hdf5_format.load if container == "hdf5" else zarr_format.load
     return files, load(files)

@@ -104,6 +104,17 @@ class FeatureArray:
 
     def read_into(self, frames: Sequence[int], out: NDArray[np.float16]) -> None:
         """Read the features of `frames[i]` into `out[i]`. Raises DataError if they are damaged."""
+        self._files.read_with_repair(lambda: self._read_frames(frames, out))
+
+    def is_intact(self, frames: Sequence[int]) -> bool:
+        """Return whether the features of `frames` match their checksums."""
+        try:
+            self.read_into(frames, np.empty((len(frames), *self.layout.shape), np.float16))
+        except shards.CorruptError:
+            return False
+        return True
+
+    def _read_frames(self, frames: Sequence[int], out: NDArray[np.float16]) -> None:
         if self._selection is not None:
             frames = self._selection[list(frames)].tolist()
         ranges = [self._locate_chunk(frame) for frame in frames]
@@ -132,7 +143,5 @@ class FeatureArray:
         return file, start, start + length
 
     def _corruption_error(self, file: str, reason: str) -> DataError:
-        return DataError(
-            f"{self._files.path(file)}: corrupt: {reason}. Delete this file and run again: it is "
-            "computed anew."
-        )
+        remedy = "Delete this file and run again: it is computed anew."
+        return shards.corruption_error(self._files.path(file), reason, remedy)

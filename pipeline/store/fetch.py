@@ -10,11 +10,11 @@ import shutil
 import tempfile
 import weakref
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -25,7 +25,9 @@ from vsodpipe.io.files import read_bytes
 from vsodpipe.io.remote_file import RemoteFile
 from vsodpipe.redaction import redact
 from vsodpipe.store.cache import ShardCache
-from vsodpipe.store.shards import Data, corruption_error
+from vsodpipe.store.shards import CorruptError, Data, corruption_error
+
+T = TypeVar("T")
 
 log = logging.getLogger(__name__)
 
@@ -151,6 +153,19 @@ class Files:
     def is_on_disk(self) -> bool:
         """Whether files are read from the local disk, possibly through the cache."""
         return self.is_local or self.cache is not None
+
+    def read_with_repair(self, read: Callable[[], T]) -> T:
+        """Return `read()`. Each cached file that it finds corrupt is downloaded once more."""
+        renewed = set()
+        while True:
+            try:
+                return read()
+            except CorruptError as error:
+                if self.cache is None or error.file in renewed:
+                    raise
+                renewed.add(error.file)
+                for url in (error.file, self.path("")):  # a shard, or the archive around it
+                    self.cache.discard_file(url, self.stamp)
 
     def prefetch(self, names: Sequence[str]) -> None:
         """Download remote files to the cache, if there is one."""

@@ -199,7 +199,7 @@ class Store(StoreTables):
         while True:
             identity = self._identity
             try:
-                result = read()
+                result = self._files.read_with_repair(read)
             except DataError as error:
                 if self._files.read_identity(self._root) != identity:
                     self._check_fingerprint()

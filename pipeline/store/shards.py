@@ -177,7 +177,13 @@ def parse_index(data: Data, where: str, size: int | None = None) -> NDArray[np.u
 class CorruptError(DataError):
     """A file of a store does not hold what the store's metadata says."""
 
+    file = ""
+    """Its path or URL."""
 
-def corruption_error(where: str, reason: str) -> CorruptError:
+
+def corruption_error(where: str, reason: str, remedy: str = "") -> CorruptError:
     """Return the error for a damaged file of a store."""
-    return CorruptError(f"{where}: corrupt: {reason}. Copy the store again or re-pack it.")
+    remedy = remedy or "Copy the store again, or run vsodpipe store --check on it and re-pack it."
+    error = CorruptError(f"{where}: corrupt: {reason}. {remedy}")
+    error.file = where
+    return error

@@ -116,7 +116,7 @@ def _select_data(job: Job, stages: Sequence[Stage]) -> list[StageData]:
 
 def _read_last(job: Job) -> checkpoint.Checkpoint:
     """Return the checkpoint to resume from, as rank 0 has it."""
-    (saved,) = nodes.share_checkpoints(job.ranks, lambda: [checkpoint.read(job.last, job.model)])
+    (saved,) = nodes.share_checkpoints(job.ranks, lambda: [saving.read_last(job)])
     return saved
 
 

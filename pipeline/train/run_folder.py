@@ -21,7 +21,7 @@ import torch
 
 from vsodpipe import __version__, models
 from vsodpipe.errors import DataError, UsageError, few, shell, use_slashes
-from vsodpipe.io import derived
+from vsodpipe.io import derived, sync
 from vsodpipe.io.files import is_leftover, read_json, remove, write_bytes
 from vsodpipe.io.text import read_toml
 from vsodpipe.manifest import current
@@ -334,7 +334,7 @@ def lock_run_folder(job: Job) -> Iterator[None]:
 
     The lock ends with the process. Raises UsageError if another process trains in the folder.
     """
-    job.run.mkdir(parents=True, exist_ok=True)
+    sync.make_folders(job.run)
 
     def explain_busy(holder: object) -> UsageError:
         return UsageError(f"{job.run}: {holder} is training in it. Wait for it, or stop it.")

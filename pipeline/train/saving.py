@@ -1,14 +1,30 @@
-"""Write the checkpoints of a run; `run_folder` lists them. Only rank 0 writes."""
+"""Write the checkpoints of a run, and read its last one, on rank 0; `run_folder` lists them."""
 
 from dataclasses import asdict
 from typing import Any
 
+from vsodpipe.errors import WeightsError, shell
+from vsodpipe.io import sync
 from vsodpipe.io.files import write_bytes
 from vsodpipe.models import checkpoint, trained
 from vsodpipe.train import divergence
-from vsodpipe.train.run_folder import Position
+from vsodpipe.train.run_folder import Job, Position
 from vsodpipe.train.stage_run import StageRun
 from vsodpipe.train.state import TrainState
+
+
+def read_last(job: Job) -> checkpoint.Checkpoint:
+    """Return the checkpoint to resume from. If it is damaged, the error names what is left."""
+    try:
+        return checkpoint.read(job.last, job.model)
+    except checkpoint.DamagedCheckpointError as error:
+        stages = [job.last.with_name(f"{stage.name}.pt") for stage in job.stages]
+        remedy = "Start a new run in another folder."
+        if finished := [file for file in stages if file.is_file()]:
+            remedy = f"To continue after stage {finished[-1].stem}, copy {finished[-1]} over it."
+        elif (best := job.last.with_name("best.pt")).is_file():
+            remedy += f" {shell('--init', best)} keeps the best weights."
+        raise WeightsError(f"{job.last}: is corrupt. {remedy}") from error
 
 
 def save_last(run: StageRun, state: TrainState, resume_at: Position) -> None:
@@ -17,6 +33,7 @@ def save_last(run: StageRun, state: TrainState, resume_at: Position) -> None:
     if not job.ranks.is_main:
         return
     divergence.check_weights(job, state)
+    sync.sync_paths([job.events, job.run])  # the steps before a checkpoint are not logged again
     if resume_at.stage > [stage.name for stage in job.stages].index(run.stage.name):
         _save_finished_stage(run, state, resume_at)
         return

@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 
+from faults import power
 from faults.kills import kill_often
 from faults.world import COMMANDS, SMALL_STEPS, Tree, World, differences, tree
 from helpers.slow import slow_except
@@ -301,3 +302,10 @@ def test_a_file_that_is_written_twice_at_once(tmp_path: Path) -> None:
     with ThreadPoolExecutor(4) as pool:
         list(pool.map(write, contents))
     assert [path.name for path in tmp_path.iterdir()] == ["file"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", power.NAMES)
+def test_a_power_failure_loses_no_finished_work(zygote, world, name):
+    count = 2 if name == "pack-hdf5" else 8  # opening such a file starts a process
+    assert power.cut_power_often(zygote, world, name, count).faults == []

@@ -36,6 +36,7 @@ Tree = dict[str, object]
 
 FLOW = ("flow", "TINY_train", "TINY_test", "--data", "data", "--engine", "dis")
 FAST = (*FLOW, "--preset", "ultrafast", "--format", "jpg", "--format", "raw")
+FLAT = ("flow", "FLAT_train", "--data", "flat", "--engine", "dis", "--preset", "ultrafast")
 MANIFEST = ("manifest", "--data", "data", "--out", "manifests")
 PACK = ("pack", "manifests/tiny.json", "--size", "32x40", "--compression", "lossless")
 VIDEOS = ("pack", "downloads/film.avi", "data/TINY_test/dice", "--out", "clips.zarr")
@@ -98,6 +99,8 @@ COMMANDS: dict[str, Command] = {
     ),
     "flow": Command(FAST),
     "flow-force": Command((*FAST, "--colour", "video", "--force"), _FLOWS),
+    "flow-flat": Command(FLAT),
+    "flow-flat-force": Command((*FLAT, "--colour", "radius:9", "--force"), (FLAT,)),
     "manifest": Command((*MANIFEST, "--preview", "2"), _FLOWS),
     "export": Command(
         ("export", "TINY_train", "--layout", "dpa", "--out", "out", "--data", "data"), _FLOWS
@@ -110,6 +113,7 @@ COMMANDS: dict[str, Command] = {
     "pack-videos-force": Command((*VIDEOS, "--stride", "2", "--force"), (VIDEOS,)),
     "unpack": Command(("unpack", "data/TINY_train.zarr", "--out", "out"), (*_LISTED, PACK)),
     "train": Command(NEW_RUN, _LISTED, again=_resumed),
+    "train-packed": Command(NEW_RUN, (*_LISTED, (*PACK[:2], "--for", "plainnet"))),
     "train-chain": Command(CHAIN, (STILLS,)),
     "pseudo": Command(PSEUDO, (STILLS, STAGE_1)),
     "test": Command(TEST, _TRAINED),
@@ -132,6 +136,10 @@ def build(folder: Path) -> None:
     for video, seed, frames in (("ball", 1, 5), ("cube", 2, 4)):
         write_video(folder / "data" / "TINY_train" / video, seed, frames)
     write_video(folder / "data" / "TINY_test" / "dice", 3, 5)
+    flat = folder / "flat/FLAT_train/RGB"
+    flat.mkdir(parents=True)
+    for frame in folder.glob("data/TINY_train/*/RGB/*"):
+        shutil.copy(frame, flat / f"{frame.parts[-3]}_{frame.name}")
     downloads = folder / "downloads"
     davis = next(raw for raw in RAW if raw.card == "davis")
     for video in ("bear", "boat"):

@@ -130,7 +130,7 @@ def test_flow_belongs_to_its_frames(
     assert f"{Path('S/a/FLOW')}: {reason}" in said
     next((copy / "S/b/FLOW").glob("*.jpg")).unlink()
     assert kept(copy) == 1
-    assert f"{Path('S/b/FLOW')}: recreating missing files" in capsys.readouterr().err
+    assert f"{Path('S/b/FLOW')}: recreating missing or damaged files" in capsys.readouterr().err
 
 
 def test_a_chosen_folder_keeps_the_flow_of_another_video(root: Path, quiet: Reporter) -> None:

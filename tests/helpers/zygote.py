@@ -189,6 +189,7 @@ def serve() -> None:
     # one thread, since a fork does not copy the others and waiting for them would never end
     torch.set_num_threads(1)
     cv2.setNumThreads(1)
+    os.fsync = lambda descriptor: None  # as in conftest.py
     for module in pkgutil.walk_packages(vsodpipe.__path__, "vsodpipe."):
         if not module.name.endswith("__main__"):
             with suppress(ImportError):  # an optional package

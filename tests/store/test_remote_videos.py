@@ -142,7 +142,11 @@ def test_the_secrets_of_an_older_store_are_reported_and_removed(vsodpipe, pack, 
         patch.setattr(videos, "redact", lambda text: text)
         pack(f"{url}/a.mp4", f"{url}/none.mp4", "--masks", f"{url}/masks", "--skip-bad")
     content = read_store("s.zarr")
-    assert sorted(find_secrets()) == ["s.zarr/sources/zarr.json", "s.zarr/zarr.json"]
+    assert sorted(find_secrets()) == [
+        "s.zarr/sources/zarr.json",
+        "s.zarr/video_offset/metadata.zip",
+        "s.zarr/zarr.json",
+    ]
     code, out, err = vsodpipe("store", "s.zarr", "--json")
     assert code == 0 and "holds passwords or signatures" in err and SECRET not in out + err
     pack("site/b.mp4", "--masks", "none")

@@ -160,13 +160,14 @@ def test_new_flow_keeps_the_features(train, source, vsodpipe):
 
 
 @pytest.mark.slow
-def test_damaged_features_are_named_with_a_remedy_that_works(train, source):
+def test_damaged_features_are_computed_again(train, source):
     train()
-    shard = find_array(source) / "c/1/0/0/0"
-    shard.write_bytes(b"\xff" * 8 + shard.read_bytes()[8:])
-    assert "checksum mismatch. Delete this file" in train(code=2)
-    shard.unlink()
-    train()
+    shards = sorted(find_array(source).glob("c/*/0/0/0"))
+    contents, inode = [shard.read_bytes() for shard in shards], shards[2].stat().st_ino
+    shards[0].write_bytes(b"")
+    shards[1].write_bytes(b"\xff" * 8 + contents[1][8:])
+    assert "2 damaged shards of features" in train()
+    assert [shard.read_bytes() for shard in shards] == contents and shards[2].stat().st_ino == inode
 
 
 def test_a_store_for_another_purpose_stays(train, source):

@@ -90,3 +90,22 @@ def test_a_run_that_began_on_files_resumes_on_files(train, monkeypatch):
         patch.setattr(loop, "train_step", interrupt)
         train("--run", "run", code=130)
     assert "because the run began with them" in train("--run", "run") and not STORE.exists()
+
+
+@pytest.mark.parametrize("name", ["zarr.json", "img/c/0/0/0/0"])
+def test_train_repairs_its_own_store(train, vsodpipe, name):
+    train("--set", "epochs=1")
+    content = (STORE / name).read_bytes()
+    (STORE / name).write_bytes(bytes(len(content)))
+    if name != "zarr.json":
+        assert "vsodpipe store --check" in train(code=2)
+        assert "So does train" in vsodpipe("store", STORE, "--check")[2]
+    assert STREAMS in train("--set", "epochs=1") and (STORE / name).read_bytes() == content
+
+
+def test_a_damaged_checkpoint_names_the_last_finished_stage(train):
+    train("--run", "run")
+    Path("run/checkpoints/last.pt").write_bytes(b"")
+    assert "copy run/checkpoints/debug.pt over it" in train("--run", "run", code=2)
+    shutil.copy("run/checkpoints/debug.pt", "run/checkpoints/last.pt")
+    assert "is finished" in train("--run", "run")

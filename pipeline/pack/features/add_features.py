@@ -17,6 +17,7 @@ from typing import Any
 import numpy as np
 from torch import nn
 
+from vsodpipe.errors import counted
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.models import frozen
 from vsodpipe.models.recipe import Data
@@ -124,6 +125,10 @@ def _find_missing(
     output = OutputFolder(store.url)
     files = set(output.list_files(layout.name))
     stored = [number for number in by_shard if layout.shard_file(number) in files]
+    if damaged := _find_damaged(writer, {n: by_shard[n] for n in stored}, sizes):
+        reporter.say(f"note: {store.url} has {counted(len(damaged), 'damaged shard')} of features.")
+        output.remove(map(layout.shard_file, damaged))
+        stored = [number for number in stored if number not in damaged]
     if stored:
         frames = by_shard[stored[0]][:1]
         fresh = encoder_worker.encode_frames(
@@ -138,6 +143,20 @@ def _find_missing(
             output.remove([layout.shard_file(stored[0])])
             stored = []
     return [by_shard[number] for number in sorted(by_shard.keys() - stored)]
+
+
+def _find_damaged(
+    writer: encoder_worker.FeatureWriter, by_shard: dict[int, list[int]], sizes: dict[int, int]
+) -> set[int]:
+    """Return the damaged shards: on a disk by their checksums, at a URL by their sizes."""
+    if not by_shard:
+        return set()
+    output = OutputFolder(writer.store.url)
+    if not output.is_local:
+        actual = output.measure_files()
+        return {n for n in by_shard if actual[writer.layout.shard_file(n)] not in (None, sizes[n])}
+    array = Store(output.url).open_features(writer.layout, sizes)
+    return {number for number, frames in by_shard.items() if not array.is_intact(frames)}
 
 
 def _write_shards(

@@ -20,6 +20,7 @@ from vsodpipe.pack.sources.dataset_flow import DatasetFlow
 from vsodpipe.pack.sources.settings import parse_settings
 from vsodpipe.resolve import names
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store import spare_metadata
 from vsodpipe.store.reader import Store
 
 
@@ -85,10 +86,12 @@ class Place:
 
 
 def inspect_place(url: str) -> Place:
-    """Return what is at a path or URL. Raises DataError for a protocol that is not known."""
+    """Return what is at a path or URL. Raises DataError for a bad protocol or metadata."""
     url = url.rstrip("/")
     if "://" in url:
         remote.open_filesystem(url)
+    else:
+        spare_metadata.check_metadata(url)
     attributes = destination.read_attributes(url) or {}
     with suppress(DataError):
         return Place(url, attributes, parse_settings(attributes, url))

@@ -96,7 +96,7 @@ class VideoFlow:
             output = flow.describe_output(video)
             record = flow_record.read_metadata(output.folder, output.shared_as)
             if record is not None and record["fingerprint"] == output.record["fingerprint"]:
-                is_whole = flow_video.is_done(video, output, force=True)
+                is_whole = flow_video.is_done(video, output)
                 self._folder = output.folder if is_whole and source.is_original() else None
         self._max_motion = 0.0
         """The largest motion of the video in pixels, for the colour rule `video`."""
