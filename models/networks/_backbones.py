@@ -4,14 +4,11 @@ encoder = ResNet("resnet34")                       # random weights
 load_backbones([encoder], "resnet34", "imagenet")  # or a .safetensors or .pth file
 """
 
-import re
 from collections.abc import Iterable
 from itertools import chain
 from pathlib import Path
-from typing import Any
 
 import torch
-import torch.nn.functional as F
 from torch import Tensor, nn
 from torchvision.models.resnet import BasicBlock, Bottleneck
 from torchvision.models.vgg import make_layers
@@ -27,52 +24,8 @@ MOBILEVITS = ("mobilevit_xxs", "mobilevit_xs", "mobilevit_s")
 # and keeps all of its weights for RGB:
 # https://github.com/huggingface/pytorch-image-models/discussions/439
 MOBILEVIT_TAG = "cvnets_in1k"
-HEAD_MULTIPLE = 8
-"""Before Ampere, fused attention in float16 needs heads whose width is a multiple of this."""
-
-
-class PaddedAttention(nn.Module):
-    """Takes the place of the `attention` of timm's MobileViT, with the same weights and result.
-
-    Its heads have widths such as 36 and 60. Unless they are padded with zeros, a T4 or an RTX 2080
-    Ti keeps every attention matrix for the backward pass.
-    """
-
-    def __init__(self, attention: Any) -> None:
-        super().__init__()
-        self.heads = attention.num_heads
-        self.qkv = attention.qkv
-        self.proj = attention.proj
-
-    def forward(
-        self, x: Tensor, attn_mask: Tensor | None = None, is_causal: bool = False
-    ) -> Tensor:
-        """Map tokens (N, L, C) to the same shape."""
-        qkv = self.qkv(x).unflatten(-1, (3, self.heads, -1))
-        width = qkv.shape[-1]
-        if width % HEAD_MULTIPLE:
-            qkv = F.pad(qkv, (0, -width % HEAD_MULTIPLE))
-        q, k, v = qkv.permute(2, 0, 3, 1, 4).unbind()
-        y = F.scaled_dot_product_attention(
-            q, k, v, attn_mask=attn_mask, is_causal=is_causal, scale=width**-0.5
-        )
-        return self.proj(y.narrow(-1, 0, width).transpose(1, 2).flatten(2))
-
-
-def build_mobilevit(name: str) -> nn.Module:
-    """Return a MobileViT that maps (N, 3, H, W) in 0..1 to four maps at strides 4, 8, 16, 32.
-
-    `encoder.feature_info.channels()` are their channels. The weights are random.
-    """
-    import timm  # takes seconds, and only this backbone needs it
-
-    encoder = timm.create_model(
-        name, pretrained=False, features_only=True, out_indices=(1, 2, 3, 4)
-    )
-    for block in list(encoder.modules()):
-        if isinstance(block, timm.models.vision_transformer.Block):
-            block.attn = PaddedAttention(block.attn)
-    return encoder
+CLASSIFIER_KEYS = ("classifier.", "fc.", "head.", "pre_logits.")
+"""Prefixes of the weights that an encoder does not need."""
 
 
 class ResNet(nn.Module):
@@ -158,15 +111,13 @@ class VGG16(nn.ModuleList):
 def load_backbones(encoders: Iterable[nn.Module], name: str, source: str) -> None:
     """Load `source` into every encoder of kind `name`: a file, or "imagenet".
 
-    That is torchvision's IMAGENET1K_V1, or Apple's MobileViT, as published by timm. A file can also
-    have the classifier.
+    That is torchvision's IMAGENET1K_V1, as published by timm. A file can also have the classifier.
     """
     path = fetch_timm(name_hub_model(name)) if source == "imagenet" else Path(source).expanduser()
-    # timm names stages `stages.0.` in a classifier, but `stages_0.` in a feature extractor
     state = {
-        re.sub(r"^stages\.(\d+)\.", r"stages_\1.", key.removeprefix("features.")): tensor
+        key.removeprefix("features."): tensor
         for key, tensor in read_state_dict(path).items()
-        if not key.startswith(("classifier.", "fc.", "head.", "pre_logits."))
+        if not key.startswith(CLASSIFIER_KEYS)
     }
     for encoder in encoders:
         load_strictly(encoder, state, f"{path} as weights of {name}")

@@ -22,8 +22,9 @@ import torch
 import torch.nn.functional as F
 from torch import Tensor, nn
 
-from vsodpipe.errors import UsageError, unknown
-from vsodpipe.models.networks._backbones import MOBILEVITS, build_mobilevit, load_backbones
+from vsodpipe.errors import UsageError
+from vsodpipe.models.networks import _timm
+from vsodpipe.models.networks._backbones import MOBILEVITS
 from vsodpipe.models.networks._blocks import check_images, conv_bn_relu
 from vsodpipe.models.networks._dbsnet import augment, encoders
 from vsodpipe.models.networks._dinov2_features import FrozenDino, NetworkWithDino
@@ -43,7 +44,7 @@ class Options:
     """mobilevit: `backbone` for frames and flow; dinov2: a frozen DINOv2-small for
     frames, and a small encoder for the flow that the camera does not explain."""
     backbone: str = "mobilevit_s"
-    """mobilevit_xxs, mobilevit_xs or mobilevit_s."""
+    """A model of timm with features at strides 4 to 32, such as mobilevit_xxs or resnet18."""
     backbone_weights: str | None = None
     """imagenet (downloaded on first use), a local .safetensors or .pth file, or none: random."""
     dim: int = 64
@@ -68,8 +69,7 @@ class Options:
     """Predict 2x2 logits for each pixel at stride 4, for finer edges; all maps have half size."""
 
     def __post_init__(self) -> None:
-        if self.backbone not in MOBILEVITS:
-            raise unknown("backbone", self.backbone, MOBILEVITS)
+        _timm.check_name(self.backbone)
         positive(self, "dim", "num_frames", "heads", "depth")
         if self.dim % self.heads:
             raise UsageError(
@@ -244,7 +244,7 @@ class CoDGA(nn.Module):
 class DBSNet(NetworkWithDino):
     """Maps clips of frames and flow images to saliency logits."""
 
-    checkpoint_blocks = ("encoders.*.stem", "encoders.*.stages_*.*")
+    checkpoint_blocks: tuple[str, ...] = ("encoders.*.stem", "encoders.*.stages_*.*")
 
     def __init__(self, options: Options) -> None:
         super().__init__(options.encoder, options.backbone)
@@ -254,7 +254,7 @@ class DBSNet(NetworkWithDino):
             self.appearance = encoders.AppearanceEncoder(dim)
             self.motion = encoders.MotionEncoder(dim)
         else:
-            self._add_mobilevits(options)
+            self._add_backbones(options)
         has_context = [32 // pool >= options.context_stride for pool in POOLS]
         # One module per level for both streams, stacked on the batch axis. Level 1 is not
         # propagated: four times the cost, little context.
@@ -278,11 +278,13 @@ class DBSNet(NetworkWithDino):
         self.heads = nn.ModuleList(nn.Conv2d(dim, count, 3, padding=1) for count in outputs)
         self.use_channels_last()
 
-    def _add_mobilevits(self, options: Options) -> None:
+    def _add_backbones(self, options: Options) -> None:
         count = 1 if options.shared_encoder else 2
-        self.encoders = nn.ModuleList(build_mobilevit(options.backbone) for _ in range(count))
+        self.encoders = nn.ModuleList(_timm.build_encoder(options.backbone) for _ in range(count))
+        if options.backbone.partition(".")[0] not in MOBILEVITS:  # its parts may work in place
+            self.checkpoint_blocks = ("encoders.*",)
         if options.backbone_weights is not None:
-            load_backbones(self.encoders, options.backbone, options.backbone_weights)
+            _timm.load_weights(self.encoders, options.backbone, options.backbone_weights)
         widths = self.encoders[0].feature_info.channels()  # type: ignore[union-attr,operator]
         self.laterals = nn.ModuleList(
             nn.ModuleList(conv_bn_relu(width, options.dim, 1) for width in widths) for _ in range(2)
@@ -327,7 +329,7 @@ class DBSNet(NetworkWithDino):
         return self.appearance(frames, tokens), self.motion(flow.flatten(0, 1), tokens)
 
     def _encode(self, stream: int, x: Tensor) -> list[Tensor]:
-        maps = self.encoders[stream % len(self.encoders)](x.flatten(0, 1))
+        maps = _timm.encode_images(self.encoders[stream % len(self.encoders)], x.flatten(0, 1))
         laterals: Sequence[nn.Module] = self.laterals[stream]  # type: ignore[assignment]
         return [lateral(y) for lateral, y in zip(laterals, maps, strict=True)]
 

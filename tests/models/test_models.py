@@ -25,7 +25,7 @@ from vsodpipe import models
 from vsodpipe.errors import UsageError, WeightsError
 from vsodpipe.models import networks
 from vsodpipe.models.networks import dbsnet
-from vsodpipe.models.networks._backbones import build_mobilevit
+from vsodpipe.models.networks._timm import build_encoder
 from vsodpipe.models.networks.dbsnet import DBSNet
 from vsodpipe.models.recipe import Stage, from_dict, to_toml
 
@@ -230,7 +230,7 @@ def test_classifier_file_loads_into_every_encoder(
 
 
 def test_file_of_the_encoder_alone_loads(tmp_path: Path) -> None:
-    encoder = build_mobilevit("mobilevit_xxs")
+    encoder = build_encoder("mobilevit_xxs")
     torch.save(encoder.state_dict(), tmp_path / "encoder.pth")
     net = tiny(backbone_weights=str(tmp_path / "encoder.pth"))
     assert loaded(net, encoder.state_dict())

@@ -13,7 +13,7 @@ from helpers import ROOT
 from helpers.batches import make_debug_batch
 from vsodpipe import models
 from vsodpipe.models import checkpoint
-from vsodpipe.models.networks._backbones import build_mobilevit
+from vsodpipe.models.networks._timm import build_encoder
 from vsodpipe.train.checkpointing import CheckpointedBlocks
 
 NETWORKS = [name for name in models.names() if name not in ("motion", "objects")]
@@ -156,7 +156,7 @@ def test_the_largest_batches_fit(name, gibibytes):
 
 
 def test_padded_heads_give_the_features_of_timm(monkeypatch):
-    ours = build_mobilevit("mobilevit_xxs")
+    ours = build_encoder("mobilevit_xxs")
     theirs = timm.create_model("mobilevit_xxs", features_only=True, out_indices=(1, 2, 3, 4))
     theirs.load_state_dict(ours.state_dict())
     img = torch.rand(2, 3, 64, 96)
