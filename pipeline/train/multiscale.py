@@ -3,6 +3,7 @@
 from typing import Any
 
 import numpy as np
+import torch
 from torch.nn import functional as F
 
 from vsodpipe.models.recipe import Stage
@@ -29,7 +30,7 @@ def scale_size(size: tuple[int, int], scale: float) -> tuple[int, int]:
 
 
 def resize_batch(sample: Sample, size: tuple[int, int], stage: Stage) -> Sample:
-    """Return the batch with all images (..., C, H, W) resized to `size`."""
+    """Return the batch with all images (..., C, H, W) resized to `size`; vectors are scaled."""
     mode = "bicubic" if stage.scale_filter == "bicubic" else "bilinear"
     is_aligned = stage.scale_filter == "aligned"
     changed = {}
@@ -38,5 +39,8 @@ def resize_batch(sample: Sample, size: tuple[int, int], stage: Stage) -> Sample:
         if shape[-2:] != size:
             images = sample[key].flatten(0, -4)
             images = F.interpolate(images, size, mode=mode, align_corners=is_aligned)
+            if shape[-3] == 2:
+                u, v = images.unbind(1)
+                images = torch.stack((u * size[1] / shape[-1], v * size[0] / shape[-2]), 1)
             changed[key] = images.view(*shape[:-2], *size)
     return {**sample, **changed}
