@@ -22,6 +22,7 @@ def augment(
     clip: ClipTensors, change: Change, native: tuple[int, int], *, soft: bool = False, **_: Any
 ) -> ClipTensors:
     """Return the clip after crop, flip, rotation and colour changes, in this order."""
+    stretch = clip["img"].shape[-1] * native[0] / (clip["img"].shape[-2] * native[1])
     if change.cut != (0, 0):
         sides = zip(clip["img"].shape[-2:], change.cut, native, strict=True)
         size = [max(1, side - round(cut * side / whole)) for side, cut, whole in sides]
@@ -29,7 +30,9 @@ def augment(
     if change.flip:
         clip = {key: _apply_geometric(F.horizontal_flip, key, value) for key, value in clip.items()}
     if change.angle:
-        clip = {key: _rotate(key, value, change.angle, soft) for key, value in clip.items()}
+        clip = {
+            key: _rotate(key, value, change.angle, stretch, soft) for key, value in clip.items()
+        }
     if change.turn_flow and "flow" in clip and not is_vectors(clip["flow"]):
         images = clip["flow"].permute(0, 2, 3, 1).numpy()
         recoloured = [turned(image, mirrored=change.flip, angle=change.angle) for image in images]
@@ -49,8 +52,12 @@ def _apply_geometric(
     return moved.as_subclass(Tensor)
 
 
-def _rotate(key: str, value: Tensor, angle: float, soft: bool) -> Tensor:
-    if key == "gt" and not soft:
-        return F.rotate(value, angle, InterpolationMode.NEAREST)
-    black = [0.0] * value.shape[-3]
-    return _apply_geometric(F.rotate, key, value, angle, InterpolationMode.BILINEAR, fill=black)
+def _rotate(key: str, value: Tensor, angle: float, stretch: float, soft: bool) -> Tensor:
+    """Rotate images whose scene is `stretch` times too wide, which `F.rotate` would shear."""
+    cos = np.cos(np.radians(angle))
+    sin = np.sin(np.radians(angle))
+    inverse = np.array([[cos, -sin * stretch], [sin / stretch, cos]])
+    centre = np.array(value.shape[:-3:-1]) / 2
+    coefficients = [*np.column_stack([inverse, centre - inverse @ centre]).ravel().tolist(), 0, 0]
+    mode = InterpolationMode.NEAREST if key == "gt" and not soft else InterpolationMode.BILINEAR
+    return _apply_geometric(F.perspective, key, value, None, None, mode, coefficients=coefficients)

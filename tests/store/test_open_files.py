@@ -10,7 +10,9 @@ from vsodpipe.store.reader import Store
 
 
 @needs_posix("preadv")
-@pytest.mark.parametrize("name, container", [("t.zarr", "zarr"), ("t.h5", "hdf5")])
+@pytest.mark.parametrize(
+    "name, container", [("t.zarr", "zarr"), pytest.param("t.h5", "hdf5", marks=pytest.mark.slow)]
+)
 def test_stores_share_one_bound(source, tmp_path, monkeypatch, name, container):
     def count_open_files():
         return sum(str(tmp_path / name) in file.path for file in psutil.Process().open_files())

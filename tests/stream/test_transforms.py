@@ -198,8 +198,9 @@ def test_augmentations_equal_those_of_torchvision(source, size, soft):
     options = models.stages("dbsnet")["finetune"].augment
     for seed in range(12):
         change = transforms.sample_change(options, np.random.default_rng(seed))
-        ours = augmentation.augment(clip, change, (480, 640), soft=soft, enlarge_to=size)
-        theirs = reference(clip, change, (480, 640), soft=soft)
+        native = (480, 640 if seed % 2 else 854)
+        ours = augmentation.augment(clip, change, native, soft=soft, enlarge_to=size)
+        theirs = reference(clip, change, native, soft=soft)
         ours, theirs = (transforms.resize(part, size, soft=soft) for part in (ours, theirs))
         for key, limit in (("img", 1.5), ("flow", 1.5), ("gt", 1 if soft else 0.005)):
             errors = (ours[key].float() - theirs[key]).abs()
