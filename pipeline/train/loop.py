@@ -245,7 +245,7 @@ def _run_stage(run: StageRun, start: Position, state: TrainState) -> None:
     total = run.clips.steps() * stage.epochs
     done = start.epoch * run.clips.steps() + start.step
     are_leaks_deferred = leaks.report_leaks(run, may_defer=True)
-    previews = validate.choose_previews(job, stage, run.data, run.reporter) if run.loggers else []
+    previews = validate.choose_previews(run) if run.loggers else []
     with (
         run.reporter.task(f"train {job.model} {stage.name}", total, "step", done) as counter,
         open(job.events, "a", encoding="utf-8", buffering=1) as events,

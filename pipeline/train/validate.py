@@ -21,13 +21,12 @@ from vsodpipe.models import outputs
 from vsodpipe.models.recipe import Augment, Stage
 from vsodpipe.predict.inference.frame_predictor import FramePredictor, Saliency, eval_mode
 from vsodpipe.runtime.background import run_behind
-from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score.metrics.frame import FrameScores, frame_scores
+from vsodpipe.stream.loader import Clips
 from vsodpipe.stream.readers import FileReader, Sample
 from vsodpipe.train import data as train_data
-from vsodpipe.train.distributed import Distributed
 from vsodpipe.train.run_folder import Job
-from vsodpipe.train.splits import StageData
+from vsodpipe.train.stage_run import StageRun
 from vsodpipe.train.state import TrainState
 
 METRICS = ("j", "f_boundary", "s", "f_adaptive", "mae")
@@ -98,12 +97,12 @@ def _evaluate_video(predictor: FramePredictor, files: FileReader, video: int) ->
     return _average_rows(rows) if rows else {}
 
 
-def choose_previews(
-    job: Job, stage: Stage, data: StageData, reporter: Reporter
-) -> list[tuple[str, Sample]]:
+def choose_previews(run: StageRun) -> list[tuple[str, Sample]]:
     """Return name and sample of the first training clip of a few videos, without augmentation."""
-    unaugmented = replace(stage, augment=Augment(), data=replace(stage.data, features=False))
-    clips = train_data.open_clips(unaugmented, data, job, Distributed(), reporter)
+    stage = run.stage
+    data = replace(stage.data, features=False)
+    unaugmented = replace(stage, augment=Augment(), data=data, batch=1, accumulate=1)
+    clips = Clips(run.clips.readers, unaugmented, held_out=run.data.held_out)
     videos = clips.anchors[:, :2]
     firsts = [0, *(np.flatnonzero((videos[1:] != videos[:-1]).any(axis=1)) + 1).tolist()]
     samples = [clips.batch([(0, 0, number)]) for number in firsts[:PREVIEWS]]
