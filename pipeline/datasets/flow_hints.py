@@ -131,13 +131,24 @@ def reproduce_options(settings: Mapping[str, Any]) -> tuple[str, ...]:
     return format_settings(_select_settings(settings))
 
 
+def read_options(
+    settings: Mapping[str, Any], files: Mapping[str, str] | None = None
+) -> dict[str, Any]:
+    """Return all options of `vsodpipe flow` in the `settings` of a record; see `read_engine`."""
+    values = {key: settings.get(key) for key in OPTIONS if key not in ENGINE_OPTIONS}
+    engine = read_engine(settings.get("engine", {}), files)
+    values |= engine.options
+    if "engine" in engine.missing and not own_code.parse_file_spec(str(values.get("engine"))):
+        values["engine"] = "FILE.py"
+    chosen = {key: values[key] for key in OPTIONS if values.get(key) is not None}
+    return chosen | ({"format": "png"} if settings.get("format") == "png" else {})
+
+
 def _select_settings(
     settings: Mapping[str, Any], files: Mapping[str, str] | None = None
 ) -> dict[str, Any]:
-    values = {key: settings.get(key) for key in OPTIONS if key not in ENGINE_OPTIONS}
-    values |= read_engine(settings.get("engine", {}), files).options
-    chosen = {key: values[key] for key in OPTIONS if values.get(key) not in (None, OPTIONS[key])}
-    return chosen | ({"format": "png"} if settings.get("format") == "png" else {})
+    options = read_options(settings, files)
+    return {key: value for key, value in options.items() if value != OPTIONS.get(key)}
 
 
 def format_settings(settings: Mapping[str, Any]) -> tuple[str, ...]:

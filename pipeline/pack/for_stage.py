@@ -148,7 +148,8 @@ def _find_own_store(
 def _has_inputs(store: Store, split: Split, data: Data) -> bool:
     if any(group.size != data.size for group in store.groups):
         return False
-    needs_flow = split.flow is not None and (data.takes_flow or "flow" in data.aux_inputs)
+    may_have_flow = split.flow is not None or (data.flow == "vectors" and not split.is_still)
+    needs_flow = may_have_flow and (data.takes_flow or "flow" in data.aux_inputs)
     array = store.name_source("flow" if data.flow == "vectors" else "flow_picture")
     return not needs_flow or array in store.arrays
 

@@ -11,10 +11,9 @@ import threading
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
 from contextlib import closing
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import torch
 
@@ -31,6 +30,7 @@ from vsodpipe.manifest.schema import Source, Split, require_flow
 from vsodpipe.models import checkpoint, choose, trained
 from vsodpipe.models.networks import _a2s_tasks as a2s_tasks
 from vsodpipe.predict.flow import settings as flow_settings
+from vsodpipe.predict.flow import stored
 from vsodpipe.predict.inference import frame_predictor, video_pass
 from vsodpipe.predict.inference.frame_pass import NetworkTask
 from vsodpipe.predict.inputs import scene, video_source
@@ -94,33 +94,28 @@ def predict(
         predictor.stretches = True
     frames = predictors[0].batch * frame_predictor.group_length(saved.stage.data)
     devices.use_threads(frames * math.prod(saved.stage.data.size))
-    settings = dict(predictors[0].settings)
-    if _computes_flow(saved) and predictors[0].engine is not None:
-        settings["engine"] = dict(predictors[0].engine.fingerprint)
+    readers = {name: _open_dataset(saved, source, source.split(name)) for name in datasets}
     pretrained = predictors[0].pretrained_weights
     out.mkdir(parents=True, exist_ok=True)
     with locks.hold_lock(out, reporter.say):
         todo = {}
-        for name in datasets:
-            records = _make_records(
-                saved, settings, source, source.split(name), out / name, reporter
-            )
+        for name, files in readers.items():
+            records = _make_records(predictors[0], source, files, out / name, reporter)
             if pretrained:
                 for record in records.values():
                     record.made["pretrained_weights"] = pretrained
             todo[name] = _find_missing(records, source.split(name), out / name, force, reporter.say)
-            if _computes_flow(saved):
-                files = FileReader(source, source.split(name))
+            if _computes_flow(saved, files):
                 existing = {video: r for video, r in records.items() if video not in todo[name]}
                 todo[name] |= _find_outdated(existing, files, out / name, reporter.say)
         for name, missing in todo.items():
             split = source.split(name)
-            files = FileReader(source, split)
+            files = readers[name]
             kept = sum(len(video.frames) for video in split.videos if video.name not in missing)
             title = f"test {saved.model} on {name}"
             with reporter.task(title, split.frames, "frame", kept) as counter:
                 _predict_dataset(predictors, files, out / name, missing, counter)
-            if saved.stage.data.takes_flow and not _computes_flow(saved) and not split.is_still:
+            if saved.stage.data.takes_flow and not (_computes_flow(saved, files) or split.is_still):
                 _warn_of_misleading_flow(files, missing, reporter)
     return [out / name for name in datasets]
 
@@ -159,29 +154,39 @@ def _suggest_flow_commands(saved: checkpoint.Checkpoint, source: Source, dataset
 
 
 def _make_records(
-    saved: checkpoint.Checkpoint,
-    settings: Mapping[str, Any],
-    source: Source,
-    split: Split,
-    folder: Path,
-    reporter: Reporter,
+    predictor: Predictor, source: Source, files: FileReader, folder: Path, reporter: Reporter
 ) -> dict[str, Record]:
     """Return the record for the maps of each video: weights, settings and source files.
 
     Warns if training is unfinished, or used these videos, which is also recorded.
     """
+    saved = predictor.saved
+    split = files.split
+    settings = dict(predictor.settings)
     inputs = {key.removeprefix("ref_") for key in saved.stage.data.inputs} - {"img"}
-    if _computes_flow(saved):
+    flow = split.flow if "flow" in inputs else None
+    vectors = {}
+    if isinstance(files, stored.StoredVectors):
+        flow = files.record
+        vectors = {"store of flow vectors": files.fingerprint}
+    elif _computes_flow(saved, files) and predictor.flow is not None:
+        flow = None
+        settings["engine"] = dict(predictor.flow.engine.fingerprint)
+    if saved.stage.data.flow == "vectors":
         inputs -= {"flow"}
     frames = current.hash_frames(source, split)
     contents = current.fingerprint_videos(source, split, sorted(inputs))
     provenance = {"checkpoint_digest": compute_digests([saved.file])[0]}
-    if split.flow and "flow" in inputs:
-        provenance["flow"] = split.flow["fingerprint"]
-        if not flow_settings.is_trained_on(saved, provenance["flow"]):
-            reporter.warn(
-                f"{split.dataset}: its flow was computed with other settings than in training."
-            )
+    if flow:
+        provenance["flow"] = flow["fingerprint"]
+    if "engine" in settings and predictor.flow is not None:
+        flow = predictor.flow.record
+    rate = flow_settings.name_frame_rate(split)
+    if flow and (changes := flow_settings.describe_difference(saved, flow, rate)):
+        reporter.warn(
+            f"{split.dataset}: its flow was computed with other settings than in training: "
+            f"{changes}."
+        )
     unfinished = trained.describe_unfinished(saved)
     if unfinished:
         provenance["unfinished"] = unfinished
@@ -219,7 +224,7 @@ def _make_records(
         if variant := choose.name_variant(saved.stage.name):
             origin["variant"] = variant
         records[video.name] = Record(
-            "vsodpipe test", settings, frames[video.name] | other_inputs, origin
+            "vsodpipe test", settings, frames[video.name] | other_inputs | vectors, origin
         )
     return records
 
@@ -357,7 +362,7 @@ def _predict_video(
             count_frame()
 
         with run_behind(threads, 2 * threads) as run:
-            if _computes_flow(predictor.saved):
+            if _computes_flow(predictor.saved, files):
                 task = NetworkTask(predictor, predictor.flow, log=SceneLog(metadata=record.made))
                 source = _open_video(files, video)
                 frames = video_pass.predict_video(source, [task], Reporter(quiet=True))
@@ -370,14 +375,37 @@ def _predict_video(
         record.made.update(predictor.cost())
 
 
-def _computes_flow(saved: checkpoint.Checkpoint) -> bool:
-    """Return whether flow is computed on the fly, because manifests have no flow vectors."""
-    return saved.stage.data.flow == "vectors"
+def _open_dataset(saved: checkpoint.Checkpoint, source: Source, split: Split) -> FileReader:
+    """Return the reader of a dataset, with stored flow vectors if the network reads those."""
+    data = saved.stage.data
+    reads_vectors = stored.takes_vectors(data) and not flow_settings.chooses_own_flow(saved)
+    vectors = stored.open_vectors(source, split, data) if reads_vectors else None
+    return vectors or FileReader(source, split)
+
+
+def _computes_flow(saved: checkpoint.Checkpoint, files: FileReader) -> bool:
+    """Return whether flow is computed on the fly, because no stored vectors are read."""
+    return saved.stage.data.flow == "vectors" and not isinstance(files, stored.StoredVectors)
+
+
+@dataclass(frozen=True)
+class _ReadFrames:
+    """The frames of a video in a store or at a URL, which can be read several times."""
+
+    files: FileReader
+    video: int
+
+    def __iter__(self) -> Iterator[Image]:
+        return _read_images(self.files, self.video)
 
 
 def _open_video(files: FileReader, video: int) -> video_source.VideoSource:
     """Return a video of a manifest."""
     frames = files.split.videos[video].frames
+    if "://" in files.source.root:
+        name = VideoFiles(files.videos[video], Path(files.videos[video]))
+        rate = video_source.DEFAULT_FPS
+        return video_source.VideoSource(name, len(frames), rate, _ReadFrames(files, video))
     images = tuple(FrameFiles(frame.name, Path(files.source.path(frame.img))) for frame in frames)
     return video_source.open_video(
         VideoFiles(files.videos[video], Path(files.videos[video]), frames=images)

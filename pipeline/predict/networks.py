@@ -46,8 +46,8 @@ def load_predictors(
             engine.say = reporter.say
             predictor.engine = engine
             assert predictor.flow is not None
-            if not flow_settings.is_trained_on(saved, predictor.flow.fingerprint):
-                reporter.warn(f"{label}: the flow has other settings than in training.")
+            if changes := flow_settings.describe_difference(saved, predictor.flow.record):
+                reporter.warn(f"{label}: the flow has other settings than in training: {changes}.")
     return predictors
 
 

@@ -135,7 +135,8 @@ class Predictor(FramePredictor):
     @cached_property
     def flow(self) -> LiveFlow | None:
         """The flow that the network takes, if any."""
-        return LiveFlow(self.engine, self.look) if self.engine and self.look else None
+        is_adaptive = flow_settings.chooses_own_flow(self.saved)
+        return LiveFlow(self.engine, self.look, is_adaptive) if self.engine and self.look else None
 
     @cached_property
     def settings(self) -> dict[str, Any]:

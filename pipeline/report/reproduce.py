@@ -117,7 +117,7 @@ def _build_data_commands(source: Source) -> Iterator[Row]:
                 ["vsodpipe", "pack", "VIDEOS", *masks, *engine, *settings, "--out", store],
             )
         elif has_engine:
-            options = _list_flow_options(split, flow_hints.OPTIONS)
+            options = _list_flow_options(split, [*flow_hints.OPTIONS, "format"])
             yield (
                 f"flow of {name}",
                 ["vsodpipe", "flow", name, *options, *_build_data_option(source)],
@@ -231,13 +231,8 @@ def _build_test_command(folder: Folder) -> list[object]:
 
 
 def _list_flow_options(split: Split, keys: Iterable[str]) -> list[str]:
-    about = split.flow or {}
-    settings = {**about, **about["engine"]}
-    words = []
-    for key in keys:
-        if settings.get(key) is not None:
-            words += [f"--{key.replace('_', '-')}", str(settings[key])]
-    return words
+    options = flow_hints.read_options(split.flow or {})
+    return list(flow_hints.format_settings({key: options[key] for key in keys if key in options}))
 
 
 def _build_manifest_commands(source: Source, file: Path) -> list[list[object]]:

@@ -14,6 +14,7 @@ import time
 from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -86,6 +87,8 @@ def train(job: Job, reporter: Reporter, *, resume: bool = False) -> Path:
         _open_clips(job, number, stage, data[number], saved, reporter)
         for number, stage in enumerate(stages)
     ]
+    for stage, own in zip(job.stages, data, strict=True):
+        ranks.run_on_each(partial(validate.prepare_vectors, job, stage, own.validation, reporter))
     nodes.check_same_position(job, clips, position)
     if saved is not None:
         run_folder.check_unchanged(job, data, clips, saved.provenance)

@@ -28,6 +28,7 @@ from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint, recipe, trained
 from vsodpipe.pack.features.add_features import Compute
+from vsodpipe.predict.flow import settings as flow_settings
 from vsodpipe.redaction import redact
 from vsodpipe.runtime import locks
 from vsodpipe.runtime.progress import Reporter
@@ -163,6 +164,7 @@ def build_provenance(
         **data_hashes.record_hashes(job.source, job.stages),
         "flow": {name: record["fingerprint"] for name, record in flows.items() if record},
         "flow_records": {name: record for name, record in flows.items() if record},
+        "frame_rates": {name: flow_settings.name_frame_rate(splits[name]) for name in flows},
         "initial_weights": init,
         "trained_on": trained_on,
         "frames_and_masks": _hash_frames_and_masks(job.source, selections),

@@ -15,16 +15,21 @@ import torch
 from numpy.typing import NDArray
 from torch import nn
 
-from vsodpipe.errors import UsageError
+from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models import outputs
 from vsodpipe.models.recipe import Augment, Stage
+from vsodpipe.pack import fit
+from vsodpipe.pack.sources.files import has_vector_files
+from vsodpipe.predict.flow import stored
 from vsodpipe.predict.inference.frame_predictor import FramePredictor, Saliency, eval_mode
 from vsodpipe.runtime.background import run_behind
+from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score.metrics.frame import FrameScores, frame_scores
 from vsodpipe.stream.loader import Clips
 from vsodpipe.stream.readers import FileReader, Sample
 from vsodpipe.train import data as train_data
+from vsodpipe.train.packing import MissingStore
 from vsodpipe.train.run_folder import Job
 from vsodpipe.train.stage_run import StageRun
 from vsodpipe.train.state import TrainState
@@ -37,6 +42,28 @@ PREVIEWS = 4
 """Number of samples whose predictions are logged as images every epoch."""
 
 
+def prepare_vectors(job: Job, stage: Stage, splits: Sequence[Split], reporter: Reporter) -> None:
+    """Pack the flow vectors that the validation of a stage lacks. Raises DataError without any."""
+    for split in splits if stored.takes_vectors(stage.data) else ():
+        source = job.source.of(split)
+        if stored.open_vectors(source, split, stage.data) is None:
+            if has_vector_files(split, source.root):
+                whole = source.split(split.dataset)
+                MissingStore(source, whole, stage.data).pack(job.compute.cluster, reporter)
+            _open_split(job, stage, split)
+
+
+def _open_split(job: Job, stage: Stage, split: Split) -> FileReader:
+    if not stored.takes_vectors(stage.data):
+        return FileReader(job.source, split)
+    if (reader := stored.open_vectors(job.source, split, stage.data)) is None:
+        raise DataError(
+            f"{split.dataset}: validation needs flow vectors for all frames, or --set "
+            f"validate.split=none. {fit.propose_vectors(job.source, split)}"
+        )
+    return reader
+
+
 def compute_metrics(
     job: Job, state: TrainState, splits: Sequence[Split], say: Callable[[str], None]
 ) -> dict[str, float]:
@@ -45,16 +72,15 @@ def compute_metrics(
     Maps are 8-bit at mask size, as from `vsodpipe test`. The ranks share the videos. Raises
     UsageError if there are no masks.
     """
-    videos = [(split, number) for split in splits for number in range(len(split.videos))]
+    readers = [_open_split(job, state.stage, split) for split in splits]
+    videos = [(reader, number) for reader in readers for number in range(len(reader.videos))]
     own = []
     with eval_mode(state.eval_network) as network:
         device = str(state.device)
         stop = threading.Event()
         predictor = FramePredictor(job.model, network, state.stage, device, 0, None, stop, say)
-        for split, number in videos[job.ranks.rank :: job.ranks.world]:
-            own.append(
-                (split.dataset, _evaluate_video(predictor, FileReader(job.source, split), number))
-            )
+        for reader, number in videos[job.ranks.rank :: job.ranks.world]:
+            own.append((reader.dataset, _evaluate_video(predictor, reader, number)))
     by_dataset: dict[str, list[dict[str, float]]] = {}
     for dataset, row in (item for part in job.ranks.gather(own) for item in part):
         if row:

@@ -178,7 +178,7 @@ def test_train_options(vsodpipe: Run, source: Source, tmp_path: Path) -> None:
     refused(vsodpipe(*call, "--device", "gpu"), "unknown device 'gpu'")
     refused(vsodpipe(*call, "--device", "cuda:77"), "CUDA devices")
     refused(
-        vsodpipe(*call, "--stage", "pretrain"),
+        vsodpipe(*call, "--stage", "pretrain", "--strict-data"),
         "needs one of YouTubeVOS_train, DAVIS_train, FBMS_train",
     )
     refused(vsodpipe("eval", "maps", "--manifest", source.file), "no such folder")

@@ -265,6 +265,7 @@ def test_workers_of_one_machine_share_its_memory(monkeypatch: pytest.MonkeyPatch
     assert chosen["raft_small"] == {"device": "cpu", "memory": 1.0}
     monkeypatch.setattr(devices, "count_devices", lambda kind: 2)
     monkeypatch.setattr(torch.cuda, "device_count", lambda: 2)
+    monkeypatch.setattr(devices.cuda, "find_fault", lambda _: "")
     shares = [("cuda", 0, 6.0), ("cuda", 1, None), ("cuda:1", 1, 4.0), ("mps", 2, 4.0)]
     for device, number, memory in shares:  # of three workers on two GPUs
         workers._thread_state.__dict__.clear()

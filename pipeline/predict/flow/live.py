@@ -45,20 +45,27 @@ class LiveFlow:
 
     engine: Engine = field(hash=False)
     options: flow_video.FlowOptions
+    is_adaptive: bool = True
+    """Whether vectors follow `settings.chooses_own_flow`, and not the training."""
 
     def describe_output(self, video: VideoFiles) -> flow_video.Output:
         """Return the folder and record of the flow that `vsodpipe flow` would write."""
         return flow_video.list_outputs(video, self.engine.fingerprint, self.options)[0]
 
     @property
+    def record(self) -> dict[str, Any]:
+        """The settings of this flow, as in flow.json."""
+        return self.describe_output(VideoFiles("any", Path("FLOW"))).record
+
+    @property
     def fingerprint(self) -> Any:
         """What identifies this kind of flow in records."""
-        return self.describe_output(VideoFiles("any", Path("FLOW"))).record["fingerprint"]
+        return self.record["fingerprint"]
 
     @property
     def step(self) -> int:
-        """Distance between the frames that a network compares: the gap of vectors, else 1."""
-        return 1 if self.options.is_flow_image else self.options.gap
+        """Distance between the frames that a network compares: an adaptive gap, else 1."""
+        return 1 if self.options.is_flow_image or not self.is_adaptive else self.options.gap
 
     def adapt_gap(self, probes: Mapping[int, Image], length: int) -> Self:
         """Return this flow, with a larger gap if the motion in a video is slow.
@@ -66,7 +73,7 @@ class LiveFlow:
         `probes` has pairs of frames from its first `length`. Motion below `MIN_MOTION` per frame
         would be hidden by noise. Flow images always have the gap of the training.
         """
-        if self.options.is_flow_image or length < MIN_PROBED_FRAMES:
+        if self.options.is_flow_image or not self.is_adaptive or length < MIN_PROBED_FRAMES:
             return self
         fastest = 0.0
         for number in probes:

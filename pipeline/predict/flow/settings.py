@@ -15,6 +15,8 @@ from vsodpipe.flows.creation import create_engine
 from vsodpipe.flows.engine_options import DEFAULT_ENGINE, find_weights_file
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.flows.formats import FLOW_FORMATS
+from vsodpipe.io import derived
+from vsodpipe.manifest.schema import Split
 from vsodpipe.models.checkpoint import Checkpoint
 
 
@@ -53,10 +55,49 @@ def format_flow_options(saved: Checkpoint) -> str:
     return options
 
 
-def is_trained_on(saved: Checkpoint, fingerprint: object) -> bool:
-    """Return whether `saved` was trained on flow with this fingerprint, as far as is known."""
-    trained = saved.provenance.get("flow")
-    return not trained or fingerprint in trained.values()
+def chooses_own_flow(saved: Checkpoint) -> bool:
+    """Return whether inference adapts flow vectors to the network and the video.
+
+    Networks that name their `FLOW`, such as `motion`, get them small, and over a longer gap in slow
+    motion. All others get those of their training.
+    """
+    return saved.stage.data.flow == "vectors" and hasattr(models.load(saved.model), "FLOW")
+
+
+def name_frame_rate(split: Split) -> str:
+    """Return the options that lowered the frame rate of a dataset, such as `--stride 3`, if any."""
+    options = (str(step.option) for step in split.selections or ())
+    return " ".join(option for option in options if option.startswith(("--stride", "--fps")))
+
+
+def describe_difference(saved: Checkpoint, record: Mapping[str, Any], frame_rate: str = "") -> str:
+    """Return how the flow of `record` differs from all that `saved` is known to be trained on.
+
+    `frame_rate` is from `name_frame_rate`. The format of the files is no difference.
+    """
+    if not read_trained_flow(saved) or not saved.provenance.get("flow_records"):
+        known = saved.provenance.get("flow")
+        return "" if not known or record.get("fingerprint") in known.values() else "its fingerprint"
+
+    def select_settings(flow: Mapping[str, Any], rate: str) -> dict[str, Any]:
+        settings = {key: flow.get(key) for key in ("engine", "direction", "gap")}
+        if chooses_own_flow(saved):
+            return {"engine": {**(settings["engine"] or {}), "max_side": None}}
+        if saved.stage.data.flow == "picture":
+            settings["colour"] = flow.get("colour", FlowOptions.colour)
+        return {**settings, "tail": flow.get("tail"), "frames": rate or "all"}
+
+    own = select_settings(record, frame_rate)
+    rates = saved.provenance.get("frame_rates", {})
+    differences = []
+    try:
+        for dataset, flow in saved.provenance["flow_records"].items():
+            trained = select_settings(flow, rates.get(dataset, frame_rate))
+            keys = derived.list_changed_keys(own, trained)
+            differences.append(", ".join(derived.describe_change(k, own, trained) for k in keys))
+    except (TypeError, AttributeError) as error:
+        raise _make_metadata_error(saved) from error
+    return min(differences, key=len)
 
 
 def choose_options(saved: Checkpoint, colour: str | None, tail: str | None) -> FlowOptions:
@@ -74,16 +115,16 @@ def choose_options(saved: Checkpoint, colour: str | None, tail: str | None) -> F
         )
     if tail == "none":
         raise UsageError("--tail none: every frame needs flow. Use backward, repeat or zero.")
-    if saved.stage.data.flow == "vectors":
-        gap = trained.get("gap", default.gap)
-        return FlowOptions(tail=tail or "zero", formats=("raw",), gap=gap)  # type: ignore[arg-type]
-    trained_tail = trained.get("tail", default.tail)
+    trained_tail = "zero" if chooses_own_flow(saved) else trained.get("tail", default.tail)
     forms = {form.words: name for name, form in FLOW_FORMATS.items() if form.is_flow_image}
+    takes_vectors = saved.stage.data.flow == "vectors"
     try:
+        form = forms.get(trained.get("format", ""), default.formats[0])
+        colour = colour or trained.get("colour", default.colour)
         return FlowOptions(
             tail=tail or (default.tail if trained_tail == "none" else trained_tail),  # type: ignore[arg-type]
-            colour=colour or trained.get("colour", default.colour),
-            formats=(forms.get(trained.get("format", ""), default.formats[0]),),
+            colour=default.colour if takes_vectors else colour,
+            formats=("raw" if takes_vectors else form,),
             gap=trained.get("gap", default.gap),
         )
     except (TypeError, AttributeError) as error:
@@ -134,7 +175,7 @@ def prepare_engine(
     All engines that are `sharing` the device may use half of the free memory; networks need some.
     """
     engine_name, settings = choose_engine(saved, name, chosen)
-    if saved.stage.data.flow == "vectors":
+    if chooses_own_flow(saved):
         # the network shrinks larger flow anyway
         settings.setdefault("max_side", max(saved.stage.data.size))
     parameters = flows.options(engine_name)
