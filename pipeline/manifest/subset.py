@@ -170,7 +170,9 @@ def _name_after_store(split: Split, location: str) -> Split:
     suffix = next((suffix for suffix in folders.STORE_SUFFIXES if name.endswith(suffix)), "")
     name = make_name_key(name.removesuffix(suffix))
     # the store of a selection or a stage, NAME.small.zarr, is only a copy
-    if name in ("", split.dataset, split.original_name) or name.startswith(f"{split.dataset}."):
+    is_derived = split.selections or split.origin or re.search(r"\.\d+x\d+", name)
+    is_copy = is_derived and name.startswith(f"{split.dataset}.")
+    if is_copy or name in ("", split.dataset, split.original_name):
         return split
     return split.model_copy(update={"dataset": name, "origin": split.original_name})
 

@@ -135,14 +135,15 @@ def test_positions_are_read_as_written():
         assert ranges.parse_positions(ranges.format_positions(positions), 6) == positions
 
 
-def test_namesakes_are_joined_once_one_is_renamed():
+@pytest.mark.parametrize("name", ["town", "city.2"])
+def test_namesakes_are_joined_once_one_is_renamed(name):
     shutil.copytree("city.zarr", "more/city.zarr")
     with pytest.raises(UsageError, match="or rename a store"):
         join("city.zarr", "more/city.zarr")
-    Path("more/city.zarr").rename("more/town.zarr")
-    splits = join("more/town.zarr", "city.zarr", weight=["town=3"])["datasets"]
-    assert [(s["dataset"], s.get("weight")) for s in splits] == [("town", 3), ("city", None)]
-    assert VideoDataset(FILE)[0]["video"] == "town/a"
+    Path("more/city.zarr").rename(f"more/{name}.zarr")
+    splits = join(f"more/{name}.zarr", "city.zarr", weight=[f"{name}=3"])["datasets"]
+    assert [(s["dataset"], s.get("weight")) for s in splits] == [(name, 3), ("city", None)]
+    assert VideoDataset(FILE)[0]["video"] == f"{name}/a"
 
 
 def test_a_large_split_reads_no_frame_and_keeps_copies_together(packed, monkeypatch, capsys):
