@@ -10,7 +10,6 @@ import torch.nn.functional as F
 from torch import Tensor, nn
 
 from vsodpipe.errors import UsageError, WeightsError
-from vsodpipe.io.files import summarise_error
 from vsodpipe.models.networks._backbones import CLASSIFIER_KEYS, MOBILEVITS, fetch_timm
 from vsodpipe.models.networks._hub import load_strictly, read_state_dict
 
@@ -84,7 +83,7 @@ def _choose_options(name: str) -> dict[str, Any]:
     try:
         levels = timm.create_model(name, features_only=True, **options).feature_info.info
     except (RuntimeError, TypeError, AttributeError, AssertionError) as error:
-        reason = "takes only one size" if has_fixed_size else summarise_error(error)
+        reason = "takes only one size" if has_fixed_size else str(error).rstrip(".")
         raise UsageError(f"backbone {name}: {reason}. {_REMEDY}") from error
     indices = {level["reduction"]: index for index, level in enumerate(levels)}
     if not indices.keys() >= set(STRIDES):

@@ -2,7 +2,7 @@
 
 import socket
 from http.client import HTTPConnection, HTTPResponse
-from itertools import chain, zip_longest
+from itertools import zip_longest
 from typing import Any
 from urllib import request
 
@@ -21,7 +21,7 @@ def _connect(host: tuple[str, int], timeout: float, _source: object = None) -> s
     families: dict[int, list[tuple[int, Any]]] = {}
     for family, *_, address in socket.getaddrinfo(*host, type=socket.SOCK_STREAM):
         families.setdefault(family, []).append((family, address))
-    *others, last = filter(None, chain(*zip_longest(*families.values())))
+    *others, last = [one for turn in zip_longest(*families.values()) for one in turn if one]
     for other in others:
         try:
             connection = _connect_address(*other, ADDRESS_SHARE * timeout)
