@@ -18,8 +18,10 @@ import typer.core
 
 from vsodpipe import errors
 from vsodpipe.__main__ import program
+from vsodpipe.datasets.lists.rows import read_rows
 from vsodpipe.io import archive, files
-from vsodpipe.manifest import schema, txt
+from vsodpipe.manifest import schema
+from vsodpipe.runtime.progress import Reporter
 from vsodpipe.service.data.files import ServedFolder
 from vsodpipe.service.jobs import kinds
 from vsodpipe.service.server.settings import Settings
@@ -195,5 +197,5 @@ def test_a_list_gets_the_case_that_folders_have_on_disk(tmp_path, monkeypatch):
     (tmp_path / "list.txt").write_text("CAT/RGB/0.png -")
     folders = {str(path).lower() for path in (tmp_path / "cat/RGB/0.png").parents}
     monkeypatch.setattr(os.path, "isdir", lambda path: str(path).lower() in folders)
-    ((frame, *_),) = txt.read_rows(tmp_path / "list.txt", [tmp_path], print)
+    ((frame, *_),) = read_rows(tmp_path / "list.txt", [tmp_path], Reporter(quiet=True))
     assert frame == f"{tmp_path.as_posix()}/cat/RGB/0.png"

@@ -197,7 +197,8 @@ def test_a_split_trains_on_the_store_of_its_dataset(source: str) -> None:
     succeed("flow A_train --engine dis")
     succeed("manifest A_train --hold-out 0.3 --name split")
     if source == "auto":
-        assert "streams from" not in succeed(f"{train} --run again").text
+        own_store = Path("datasets/A_train.split.32x32.zarr")
+        assert f"streams from {own_store}" in succeed(f"{train} --run again").text
     else:
         assert "vsodpipe pack" in refuse(f"{train} --set data.source=store --run again").error
 
