@@ -22,14 +22,14 @@ def _connect(host: tuple[str, int], timeout: float, _source: object = None) -> s
     for family, *_, address in socket.getaddrinfo(*host, type=socket.SOCK_STREAM):
         families.setdefault(family, []).append((family, address))
     *others, last = [one for turn in zip_longest(*families.values()) for one in turn if one]
-    for other in others:
+    for kind, address in others:
         try:
-            connection = _connect_address(*other, ADDRESS_SHARE * timeout)
+            connection = _connect_address(kind, address, ADDRESS_SHARE * timeout)
         except OSError:
             continue
         connection.settimeout(timeout)
         return connection
-    return _connect_address(*last, timeout)
+    return _connect_address(last[0], last[1], timeout)
 
 
 def _connect_address(family: int, address: Any, timeout: float) -> socket.socket:
