@@ -136,7 +136,7 @@ def read_options(
 ) -> dict[str, Any]:
     """Return all options of `vsodpipe flow` in the `settings` of a record; see `read_engine`."""
     values = {key: settings.get(key) for key in OPTIONS if key not in ENGINE_OPTIONS}
-    engine = read_engine(settings.get("engine", {}), files)
+    engine = read_engine(settings.get("engine") or {}, files)
     values |= engine.options
     if "engine" in engine.missing and not own_code.parse_file_spec(str(values.get("engine"))):
         values["engine"] = "FILE.py"

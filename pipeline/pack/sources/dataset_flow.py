@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any
 
+from vsodpipe.datasets import flow_hints
 from vsodpipe.datasets.catalogue import Dataset
 from vsodpipe.errors import few
 from vsodpipe.flows import job as flow_job
@@ -74,8 +75,7 @@ class DatasetFlow:
 
     def list_rules(self) -> dict[str, Any]:
         """Return their options that `pack` does not have, as far as they are not the defaults."""
-        record = self._record or {}
-        values = {key: record[key] for key in _RULES if key in record}
+        values = _read_rules(self._record or {})
         return {key: value for key, value in values.items() if value != getattr(FlowOptions, key)}
 
     def has_other_images(self, engine: Mapping[str, Any] | None) -> bool:
@@ -124,8 +124,7 @@ class DatasetFlow:
         for forms in NEEDED_FORMATS[flow]:
             files = self._find_files(forms) or FlowFiles(forms[0], [])
             lacking = max(lacking, len(self._videos) - len(files.records))
-            record = files.records[0] if files.records else {}
-            rules = {key: record[key] for key in _RULES if key in record}
+            rules = _read_rules(files.records[0] if files.records else {})
             job = replace(options, formats=(files.form,), **rules)
             if shared := jobs.get((job.gap, job.tail)):
                 job = replace(shared, formats=(*shared.formats, files.form))
@@ -141,6 +140,10 @@ class DatasetFlow:
             if any(record.get("format") == form.words for record in records):
                 return FlowFiles(name, records)
         return None
+
+
+def _read_rules(record: Mapping[str, Any]) -> dict[str, Any]:
+    return {key: value for key, value in flow_hints.read_options(record).items() if key in _RULES}
 
 
 def _is_same_engine(recorded: Mapping[str, Any], engine: Mapping[str, Any]) -> bool:
