@@ -12,11 +12,12 @@ ABSOLUTE_TOLERANCE = 0.5
 """Allowed squared round-trip error in px² on top of that."""
 
 
-def find_occlusion(flow: Flow, reverse: Flow) -> NDArray[np.bool_]:
+def find_occlusion(flow: Flow, reverse: Flow, scale: float = 1) -> NDArray[np.bool_]:
     """Return where `flow` (H, W, 2) cannot be trusted, bool (H, W).
 
     `reverse` is the flow from its target frame back. A pixel is occluded if the two do not lead
-    back to it, or if it leaves the frame.
+    back to it, or if it leaves the frame. Both have `scale` times the size of the original frames,
+    in whose pixels the tolerance applies.
     """
     flow = np.asarray(flow, np.float32)
     u, v = cv2.split(flow)
@@ -25,4 +26,5 @@ def find_occlusion(flow: Flow, reverse: Flow) -> NDArray[np.bool_]:
     error = np.square(u + back_u) + np.square(v + back_v)
     lengths = np.square(u) + np.square(v) + np.square(back_u) + np.square(back_v)
     leaves = ~warping.is_inside(targets, margin=-0.5)
-    return np.asarray(leaves | (error > RELATIVE_TOLERANCE * lengths + ABSOLUTE_TOLERANCE))
+    tolerance = RELATIVE_TOLERANCE * lengths + ABSOLUTE_TOLERANCE * scale**2
+    return np.asarray(leaves | (error > tolerance))

@@ -6,13 +6,14 @@ such target, the last ones forward and the first ones backward, follow the tail 
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import islice
 from typing import Literal
 
 import numpy as np
 
 from vsodpipe.flows import Engine, Flow, Image
+from vsodpipe.flows.engines.resized import bypass_upscaling
 
 Tail = Literal["backward", "repeat", "zero", "none"]
 Way = Literal["forward", "backward"]
@@ -30,6 +31,8 @@ class FrameFlow:
     """The flow from its target frame back, if it was computed."""
     pair: int | None
     """The number of the frame pair that it comes with; None after the last pair."""
+    backward: Flow | None = None
+    """The backward flow of the same frame, from `add_backward_flow`."""
 
 
 def get_frame_range(frames: int, way: Way, gap: int, tail: Tail) -> tuple[int, int]:
@@ -92,6 +95,17 @@ def compute_frame_flows(
             yield FrameFlow(way, frame, flow, reverse, None)
 
 
+def add_backward_flow(results: Iterable[FrameFlow], gap: int) -> Iterator[FrameFlow]:
+    """Yield the forward flows of consecutive frames, which have `reverse`, with `backward`.
+
+    The first `gap` frames get their forward flow, as by the tail rule `backward`.
+    """
+    reverses: deque[Flow | None] = deque(maxlen=gap)
+    for result in results:
+        yield replace(result, backward=reverses[0] if len(reverses) == gap else result.flow)
+        reverses.append(result.reverse)
+
+
 def compute_shot_flows(
     engine: Engine,
     images: Iterable[Image],
@@ -99,10 +113,12 @@ def compute_shot_flows(
     has_previous: bool = False,
     has_next: bool = False,
     with_reverse: bool = False,
+    with_backward: bool = False,
 ) -> Iterator[tuple[Image, FrameFlow]]:
     """Yield consecutive frames of one shot, each with its forward flow.
 
-    The last frame of a shot has its flow back to the one before it, or zero if there is none.
+    The last frame of a shot has its flow back to the one before it, or zero if there is none. Flow
+    keeps the size at which it is computed; see `bypass_upscaling`.
 
     Args:
         engine: Computes the flow.
@@ -111,6 +127,7 @@ def compute_shot_flows(
         has_previous: Whether the first image is the frame before them.
         has_next: Whether the last image is the frame after them; if not, they end the shot.
         with_reverse: Whether to compute `FrameFlow.reverse`, too.
+        with_backward: Whether to compute that and `FrameFlow.backward`.
     """
     waiting: deque[Image] = deque()
 
@@ -121,15 +138,16 @@ def compute_shot_flows(
             yield image
 
     results = compute_frame_flows(
-        engine,
-        remember_images(),
+        *bypass_upscaling(engine, remember_images()),
         ("forward",),
         1,
         "none" if has_next else "backward",
         lambda _: None,
-        with_reverse=with_reverse,
-        first_pair=int(has_previous),
+        with_reverse=with_reverse or with_backward,
+        first_pair=int(has_previous and not with_backward),
     )
+    if with_backward:
+        results = islice(add_backward_flow(results, 1), int(has_previous), None)
     return ((waiting.popleft(), result) for result in results)
 
 

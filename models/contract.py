@@ -36,7 +36,7 @@ from vsodpipe.models.recipe import Data, Stage
 if TYPE_CHECKING:
     from vsodpipe.models import Model, Sampling
 
-INPUT_KEYS = ("img", "flow", "depth", "thermal")
+INPUT_KEYS = ("img", "flow", "flow_backward", "depth", "thermal")
 """Possible inputs of a network."""
 RECIPE_TYPES = (bool, int, float, str)
 """Types supported in recipes."""

@@ -18,6 +18,9 @@ from vsodpipe.models.recipe_toml import to_dict as to_dict
 from vsodpipe.models.recipe_toml import to_toml as to_toml
 from vsodpipe.models.recipe_toml import update as update
 
+FLOW_KEYS = ("flow", "flow_backward")
+"""The keys of a sample with the flow to the next frame, and to the previous one."""
+
 
 def is_size(value: object) -> bool:
     """Return whether `value` is a valid (height, width) in pixels."""
@@ -109,7 +112,17 @@ class Data:
     @property
     def takes_flow(self) -> bool:
         """Whether the network uses flow."""
-        return any(key.endswith("flow") for key in self.inputs)
+        return any(key.endswith(FLOW_KEYS) for key in self.inputs)
+
+    @property
+    def takes_backward_flow(self) -> bool:
+        """Whether the network uses the flow to the previous frame."""
+        return "flow_backward" in self.inputs
+
+    @property
+    def needs_vectors(self) -> bool:
+        """Whether flow images do not suffice: backward flow is stored only as vectors."""
+        return self.takes_backward_flow or (self.takes_flow and self.flow == "vectors")
 
     def __post_init__(self) -> None:
         positive(self, "clip")

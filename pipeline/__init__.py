@@ -25,6 +25,7 @@ if TYPE_CHECKING:  # for editors and type checkers; keep it in step with _MODULE
     from vsodpipe.stream.dataset import VideoDataset as VideoDataset
     from vsodpipe.stream.tensor_types import Flow as Flow
     from vsodpipe.stream.video_loader import VideoLoader as VideoLoader
+    from vsodpipe.stream.warping import warp as warp
     from vsodpipe.train.own import fit as fit
 
 # Operations that torch lacks on Apple GPUs run on the CPU, with a warning. Torch reads this when it
@@ -44,6 +45,7 @@ _MODULES = {
     "fit": "vsodpipe.train.own",
     "optical_flow": "vsodpipe.flows.optical_flow",
     "read_frames": "vsodpipe.datasets.video_frames",
+    "warp": "vsodpipe.stream.warping",
 }
 """Public name -> the module that defines it."""
 

@@ -86,7 +86,7 @@ def flow(
     """Compute the optical flow of datasets or videos.
 
     Args:
-        names: Datasets, folders of frames, video files, or quoted globs.
+        names: Datasets, lists or folders of frames, video files, or quoted globs.
         engine: raft_large, raft_small, dis (fast on a CPU), or your own: FILE.py.
         weights: RAFT weights: a file, which also selects its network, or a name such as C_T_V1.
         updates: RAFT iterations per frame pair (default: 20).
@@ -345,6 +345,7 @@ def pack(
     compile: bool = False,
     memory: float | None = None,
     max_side: int | None = None,
+    direction: Literal["forward", "both"] | None = None,
     occlusion: bool = False,
     masks: str | Path | None = None,
     masks_as: Literal["white", "black", "objects", "alpha"] | None = None,
@@ -387,6 +388,7 @@ def pack(
         compile: Use torch.compile for RAFT: slow start, then faster.
         memory: Limit of RAFT's peak memory, RAM or VRAM (default: what is free).
         max_side: Compute flow on frames downscaled to this longest side, in pixels.
+        direction: both: also store backward flow, as vectors (default: forward).
         occlusion: Also store occlusion masks (forward-backward consistency).
         masks: Folder, archive or URL with a folder of masks for each video.
         masks_as: What counts as foreground in the masks (default: detected).

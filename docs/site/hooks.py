@@ -64,6 +64,7 @@ NAMES = {
     "pipeline/stream/tensor_types.py": "stream.tensor_types.Flow",
     "pipeline/datasets/video_frames.py": "datasets.video_frames.read_frames",
     "flows/optical_flow.py": "flows.optical_flow.optical_flow",
+    "pipeline/stream/warping.py": "stream.warping.warp",
     "pipeline/predict/predictor.py": "predict.predictor.Predictor",
     "pipeline/predict/outputs/regions.py": "predict.outputs.regions.detections",
     "models/__init__.py": "models.create_model",

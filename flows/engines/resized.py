@@ -69,6 +69,13 @@ def unwrap_engine(engine: Engine) -> Engine:
     return engine.engine if isinstance(engine, Resized) else engine
 
 
+def bypass_upscaling(engine: Engine, frames: Iterable[Image]) -> tuple[Engine, Iterable[Image]]:
+    """Return the engine that does the work, and its frames; their flow is in their own pixels."""
+    if isinstance(engine, Resized):
+        return engine.engine, engine.downscale_frames(frames)
+    return engine, frames
+
+
 def fit_size(height: int, width: int, max_side: int) -> tuple[int, int]:
     """Return height and width scaled to fit `max_side`, with the same aspect ratio."""
     longer = max(height, width)

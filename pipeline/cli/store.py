@@ -2,7 +2,7 @@
 
 from dataclasses import asdict
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Literal
 
 from typer import Argument, Option
 
@@ -111,6 +111,13 @@ EngineOption = Annotated[
         rich_help_panel=ENGINE_SECTION,
     ),
 ]
+DirectionOption = Annotated[
+    Literal["forward", "both"] | None,
+    Option(
+        help="both: also store backward flow, as vectors (default: forward).",
+        rich_help_panel=ENGINE_SECTION,
+    ),
+]
 OcclusionOption = Annotated[
     bool,
     Option(
@@ -171,6 +178,7 @@ def pack(
     out: OutOption = None,
     remove: RemoveOption = None,
     engine: EngineOption = None,
+    direction: DirectionOption = None,
     occlusion: OcclusionOption = False,
     masks: MasksOption = None,
     masks_as: app.MasksAsOption = None,

@@ -25,6 +25,7 @@ TITLES = (
     "mask on the frame",
     "flow",
     "flow u, v",
+    "backward flow",
     "occlusion",
     "depth",
     "thermal",

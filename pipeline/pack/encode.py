@@ -18,7 +18,7 @@ from vsodpipe.flows.motion_limit import MotionLimiter
 from vsodpipe.pack.rows import LazyRow, ReadContext, Row, RowReader, StoredRows, fetch_stored_rows
 from vsodpipe.pack.settings import PackSettings, Size
 from vsodpipe.runtime.background import map_ahead, read_ahead, run_behind
-from vsodpipe.store import bounded_flow, h264, shards
+from vsodpipe.store import bounded_flow, h264, schema, shards
 
 DECODED_AHEAD = 8
 """Maximum decoded frames that wait for the engine."""
@@ -125,7 +125,7 @@ def _encode_frame(
 def _encode_pixels(
     pixels: NDArray[Any], array: str, settings: PackSettings, limiter: MotionLimiter
 ) -> bytes:
-    if array != "flow":
+    if array not in schema.VECTOR_ARRAYS:
         return shards.encode(pixels, settings.choose_codec(array))
     pixels = limiter.limit(pixels)
     steps = to_steps(pixels, f"video {limiter.video}")  # also refuses NaN

@@ -1,12 +1,15 @@
 """Choosing a store that matches the files of a dataset."""
 
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 from vsodpipe.datasets import catalogue, flow_hints
 from vsodpipe.errors import DataError, few, shell
 from vsodpipe.io import derived
+from vsodpipe.io.files import shorten_path
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import KINDS, Source, Split
@@ -14,7 +17,7 @@ from vsodpipe.pack import parts
 from vsodpipe.pack.settings import PackSettings
 from vsodpipe.pack.sources import originals
 from vsodpipe.pack.sources.files import has_vector_files
-from vsodpipe.pack.sources.settings import parse_settings
+from vsodpipe.pack.sources.settings import has_computed_flow, parse_settings
 from vsodpipe.store import schema, view
 from vsodpipe.store.reader import CACHE_BYTES, Store
 
@@ -135,10 +138,11 @@ def _format_pack_command(store: Store, source: Source, name: str | Path) -> str:
     )
 
 
-def propose_vectors(source: Source, split: Split) -> str:
+def propose_vectors(source: Source, split: Split, record: Mapping[str, Any] | None = None) -> str:
     """Return a sentence on how image files get a store with flow vectors.
 
-    That is the store of their whole dataset, which also serves its selections and splits.
+    That is the store of their whole dataset, which also serves its selections and splits. Vectors
+    that are missing are computed as the flow `record` says, else like the flow in the data root.
     """
     source = source.of(split)
     root = Path(source.root)
@@ -153,7 +157,37 @@ def propose_vectors(source: Source, split: Split) -> str:
         options = ["--format", "hdf5", "--force"]
     commands = [shell("vsodpipe", "pack", name, "--flow", "both", *options, *data)]
     if not has_vector_files(split, source.root):
-        settings = flow_hints.propose_settings(name, root)
+        settings = (
+            flow_hints.read_options(record) if record else flow_hints.propose_settings(name, root)
+        )
         formats = flow_hints.format_settings(settings | {"format": "vectors"})
         commands.insert(0, shell("vsodpipe", "flow", name, *formats, *data))
     return f"For vectors, run: {' && '.join(commands)}"
+
+
+def propose_backward_flow(source: Source, split: Split) -> str:
+    """Return a sentence on how a dataset gets a store with backward flow."""
+    source = source.of(split)
+    name = split.original_name
+    url = source.store[0] if source.store else f"{source.root}/{name}.zarr"
+    path = Path(f"{name}.zarr" if "://" in url else url)
+    root = path.parent
+    words: list[object] = ["VIDEOS"]
+    if catalogue.is_dataset(root / name):
+        words = [name, *catalogue.data_option(root)]
+    if "://" not in url and _is_decoded_with_flow(path):  # it keeps its engine and other settings
+        words.append("--force")
+    else:
+        defaults = flow_hints.ENGINE_OPTIONS
+        settings = {"engine": defaults["engine"], **flow_hints.propose_settings(name, root)}
+        words += flow_hints.format_settings({k: v for k, v in settings.items() if k in defaults})
+        if path.exists():
+            path = root / f"{name}.both.zarr"
+    command = shell("vsodpipe", "pack", *words, "--direction", "both", "--out", shorten_path(path))
+    return f"Pack a store with it, and name that store: {command}"
+
+
+def _is_decoded_with_flow(path: Path) -> bool:
+    with suppress(DataError):
+        return path.is_dir() and has_computed_flow(Store(str(path)).attributes)
+    return False

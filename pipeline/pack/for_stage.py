@@ -24,8 +24,7 @@ cached features, which are computed for all frames of a store."""
 
 def choose_options(data: Data) -> PackSettings:
     """Return the size and the kind of flow with which a stage's data is packed."""
-    takes_vectors = data.takes_flow and data.flow == "vectors"
-    return PackSettings(size=data.size, flow="raw" if takes_vectors else "picture")
+    return PackSettings(size=data.size, flow="raw" if data.needs_vectors else "picture")
 
 
 def select_training_splits(splits: tuple[Split, ...]) -> tuple[Split, ...]:
@@ -147,6 +146,8 @@ def _find_own_store(
 
 def _has_inputs(store: Store, split: Split, data: Data) -> bool:
     if any(group.size != data.size for group in store.groups):
+        return False
+    if data.takes_backward_flow and "flow_backward" not in store.arrays:
         return False
     may_have_flow = split.flow is not None or (data.flow == "vectors" and not split.is_still)
     needs_flow = may_have_flow and (data.takes_flow or "flow" in data.aux_inputs)

@@ -123,6 +123,8 @@ def _make_preview_row(store: Store, video: int, frame: int) -> manifest_preview.
     arrays = {k: store.read(video, frame, k) for k in schema.KINDS if store.has(k)[index]}
     others = {"flow": arrays.get("flow_picture")}
     others |= {key: arrays.get(key) for key in ("depth", "thermal")}
+    if "flow_backward" in arrays:
+        others["backward flow"] = store.read(video, frame, schema.BACKWARD_IMAGES)
     if "occlusion" in arrays:
         others["occlusion"] = arrays["occlusion"] == 1
     if "flow" in arrays and store.name_source("flow_picture") != "flow":

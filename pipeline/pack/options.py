@@ -36,6 +36,7 @@ class PackOptions(EngineOptions):
     out: str | None = None
     remove: Sequence[str] = ()
     occlusion: bool = False
+    direction: str | None = None
     masks: str | None = None
     masks_as: str | None = None
     stride: int | None = None
@@ -67,12 +68,13 @@ class PackOptions(EngineOptions):
     @property
     def needs_engine(self) -> bool:
         """Whether an option is given that requires an engine."""
-        return bool(self.engine_settings) or self.occlusion
+        return bool(self.engine_settings) or self.occlusion or self.direction == "both"
 
     @property
     def needs_decoding(self) -> bool:
         """Whether an option is given that the files of a manifest cannot serve."""
-        has_choice = any(value is not None for value in (self.masks, self.stride, self.fps))
+        choices = (self.masks, self.stride, self.fps, self.direction)
+        has_choice = any(value is not None for value in choices)
         return has_choice or self.occlusion or bool(self.more)
 
     @property

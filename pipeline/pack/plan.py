@@ -110,6 +110,8 @@ def list_given(options: PackOptions) -> dict[str, Any]:
     values = {key: value for key, value in values.items() if value is not None}
     if options.size is not None:
         values["size"] = parse_size(options.size)
+    if options.direction is not None:
+        values["direction"] = None if options.direction == "forward" else options.direction
     if options.stride is not None or options.fps is not None:
         values |= {"stride": None if options.stride == 1 else options.stride, "fps": options.fps}
     return values

@@ -14,6 +14,7 @@ from contextlib import closing
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import torch
 
@@ -29,6 +30,8 @@ from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import Source, Split, require_flow
 from vsodpipe.models import checkpoint, choose, trained
 from vsodpipe.models.networks import _a2s_tasks as a2s_tasks
+from vsodpipe.models.recipe import FLOW_KEYS
+from vsodpipe.pack import fit
 from vsodpipe.predict.flow import settings as flow_settings
 from vsodpipe.predict.flow import stored
 from vsodpipe.predict.inference import frame_predictor, video_pass
@@ -153,6 +156,19 @@ def _suggest_flow_commands(saved: checkpoint.Checkpoint, source: Source, dataset
     return f"Run: {flow}{options}, then {update}"
 
 
+def _describe_flow_changes(
+    saved: checkpoint.Checkpoint, files: FileReader, record: Mapping[str, Any]
+) -> str:
+    """Return how the flow of a dataset, which has this `record`, differs from the training's."""
+    rate = flow_settings.name_frame_rate(files.split)
+    changes = [flow_settings.describe_difference(saved, record, rate)]
+    # where flow is computed, each video with cuts gets a warning of its own
+    if saved.provenance.get("flow_stops_at_cuts") and not _computes_flow(saved, files):
+        if crossed := stored.list_crossed_videos(files):
+            changes.append(f"it crosses the cuts of {few(crossed)}")
+    return ", ".join(filter(None, changes))
+
+
 def _make_records(
     predictor: Predictor, source: Source, files: FileReader, folder: Path, reporter: Reporter
 ) -> dict[str, Record]:
@@ -168,12 +184,12 @@ def _make_records(
     vectors = {}
     if isinstance(files, stored.StoredVectors):
         flow = files.record
-        vectors = {"store of flow vectors": files.fingerprint}
+        vectors = {"store of flow vectors": files.store.fingerprint}
     elif _computes_flow(saved, files) and predictor.flow is not None:
         flow = None
         settings["engine"] = dict(predictor.flow.engine.fingerprint)
-    if saved.stage.data.flow == "vectors":
-        inputs -= {"flow"}
+    if saved.stage.data.needs_vectors:
+        inputs -= set(FLOW_KEYS)
     frames = current.hash_frames(source, split)
     contents = current.fingerprint_videos(source, split, sorted(inputs))
     provenance = {"checkpoint_digest": compute_digests([saved.file])[0]}
@@ -181,8 +197,7 @@ def _make_records(
         provenance["flow"] = flow["fingerprint"]
     if "engine" in settings and predictor.flow is not None:
         flow = predictor.flow.record
-    rate = flow_settings.name_frame_rate(split)
-    if flow and (changes := flow_settings.describe_difference(saved, flow, rate)):
+    if flow and (changes := _describe_flow_changes(saved, files, flow)):
         reporter.warn(
             f"{split.dataset}: its flow was computed with other settings than in training: "
             f"{changes}."
@@ -376,10 +391,20 @@ def _predict_video(
 
 
 def _open_dataset(saved: checkpoint.Checkpoint, source: Source, split: Split) -> FileReader:
-    """Return the reader of a dataset, with stored flow vectors if the network reads those."""
+    """Return the reader of a dataset, with stored flow vectors if the network reads those.
+
+    Raises DataError if there are none, and computing them takes a file of the user.
+    """
     data = saved.stage.data
-    reads_vectors = stored.takes_vectors(data) and not flow_settings.chooses_own_flow(saved)
-    vectors = stored.open_vectors(source, split, data) if reads_vectors else None
+    if not stored.needs_vectors(split, data) or flow_settings.chooses_own_flow(saved):
+        return FileReader(source, split)
+    vectors = stored.open_vectors(source, split, data)
+    if vectors is None and flow_settings.needs_own_file(saved):
+        remedy = fit.propose_vectors(source, split, flow_settings.read_trained_flow(saved))
+        raise DataError(
+            f"{split.dataset}: has no store with flow vectors, and those of the training need your "
+            f"file of the engine or its weights. {remedy}"
+        )
     return vectors or FileReader(source, split)
 
 

@@ -45,9 +45,7 @@ def load_predictors(
             engine = engines.setdefault(repr(sorted(engine.fingerprint.items())), engine)
             engine.say = reporter.say
             predictor.engine = engine
-            assert predictor.flow is not None
-            if changes := flow_settings.describe_difference(saved, predictor.flow.record):
-                reporter.warn(f"{label}: the flow has other settings than in training: {changes}.")
+            predictor.warn_of_other_flow(label)
     return predictors
 
 

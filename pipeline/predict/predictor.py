@@ -95,6 +95,7 @@ class Predictor(FramePredictor):
             stretches=False,
         )
         self.saved = saved
+        self._has_compared_flow = False
         self._engine = engine
         self._engine_options = engine_options
         if engine is not None or engine_options:
@@ -166,6 +167,13 @@ class Predictor(FramePredictor):
         method = getattr(type(self.network), "pretrained_weights", None)
         return dict(method(self.network)) if callable(method) else {}
 
+    def warn_of_other_flow(self, label: str) -> None:
+        """Warn once if the flow is not that of the training; `label` names the network."""
+        if self.flow is not None and not self._has_compared_flow:
+            self._has_compared_flow = True
+            if changes := flow_settings.describe_difference(self.saved, self.flow.record):
+                self.say(f"{label}: the flow has other settings than in training: {changes}.")
+
     def __call__(self, video: video_frames.Video) -> Iterator[Saliency]:
         """Yield the saliency map of each frame: float32 (H, W) in 0..1, at the size of the frame.
 
@@ -174,6 +182,7 @@ class Predictor(FramePredictor):
         Raises DataError for frames that cannot be decoded, and for videos too short for flow.
         """
         check_inputs(self.saved)
+        self.warn_of_other_flow(self.model)
         if isinstance(video, (str, os.PathLike)):
             return self.of_video(video_source.open_video(video_frames.find_single_video(video)))
         return self.of_video(video_source.wrap_frames(video))
@@ -198,7 +207,8 @@ class Predictor(FramePredictor):
 def check_inputs(saved: checkpoint.Checkpoint) -> None:
     """Raise UsageError for a network with other inputs than frames and flow."""
     data = saved.stage.data
-    missing = [key for key in data.inputs if key.removeprefix("ref_") not in ("img", "flow")]
+    available = ("img", *recipe.FLOW_KEYS)
+    missing = [key for key in data.inputs if key.removeprefix("ref_") not in available]
     if missing:
         raise UsageError(
             f"{saved.file}: {saved.model} also needs {missing[0]}, which videos do not have. "

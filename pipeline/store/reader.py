@@ -3,8 +3,9 @@
     store = Store("datasets/DAVIS_train.zarr")    # or .h5, .zip, s3://bucket/DAVIS_train.zarr
     store.read_into([5, 17, 18], "img", batch)    # batch: uint8 (3, H, W, 3)
 
-The arrays are img, gt, flow (int16 u, v), flow_picture (RGB), occlusion, depth and thermal. A store
-that has only flow vectors renders flow_picture from them.
+The arrays are img, gt, flow and flow_backward (int16 u, v), flow_picture (RGB), occlusion, depth
+and thermal. A store that has only flow vectors renders flow_picture from them;
+flow_backward_picture is always rendered.
 
 Missing, truncated or changed data raises an error: the checksum of each frame is verified on first
 read, for a remote store on every read, and a store that was packed anew since it was opened is
@@ -137,7 +138,7 @@ class Store(StoreTables):
     def frame_shape(self, key: str, index: int = 0) -> tuple[tuple[int, ...], str]:
         """Return the shape and dtype of array `key` for a frame."""
         self._get_array(key, 0)
-        kind = schema.KINDS[key]
+        kind = schema.KINDS["flow_picture" if key == schema.BACKWARD_IMAGES else key]
         return kind.shape(self.stored_size(index)), kind.dtype
 
     def read(self, video: int, frame: int, key: str) -> NDArray[Any]:
@@ -387,6 +388,8 @@ class Store(StoreTables):
             remedy = "Re-pack it with flow." if "flow" in key else "Re-pack it."
             if key == "flow" and "flow_picture" in self.arrays:
                 remedy = "Re-pack it with --flow both."
+            elif key == "flow_backward":
+                remedy = "Re-pack its videos with --direction both."
             elif key == "flow_picture" and "flow" in self.arrays:
                 remedy = (
                     "Its vectors are of another engine or gap than the flow images of its dataset, "

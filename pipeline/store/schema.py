@@ -55,6 +55,10 @@ class ArrayKind:
 _ARRAYS = read_toml(Path(__file__).with_name("arrays.toml"))
 KINDS = TypeAdapter(dict[str, ArrayKind]).validate_python(_ARRAYS["pixels"])
 """The pixel arrays, in the order used by stores."""
+VECTOR_ARRAYS = ("flow", "flow_backward")
+"""Those that hold flow vectors."""
+BACKWARD_IMAGES = "flow_backward_picture"
+"""The key that reads `flow_backward` as flow images, which are never stored."""
 TABLES: dict[str, tuple[str, list[str]]] = _ARRAYS["tables"]
 """Type and dimensions of the tables, the arrays that do not hold pixels."""
 
@@ -252,13 +256,15 @@ def table_names(about: Attributes) -> list[str]:
 
 def array_attributes(array: str, attributes: dict[str, Any]) -> dict[str, Any]:
     """Return the attributes of a pixel array, with the CF names that xarray uses for decoding."""
-    if array != "flow":
+    if array not in VECTOR_ARRAYS:
         return {}
+    pairs = {key: attributes[key] for key in ("direction", "last_frame")}
+    if array == "flow_backward":
+        pairs = {"direction": "t -> t-1", "first_frame": "forward"}
     return {
         "scale_factor": 1 / STEPS,
         "add_offset": 0.0,
         "units": "px",
         "relative_to": "stored size",
-        "direction": attributes["direction"],
-        "last_frame": attributes["last_frame"],
+        **pairs,
     }

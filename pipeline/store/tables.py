@@ -125,7 +125,9 @@ class StoreTables:
         return has_flow_images or self.name_source(key) in self.arrays
 
     def name_source(self, key: str) -> str:
-        """Return the array that serves `key`: itself, or `flow` if flow images are rendered."""
+        """Return the array that serves `key`: itself, or the vectors of rendered flow images."""
+        if key == schema.BACKWARD_IMAGES:
+            return "flow_backward"
         return "flow" if key == "flow_picture" and self._renders_flow else key
 
     def has(self, key: str) -> NDArray[np.bool_]:

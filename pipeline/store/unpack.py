@@ -12,7 +12,7 @@ from vsodpipe.io import derived, images
 from vsodpipe.manifest import inheritance
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
-from vsodpipe.store.schema import KINDS
+from vsodpipe.store.schema import KINDS, VECTOR_ARRAYS
 from vsodpipe.store.shards import JPEG_SETTINGS
 
 RECORD = ".store.json"
@@ -88,7 +88,7 @@ def _write_frames(store: Store, video: int, key: str, folder: Path) -> None:
             Path(f"{file}.jpg").write_bytes(store.chunk(start + frame, key) or b"")
             continue
         array = store.read(video, frame, key)
-        if key == "flow":
+        if key in VECTOR_ARRAYS:
             flow = array.transpose(1, 2, 0) / np.float32(STEPS)
             write_flo(Path(f"{file}.flo"), flow.astype(np.float32))
         else:
@@ -99,13 +99,15 @@ def _write_frames(store: Store, video: int, key: str, folder: Path) -> None:
 
 def _write_flow_metadata(store: Store, key: str, folder: Path, is_jpeg: bool) -> None:
     """Write `flow.json` if array `key` is flow and the store knows how it was computed."""
+    vectors = store.attributes["flow_vectors"]["record"]
     records = {
-        "flow": store.attributes["flow_vectors"]["record"],
+        "flow": vectors,
+        "flow_backward": vectors and {**vectors, "direction": "backward"},
         "flow_picture": store.attributes.get("flow"),
     }
     record = records.get(key)
     if record is not None:
-        form = "flo" if key == "flow" else "jpg" if is_jpeg else "png"
+        form = "flo" if key in VECTOR_ARRAYS else "jpg" if is_jpeg else "png"
         settings = {k: v for k, v in record.items() if k != "fingerprint"}
         if key not in store.arrays:
             settings.setdefault("colour", "frame")

@@ -109,6 +109,12 @@ def parse_flow(flow: object) -> tuple[FlowForm, bool]:
     return _FORM_OF_WORD[flow], flow == "both"
 
 
+def check_direction(direction: object) -> None:
+    """Check the argument `direction`."""
+    if not isinstance(direction, str) or direction not in ("forward", "both"):
+        raise UsageError(f"direction: expected 'forward' or 'both', got {direction!r}.")
+
+
 def parse_tuple(as_tuple: object, keys: Sequence[str] | None) -> tuple[str, ...] | None:
     """Return the names in `as_tuple`; those that are read have to be among `keys`, if given."""
     if as_tuple is None:

@@ -11,6 +11,7 @@ import cv2
 import numpy as np
 import torch
 
+from vsodpipe.models.recipe import FLOW_KEYS
 from vsodpipe.stream import kernels
 from vsodpipe.stream.flow_changes import rotate_colours, rotate_vectors
 from vsodpipe.stream.kernels import Image
@@ -77,9 +78,9 @@ def _crop_centre(side: int, cut: int, native_side: int) -> slice:
 
 
 def _augment_image(key: str, image: Image, change: Change, stretch: float, nearest: bool) -> Image:
-    fill = _WHITE if key == "flow" else _BLACK
+    fill = _WHITE if key in FLOW_KEYS else _BLACK
     image = _warp(image, change, stretch, fill, nearest=nearest)
-    if key == "flow" and change.turn_flow:  # colours show native directions at any size
+    if key in FLOW_KEYS and change.turn_flow:  # colours show native directions at any size
         return rotate_colours(image, mirrored=change.flip, angle=change.angle)
     return _adjust_colours(image, change.factors) if key == "img" else image
 

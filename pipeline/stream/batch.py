@@ -10,7 +10,7 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from vsodpipe.models.recipe import Augment, Data
+from vsodpipe.models.recipe import FLOW_KEYS, Augment, Data
 from vsodpipe.stream import transforms
 from vsodpipe.stream.augmentation import augment
 from vsodpipe.stream.buffers import Buffers
@@ -97,7 +97,7 @@ class BatchBuilder:
         self._data = data
         self._augment = augment
         self._record_flips = record_flips
-        self._compose_flow = compose_flow and data.flow == "vectors"
+        self._composed_keys = FLOW_KEYS if compose_flow and data.flow == "vectors" else ()
         self._soft = data.masks == "soft"
         self._is_augmented = transforms.has_augmentation(augment)
         self._zero_keys = [_find_zero_keys(reader, data) for reader in readers]
@@ -225,10 +225,10 @@ class BatchBuilder:
         reader.read_clips(
             [plan.clip for plan in plans], flat, data.flow, soft=self._soft, take=take
         )
-        if self._compose_flow and "flow" in arrays:
-            for plan, flow in zip(plans, arrays["flow"], strict=True):
+        for key in arrays.keys() & self._composed_keys:
+            for plan, flow in zip(plans, arrays[key], strict=True):
                 if plan.step > 1:
-                    reader.compose_flow(plan.clip, plan.step, flow)
+                    reader.compose_flow(plan.clip, plan.step, flow, key)
         if arrays is out and not self._is_augmented:
             return
         for number, plan in enumerate(plans):
@@ -306,7 +306,7 @@ def _find_zero_keys(reader: Reader, data: Data) -> set[str]:
     """Return the inputs that are not read but 0: flow of still images, and missing auxiliaries."""
     return {
         key
-        for key in (*data.aux_inputs, "flow")
+        for key in (*data.aux_inputs, *FLOW_KEYS)
         if is_zero_flow(key, reader, data) or (key in data.aux_inputs and not reader.holds(key))
     }
 

@@ -31,6 +31,8 @@ class Fields(dict[str, Any]):
         remedy = "Choose what to read with VideoDataset(keys=...)."
         if key == "flow":
             remedy = "This data has no flow (compute it with vsodpipe flow), or keys excludes it."
+        if key == "flow_backward":
+            remedy = "Read it with VideoDataset(direction='both')."
         raise MissingKey(f"no {key!r} among {', '.join(self)}. {remedy}")
 
 

@@ -78,6 +78,9 @@ class VideoDataset(Dataset[Any]):
             `gt` if one has it.
         flow: "images" for the colour image, "vectors" for (T, 2, H, W), (u, v) in pixels, or "both"
             for the image, and the vectors as `flow_vectors`. Vectors need a store.
+        direction: "both" adds `flow_backward`, the flow to the previous frame, in the form of
+            `flow`; with flow="both", also `flow_backward_vectors`. It needs a store of
+            `pack --direction both`.
         videos: Names of the videos to use. Hold out whole videos with it: `random_split` would put
             neighbouring frames into both parts.
         transform: A transform of `torchvision.transforms.v2`, or a function, that takes and returns
@@ -121,6 +124,7 @@ class VideoDataset(Dataset[Any]):
         size: tuple[int, int] | int | str | None = None,
         keys: Sequence[str] | None = None,
         flow: Literal["images", "vectors", "both", "picture", "raw"] = "images",
+        direction: Literal["forward", "both"] = "forward",
         videos: Sequence[str] | None = None,
         transform: Transform | None = None,
         dtype: torch.dtype = torch.float32,
@@ -144,6 +148,7 @@ class VideoDataset(Dataset[Any]):
                 size=size,
                 keys=keys,
                 flow=flow,
+                direction=direction,
                 videos=videos,
                 uint8=dtype == torch.uint8,
                 compose_flow=compose_flow,
@@ -152,7 +157,7 @@ class VideoDataset(Dataset[Any]):
             )
         data = spec.stage.data
         if normalize_flow:
-            has_flow_images = "flow" in spec.keys and data.flow == "picture"
+            has_flow_images = data.takes_flow and data.flow == "picture"
             arguments.check_flow_normalisation(transform, has_flow_images)
         self._spec = spec
         self.readers = tuple(spec.readers)
@@ -408,8 +413,9 @@ class VideoDataset(Dataset[Any]):
         # img is read even if it is not asked for
         tensors = {key: batch.pop(key) for key in self.keys}
         batch.pop("img", None)
-        if self._spec.adds_vectors:
-            tensors[selection.VECTORS_KEY] = self._make_batch(visits, size, vectors=True)["flow"]
+        if self._spec.vector_keys:
+            vectors = self._make_batch(visits, size, vectors=True)
+            tensors |= {key: vectors[selection.VECTOR_KEYS[key]] for key in self._spec.vector_keys}
         sizes = batch.pop("size")
         return {
             **tensors,
@@ -428,7 +434,8 @@ class VideoDataset(Dataset[Any]):
             stage = self._spec.stage
             data = replace(stage.data, uint8=uint8)
             if vectors:
-                data = replace(data, inputs=("flow",), labels=False, flow="vectors")
+                inputs = tuple(selection.VECTOR_KEYS[key] for key in self._spec.vector_keys)
+                data = replace(data, inputs=inputs, labels=False, flow="vectors")
             self._builders[uint8, vectors] = BatchBuilder(
                 self._spec.fastest_readers,
                 data,

@@ -18,7 +18,7 @@ from vsodpipe.store.reader import Store
 from vsodpipe.stream import buffers, sources
 from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.stream.ranks import Ranks
-from vsodpipe.stream.readers import Reader, Sample, is_zero_flow
+from vsodpipe.stream.readers import Reader, Sample, is_zero_flow, require_backward_flow
 from vsodpipe.stream.sample_table import Visit
 from vsodpipe.stream.sampler import Sampler
 from vsodpipe.stream.spec import specify_stage
@@ -65,6 +65,10 @@ class Clips(VideoDataset):
         has_lanes: bool = True,
     ) -> None:
         opened = [sources.wrap_store(reader) for reader in readers]
+        if stage.data.takes_backward_flow:
+            for reader in opened:
+                if not is_zero_flow("flow_backward", reader, stage.data):
+                    require_backward_flow(reader)
         vectors = stage.data.flow == "vectors" and "flow" in stage.data.inputs
         if vectors and not all(reader.has_vectors for reader in opened):
             raise UsageError(
@@ -170,7 +174,7 @@ def needs_flow(stage: Stage, split: Split) -> bool:
     Still images may have none, and flow vectors come from a store or are computed on the fly.
     """
     data = stage.data
-    return data.takes_flow and data.flow == "picture" and not is_zero_flow("flow", split, data)
+    return data.takes_flow and not data.needs_vectors and not is_zero_flow("flow", split, data)
 
 
 def loader(clips: Clips, epoch: int, start: int, workers: int) -> Iterator[Sample]:

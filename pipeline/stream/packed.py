@@ -12,13 +12,13 @@ from pathlib import Path
 from vsodpipe.datasets import catalogue, folders
 from vsodpipe.errors import DataError, shell
 from vsodpipe.io.files import shorten_path
-from vsodpipe.manifest.schema import Source
-from vsodpipe.pack import fit
+from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.pack import fit, for_stage
 from vsodpipe.pack.settings import format_size
 from vsodpipe.resolve import names
 from vsodpipe.store import view
-from vsodpipe.store.reader import Store
-from vsodpipe.stream.readers import FileReader, Reader
+from vsodpipe.store.reader import CACHE_BYTES, Store
+from vsodpipe.stream.readers import FileReader, Reader, require_backward_flow
 from vsodpipe.stream.store_reader import StoreReader
 
 log = logging.getLogger(__name__)
@@ -62,6 +62,20 @@ def choose_vectors(reader: Reader) -> Reader:
         _say_once(f"{reader.dataset}: frames and flow vectors come from {name}; {change}.")
     is_whole = len(frames) == len(store) and frames.dataset == store.dataset
     return StoreReader(store if is_whole else frames)
+
+
+def open_both_directions(
+    source: Source, split: Split, cache: Path | None = None, cache_bytes: int = CACHE_BYTES
+) -> Store:
+    """Return the store with the backward flow of a dataset: its root, or the one beside its files.
+
+    `cache` and `cache_bytes` are as in `Store`. Raises DataError if there is none.
+    """
+    root = for_stage.open_root_store(source.of(split), cache, cache_bytes)
+    reader = choose_vectors(FileReader(source, split)) if root is None else StoreReader(root)
+    require_backward_flow(reader)
+    assert isinstance(reader, StoreReader)
+    return reader.store
 
 
 @cache

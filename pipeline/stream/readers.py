@@ -17,8 +17,8 @@ from vsodpipe.datasets import masks
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.manifest import current, mask_reading
-from vsodpipe.manifest.schema import Source, Split, require_flow
-from vsodpipe.models.recipe import Data
+from vsodpipe.manifest.schema import KINDS, Source, Split, require_flow
+from vsodpipe.models.recipe import FLOW_KEYS, Data
 from vsodpipe.pack import fit
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import readers as stats_readers
@@ -42,6 +42,10 @@ class Packing(NamedTuple):
     """The stored sizes, and a compression as JPEG."""
     features: dict[str, Any] | None
     """The provenance of its cached features, if they are in use."""
+    flow_records: dict[str, dict[str, Any] | None]
+    """How its flow was computed, for the forms "picture" and "vectors"."""
+    stops_at_cuts: bool
+    """Whether its flow is known to cross no cut."""
 
 
 class ClipReader(Protocol):
@@ -158,11 +162,11 @@ class Reader(ClipReader, Protocol):
         self.read_clips([(video, frames)], out, flow, soft=soft)
         return to_tensors(out)
 
-    def compose_flow(self, clip: Clip, step: int, flow: NDArray[np.float32]) -> None:
+    def compose_flow(self, clip: Clip, step: int, flow: NDArray[np.float32], key: str) -> None:
         """Turn the `flow` vectors of a clip, (T, 2, H, W), into those over `step` frames.
 
-        If the shot ends earlier, or `step` is not a multiple of the flow's gap, the motion is
-        extrapolated linearly.
+        `key` is one of FLOW_KEYS. If the shot ends earlier, or `step` is not a multiple of the
+        flow's gap, the motion is extrapolated linearly.
         """
         raise DataError(f"{self.dataset}: flow vectors need a store.")
 
@@ -225,7 +229,7 @@ class FileReader(Reader):
     def holds(self, key: str) -> bool:
         if key == "flow":
             return self.split.flow is not None
-        return self.split.has_any(key)
+        return key in KINDS and self.split.has_any(key)
 
     def frames(self, video: int) -> list[str]:
         return self.split.videos[video].list_names()
@@ -293,6 +297,13 @@ class FileReader(Reader):
         return stats_readers.open_reader(self.source, split, frames_only=True)
 
 
+def require_backward_flow(reader: Reader) -> None:
+    """Raise DataError unless a dataset has backward flow."""
+    if not reader.holds("flow_backward"):
+        remedy = fit.propose_backward_flow(*reader.describe_source())
+        raise DataError(f"{reader.dataset}: has no backward flow. {remedy}")
+
+
 def get_weight(split: Split) -> float:
     """Return the weight of a dataset in a mixture; validation and test data have 1."""
     return 1.0 if split.split in ("val", "test") else split.weight or 1.0
@@ -300,14 +311,14 @@ def get_weight(split: Split) -> float:
 
 def is_zero_flow(key: str, reader: ClipReader | Split, data: Data) -> bool:
     """Return whether `key` is flow that the recipe replaces by 0, as for still images."""
-    return key == "flow" and data.without_flow == "zero" and reader.is_still
+    return key in FLOW_KEYS and data.without_flow == "zero" and reader.is_still
 
 
 def describe_array(
     key: str, flow: str, frames: tuple[int, ...]
 ) -> tuple[tuple[int, ...], type[np.uint8] | type[np.float32]]:
     """Return the shape and dtype for `frames`, (..., H, W), of images, masks or flow vectors."""
-    if key == "flow" and flow == "vectors":
+    if key in FLOW_KEYS and flow == "vectors":
         return (*frames[:-2], 2, *frames[-2:]), np.float32
     return (*frames, 1 if key in transforms.MASKS else 3), np.uint8
 

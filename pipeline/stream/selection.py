@@ -4,13 +4,14 @@ from collections.abc import Sequence
 from typing import Literal
 
 from vsodpipe.errors import DataError, UsageError, few, names_of, shell, unknown
-from vsodpipe.stream.readers import Reader
+from vsodpipe.models.recipe import FLOW_KEYS
+from vsodpipe.stream.readers import Reader, require_backward_flow
 
-KEYS = ("img", "flow", "gt", "occlusion", "depth", "thermal")
+KEYS = ("img", *FLOW_KEYS, "gt", "occlusion", "depth", "thermal")
 """The keys of a sample that are read from the data."""
-VECTORS_KEY = "flow_vectors"
-"""The key of the vectors in a sample that has flow in both forms."""
-TENSOR_KEYS = (*KEYS, VECTORS_KEY)
+VECTOR_KEYS = {f"{key}_vectors": key for key in FLOW_KEYS}
+"""In a sample that has flow in both forms, the key of the vectors -> that of their images."""
+TENSOR_KEYS = (*KEYS, *VECTOR_KEYS)
 """The keys that a transform gets."""
 DESCRIBING_KEYS = ("valid", "video", "frame", "size")
 """The keys that every sample has."""
@@ -19,11 +20,12 @@ FlowForm = Literal["picture", "vectors"]
 
 
 def choose_keys(
-    readers: Sequence[Reader], keys: Sequence[str] | None, flow: str
+    readers: Sequence[Reader], keys: Sequence[str] | None, flow: str, with_backward: bool = False
 ) -> tuple[str, ...]:
     """Return the keys of the samples: `keys`, by default everything that all datasets have.
 
-    Labelled and unlabelled datasets mix, so one dataset with `gt` is enough.
+    Labelled and unlabelled datasets mix, so one dataset with `gt` is enough. Backward flow is only
+    read if `keys` name it, or `with_backward`.
     """
     if keys is not None:
         keys = names_of("keys", keys, '("img", "gt")')
@@ -32,6 +34,9 @@ def choose_keys(
     for key in keys or ():
         if key not in KEYS:
             raise unknown("key", key, KEYS)
+    if with_backward or "flow_backward" in (keys or ()):
+        for reader in readers:
+            require_backward_flow(reader)
     keys_by_reader = [{key for key in KEYS if has_key(reader, key)} for reader in readers]
     if any("gt" in available for available in keys_by_reader):
         keys_by_reader = [available | {"gt"} for available in keys_by_reader]
@@ -39,9 +44,10 @@ def choose_keys(
         for key in keys or ():
             if key not in available:
                 raise _missing_key_error(reader.dataset, key, available)
-    common = tuple(
-        keys or (key for key in KEYS if all(key in available for available in keys_by_reader))
-    )
+    shared = set.intersection(*keys_by_reader) - {"flow_backward"}
+    common = tuple(keys or (key for key in KEYS if key in shared))
+    if with_backward and "flow_backward" not in common:
+        common += ("flow_backward",)
     if "flow" in common:
         for reader in readers:
             reader.check_flow(flow)
@@ -50,13 +56,14 @@ def choose_keys(
 
 def list_read_keys(names: Sequence[str]) -> list[str]:
     """Return the keys to read for a tuple of `names`."""
-    keys = ("flow" if name == VECTORS_KEY else name for name in names)
+    keys = (VECTOR_KEYS.get(name, name) for name in names)
     return list(dict.fromkeys(key for key in keys if key in KEYS)) or ["img"]
 
 
-def may_read_flow(keys: Sequence[str] | None) -> bool:
-    """Return whether the argument `keys` allows flow."""
-    return keys is None or "flow" in names_of("keys", keys, '("img", "gt")')
+def may_read_vectors(keys: Sequence[str] | None, flow: str) -> bool:
+    """Return whether the argument `keys` allows what is stored as vectors, with this form."""
+    names = ["flow"] if keys is None else names_of("keys", keys, '("img", "gt")')
+    return "flow_backward" in names or (flow == "vectors" and "flow" in names)
 
 
 def has_key(reader: Reader, key: str) -> bool:

@@ -47,18 +47,22 @@ def open_readers(source: Place | Store | Sequence[Any], split: str | None = None
 
 
 def open_with_keys(
-    source: Place | Store | Sequence[Any], split: str | None, keys: Sequence[str] | None, flow: str
+    source: Place | Store | Sequence[Any],
+    split: str | None,
+    keys: Sequence[str] | None,
+    flow: str,
+    with_backward: bool,
 ) -> tuple[list[Reader], tuple[str, ...]]:
     """Return readers that have `keys`, with flow in the form `flow`, and the keys to read.
 
     Raises the errors of `open_readers`, `selection.choose_keys` and `Reader.check_current`.
     """
     readers = open_readers(source, split)
-    if flow == "vectors" and selection.may_read_flow(keys):
+    if with_backward or selection.may_read_vectors(keys, flow):
         for reader in readers:
             reader.check_current(with_flow=False)
         readers = [packed.choose_vectors(reader) for reader in readers]
-    chosen_keys = selection.choose_keys(readers, keys, flow)
+    chosen_keys = selection.choose_keys(readers, keys, flow, with_backward)
     for reader in readers:
         reader.check_current(with_flow="flow" in chosen_keys)
     return readers, chosen_keys

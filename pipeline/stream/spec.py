@@ -35,8 +35,8 @@ class DatasetSpec:
     frame_step: int | None = None
     """See `SampleTable`."""
     compose_flow: bool = True
-    adds_vectors: bool = False
-    """Whether samples have flow vectors beside their flow images."""
+    vector_keys: tuple[str, ...] = ()
+    """The keys of the flow vectors that samples have beside their flow images."""
     tuple_names: tuple[str, ...] | None = None
     warns_of_unused_videos: bool = True
 
@@ -76,6 +76,8 @@ def specify_recipe(
     recipe = replace(recipe, data=replace(recipe.data, features=False))
     data = recipe.data
     readers = sources.open_readers(source, split)
+    if data.takes_backward_flow:
+        readers = [packed.choose_vectors(reader) for reader in readers]
     for reader in readers:
         needed = [key for key in selection.KEYS if key in data.inputs or key == "img"]
         needed = [key for key in needed if not is_zero_flow(key, reader, data)]
@@ -95,6 +97,7 @@ def specify_arguments(
     size: tuple[int, int] | int | str | None,
     keys: Sequence[str] | None,
     flow: str,
+    direction: str,
     videos: Sequence[str] | None,
     uint8: bool,
     compose_flow: bool | None,
@@ -105,20 +108,22 @@ def specify_arguments(
     arguments.check_clips(frames_per_clip, step_between_clips, frame_step)
     arguments.check_optional_flags(compose_flow=compose_flow)
     arguments.check_flag("weighted", weighted)
+    arguments.check_direction(direction)
     resizing = None if size is None else PackSettings(size=arguments.parse_size(size))
     form, adds_vectors = arguments.parse_flow(flow)
     tuple_names = arguments.parse_tuple(as_tuple, keys)
     if keys is None and tuple_names is not None:
         keys = selection.list_read_keys(tuple_names)
     readers, chosen_keys = sources.open_with_keys(
-        source, split, keys, "vectors" if adds_vectors else form
+        source, split, keys, "vectors" if adds_vectors else form, direction == "both"
     )
-    adds_vectors = adds_vectors and "flow" in chosen_keys
-    if selection.VECTORS_KEY in (tuple_names or ()) and not adds_vectors:
-        raise UsageError(f"as_tuple: {selection.VECTORS_KEY} needs flow='both'. Add that.")
-    if "flow" in chosen_keys and form == "picture" and (frames_per_clip or 1) > 1:
-        arguments.check_flow_images(frame_step, compose_flow)
+    vector_keys = tuple(name for name, key in selection.VECTOR_KEYS.items() if key in chosen_keys)
+    for name in tuple_names or ():
+        if name in selection.VECTOR_KEYS and not (adds_vectors and name in vector_keys):
+            raise UsageError(f"as_tuple: {name} needs flow='both'. Add that.")
     data = _describe_sampling(readers, chosen_keys, frames_per_clip, step_between_clips)
+    if data.takes_flow and form == "picture" and (frames_per_clip or 1) > 1:
+        arguments.check_flow_images(frame_step, compose_flow)
     sizes = None if resizing is None else [_list_sizes(reader, resizing) for reader in readers]
     distinct_sizes = {size for by_video in sizes or () for size in by_video}
     return DatasetSpec(
@@ -132,7 +137,7 @@ def specify_arguments(
         sizes=sizes,
         frame_step=frame_step,
         compose_flow=compose_flow is None or bool(compose_flow),
-        adds_vectors=adds_vectors,
+        vector_keys=vector_keys if adds_vectors else (),
         tuple_names=tuple_names,
     )
 

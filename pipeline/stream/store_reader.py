@@ -14,6 +14,8 @@ from vsodpipe.errors import DataError, RemoteError, UsageError
 from vsodpipe.flows.files import STEPS
 from vsodpipe.io import images
 from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.models.recipe import FLOW_KEYS
+from vsodpipe.pack.sources.settings import has_computed_flow
 from vsodpipe.redaction import redact
 from vsodpipe.resolve import stores
 from vsodpipe.runtime.progress import Reporter
@@ -66,7 +68,9 @@ class StoreReader(Reader):
         compression = str(store.attributes["compression"])
         pixels = f"{sizes} {compression}" if compression in ("jpeg", "small") else sizes
         features = None if store.features is None else dict(store.features.layout.provenance)
-        return Packing(store.url, pixels, features)
+        attributes = store.attributes
+        records = {"picture": attributes["flow"], "vectors": attributes["flow_vectors"]["record"]}
+        return Packing(store.url, pixels, features, records, has_computed_flow(attributes))
 
     def holds(self, key: str) -> bool:
         return self.store.holds(key)
@@ -119,7 +123,7 @@ class StoreReader(Reader):
             elif key == "depth":  # one channel in the store
                 into[name] = take(array.shape[:-1], np.uint8)
             else:
-                into[name] = take(array.shape, np.int16) if name == "flow" else array
+                into[name] = take(array.shape, np.int16) if name in FLOW_KEYS else array
         store.read_arrays(rows, into)
         for key, array in out.items():
             stored = into.get(_name_array(key, flow), array)
@@ -130,12 +134,13 @@ class StoreReader(Reader):
             elif stored.dtype == np.int16:
                 np.multiply(stored, np.float32(1 / STEPS), out=array)
 
-    def compose_flow(self, clip: Clip, step: int, flow: NDArray[np.float32]) -> None:
+    def compose_flow(self, clip: Clip, step: int, flow: NDArray[np.float32], key: str) -> None:
         store = self.store
         video, frames = clip
         record = store.attributes["flow_vectors"]["record"] or {}
         gap = record.get("gap", 1)
-        stride = -gap if record.get("direction") == "backward" else gap
+        is_backward = key == "flow_backward" or record.get("direction") == "backward"
+        stride = -gap if is_backward else gap
         shot = find_shot(store.cuts(video), frames[0], len(store.slice_names(video)))
         for frame, out in zip(frames, flow, strict=True):
             starts = (frame + stride * number for number in range(1, -(-step // gap)))
@@ -143,7 +148,7 @@ class StoreReader(Reader):
             fields = np.empty((1 + len(further), *out.shape), np.float32)
             fields[0] = out
             if further:
-                self.read_clips([(video, further)], {"flow": fields[1:]}, "vectors")
+                self.read_clips([(video, further)], {key: fields[1:]}, "vectors")
             out[...] = compose_vectors(fields) * np.float32(step / (len(fields) * gap))
 
     def read_features(self, clip: Clip) -> NDArray[np.float16]:
@@ -210,4 +215,4 @@ class StoreReader(Reader):
 
 def _name_array(key: str, flow: str) -> str:
     """Return the name of a sample key in a store; `flow` is "picture" or "vectors"."""
-    return "flow_picture" if key == "flow" and flow == "picture" else key
+    return f"{key}_picture" if key in FLOW_KEYS and flow == "picture" else key

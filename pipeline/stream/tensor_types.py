@@ -15,9 +15,10 @@ from torchvision import tv_tensors
 from torchvision.transforms.v2 import functional as F
 
 from vsodpipe.errors import UsageError
+from vsodpipe.models.recipe import FLOW_KEYS
 from vsodpipe.stream import fast_types, flow_changes
 from vsodpipe.stream.flow_tracing import TransformState, current_state, trace_operation, use_state
-from vsodpipe.stream.selection import VECTORS_KEY
+from vsodpipe.stream.selection import VECTOR_KEYS
 from vsodpipe.stream.transforms import is_vectors
 
 
@@ -50,7 +51,8 @@ def get_tensor_types(*, clips: bool) -> dict[str, type[tv_tensors.TVTensor]]:
     image_type = fast_types.Video if clips else fast_types.Image
     sides = dict.fromkeys(("depth", "thermal"), AuxiliaryImage)
     masks = dict.fromkeys(("gt", "occlusion"), fast_types.Mask)
-    return {"img": image_type, "flow": Flow, VECTORS_KEY: Flow, **masks, **sides}
+    flows = dict.fromkeys((*FLOW_KEYS, *VECTOR_KEYS), Flow)
+    return {"img": image_type, **flows, **masks, **sides}
 
 
 def is_mask(value: object) -> bool | None:

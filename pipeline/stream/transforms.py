@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 from PIL import Image
 from torch import Tensor
 
-from vsodpipe.models.recipe import Augment, Data
+from vsodpipe.models.recipe import FLOW_KEYS, Augment, Data
 
 ClipTensors = dict[str, Tensor]
 """img, depth, thermal: uint8 (T, 3, H, W); gt: uint8 (T, 1, H, W), 0 and 1, or 0 to 255 if soft;
@@ -140,7 +140,7 @@ def to_float(clip: ClipTensors, data: Data) -> ClipTensors:
 
 
 def _is_normalised(key: str, data: Data) -> bool:
-    applies = key.endswith("img") or (data.normalise_flow and key.endswith("flow"))
+    applies = key.endswith("img") or (data.normalise_flow and key.endswith(FLOW_KEYS))
     return applies and (any(data.mean) or any(s != 1 for s in data.std))
 
 

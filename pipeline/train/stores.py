@@ -3,19 +3,21 @@
 import math
 from collections.abc import Container
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 from torch import nn
 
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack import fit, for_stage
 from vsodpipe.pack.features.add_features import add_features
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
+from vsodpipe.stream import packed
 from vsodpipe.stream.order import REMOTE_WINDOW
-from vsodpipe.stream.readers import Reader
+from vsodpipe.stream.readers import Reader, is_zero_flow
 from vsodpipe.train.packing import MissingStore, find_obstacle, shorten_url
 from vsodpipe.train.run_folder import Job
 from vsodpipe.train.stage_run import StageRun
@@ -42,6 +44,8 @@ def open_stores(
         return [
             _open_with_features(job, stage, source, split, encoder, reporter) for split in splits
         ]
+    if stage.data.takes_backward_flow:
+        return [_open_both_directions(job, stage, source, split, reporter) for split in splits]
     if stage.data.source == "store" or (source.store and stage.data.source == "auto"):
         required = [_require_store(job, stage, source, split) for split in splits]
         for store in required:
@@ -128,6 +132,20 @@ def _require_store(job: Job, stage: Stage, source: Source, split: Split) -> Stor
             return store
     root = for_stage.open_root_store(source, job.cache, job.cache_bytes)
     return root or fit.choose_store(source, split, job.cache, job.cache_bytes)
+
+
+def _open_both_directions(
+    job: Job, stage: Stage, source: Source, split: Split, reporter: Reporter
+) -> Store:
+    """Return the store of `split` for a network that takes backward flow, which files lack."""
+    if stage.data.source == "files":
+        raise UsageError("recipe key source: backward flow needs --set data.source=store.")
+    if is_zero_flow("flow_backward", split, stage.data):
+        without_flow = replace(stage, data=replace(stage.data, inputs=("img",)))
+        return _find_or_pack(job, without_flow, source, split, reporter)
+    store = packed.open_both_directions(source, split, job.cache, job.cache_bytes)
+    _warn_of_lost_detail(store, stage, reporter)
+    return store
 
 
 def _warn_of_lost_detail(store: Store, stage: Stage, reporter: Reporter) -> None:

@@ -44,7 +44,7 @@ PREVIEWS = 4
 
 def prepare_vectors(job: Job, stage: Stage, splits: Sequence[Split], reporter: Reporter) -> None:
     """Pack the flow vectors that the validation of a stage lacks. Raises DataError without any."""
-    for split in splits if stored.takes_vectors(stage.data) else ():
+    for split in (split for split in splits if stored.needs_vectors(split, stage.data)):
         source = job.source.of(split)
         if stored.open_vectors(source, split, stage.data) is None:
             if has_vector_files(split, source.root):
@@ -54,7 +54,7 @@ def prepare_vectors(job: Job, stage: Stage, splits: Sequence[Split], reporter: R
 
 
 def _open_split(job: Job, stage: Stage, split: Split) -> FileReader:
-    if not stored.takes_vectors(stage.data):
+    if not stored.needs_vectors(split, stage.data):
         return FileReader(job.source, split)
     if (reader := stored.open_vectors(job.source, split, stage.data)) is None:
         raise DataError(

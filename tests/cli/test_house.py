@@ -328,7 +328,7 @@ def test_flag_list() -> None:
         "pack": common
         | {"--masks-as", "--for", "--stage", "--device"}
         | {"--engine", "--weights", "--updates", "--preset", "--precision", "--max-side"}
-        | {"--batch", "--compile", "--memory", "--occlusion"}
+        | {"--batch", "--compile", "--memory", "--direction", "--occlusion"}
         | {"--masks", "--stride", "--fps", "--skip-bad"}
         | {"--tolerance", "--remove", "--flow-error"}
         | {"--format", "--size", "--compression", "--flow", "--out", "--dry-run", "--cluster"},

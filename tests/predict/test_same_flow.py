@@ -1,13 +1,19 @@
 """A network sees the same flow in training, validation, `test` and `predict`, or gets a warning."""
 
 import json
+import shutil
 from pathlib import Path
 
 import numpy as np
 import pytest
 
+import vsodpipe as vp
 from helpers.videos import render_shot, write_file, write_masks
 from vsodpipe import models
+from vsodpipe.predict.inference import video_pass
+from vsodpipe.predict.inference.frame_pass import NetworkTask
+from vsodpipe.predict.inputs.video_source import wrap_frames
+from vsodpipe.runtime.progress import Reporter
 
 ENGINE = """
 import numpy as np
@@ -35,11 +41,11 @@ SLOW = pytest.mark.slow
 
 
 def take_flow(is_training):
-    """Return the least and the largest flow that the network has seen since the last call."""
+    """Return the least, median and largest flow that the network has seen since the last call."""
     file = Path(f"training-{is_training}.txt")
     values = np.loadtxt(file)
     file.unlink()
-    return [values.min(), values.max()]
+    return np.quantile(values, (0, 0.5, 1), method="higher").tolist()
 
 
 @pytest.fixture
@@ -53,6 +59,8 @@ def run(vsodpipe, monkeypatch, tmp_path):
         write_masks(f"masks/v{number}", range(6))
 
     def run(command, code=0):
+        if command == ZIP:
+            return shutil.make_archive("s", "zip", "s.zarr")
         ended, _, err = vsodpipe(*command.split())
         assert ended == code, err
         return err
@@ -64,32 +72,62 @@ TRAIN = "train net.py --run run --set epochs=1 --set batch=1 --set data.size=[32
 PACK = "pack clips --masks masks --engine exact.py --size 32 --out s.zarr"
 IMPORT = "import --own s clips --masks masks"
 FLOW = "flow s --engine exact.py --format jpg --format vectors"
+VECTORS = "flow s --engine exact.py --format vectors --gap 2"
+ZIP = "zip s.zarr to s.zip"
+PREDICT = "predict clips/v0.mp4 --checkpoint run --network net.py --engine exact.py"
+TEST = "test net.py --checkpoint run --dataset s --manifest"
 
 
 @pytest.mark.parametrize("form", ["vectors", pytest.param("picture", marks=SLOW)])
 @pytest.mark.parametrize(
-    "commands",
+    "commands, data",
     [
-        [PACK],
-        pytest.param([f"{PACK} --compression video"], marks=SLOW),
-        pytest.param([f"{PACK} --stride 2"], marks=SLOW),
-        pytest.param([f"{PACK} --fps 12"], marks=SLOW),
-        pytest.param([IMPORT, f"{FLOW} --gap 2"], marks=SLOW),
-        pytest.param([IMPORT, f"{FLOW} --tail repeat"], marks=SLOW),
+        ([PACK], "s.zarr"),
+        pytest.param([f"{PACK} --compression video"], "s.zarr", marks=SLOW),
+        pytest.param([f"{PACK} --compression jpeg"], "s.zarr", marks=SLOW),
+        pytest.param([f"{PACK} --max-side 32"], "s.zarr", marks=SLOW),
+        pytest.param([f"{PACK} --stride 2"], "s.zarr", marks=SLOW),
+        pytest.param([f"{PACK} --fps 12"], "s.zarr", marks=SLOW),
+        pytest.param([PACK, "pack s.zarr --format hdf5 --out s.h5"], "s.h5", marks=SLOW),
+        pytest.param([PACK, ZIP], "s.zip", marks=SLOW),
+        pytest.param([IMPORT, f"{FLOW} --gap 2"], "s", marks=SLOW),
+        pytest.param([IMPORT, f"{FLOW} --tail repeat"], "s", marks=SLOW),
+        pytest.param([IMPORT, FLOW, "pack s --format hdf5 --flow both --size 32"], "s", marks=SLOW),
     ],
 )
-def test_every_step_has_the_flow_of_the_training(run, commands, form):
+def test_every_step_has_the_flow_of_the_training(run, commands, data, form):
+    check_every_step(run, commands, data, form)
+
+
+@SLOW
+@pytest.mark.parametrize("images", [[], ["flow s --engine dis"]])
+def test_a_run_records_the_vectors_that_it_reads(run, images):
+    check_every_step(run, [IMPORT, *images, VECTORS], "s", "vectors")
+
+
+@SLOW
+@pytest.mark.parametrize("form", ["vectors", "picture"])
+@pytest.mark.parametrize(
+    "commands, data",
+    [
+        ([f"{PACK} --direction both"], "s.zarr"),
+        ([IMPORT, "pack s --engine exact.py --for net.py"], "s"),
+    ],
+)
+def test_every_step_has_the_backward_flow_of_the_training(run, commands, data, form):
+    Path("net.py").write_text(NETWORK.replace("flow", "flow_backward"))
+    check_every_step(run, commands, data, form)
+
+
+def check_every_step(run, commands, data, form):
     for command in commands:
         run(command)
-    data = "s" if IMPORT in commands else "s.zarr"
     run(f"{TRAIN} {data} --set data.flow={form} --set validate.split=train")
     expected = pytest.approx(take_flow(True), abs=0.07)
     assert take_flow(False) == expected
-    err = run(f"test net.py --checkpoint run --manifest {data} --dataset s")
+    err = run(f"{TEST} {data}")
     assert take_flow(False) == expected and "other settings" not in err
-    err = run(
-        "predict clips/v0.mp4 --checkpoint run --network net.py --engine exact.py --no-overlay"
-    )
+    err = run(f"{PREDICT} --no-overlay {'--max-side 32' * ('--max-side' in commands[0])}")
     if rate := json.loads(Path("run/run.json").read_text())["frame_rates"]["s"]:
         assert rate in commands[0] and f'frames "all" instead of "{rate}"' in err
     else:
@@ -116,3 +154,45 @@ def test_a_network_that_computes_its_flow_is_tested_on_a_store(run):
     run(PACK)
     run("test motion --checkpoint motion --manifest s.zarr --out maps")
     assert len(list(Path("maps").rglob("*.png"))) == 12
+
+
+@SLOW
+def test_flow_that_crosses_cuts_gets_one_warning(run):
+    write_file("clips/v0.mp4", [*render_shot(0, 4), *render_shot(3, 4)])
+    for command in (PACK, IMPORT, FLOW, f"{TRAIN} s.zarr"):
+        run(command)
+    assert "crosses" not in run(f"{TEST} s.zarr")
+    assert run(f"{TEST} s --out maps").count("it crosses the cuts of v0") == 1
+    assert run(f"{PREDICT} --no-overlay").count("The flow crosses them") == 1
+
+
+@SLOW
+def test_other_flow_in_python_and_missing_vectors_in_test(run, capsys):
+    for command in (PACK, IMPORT, f"{TRAIN} s.zarr --set data.flow=vectors"):
+        run(command)
+    for engine, warnings in (("exact.py", 0), ("dis", 1)):
+        predictor = vp.Predictor("run", network="net.py", engine=engine)
+        for _ in range(2):
+            list(predictor("clips/v0.mp4"))
+        assert capsys.readouterr().err.count("other settings than in training") == warnings
+    advice = run(f"{TEST} s", code=2).rpartition("run: ")[2]
+    for command in advice.replace("FILE.py", "exact.py").split("&&"):
+        run(command.replace("vsodpipe", "", 1))
+    assert "other settings" not in run(f"{TEST} s")
+
+
+@SLOW
+def test_backward_flow_is_required_and_survives_an_interruption(run):
+    Path("net.py").write_text(NETWORK.replace("flow", "flow_backward"))
+    train = f"{TRAIN} s.zarr --set data.flow=vectors"
+    run(PACK)
+    assert "vsodpipe pack VIDEOS --force --direction both --out s.zarr" in run(train, code=2)
+    for command in (f"{PACK} --direction both --force", train, IMPORT, PREDICT):
+        run(command)
+    assert "--direction both" in run(f"{TEST} s", code=2)
+    take_flow(False)
+    predictor = vp.Predictor("run", network="net.py", engine="exact.py")
+    tasks = [NetworkTask(predictor, predictor.flow)]
+    source = wrap_frames(render_shot(0, 8))
+    assert len(list(video_pass.predict_video(source, tasks, Reporter(), finished=5))) < 8
+    assert take_flow(False) == pytest.approx([-1, -1, -1])

@@ -412,9 +412,9 @@ def test_pictures_are_those_of_the_flow_command(
             pictures = live.VideoFlow(clip_source, live.LiveFlow(engine, look), quiet)
             assert (pictures._folder is not None) == is_stored
             found = list(pictures.stream(frame.img for frame in clip_source.frames()))
-            np.testing.assert_array_equal(np.stack(found), np.stack(expected))
+            np.testing.assert_array_equal([one["flow"] for one in found], np.stack(expected))
             single = pictures.read_by_number(range(6))
-            np.testing.assert_array_equal([single[i][1] for i in range(6)], expected)
+            np.testing.assert_array_equal([single[i][1]["flow"] for i in range(6)], expected)
             remove(folder)
 
 

@@ -1,12 +1,13 @@
 """Comparing what a command has written with the model."""
 
 from dataclasses import replace
+from itertools import pairwise
 
 import cv2
 import numpy as np
 
 from sequences import footage
-from sequences.model import Dataset, Video, list_frames, require
+from sequences.model import CUT_FRAME, Dataset, Video, list_frames, require
 from sequences.shell import Result
 from vsodpipe.manifest.schema import Split
 from vsodpipe.store.reader import Store
@@ -50,6 +51,9 @@ def compare_store(store: Store, expected: Dataset, result: Result) -> Dataset:
     has_vectors = "flow" in store.arrays
     is_kept = has_vectors or not expected.has_vectors
     require(is_kept or result.names("vectors", "gets no flow"), "vectors lost", store.url)
+    has_backward = "flow_backward" in store.arrays
+    is_wanted = expected.has_backward_flow and has_vectors  # a copy of only the images has none
+    require(has_backward == is_wanted, "backward flow differs", f"{store.url}: {store.arrays}")
     preset = store.attributes["flow"]["engine"]["preset"] if store.holds("flow") else None
     require(preset or not expected.preset, "flow lost", store.url)
     is_kept = preset == expected.preset
@@ -61,13 +65,33 @@ def compare_store(store: Store, expected: Dataset, result: Result) -> Dataset:
         cuts = {frames[position] for position in store.cuts(number)}
         require(cuts >= video.cuts, "cuts lost", f"{store.url}: {name} has {cuts}")
         _compare_pixels(store, number, video)
-    return replace(expected, videos=videos, preset=preset, has_vectors=has_vectors)
+        if has_backward:
+            _compare_backward_flow(store, number, video)
+    return replace(
+        expected,
+        videos=videos,
+        preset=preset,
+        has_vectors=has_vectors,
+        has_backward_flow=has_backward,
+    )
 
 
 def _match_videos(store: Store, expected: Dataset) -> dict[str, Video]:
     detail = f"{store.url} has {store.videos}, not {list(expected.videos)}"
     require(sorted(store.videos) == sorted(expected.videos), "videos differ", detail)
     return {name: expected.videos[name] for name in store.videos}
+
+
+def _compare_backward_flow(store: Store, number: int, video: Video) -> None:
+    """The square moves right, so its backward flow leads left, except where a shot begins."""
+    for position, (before, frame) in enumerate(pairwise(video.frames), 1):
+        is_cut = position in store.cuts(number) or (video.has_cut and frame == CUT_FRAME)
+        if is_cut or frame - before > 1:  # DIS may lose it over a longer way
+            continue
+        u = store.read(number, position, "flow_backward")[0]
+        motion = u[store.read(number, position, "gt") > 0].mean()
+        place = f"{store.url}: {store.videos[number]}, frame {position}"
+        require(motion < 0, "other backward flow", place)
 
 
 def _compare_pixels(store: Store, number: int, video: Video) -> None:

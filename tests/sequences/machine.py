@@ -56,9 +56,9 @@ STORE_OPTIONS = st.tuples(
     st.sampled_from([(), (), (), ("--flow", "both"), ("--flow", "images")]),
     choose_flag("--force"),
 ).map(lambda options: sum(options, ()))
-DECODE_OPTIONS = st.tuples(st.just(()) | ENGINE, choose_option("--stride", 2)).map(
-    lambda options: sum(options, ())
-)
+DECODE_OPTIONS = st.tuples(
+    st.just(()) | ENGINE, choose_option("--stride", 2), choose_option("--direction", "both")
+).map(lambda options: sum(options, ()))
 SELECTION = st.one_of(
     st.sampled_from(list(WHERE)).map(lambda expression: ("--where", expression)),
     st.sampled_from([("--sample", 1), ("--sample", 2)]),

@@ -76,6 +76,7 @@ class Dataset:
     preset: str | None = None
     """That of its DIS flow; None without flow."""
     has_vectors: bool = False
+    has_backward_flow: bool = False
     size: tuple[int, int] = NATIVE
     compression: str | None = None
     stride: int = 1

@@ -295,8 +295,11 @@ class Player:
         is_listed = source.store or options["name"].startswith("manifests/")
         stride = options["stride"] or (stored.stride if stored and not is_listed else 1)
         has_vectors = (stored or source).has_vectors
+        origin = stored if stored and not is_listed else source
+        has_backward_flow = options["direction"] == "both" or origin.has_backward_flow
         return replace(
             source,
+            has_backward_flow=has_backward_flow,
             videos={name: video.take_every(stride) for name, video in source.videos.items()},
             preset=preset,
             has_vectors=options["flow"] != "images" if options["flow"] else has_vectors,
@@ -316,7 +319,7 @@ class Player:
         (source,) = self._resolve(options["url"])
         changes = {"store": "", "compression": None, "stride": 1, "has_vectors": False}
         self.model.folders[folder] = replace(
-            source, name=Path(folder).name, folder=folder, **changes
+            source, name=Path(folder).name, folder=folder, has_backward_flow=False, **changes
         )
         (split,) = open_source(Path(folder).name, data=Path(folder).parent).manifest.datasets
         compare.compare_split(split, self.model.folders[folder])

@@ -25,3 +25,16 @@ def test_masks_follow_the_content_through_new_names(is_kept):
         assert not any("error:" in line for line in user.player.log)
     finally:
         user.stack.close()
+
+
+@pytest.mark.slow
+def test_backward_flow_outlasts_updates():
+    user = Commands()
+    try:
+        user.pack_clips(("--engine", "dis", "--direction", "both"), ("--size", "native"))
+        user.reuse_name(choice=0, is_kept=True)
+        user.pack_clips((), ())
+        user.pack_clips((), ("--compression", "jpeg", "--force"))
+        assert user.model.stores["datasets/clips.zarr"].has_backward_flow
+    finally:
+        user.stack.close()

@@ -92,7 +92,7 @@ def _plan_dataset(context: PlanContext) -> list[PackPlan]:
     options = context.options
     suffix = ".h5" if options.container == "hdf5" else ".zarr"
     place = inspect_place(options.out or f"{context.root}/{options.name}{suffix}")
-    if options.needs_decoding or _stays_decoded(context, place):
+    if options.needs_decoding or context.needs_backward_flow or _stays_decoded(context, place):
         return [plan_decoding(context)]
     if options.engine is None and not options.needs_engine:
         return plan_listed(context)

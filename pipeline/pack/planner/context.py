@@ -35,6 +35,11 @@ class PlanContext:
         self.given = plan.list_given(options)
         """The settings among the options."""
 
+    @property
+    def needs_backward_flow(self) -> bool:
+        """Whether the network of `--for` takes backward flow, which only decoding gives."""
+        return self.stage is not None and self.stage.data.takes_backward_flow
+
     def find_named_store(self) -> Store | None:
         """Open the store that is named; None for anything else."""
         name = self.options.name

@@ -20,6 +20,7 @@ from vsodpipe.pack.planner.engine import attach_engine, choose_engine, warn_of_e
 from vsodpipe.pack.planner.inherit import (
     DECODE_KEYS,
     check_settings,
+    choose_direction,
     choose_settings,
     serves_stage,
 )
@@ -56,6 +57,7 @@ def plan_decoding(context: PlanContext) -> PackPlan:
     # the engine computes the vectors anyway
     defaults = plan.list_stored(PackSettings(flow="both" if has_engine else "picture"))
     settings = choose_settings(context, place, defaults, {}, inherited, lambda: has_engine)
+    settings = choose_direction(context, settings)
     chosen = DecodeSettings(**plan.list_values(settings), engine={} if has_engine else None)
     check_settings(context, chosen)
     dataset = options.name if is_dataset else naming.clean_name(PurePosixPath(usual).stem)
@@ -180,8 +182,8 @@ def _check_decoding(context: PlanContext) -> None:
     if options.container != "zarr" or (options.out or "").endswith(hdf5_format.SUFFIXES):
         if options.is_dataset and options.container == "hdf5":
             raise UsageError(
-                "--masks, --stride, --fps and --occlusion are for zarr stores. Remove --format "
-                "hdf5; the finished store can be packed again as HDF5."
+                "--masks, --stride, --fps, --direction and --occlusion are for zarr stores. "
+                "Remove --format hdf5; the finished store can be packed again as HDF5."
             )
         raise UsageError("videos are packed into zarr stores only. Use --out NAME.zarr.")
     if options.stride is not None and options.fps is not None:

@@ -38,7 +38,7 @@ def choose_engine(
         ), "as the flow files"
     if options.weights is not None:  # a file selects its network
         return replace(options, engine=DEFAULT_ENGINE), "by --weights"
-    if options.needs_engine:
+    if options.needs_engine or context.needs_backward_flow:
         raise UsageError(f"these options are about flow. {_ADD_ENGINE}")
     if options.is_dataset and context.flow_files.exists:
         raise UsageError(

@@ -15,7 +15,7 @@ from vsodpipe.pack.sources.settings import DecodeSettings, parse_settings
 from vsodpipe.store import schema
 from vsodpipe.store.reader import Store
 
-DECODE_KEYS = ("occlusion", "stride", "fps")
+DECODE_KEYS = ("occlusion", "direction", "stride", "fps")
 """The settings that only decoded videos have, besides their engine."""
 
 
@@ -77,10 +77,30 @@ def choose_settings(
     return settings
 
 
+def choose_direction(context: PlanContext, settings: Mapping[str, Setting]) -> dict[str, Setting]:
+    """Return the `settings` of decoded videos with all that backward flow needs, if they get it.
+
+    Raises UsageError if the user has ruled out its vectors.
+    """
+    chosen = dict(settings)
+    if context.needs_backward_flow and "direction" not in context.given:
+        chosen["direction"] = Setting("both", plan.RECIPE)
+    if plan.list_values(chosen).get("direction") and chosen["flow"].value == "picture":
+        if "flow" in context.given:
+            raise UsageError(
+                "--flow images: both directions are stored as vectors. Use --flow both, or "
+                "--direction forward."
+            )
+        chosen["flow"] = Setting("both", "with --direction both")
+    return chosen
+
+
 def serves_stage(context: PlanContext, stored: PackSettings) -> bool:
     """Return whether a store with these settings has what the stage of `--for` reads."""
     assert context.stage is not None
     wanted = for_stage.choose_options(context.stage.data)
+    if context.needs_backward_flow and isinstance(stored, DecodeSettings):
+        return stored.size == wanted.size and stored.direction is not None
     # flow images can be rendered from vectors
     return stored.size == wanted.size and (wanted.flow == "picture" or stored.flow != "picture")
 

@@ -73,8 +73,9 @@ class CopiedSource(FileSource):
                 f"{store.url}: has no flow vectors to copy. Pack its videos or its dataset with "
                 "--engine, or use --flow images."
             )
-        unwanted = {"picture": "flow", "raw": "flow_picture"}.get(self.settings.flow)
-        return [a for a in schema.KINDS if a != unwanted and store.name_source(a) in store.arrays]
+        unwanted = {"picture": schema.VECTOR_ARRAYS, "raw": ("flow_picture",), "both": ()}
+        wanted = (array for array in schema.KINDS if array not in unwanted[self.settings.flow])
+        return [array for array in wanted if store.name_source(array) in store.arrays]
 
     @cached_property
     def videos(self) -> list[FileVideo]:
@@ -124,7 +125,7 @@ class CopiedSource(FileSource):
             if is_same_size
             and array in store.arrays
             and store.codec(array) == self.settings.choose_codec(array)
-            and (array != "flow" or self._keeps_vectors)
+            and (array not in schema.VECTOR_ARRAYS or self._keeps_vectors)
         )
         indices = tuple(self._indices[video.name][start:stop].tolist())
         return [CopiedRows(store.url, store.fingerprint, indices, tuple(arrays), unchanged)]
@@ -189,7 +190,7 @@ class CopiedRows(RowReader):
         shape, dtype = store.frame_shape(array, index)
         pixels = np.empty((1, *shape), dtype)
         store.read_into([index], array, pixels)
-        if array != "flow":
+        if array not in schema.VECTOR_ARRAYS:
             return resize_frame(pixels[0], size, is_mask=array in ("gt", "occlusion"))
         flow = np.stack(pixels[0], axis=-1) / np.float32(STEPS)
         return scale_flow(resize_frame(flow.astype(np.float32), size), store.stored_size(index))

@@ -9,8 +9,9 @@ from itertools import islice
 import numpy as np
 
 from vsodpipe.errors import DataError
-from vsodpipe.flows import Image
+from vsodpipe.flows import Flow, Image
 from vsodpipe.flows.colour import flow_to_picture
+from vsodpipe.flows.engines.resized import upscale_flow
 from vsodpipe.flows.occlusion import find_occlusion
 from vsodpipe.flows.pairs import FrameFlow, compute_shot_flows
 from vsodpipe.io import images, video_index
@@ -27,7 +28,7 @@ class ShotPart:
 
     count: int
     has_previous: bool
-    """Whether the frame before them is decoded too: a lone last frame has its flow back to it."""
+    """Whether the frame before them is decoded too, for the flow that leads back to it."""
     has_next: bool
     """Whether the frame after them is decoded too; if not, the shot ends with them."""
 
@@ -70,21 +71,36 @@ class DecodedRows(RowReader):
                 has_previous=part.has_previous,
                 has_next=part.has_next,
                 with_reverse="occlusion" in self.arrays,
+                with_backward="flow_backward" in self.arrays,
             )
             yield from (partial(self._make_row, image, flow, size) for image, flow in flows)
 
     def _make_row(self, image: Image, motion: FrameFlow | None, size: Size) -> Row:
         row = {"img": Cell(resize_frame(image, size))} if "img" in self.arrays else {}
-        if motion is not None:
-            resized = resize_frame(motion.flow, size)
-            if "flow" in self.arrays:
-                row["flow"] = Cell(scale_flow(resized, image.shape[:2]))
-            if "flow_picture" in self.arrays:  # before scaling, which would change directions
-                row["flow_picture"] = Cell(flow_to_picture(resized))
-            if motion.reverse is not None:
-                occluded = find_occlusion(motion.flow, motion.reverse).view(np.uint8)
-                row["occlusion"] = Cell(resize_frame(occluded, size, is_mask=True))
+        if motion is None:
+            return row
+        native = image.shape[:2]
+        flow = _restore_size(motion.flow, native, size)
+        computed = flow.shape[:2]
+        resized = resize_frame(flow, size)
+        if "flow" in self.arrays:
+            row["flow"] = Cell(scale_flow(resized, computed))
+        if "flow_picture" in self.arrays:  # before scaling, which would change directions
+            row["flow_picture"] = Cell(flow_to_picture(resized))
+        if motion.backward is not None:
+            backward = _restore_size(motion.backward, native, size)
+            row["flow_backward"] = Cell(scale_flow(resize_frame(backward, size), computed))
+        if "occlusion" in self.arrays and motion.reverse is not None:
+            reverse = _restore_size(motion.reverse, native, size)
+            occluded = find_occlusion(flow, reverse, max(computed) / max(native))
+            row["occlusion"] = Cell(resize_frame(occluded.view(np.uint8), size, is_mask=True))
         return row
+
+
+def _restore_size(flow: Flow, native: Size, stored: Size) -> Flow:
+    """Return flow that was computed small at its `native` size, unless it is `stored` smaller."""
+    is_shrunk = stored[0] < native[0] or stored[1] < native[1]
+    return flow if is_shrunk else upscale_flow(flow, native)
 
 
 def plan_decoding(
@@ -94,7 +110,7 @@ def plan_decoding(
     frames = video.frames
     parts: tuple[ShotPart, ...] = (ShotPart(stop - start, False, False),)
     if set(arrays) != {"img"}:
-        parts = _split_at_cuts(frames, start, stop)
+        parts = _split_at_cuts(frames, start, stop, "flow_backward" in arrays)
     to_decode = _list_frames(frames)[start - parts[0].has_previous : stop + parts[-1].has_next]
     earlier_points = 0
     if frames.seek_points:
@@ -107,15 +123,18 @@ def plan_decoding(
     )
 
 
-def _split_at_cuts(frames: Frames, start: int, stop: int) -> tuple[ShotPart, ...]:
+def _split_at_cuts(
+    frames: Frames, start: int, stop: int, with_backward: bool
+) -> tuple[ShotPart, ...]:
     """Return a part for each shot among these frames, so that no flow crosses a shot boundary."""
     edges = (0, *frames.cuts, frames.count)
     parts = []
     for shot in range(bisect_right(edges, start) - 1, bisect_left(edges, stop)):
         first = max(edges[shot], start)
         end = min(edges[shot + 1], stop)
-        is_lone_last = edges[shot] < first == edges[shot + 1] - 1
-        parts.append(ShotPart(end - first, is_lone_last, has_next=end < edges[shot + 1]))
+        is_lone_last = first == edges[shot + 1] - 1
+        has_previous = first > edges[shot] and (with_backward or is_lone_last)
+        parts.append(ShotPart(end - first, has_previous, has_next=end < edges[shot + 1]))
     return tuple(parts)
 
 

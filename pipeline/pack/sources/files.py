@@ -44,6 +44,7 @@ INPUT_KEYS = {
     "depth": "depth",
     "thermal": "thermal",
     "flow": "flow (u, v)",
+    "flow_backward": "backward flow",
     "occlusion": "occlusion",
 }
 """Array -> what the record of a store calls its files, after the name of their video."""

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, Literal
 
 from pydantic import TypeAdapter, ValidationError
 
@@ -24,6 +24,8 @@ class DecodeSettings(PackSettings):
     engine: Mapping[str, Any] | None = None
     """Fingerprint of the flow engine; None for a store without flow."""
     occlusion: bool = False
+    direction: Literal["both"] | None = None
+    """None for forward flow alone."""
     stride: int | None = None
     fps: float | None = None
 
@@ -34,7 +36,9 @@ class DecodeSettings(PackSettings):
             return ("img",)
         vectors = ("flow",) if self.flow != "picture" else ()
         images = ("flow_picture",) if self.flow != "raw" else ()
-        return ("img", *vectors, *images, *(("occlusion",) if self.occlusion else ()))
+        backward = ("flow_backward",) if self.direction else ()
+        occlusion = ("occlusion",) if self.occlusion else ()
+        return ("img", *vectors, *backward, *images, *occlusion)
 
     @property
     def has_vectors(self) -> bool:
@@ -44,7 +48,7 @@ class DecodeSettings(PackSettings):
     def as_record(self) -> dict[str, Any]:
         """Return the settings as the store's metadata has them."""
         own = {key: getattr(self, key) for key in ("engine", "occlusion", "stride", "fps")}
-        return super().as_record() | own
+        return super().as_record() | own | ({"direction": self.direction} if self.direction else {})
 
     def limit_shard(self, frames: int) -> int:
         """Return the frames per shard, if this many would fit."""

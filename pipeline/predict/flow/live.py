@@ -19,7 +19,7 @@ from vsodpipe.flows import pairs as flow_pairs
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows import video as flow_video
 from vsodpipe.flows.colour import flow_to_picture, longest_motion
-from vsodpipe.flows.engines.resized import Resized
+from vsodpipe.flows.engines.resized import bypass_upscaling
 from vsodpipe.flows.formats import JPEG_QUALITY
 from vsodpipe.io import images as io_images
 from vsodpipe.io.memory import Image
@@ -37,6 +37,9 @@ MIN_PROBED_FRAMES = 8
 """Shorter videos keep their gap."""
 PROBE_PAIRS = 5
 """Pairs of frames whose flow tells whether the motion is slow."""
+
+FlowInputs = dict[str, Image | Flow]
+"""The `flow` of a frame, and its `flow_backward` if the network takes that."""
 
 
 @dataclass(frozen=True)
@@ -98,8 +101,11 @@ class VideoFlow:
         self._engine = flow.engine
         self._options = flow.options
         self._folder: Path | None = None
+        self._has_backward = flow.options.direction == "both"
+        self.lead_in = flow.options.gap if self._has_backward else 0
+        """How many of the frames before it the flow of a frame needs."""
         video = source.video
-        if flow.options.is_flow_image and (video.file or video.frames):
+        if flow.options.is_flow_image and not self._has_backward and (video.file or video.frames):
             output = flow.describe_output(video)
             record = flow_record.read_metadata(output.folder, output.shared_as)
             if record is not None and record["fingerprint"] == output.record["fingerprint"]:
@@ -112,17 +118,17 @@ class VideoFlow:
                 reporter.task(f"measure {video.name}", source.length, "frame") as counter,
                 read_ahead(source.frames(), PREFETCH_FRAMES) as frames,
             ):
-                for vectors in self._compute_vectors(frame.img for frame in frames):
-                    self._max_motion = max(self._max_motion, longest_motion(vectors))
+                for motion in self._compute_vectors(frame.img for frame in frames):
+                    self._max_motion = max(self._max_motion, longest_motion(motion.flow))
                     counter.advance()
 
-    def stream(self, images: Iterable[Image], start: int = 0) -> Iterator[Image | Flow]:
+    def stream(self, images: Iterable[Image], start: int = 0) -> Iterator[FlowInputs]:
         """Yield the flow of the frames from number `start` on; `images` are read as needed."""
         if self._folder is None:
-            return map(self._to_network_input, self._compute_vectors(images))
+            return map(self._make_inputs, self._compute_vectors(images))
         return (self._read_stored(number, image) for number, image in enumerate(images, start))
 
-    def read_by_number(self, numbers: Collection[int]) -> dict[int, tuple[Image, Image | Flow]]:
+    def read_by_number(self, numbers: Collection[int]) -> dict[int, tuple[Image, FlowInputs]]:
         """Return some frames of a video of known length, each with its flow."""
         count = self._source.length
         gap = self._options.gap
@@ -134,26 +140,33 @@ class VideoFlow:
             n: range(n, n + gap + 1) if n + gap < count else range(max(0, count - 2 * gap), count)
             for n in numbers
         }
+        parts = {n: range(max(0, p.start - self.lead_in), p.stop) for n, p in parts.items()}
         images = self._source.read_by_number({number for part in parts.values() for number in part})
         pairs = {}
         for number, part in parts.items():
             flows = self._compute_vectors(images[n] for n in part)
-            (vectors,) = islice(flows, number - part.start, number - part.start + 1)
-            pairs[number] = images[number], self._to_network_input(vectors)
+            (motion,) = islice(flows, number - part.start, number - part.start + 1)
+            pairs[number] = images[number], self._make_inputs(motion)
         return pairs
 
-    def _compute_vectors(self, images: Iterable[Image]) -> Iterator[Flow]:
+    def _compute_vectors(self, images: Iterable[Image]) -> Iterator[flow_pairs.FrameFlow]:
         options = self._options
         engine = self._engine
         check = partial(flow_video.check_length, self._source.video, options=options)
-        if isinstance(engine, Resized) and not options.is_flow_image:
+        if not options.is_flow_image:
             # a network resizes vectors anyway, so leave them as small as they are computed
-            images = engine.downscale_frames(images)
-            engine = engine.engine
+            engine, images = bypass_upscaling(engine, images)
+        gap = options.gap
         flows = flow_pairs.compute_frame_flows(
-            engine, images, ("forward",), options.gap, options.tail, check
+            engine, images, ("forward",), gap, options.tail, check, with_reverse=self._has_backward
         )
-        return (result.flow for result in flows)
+        return flow_pairs.add_backward_flow(flows, gap) if self._has_backward else flows
+
+    def _make_inputs(self, motion: flow_pairs.FrameFlow) -> FlowInputs:
+        inputs = {"flow": self._to_network_input(motion.flow)}
+        if motion.backward is not None:
+            inputs["flow_backward"] = self._to_network_input(motion.backward)
+        return inputs
 
     def _to_network_input(self, vectors: Flow) -> Image | Flow:
         """Return the form that the network takes.
@@ -170,13 +183,13 @@ class VideoFlow:
             return flow_image
         return io_images.decode_image("flow", io_images.encode_jpeg(flow_image, JPEG_QUALITY))
 
-    def _read_stored(self, number: int, image: Image) -> Image:
+    def _read_stored(self, number: int, image: Image) -> FlowInputs:
         assert self._folder is not None
         path = self._folder / f"{self._source.frame_name(number)}.{self._options.formats[0]}"
         flow_image = io_images.read_image(path)
         if flow_image.shape != image.shape:
             raise DataError(f"{path}: differs in size from its frame. Delete {self._folder}.")
-        return flow_image
+        return {"flow": flow_image}
 
 
 def choose_probe_frames(length: int) -> Sequence[int]:

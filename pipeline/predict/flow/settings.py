@@ -14,7 +14,6 @@ from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.creation import create_engine
 from vsodpipe.flows.engine_options import DEFAULT_ENGINE, find_weights_file
 from vsodpipe.flows.flow_options import FlowOptions
-from vsodpipe.flows.formats import FLOW_FORMATS
 from vsodpipe.io import derived
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.checkpoint import Checkpoint
@@ -50,9 +49,12 @@ def format_flow_options(saved: Checkpoint) -> str:
     options = flow_record.format_options({**trained, "engine": settings})
     if "--engine" not in options:
         options = f" --engine {settings['engine']}{options}"
-    if trained.get("format") == FLOW_FORMATS["png"].words and "--format" not in options:
-        options += " --format png"
     return options
+
+
+def needs_own_file(saved: Checkpoint) -> bool:
+    """Return whether the flow of the training is of an engine or weights in a file of the user."""
+    return bool(flow_hints.read_engine(read_trained_flow(saved).get("engine", {})).missing)
 
 
 def chooses_own_flow(saved: Checkpoint) -> bool:
@@ -82,7 +84,9 @@ def describe_difference(saved: Checkpoint, record: Mapping[str, Any], frame_rate
     def select_settings(flow: Mapping[str, Any], rate: str) -> dict[str, Any]:
         settings = {key: flow.get(key) for key in ("engine", "direction", "gap")}
         if chooses_own_flow(saved):
-            return {"engine": {**(settings["engine"] or {}), "max_side": None}}
+            # only options: the shipped weights do not record the versions of libraries
+            options = flow_hints.read_engine(settings["engine"] or {}).options
+            return {"engine": {**options, "max_side": None}}
         if saved.stage.data.flow == "picture":
             settings["colour"] = flow.get("colour", FlowOptions.colour)
         return {**settings, "tail": flow.get("tail"), "frames": rate or "all"}
@@ -105,7 +109,7 @@ def choose_options(saved: Checkpoint, colour: str | None, tail: str | None) -> F
 
     Raises UsageError for flow that cannot be computed during prediction.
     """
-    trained = read_trained_flow(saved)
+    trained = flow_hints.read_options(read_trained_flow(saved))
     default = FlowOptions()
     direction = trained.get("direction", default.direction)
     if direction != default.direction:
@@ -116,15 +120,15 @@ def choose_options(saved: Checkpoint, colour: str | None, tail: str | None) -> F
     if tail == "none":
         raise UsageError("--tail none: every frame needs flow. Use backward, repeat or zero.")
     trained_tail = "zero" if chooses_own_flow(saved) else trained.get("tail", default.tail)
-    forms = {form.words: name for name, form in FLOW_FORMATS.items() if form.is_flow_image}
     takes_vectors = saved.stage.data.flow == "vectors"
     try:
-        form = forms.get(trained.get("format", ""), default.formats[0])
+        form = trained.get("format", default.formats[0])
         colour = colour or trained.get("colour", default.colour)
         return FlowOptions(
             tail=tail or (default.tail if trained_tail == "none" else trained_tail),  # type: ignore[arg-type]
             colour=default.colour if takes_vectors else colour,
             formats=("raw" if takes_vectors else form,),
+            direction="both" if saved.stage.data.takes_backward_flow else "forward",
             gap=trained.get("gap", default.gap),
         )
     except (TypeError, AttributeError) as error:

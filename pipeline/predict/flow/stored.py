@@ -7,9 +7,12 @@ from vsodpipe.errors import DataError
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Data
 from vsodpipe.pack import fit, for_stage
+from vsodpipe.pack.sources.copied import is_copy
+from vsodpipe.pack.sources.settings import has_computed_flow
 from vsodpipe.store import view
 from vsodpipe.store.reader import Store
-from vsodpipe.stream.readers import FileReader
+from vsodpipe.stream import packed
+from vsodpipe.stream.readers import FileReader, is_zero_flow
 from vsodpipe.stream.store_reader import StoreReader
 from vsodpipe.stream.transforms import ClipTensors
 
@@ -19,7 +22,7 @@ class StoredVectors(FileReader):
 
     def __init__(self, source: Source, split: Split, store: Store) -> None:
         super().__init__(source, split)
-        self.fingerprint = store.fingerprint
+        self.store = store
         self.record = store.attributes["flow_vectors"]["record"] or {}
         """How the vectors were computed."""
         self._clips = StoreReader(view.select_frames(store, split))
@@ -37,17 +40,33 @@ class StoredVectors(FileReader):
         return self._clips.load_clip(video, frames, keys, flow, soft=soft)
 
 
-def takes_vectors(data: Data) -> bool:
-    """Return whether a network with this recipe takes flow vectors."""
-    return data.takes_flow and data.flow == "vectors"
+def needs_vectors(split: Split, data: Data) -> bool:
+    """Return whether a network with this recipe needs the flow vectors of a dataset."""
+    has_zero_images = data.flow == "picture" and is_zero_flow("flow", split, data)
+    return data.needs_vectors and not has_zero_images
+
+
+def list_crossed_videos(files: FileReader) -> list[str]:
+    """Return the videos whose stored flow is known to cross cuts, as that of flow files does."""
+    names = [video.name for video in files.split.videos if video.cuts]
+    if not names or files.split.selections:  # the gaps of a selection are listed as cuts, too
+        return []
+    store = (
+        files.store if isinstance(files, StoredVectors) else for_stage.open_root_store(files.source)
+    )
+    is_of_files = store is None or not (has_computed_flow(store.attributes) or is_copy(store))
+    return names if is_of_files else []
 
 
 def open_vectors(source: Source, split: Split, data: Data) -> StoredVectors | None:
     """Return a dataset of `source`, or some of its videos, with vectors; None if no store has any.
 
-    That is the store which the manifest lists, or else a local one that matches its files.
+    That is the store which the manifest lists, or else a local one that matches its files. Raises
+    DataError if the network takes backward flow, and there is none.
     """
     source = source.of(split)
+    if data.takes_backward_flow:
+        return StoredVectors(source, split, packed.open_both_directions(source, split))
     store = for_stage.open_root_store(source)
     if store is None and "://" not in source.root:
         whole = source.split(split.dataset)

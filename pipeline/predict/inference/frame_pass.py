@@ -88,7 +88,7 @@ def predict_frames(
     # flow is computed by whichever thread reads the window
     reads_ahead = not flows or all(is_thread_safe(task.predictor.device) for task in tasks)
     with ExitStack() as stack:
-        stream = _attach_flow(islice(frames, start, None), video_flows, start)
+        stream = _attach_flow(frames, video_flows, start)
         window = FrameWindow(source, stack.enter_context(closing(stream)), references, start)
         streams = []
         for task in tasks:
@@ -112,7 +112,7 @@ def _join_maps(
         maps = tuple(next(stream)[1] for stream in streams)
         frame = window.get_frame(number)
         if overlay_flow and (flow is None or window.has_frame(number + overlay_flow.options.gap)):
-            flow = frame.flow[overlay_flow]
+            flow = frame.flow[overlay_flow]["flow"]
         window.release(number)
         yield PredictedFrame(number, frame.time, frame.img, maps, flow)
         number += 1
@@ -176,12 +176,13 @@ def _read_references(
 def _attach_flow(
     frames: Iterable[Frame], video_flows: Mapping[LiveFlow, VideoFlow], start: int
 ) -> Generator[FrameWithFlow]:
-    """Yield the `frames`, which begin with number `start`, with their flow of all kinds."""
-    with read_ahead(frames, PREFETCH_FRAMES) as decoded:
+    """Yield the `frames` from number `start` on, with their flow of all kinds."""
+    first = max(0, start - max((flow.lead_in for flow in video_flows.values()), default=0))
+    with read_ahead(islice(frames, first, None), PREFETCH_FRAMES) as decoded:
         own, *copies = tee(decoded, len(video_flows) + 1)
         streams = [
-            video_flow.stream((frame.img for frame in copy), start)
+            video_flow.stream((frame.img for frame in copy), first)
             for video_flow, copy in zip(video_flows.values(), copies, strict=True)
         ]
-        for frame, *flows in zip(own, *streams, strict=False):
+        for frame, *flows in islice(zip(own, *streams, strict=False), start - first, None):
             yield FrameWithFlow(frame.time, frame.img, dict(zip(video_flows, flows, strict=True)))

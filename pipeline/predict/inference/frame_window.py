@@ -11,7 +11,8 @@ import torch
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Flow
 from vsodpipe.io.memory import Image
-from vsodpipe.predict.flow.live import LiveFlow
+from vsodpipe.models.recipe import FLOW_KEYS
+from vsodpipe.predict.flow.live import FlowInputs, LiveFlow
 from vsodpipe.predict.inputs.video_source import VideoSource
 from vsodpipe.stream.transforms import ClipTensors
 
@@ -22,7 +23,7 @@ class FrameWithFlow:
 
     time: float
     img: Image
-    flow: Mapping[LiveFlow, Image | Flow]
+    flow: Mapping[LiveFlow, FlowInputs]
 
 
 class FrameWindow:
@@ -104,8 +105,10 @@ class WindowReader:
         return not self.window.has_frame(1)
 
     def holds(self, key: str) -> bool:
-        """Return whether frames have `flow`; they have no other input."""
-        return key == "flow" and self.flow is not None
+        """Return whether frames have this flow; they have no other input."""
+        if self.flow is None:
+            return False
+        return key == "flow" or (key in FLOW_KEYS and self.flow.options.direction == "both")
 
     def frames(self, video: int) -> list[str]:
         """Return the names of the frames, if their number is known."""
@@ -123,13 +126,13 @@ class WindowReader:
         return height, width
 
     def read(self, video: int, frame: int, key: str) -> Image | Flow:
-        """Return `img` or `flow` of a frame."""
+        """Return `img`, `flow` or `flow_backward` of a frame."""
         content = self.window.get_frame(frame, self.flow)
         if key == "img":
             return content.img
-        if key != "flow" or self.flow is None:
+        if self.flow is None or key not in content.flow[self.flow]:
             raise DataError(f"video {self.videos[0]}: has no {key}.")
-        return content.flow[self.flow]
+        return content.flow[self.flow][key]
 
     def load_clip(
         self, video: int, frames: Sequence[int], keys: Sequence[str], flow: str = "picture"

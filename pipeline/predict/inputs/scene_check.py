@@ -134,7 +134,8 @@ class SceneCheck:
         cuts = [name(self._runs[t].start) for t in shots.find_cuts(self._changes)]
         if cuts:
             warnings.append(
-                f"seems to have cuts (at frame {few(cuts)}). Maps next to a cut may be wrong."
+                f"seems to have cuts (at frame {few(cuts)}). Maps next to a cut may be wrong. "
+                "The flow crosses them, unlike the flow that pack computes for training."
             )
         if self._frames_with_bars:
             remedy = (

@@ -1,0 +1,50 @@
+"""`vp.warp` on tensors; tests/store/test_backward_flow.py has it on samples."""
+
+import pytest
+import torch
+
+import vsodpipe as vp
+from vsodpipe.errors import UsageError
+
+
+@pytest.mark.parametrize("dtype", [torch.float32, torch.bfloat16, torch.uint8, torch.bool])
+def test_whole_pixels_move_exactly(dtype):
+    generator = torch.Generator().manual_seed(0)
+    tensor = torch.randint(3, (2, 3, 1, 5, 600), generator=generator).to(dtype)
+    flow = torch.tensor([2.0, -1.0]).view(2, 1, 1).expand(2, 3, 2, 5, 600)
+    expected = tensor[..., [0, 0, 1, 2, 3], :][..., [*range(2, 600), 599, 599]]
+    torch.testing.assert_close(vp.warp(tensor, flow), expected, atol=1e-3, rtol=0)
+    assert vp.warp(tensor, flow, padding_mode="zeros")[..., 0, :].float().max() < 1e-3
+
+
+def test_labels_are_not_mixed_unless_asked():
+    labels = torch.tensor([[[0, 8]]])
+    flow = torch.full((2, 1, 2), 0.25)
+    assert vp.warp(labels, flow).tolist() == [[[0, 8]]]
+    assert vp.warp(labels, flow, mode="bilinear").tolist() == [[[2, 8]]]
+
+
+def test_both_arguments_get_gradients():
+    generator = torch.Generator().manual_seed(0)
+    tensors = torch.rand(2, 2, 3, 4, dtype=torch.float64, generator=generator, requires_grad=True)
+    assert torch.autograd.gradcheck(lambda both: vp.warp(*both), tensors)
+
+
+@pytest.mark.slow
+def test_it_stays_on_the_device():
+    flow = torch.zeros(1, 2, 4, 4, device="meta")
+    assert vp.warp(flow, flow).is_meta
+
+
+@pytest.mark.parametrize(
+    "flow, message",
+    [
+        (torch.zeros(3, 4, 4), "flow='vectors'"),
+        (torch.zeros(2, 4, 5), "the shape of flow"),
+        (torch.zeros(2, 4, 4).numpy(), "got ndarray"),
+        (torch.zeros(2, 4, 4, device="meta"), "Move it to cpu"),
+    ],
+)
+def test_flow_that_does_not_fit_is_refused(flow, message):
+    with pytest.raises(UsageError, match=message):
+        vp.warp(torch.zeros(1, 4, 4), flow)
