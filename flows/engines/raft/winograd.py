@@ -15,7 +15,7 @@ _POINTS = (0.0, 1.0, -1.0, 2.0, -2.0, 0.5, -0.5)
 _WINDOW = len(_POINTS) + 1
 """Inputs that are transformed together."""
 
-_BLOCK_VALUES = 2**20
+_BLOCK_VALUES = 2**21
 """Input values per block, so that a block stays in the cache."""
 
 _MIN_CHANNELS = 64
@@ -55,25 +55,34 @@ class Convolution(nn.Module):
         order, back = ((2, 1, 0), (1, 0, 2)) if self._is_horizontal else ((1, 2, 0), (0, 1, 2))
         parts = tuple(part.permute(order) for part in parts)
         height, width, _ = parts[0].shape
+        out = self._columns(self._pad_image(parts))[:height, :width]
+        return (out if self._bias is None else out + self._bias).permute(back)
+
+    def _pad_image(self, parts: tuple[Tensor, ...]) -> Tensor:
+        """Return the concatenated `parts`, (H, W, C), padded with zeros to whole windows."""
+        height, width, _ = parts[0].shape
         top = self._border
         step = self._columns.outputs
-        left, right = (top, -width % step + top) if self._is_square else (0, 0)
-        padded = parts[0].new_zeros(
+        # the left border of a row is also the right border of the row above
+        left, right = (top, -(top + width) % step) if self._is_square else (0, 0)
+        padded = parts[0].new_empty(
             height + -height % step + 2 * top,
             left + width + right,
             sum(part.shape[2] for part in parts),
         )
-        torch.cat(parts, 2, out=padded[top : top + height, left : left + width])
-        out = self._columns(padded, width)[:height]
-        if self._bias is not None:
-            out += self._bias
-        return out.permute(back)
+        above, rows, below = padded.tensor_split((top, top + height))
+        before, image, after = rows.tensor_split((left, left + width), 1)
+        for border in (above, below, before, after):
+            border.zero_()
+        torch.cat(parts, 2, out=image)
+        return padded
 
 
 class _ColumnConvolution:
     """Convolution of the columns of an image, (H, W, C), with a kernel (O, C, k).
 
-    With a kernel (O, C, k, k), the rows are convolved as well.
+    With a kernel (O, C, k, k), the rows are convolved as well. Laid end to end, they are one long
+    column, so nothing is transposed.
     """
 
     def __init__(self, weight: Tensor) -> None:
@@ -91,31 +100,48 @@ class _ColumnConvolution:
         self._rows = [_ColumnConvolution(part) for part in weights] if weight.dim() == 4 else []
         self._weights = None if self._rows else weights.transpose(1, 2).float().contiguous()
 
-    def __call__(self, x: Tensor, width: int) -> Tensor:
-        """Return the first `width` columns of the convolution of `x`, which has whole windows."""
-        height, columns, channels = x.shape
+    def __call__(self, x: Tensor, out: Tensor | None = None) -> Tensor:
+        """Return the convolution of `x`, which has whole windows; in `out`, if that is given."""
+        height, width, channels = x.shape
         step = self.outputs
-        row = columns * channels
+        row = width * channels
         count = (height - _WINDOW) // step + 1
         windows = x.as_strided((count, _WINDOW, row), (step * row, row, 1))
-        out = x.new_empty(count, step, width * self._out_channels)
+        if out is None:
+            out = x.new_empty(count * step, width, self._out_channels)
         blocks = min(count, 1 + x.numel() // _BLOCK_VALUES)
-        for block, target in zip(*(t.tensor_split(blocks) for t in (windows, out)), strict=True):
+        targets = out.view(count, step, -1).tensor_split(blocks)
+        for block, target in zip(windows.tensor_split(blocks), targets, strict=True):
             number = len(block)
-            values = x.new_empty(_WINDOW, number, row)  # by point, as the weights
-            torch.bmm(
-                self._input_transform.expand(number, -1, -1), block, out=values.transpose(0, 1)
-            )
             if self._weights is None:
-                products = x.new_empty(_WINDOW, number, width, self._out_channels)
-                for rows, value, product in zip(self._rows, values, products, strict=True):
-                    transposed = value.view(number, columns, channels).transpose(0, 1).contiguous()
-                    product.copy_(rows(transposed, number)[:width].transpose(0, 1))
+                products = self._convolve_rows(block, width)
             else:
-                products = torch.bmm(values.view(_WINDOW, -1, channels), self._weights)
+                products = torch.bmm(self._transform_windows(block, channels), self._weights)
             products = products.view(_WINDOW, number, -1).transpose(0, 1)
             torch.bmm(self._output_transform.expand(number, -1, -1), products, out=target)
-        return out.view(-1, width, self._out_channels)
+        return out
+
+    def _convolve_rows(self, windows: Tensor, width: int) -> Tensor:
+        """Return the products of `windows` of whole rows, (points, pixels, O)."""
+        number, _, row = windows.shape
+        # the last window of the last row ends in zeros
+        values = self._transform_windows(windows, row // width, zeros=_WINDOW - self.outputs)
+        products = windows.new_empty(_WINDOW, number * width, self._out_channels)
+        for rows, value, product in zip(self._rows, values, products, strict=True):
+            rows(value[:, None], product)
+        return products
+
+    def _transform_windows(self, windows: Tensor, channels: int, zeros: int = 0) -> Tensor:
+        """Return the values of `windows` by point, as the weights: (points, pixels + zeros, C)."""
+        number, _, row = windows.shape
+        transform = self._input_transform.expand(number, -1, -1)
+        if row == channels:  # many small products are faster with a contiguous result
+            return torch.bmm(transform, windows).transpose(0, 1)
+        values = windows.new_empty(_WINDOW, number * row + zeros * channels)
+        pixels, rest = values.tensor_split([number * row], 1)
+        torch.bmm(transform, windows, out=pixels.view(_WINDOW, number, row).transpose(0, 1))
+        rest.zero_()
+        return values.view(_WINDOW, -1, channels)
 
 
 def _make_vandermonde(count: int) -> Tensor:
