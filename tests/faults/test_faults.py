@@ -147,14 +147,14 @@ TOGETHER = {
     "test": (8, "waiting for process {}"),
     "predict": (12, "waiting for process {}"),
     "eval": (1, ""),
-    "train": (20, "process {} is training in it"),
+    "train-packed": (20, "process {} is training in it"),
 }
 """Disk change at which the first of two commands is suspended, and the message of the second."""
 
 
 ENDS = ("goes on", "is killed")
 PAIRS = slow_except(
-    [*zip(("import", "pack", "predict", "train"), (*ENDS, *ENDS), strict=True)],
+    [*zip(("import", "pack", "predict", "train-packed"), (*ENDS, *ENDS), strict=True)],
     product(TOGETHER, ENDS),
 )
 
@@ -168,7 +168,7 @@ def test_two_commands_at_once(
     at, words = TOGETHER[name]
     first = stopped(zygote, world, name, at)
     second = zygote.start(*again(name, world.folder))
-    if name == "train":
+    if name == "train-packed":
         refused = zygote.wait(second)
         assert refused.code == 2 and words.format(first) in error_of(refused)
     else:
@@ -179,7 +179,7 @@ def test_two_commands_at_once(
             time.sleep(0.01)
     os.kill(first, signal.SIGCONT if end == "goes on" else signal.SIGKILL)
     assert zygote.wait(first).code == (0 if end == "goes on" else -signal.SIGKILL)
-    if name != "train":
+    if name != "train-packed":
         waited = zygote.wait(second)
         assert waited.code == 0, waited.err
         assert words.format(first) in waited.err
@@ -190,7 +190,7 @@ def test_two_commands_at_once(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("times", slow_except([2], [1, 2]))
-@pytest.mark.parametrize("name", SOME)
+@pytest.mark.parametrize("name", [*SOME, "train-packed"])
 def test_ctrl_c(
     zygote: Zygote, world: World, results: dict[str, Tree], name: str, times: int
 ) -> None:
