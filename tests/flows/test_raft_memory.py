@@ -99,6 +99,24 @@ def test_windows_beyond_the_frame_are_zero(kind: str) -> None:
     assert not volume.lookup(centres).any()
 
 
+def test_cached_windows_equal_those_of_a_gpu() -> None:
+    torch.manual_seed(0)
+    size = (16, 17)
+    a, b, c = (
+        stream.EncodedFrame(None, size, [torch.rand(n, 8) for n in (272, 64)]) for _ in range(3)
+    )
+    kinds = (raft_volume.CachedVolume, raft_volume.FullVolume)
+    volumes = [kind(2, size, 2, 3, a.levels[0]) for kind in kinds]
+    centres = torch.rand(2, 2, *size) * 40 - 12  # also across and beyond the borders
+    for change, last in (("fill", c), ("reverse", c), ("fill", a)):
+        for volume in volumes:
+            getattr(volume, change)([(a, b), (b, last)])
+        for first, stop in ((0, 2), (1, 2), (0, 1), (0, 2)):
+            centres += 0.3 * torch.randn_like(centres)  # some leave their pixel
+            found, expected = (volume.lookup(centres[first:stop], first) for volume in volumes)
+            torch.testing.assert_close(found, expected, rtol=0, atol=1e-4)
+
+
 def test_half_precision_volume_holds_large_products() -> None:
     features: Any = stream.EncodedFrame(None, (16, 16), [torch.full((256, 8), 1e3)])
     volume = raft_volume.create_volume("half", 1, (16, 16), 1, 4, features.levels[0])

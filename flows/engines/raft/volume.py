@@ -62,6 +62,8 @@ def create_volume(
         return OnDemandVolume(size, levels, radius)
     if kind == "half":
         return HalfVolume(pairs, size, levels, radius, like)
+    if like.device.type == "cpu":
+        return CachedVolume(pairs, size, levels, radius, like)
     return FullVolume(pairs, size, levels, radius, like)
 
 
@@ -93,7 +95,7 @@ class _StoredVolume:
 
 
 class FullVolume(_StoredVolume):
-    """The `full` kind."""
+    """The `full` kind on a GPU: no lookup waits for the device."""
 
     def __init__(
         self, pairs: int, size: tuple[int, int], levels: int, radius: int, like: Tensor
@@ -131,6 +133,60 @@ class FullVolume(_StoredVolume):
             joined = windows[0] if len(windows) == 1 else torch.cat(windows)
             levels.append(joined.view(batch, h, w, -1))
         return torch.cat(levels, -1).permute(0, 3, 1, 2)
+
+
+class CachedVolume(_StoredVolume):
+    """The `full` kind on a CPU: keeps the pixels of each window from one lookup to the next.
+
+    After the first iterations, few centres leave their pixel. Only their windows are read again.
+    """
+
+    def __init__(
+        self, pairs: int, size: tuple[int, int], levels: int, radius: int, like: Tensor
+    ) -> None:
+        super().__init__(pairs, size, levels, like, torch.float32)
+        self._radius = radius
+        points = pairs * size[0] * size[1]
+        self._windows = like.new_empty(levels, points, 2 * radius + 2, 2 * radius + 2)
+        self._pixels = like.new_empty(levels, points, 2)
+        """The pixel that each window was read around; NaN before the first lookup."""
+
+    def fill(self, pairs: Sequence[tuple[Features, Features]]) -> None:
+        """See `CorrelationVolume`."""
+        super().fill(pairs)
+        self._pixels.fill_(torch.nan)
+
+    def reverse(self, pairs: Sequence[tuple[Features, Features]]) -> None:
+        """See `CorrelationVolume`."""
+        super().reverse(pairs)
+        self._pixels.fill_(torch.nan)
+
+    def lookup(self, centres: Tensor, first_pair: int = 0) -> Tensor:
+        """See `CorrelationVolume`."""
+        batch, _, h, w = centres.shape
+        centres = centres.permute(0, 2, 3, 1).reshape(-1, 2)
+        part = slice(first_pair * h * w, (first_pair + batch) * h * w)
+        side = 2 * self._radius + 1
+        correlations = centres.new_empty(len(centres), len(self._levels), side, side)
+        for level in range(len(self._levels)):
+            points = centres / 2**level
+            pixels = points.floor()
+            windows = self._update_windows(level, part, pixels)
+            correlations[:, level] = _interpolate_windows(windows, points - pixels)
+        return correlations.view(batch, h, w, -1).permute(0, 3, 1, 2)
+
+    def _update_windows(self, level: int, part: slice, pixels: Tensor) -> Tensor:
+        """Return the windows around `pixels`, which are that `part` of all points."""
+        windows = self._windows[level, part]
+        moved = (pixels != self._pixels[level, part]).any(1).nonzero()[:, 0]
+        self._pixels[level, part] = pixels
+        planes = self._levels[level].flatten(0, 1)[part]
+        for rows in moved.split(count_block_rows(pixels.device, 24 * windows[0].numel())):
+            window = _LookupWindows(pixels[rows], self._sizes[level], self._radius)
+            index = window.index + rows[:, None] * planes.shape[1]
+            values = planes.view(-1).index_select(0, index.view(-1))
+            windows.index_copy_(0, rows, window.zero_outside(values))
+        return windows
 
 
 class HalfVolume(_StoredVolume):
@@ -225,10 +281,20 @@ class _LookupWindows:
 
     def interpolate(self, values: Tensor) -> Tensor:
         """Interpolate the windows, (m, k * k), from the `values` at `index`; 0 outside."""
-        values = values.view_as(self._inside).masked_fill(~self._inside, 0)
-        x, y = self._fraction[:, :, None, None].unbind(1)
-        values = torch.lerp(values[:, :-1], values[:, 1:], x)
-        return torch.lerp(values[:, :, :-1], values[:, :, 1:], y).flatten(1)
+        return _interpolate_windows(self.zero_outside(values), self._fraction).flatten(1)
+
+    def zero_outside(self, values: Tensor) -> Tensor:
+        """Return the `values` at `index` as (m, 2r+2, 2r+2), with 0 outside the level."""
+        return torch.where(self._inside, values.view_as(self._inside), 0)
+
+
+def _interpolate_windows(windows: Tensor, fractions: Tensor) -> Tensor:
+    """Return `windows`, (m, k + 1, k + 1), shifted by `fractions` of a pixel, as (m, k, k)."""
+    side = windows.shape[1]
+    x, y = fractions.split(1, 1)
+    values = windows.flatten(1)  # long rows are faster; what crosses their seams is dropped
+    values = torch.lerp(values[:, :-side], values[:, side:], x)
+    return torch.lerp(values[:, :-1], values[:, 1:], y).unfold(1, side - 1, side)
 
 
 def count_block_rows(device: torch.device, row_bytes: int) -> int:
