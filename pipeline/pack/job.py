@@ -1,6 +1,7 @@
 """`vsodpipe pack`: from its options to the stores that it writes, and the command that follows."""
 
 from contextlib import nullcontext
+from dataclasses import asdict
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -13,6 +14,7 @@ from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack import manifest, summary
 from vsodpipe.pack.estimate import estimate_pack
+from vsodpipe.pack.flow_size import propose_max_side
 from vsodpipe.pack.interrupted import open_after_finishing
 from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.plan import PackPlan
@@ -54,11 +56,13 @@ def _pack_stores(options: PackOptions, reporter: Reporter) -> Outcome:
     values = {}
     packed = []
     for plan in plans:
+        source = plan.open_sample() if options.dry_run and plan.open_sample else plan.open_source()
+        proposal = None
+        if plan.is_engine_new and (proposal := propose_max_side(source, is_timed=options.dry_run)):
+            reporter.say(proposal.format_line())
         if options.dry_run:
-            source = (plan.open_sample or plan.open_source)()
             value, own_lines = summary.summarize_estimate(plan.url, estimate_pack(source))
         else:
-            source = plan.open_source()
             request = PackRequest(
                 source, plan.url, options.force, plan.remove, plan.root, plan.is_disposable
             )
@@ -68,6 +72,8 @@ def _pack_stores(options: PackOptions, reporter: Reporter) -> Outcome:
             name = use_slashes(str(plan.manifest or value["manifest"] or result.path))
             packed.append(_Packed(plan, _describe_store(source.dataset, result), name))
         value["plan"] = plan.as_record()
+        if proposal is not None:
+            value["proposal"] = asdict(proposal)
         if stage is not None and stage.data.features:
             value["features"] = _pack_features(options, plan.url, stage, reporter)
             own_lines[0] += f", and {value['features'] or 'the features of the frozen encoder'}"

@@ -55,6 +55,8 @@ class PackPlan:
     root: Path | None = None
     """As in `PackRequest`, and so is the next."""
     is_disposable: bool = False
+    is_engine_new: bool = False
+    """Whether the engine's options are still free: no flow exists that they have to match."""
 
     def format_lines(self) -> list[str]:
         """Return the plan for people."""

@@ -16,10 +16,12 @@ from typing import Any
 
 import numpy as np
 import pytest
+import torch
 
 pytest.importorskip("starlette", reason="the extra serve is not installed")
 
 from helpers.browser import chromium, expect
+from helpers.raft_clips import network
 from helpers.serving import Server, Stuck, serving
 from helpers.videos import write_file
 from vsodpipe import VideoDataset, synthetic
@@ -307,6 +309,30 @@ def list_trained_frames(run: Path) -> set[tuple[str, int]]:
     assert samples.videos == [f"lab_train/{v}" for v in record["trained_on"]["debug"]["lab_train"]]
     (reader,) = samples.readers
     return {(reader.videos[v], int(reader.frames(v)[frame])) for _, v, frame in samples.anchors}
+
+
+def test_take_the_proposed_size_of_the_flow(page: Any, server: Server, tmp_path: Path) -> None:
+    torch.save(network("raft_small").state_dict(), server.log.parent / "runs/raft.pth")
+
+    def add_weights(route: Any) -> None:  # the default ones would be downloaded
+        job = route.request.post_data_json
+        if job["kind"] == "pack":
+            job["arguments"] |= {"weights": "raft.pth", "updates": 1}
+        route.continue_(post_data=json.dumps(job))
+
+    page.route("**/api/jobs", add_weights)
+    frames = np.tile(synthetic.make_clip(0, 4, size=(64, 96)).img, (1, 1, 16, 1))
+    page.get_by_label("Name of the new dataset").fill("wide")
+    drop_files(page, "#source-drop", [write_file(tmp_path / "wide.mp4", frames)])
+    page.get_by_role("link", name="Next: prepare").click()
+    page.get_by_label("Frame size").select_option("384")
+    page.get_by_label("Flow engine").select_option("raft_small")
+    page.get_by_role("button", name="Use 960 px").click(timeout=JOB_MS)
+    expect(page.locator("#estimate")).to_contain_text("computed at 960 px", timeout=JOB_MS)
+    with page.expect_request("**/api/jobs") as sent:
+        page.get_by_role("button", name="Prepare").click()
+    assert sent.value.post_data_json["arguments"]["max_side"] == 960
+    page.get_by_role("link", name="Next: look").wait_for(timeout=JOB_MS)
 
 
 def write_clip(file: Path, seed: int = 0, masks: Path | None = None) -> Path:

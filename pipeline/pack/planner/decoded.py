@@ -98,6 +98,7 @@ def plan_decoding(context: PlanContext) -> PackPlan:
         warnings=warn_of_engine(context, options, stored, place.url)
         + _warn_of_list(context, options),
         root=context.root,
+        is_engine_new=has_engine and not place.has_flow and bool(context.options.engine_arguments),
     )
 
 

@@ -16,6 +16,7 @@ const POLL_MS = 3000; // while another page uploads
 const ESTIMATE_DELAY_MS = 300;
 
 const estimates = new Map(); // request -> the number of its job, or why it was refused
+const acceptedSides = new Map(); // dataset, engine and size -> the proposed max_side, once it is accepted
 let estimateTimer = 0;
 let pollTimer = 0;
 let isFirstDraw = true;
@@ -26,10 +27,13 @@ const listFixedFields = ({ dataset }) => {
   return { engine: hasStore || dataset?.flow.length > 0, size: hasStore, compression: hasStore };
 };
 
+const identifyChoices = (name) => JSON.stringify([name, at("engine").value, at("size").value]);
+
 // The arguments of `pack`; null for a store without new videos.
 const buildPackArguments = ({ name, dataset, sources }) => {
   const choices = dataset?.stores.length ? {} : { size: at("size").value, compression: at("compression").value };
-  if (sources?.videos.length) return { ...sources.pack_arguments, ...choices, ...(dataset ? {} : { engine: at("engine").value }) };
+  const engine = dataset ? {} : { engine: at("engine").value, max_side: acceptedSides.get(identifyChoices(name)) };
+  if (sources?.videos.length) return { ...sources.pack_arguments, ...choices, ...engine };
   return dataset && dataset.form !== "store" ? { name, ...choices } : null;
 };
 
@@ -73,6 +77,19 @@ const requestEstimate = async (key, values) => {
   emit("change");
 };
 
+// Offer the smaller flow that `pack` proposes, or the way back from it.
+const describeProposal = ({ name }, proposal) => {
+  const key = identifyChoices(name);
+  const offer = (label, side) => createButton(label, "max-side", () => {
+    acceptedSides.set(key, side);
+    emit("change");
+  }, { class: "link" });
+  if (acceptedSides.get(key)) return [` The flow is computed at ${acceptedSides.get(key)} px. `, offer("Use the original size", undefined)];
+  if (!proposal) return [];
+  return [` Flow at ${proposal.max_side} px suits this store, and takes `, h("b", {}, duration(proposal.seconds)), ". ",
+    offer(`Use ${proposal.max_side} px`, proposal.max_side)];
+};
+
 // Return the estimate for the current choices, and ask for it if it is new.
 const describeEstimate = (project) => {
   const values = buildPackArguments(project);
@@ -85,9 +102,9 @@ const describeEstimate = (project) => {
   const job = state.jobs.get(answer);
   if (answer instanceof Error || job?.state === "failed") return [h("span", { class: "fault" }, (job ?? answer).message)];
   if (job?.state !== "done") return [job?.state === "cancelled" ? "No estimate." : "Estimating…"];
-  const { frames, bytes: size, seconds } = job.summary;
+  const { frames, bytes: size, seconds, proposal } = job.summary;
   return ["Estimate: ", h("b", {}, counted(frames, "frame")), ", a store of ", h("b", {}, bytes(size)),
-    ...(seconds >= 1 ? [", in ", h("b", {}, duration(seconds))] : []), "."];
+    ...(seconds >= 1 ? [", in ", h("b", {}, duration(seconds))] : []), ".", ...describeProposal(project, proposal)];
 };
 
 // Show the settings that a dataset has, in the fields that they fix.
