@@ -6,6 +6,8 @@ All variants use the same random weights, clip and number of updates. The script
 the flow is equal (1e-3 px + 1e-5 of the largest motion). The variants then take turns in random
 order. Ratios are per flow field, relative to `plain`; above 1 is faster. A clip of N frames has
 N - 1 flow fields per direction.
+
+--openvino adds torchvision's network in OpenVINO, in float32. It needs `pip install onnx openvino`.
 """
 
 import argparse
@@ -13,6 +15,9 @@ import os
 import platform
 import shlex
 import sys
+import tempfile
+from collections.abc import Callable
+from itertools import pairwise
 from typing import Any, TextIO
 
 import numpy as np
@@ -38,6 +43,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--rounds", type=int, default=5, help="measured rounds, after a warm-up")
     parser.add_argument("--threads", type=int, default=len(os.sched_getaffinity(0)))
     parser.add_argument("--batch", type=int, help="pairs per batch (default: chosen by the engine)")
+    parser.add_argument("--openvino", action="store_true", help="also compare with OpenVINO")
     return parser.parse_args()
 
 
@@ -76,6 +82,33 @@ def compute_reference_flow(
     return np.stack(found)
 
 
+class LastFlow(torch.nn.Module):
+    """RAFT with its last flow as the only output, so that an export drops the others."""
+
+    def __init__(self, network: optical_flow.RAFT, updates: int) -> None:
+        super().__init__()
+        self.network = network
+        self.updates = updates
+
+    def forward(self, source: torch.Tensor, target: torch.Tensor) -> torch.Tensor:
+        return self.network(source, target, num_flow_updates=self.updates)[-1]
+
+
+def compile_openvino(network: LastFlow, clip: list[np.ndarray]) -> Callable[[], Flows]:
+    """Return a function that computes the forward flow of `clip` with OpenVINO."""
+    sys.modules["openvino_telemetry"] = None  # type: ignore[assignment]  # sends no usage data
+    import openvino
+
+    images = [torch.from_numpy(f).permute(2, 0, 1)[None].contiguous() / 255 * 2 - 1 for f in clip]
+    settings = {"INFERENCE_NUM_THREADS": torch.get_num_threads(), "INFERENCE_PRECISION_HINT": "f32"}
+    with tempfile.TemporaryDirectory() as folder, torch.no_grad():
+        file = f"{folder}/raft.onnx"
+        torch.onnx.export(network.eval(), tuple(images[:2]), file, opset_version=17, dynamo=False)
+        model = openvino.Core().compile_model(file, "CPU", settings)
+    pairs = list(pairwise(image.numpy() for image in images))
+    return lambda: np.concatenate([model(pair)[0] for pair in pairs]).transpose(0, 2, 3, 1)
+
+
 def is_same_flow(found: Flows, expected: Flows, out: TextIO = sys.stdout) -> bool:
     """Print the largest difference; return whether it is no more than rounding."""
     largest = np.abs(expected).max()
@@ -106,18 +139,18 @@ def main() -> None:
     )
 
     def check(results: dict[str, Any]) -> None:
-        if not is_same_flow(np.stack(results["engine"]), results["plain"]):
-            sys.exit("the engine's flow is not torchvision's: nothing to compare")
+        for name in ("engine", "OpenVINO"):
+            if name in results and not is_same_flow(np.stack(results[name]), results["plain"]):
+                sys.exit(f"{name}: the flow is not torchvision's, so there is nothing to compare")
 
-    medians = measure_variants(
-        {
-            "plain": lambda: compute_reference_flow(network, clip, chosen.updates),
-            "engine": lambda: list(engine.clip(clip)),
-            "engine, forward and backward": lambda: list(engine.clip(clip, "both")),
-        },
-        chosen.rounds,
-        check,
-    )
+    variants: dict[str, Callable[[], Any]] = {
+        "plain": lambda: compute_reference_flow(network, clip, chosen.updates),
+        "engine": lambda: list(engine.clip(clip)),
+        "engine, forward and backward": lambda: list(engine.clip(clip, "both")),
+    }
+    if chosen.openvino:
+        variants["OpenVINO"] = compile_openvino(LastFlow(network, chosen.updates), clip)
+    medians = measure_variants(variants, chosen.rounds, check)
     for name, seconds in medians.items():
         count = (chosen.frames - 1) * (2 if name.endswith("backward") else 1)
         ratio = medians["plain"] / (chosen.frames - 1) / (seconds / count)
