@@ -16,7 +16,7 @@ _ENGINES = ("raft_large", "raft_small")
 _OVERSAMPLING = 2.5
 """Longer side of the computed flow, over that of the store; measured in docs/results.md."""
 _MIN_SIDE = 960
-"""About the size that RAFT was trained at."""
+"""Below it, the measured error grows."""
 _MIN_SAVING = 0.4
 
 
