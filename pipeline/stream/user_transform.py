@@ -141,8 +141,10 @@ class TransformRunner:
         if not self._clips:
             return self._call_transform(transform, sample)
         is_uniform = valid.all() or not valid.any()  # then it does not matter which frames remain
-        before = None if is_uniform else RandomState.capture()
-        has_object = None if before is None or "gt" not in sample else _find_objects(sample["gt"])
+        generators = None if is_uniform else RandomState.capture()
+        has_object = (
+            None if generators is None or "gt" not in sample else _find_objects(sample["gt"])
+        )
         channels = {key: value.shape[1] for key, value in sample.items()}
         result = self._call_transform(transform, sample)
         frames = _count_frames(result, channels)
@@ -152,12 +154,12 @@ class TransformRunner:
             self._warn_of_steps()
         if "valid" in result:
             return result
-        if before is None:
+        if generators is None:
             return {**result, "valid": valid[:1].expand(frames)}
         if frames == len(valid) and not _may_be_reordered(result, valid, has_object):
             return {**result, "valid": valid}
         with keep_random_state():
-            before.restore()
+            generators.restore()
             return {**result, "valid": self._trace_valid(transform, sample, valid, frames)}
 
     def _trace_valid(
