@@ -14,11 +14,11 @@ from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack import manifest, summary
 from vsodpipe.pack.estimate import estimate_pack
-from vsodpipe.pack.flow_size import propose_max_side
 from vsodpipe.pack.interrupted import open_after_finishing
 from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.plan import PackPlan
 from vsodpipe.pack.planner.choose import plan_packs
+from vsodpipe.pack.planner.flow_size import propose_max_side
 from vsodpipe.pack.settings import PackSettings
 from vsodpipe.pack.source import PackSource
 from vsodpipe.pack.sources.copied import open_listed_source

@@ -7,8 +7,7 @@ from vsodpipe.errors import DataError
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Data
 from vsodpipe.pack import fit, for_stage
-from vsodpipe.pack.sources.copied import is_copy
-from vsodpipe.pack.sources.settings import has_computed_flow
+from vsodpipe.pack.sources.originals import has_flow_of_files
 from vsodpipe.store import view
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import packed
@@ -54,8 +53,7 @@ def list_crossed_videos(files: FileReader) -> list[str]:
     store = (
         files.store if isinstance(files, StoredVectors) else for_stage.open_root_store(files.source)
     )
-    is_of_files = store is None or not (has_computed_flow(store.attributes) or is_copy(store))
-    return names if is_of_files else []
+    return names if store is None or has_flow_of_files(store) else []
 
 
 def open_vectors(source: Source, split: Split, data: Data) -> StoredVectors | None:
