@@ -227,7 +227,9 @@ def open_stream(path: Location) -> Iterator[tuple[InputContainer, VideoStream]]:
 def open_container(source: str | BinaryIO) -> InputContainer:
     """Open an absolute path or a file object. Its title and other tags may be in any encoding."""
     options = {"format_whitelist": _FORMATS, "protocol_whitelist": "file"}
-    return av.open(source, "r", container_options=options, metadata_errors="replace")
+    if int(av.__version__.partition(".")[0]) < 19:  # later ones accept any tag, and not this option
+        return av.open(source, "r", container_options=options, metadata_errors="replace")
+    return av.open(source, "r", container_options=options)
 
 
 def shown(path: str | Path, container: InputContainer) -> VideoStream:

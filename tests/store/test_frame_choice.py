@@ -38,17 +38,18 @@ TABLE = [
 
 def write_numbered(file, numbers, codec="libx264", b_frames=2, title=""):
     """Write a video whose frames have a bright stripe for each bit of their numbers."""
-    options = {
-        "bf": str(b_frames),
-        "threads": "1",
-        "sc_threshold": "1000000000",
-        "x264-params": "b-adapt=0:scenecut=0",
-        "x265-params": f"bframes={b_frames}:b-adapt=0:scenecut=0:pools=none:log-level=0",
-    }
+    options = {"bf": str(b_frames), "threads": "1"}
+    if codec == "libx264":
+        options["x264-params"] = "b-adapt=0:scenecut=0"
+    elif codec == "libx265":
+        options["x265-params"] = f"bframes={b_frames}:b-adapt=0:scenecut=0:pools=none:log-level=0"
+    elif codec in WITH_B_FRAMES:
+        options["sc_threshold"] = "1000000000"
     with av.open(str(file), "w") as container:
         container.metadata["title"] = title
-        stream = container.add_stream(codec, RATE, options, width=SIDE, height=SIDE)
-        stream.pix_fmt = "yuvj420p" if codec == "mjpeg" else "yuv420p"
+        stream = container.add_stream(codec, RATE, options)
+        stream.codec_context.width = stream.codec_context.height = SIDE
+        stream.codec_context.pix_fmt = "yuvj420p" if codec == "mjpeg" else "yuv420p"
         for number in numbers:
             stripes = (60 + 130 * (number >> np.arange(BITS) & 1)).repeat(SIDE // BITS)
             image = np.tile(stripes.astype(np.uint8)[:, None], (SIDE, 1, 3))
