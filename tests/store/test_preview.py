@@ -24,7 +24,7 @@ def test_sheet_of_every_array(source: Source, tmp_path: Path) -> None:
     assert label == "TINY_train\ncube\n00002"
     shapes = [None if cell is None else (cell.shape, str(cell.dtype)) for cell in cells]
     image = ((*SIZE, 3), "uint8")
-    assert shapes == [image, (SIZE, "bool"), image, image, image, None, None, None]
+    assert shapes == [image, (SIZE, "bool"), image, image, image, None, None, None, None]
     np.testing.assert_array_equal(cells[1], opened.read(1, 2, "gt") == 1)
     np.testing.assert_array_equal(cells[3], opened.read(1, 2, "flow_picture"))
     stored, made = (np.asarray(cells[i], float) for i in (3, 4))
