@@ -297,7 +297,7 @@ def test_invalid_options_are_refused(
         make(**{option: value})
 
 
-# Princeton's checkpoints. The fixture shared/parity/raft_princeton_*.npz was computed with the
+# Princeton's checkpoints. The fixture tests/parity/raft_princeton.npz was computed with the
 # published code and has every fourth pixel of every fourth row.
 
 
@@ -308,7 +308,7 @@ def published() -> dict[str, Any]:
 
 
 def princeton_state(published: dict[str, Any], size: str) -> State:
-    """Return weights generated from Princeton's keys, like shared/parity/fill.py."""
+    """Return weights generated from Princeton's keys, as for the fixture."""
     scale = json.loads(str(published[f"{size}_scale"]))
     state = {}
     for key, shape in json.loads(str(published[f"{size}_keys"])).items():

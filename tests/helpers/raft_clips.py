@@ -15,7 +15,7 @@ State = dict[str, torch.Tensor]
 def made_clip(seed: int, count: int, height: int, width: int) -> Clip:
     """Return a smooth texture that moves by (3, 2) pixels per frame, with noise.
 
-    The result equals `clip` of shared/parity/fill.py, with which the fixtures were made.
+    The fixtures in tests/parity were made with this clip.
     """
     rng = np.random.default_rng(seed)
     cells = rng.uniform(0, 255, (height // 8 + count, width // 8 + count, 3))

@@ -3,6 +3,7 @@
 import ast
 import importlib.metadata
 import re
+import subprocess
 import sys
 import tomllib
 
@@ -113,3 +114,10 @@ def test_licences_are_listed() -> None:
     every = {each.name for each in REQUIRED}
     every |= {each.name for name, several in EXTRAS.items() if name != "test" for each in several}
     assert every <= listed, f"not in docs/licences.md: {every - listed}"
+
+
+def test_the_oldest_environment_pins_every_dependency():
+    program = [sys.executable, ROOT / "tests/environments/lower_bounds.py"]
+    pins = subprocess.check_output(program, text=True).splitlines()
+    assert all(re.match(r"[\w-]+==[\d.]+(;|$)", pin) for pin in pins)
+    assert len(pins) > len(REQUIRED)

@@ -1,0 +1,172 @@
+"""Which module may import which, and what --help loads."""
+
+import ast
+import subprocess
+import sys
+from collections import deque
+from collections.abc import Collection, Iterable
+from pathlib import Path
+
+import pytest
+
+from helpers.package import nodes, sources
+
+WINGS = (
+    *("environment", "redaction", "errors", "synthetic", "runtime", "io", "datasets", "flows"),
+    *("manifest", "models", "store", "resolve", "pack", "stats", "curate", "score", "stream"),
+    *("predict", "train", "report", "run", "demo", "doctor", "cli", "commands", "service"),
+    "__main__",
+)
+"""Sub-packages in order of the data flow; each only imports from those before it."""
+PLUG_INS = {
+    "vsodpipe.flows.engines": ("vsodpipe.flows", "vsodpipe.flows.interface"),
+    "vsodpipe.models.networks": (
+        *("vsodpipe.models", "vsodpipe.models.recipe"),
+        *("vsodpipe.flows", "vsodpipe.flows.shots", "vsodpipe.synthetic"),
+    ),
+}
+"""Packages of plug-ins, and their allowed imports besides `SHARED` and themselves."""
+SHARED = (
+    "vsodpipe.errors",
+    "vsodpipe.runtime.devices",
+    "vsodpipe.runtime.downloads",
+    "vsodpipe.io.torch_file",
+)
+
+
+def imports(file: Path, modules: Collection[str]) -> set[str]:
+    """Return the modules of this project that `file` imports, as dotted names."""
+    return resolve_imports(nodes(file), modules)
+
+
+def resolve_imports(statements: Iterable[ast.AST], modules: Collection[str]) -> set[str]:
+    """Return the modules of this project that the import statements among `statements` name."""
+    found = set()
+    for node in statements:
+        if isinstance(node, ast.Import):
+            found |= {alias.name for alias in node.names}
+        elif isinstance(node, ast.ImportFrom) and node.module:
+            for alias in node.names:
+                submodule = f"{node.module}.{alias.name}"
+                found.add(submodule if submodule in modules else node.module)
+    return {name for name in found if name.split(".")[0] == "vsodpipe"}
+
+
+@pytest.mark.checkout
+def test_wings_import_only_those_before_them() -> None:
+    modules = sources()
+    place = {wing: number for number, wing in enumerate(WINGS)}
+    for name, file in modules.items():
+        wing = name.split(".")[1] if "." in name else ""
+        if wing in ("", "cards"):
+            continue
+        for other in imports(file, modules):
+            if other != "vsodpipe":
+                assert place[other.split(".")[1]] <= place[wing], f"{name} imports {other}"
+
+
+def build_import_graph(modules: dict[str, Path]) -> dict[str, set[str]]:
+    """Map each module to those that it imports, also in functions and under TYPE_CHECKING.
+
+    There is one exception. A package's `__init__.py` is its public API and has to load without
+    torch, so its deferred imports of the package's own modules do not count.
+    """
+    graph = {}
+    for name, file in modules.items():
+        graph[name] = imports(file, modules)
+        if file.name == "__init__.py":
+            top_level = ast.parse(file.read_text(encoding="utf-8")).body
+            deferred = graph[name] - resolve_imports(top_level, modules)
+            graph[name] -= {other for other in deferred if other.startswith(f"{name}.")}
+    return graph
+
+
+def find_cycles(graph: dict[str, set[str]]) -> list[str]:
+    """Return the shortest cycle through each edge of `graph` that is on one, as `a -> b -> a`."""
+    cycles = set()
+    for start in graph:
+        for second in graph[start] - {start}:
+            if path := find_shortest_path(graph, second, start):
+                first = path.index(min(path))
+                cycles.add(" -> ".join([*path[first:], *path[: first + 1]]))
+    return sorted(cycles)
+
+
+def find_shortest_path(graph: dict[str, set[str]], start: str, end: str) -> list[str] | None:
+    """Return the nodes from `start` to `end`, or None if no path leads there."""
+    paths = deque([[start]])
+    visited = {start}
+    while paths:
+        path = paths.popleft()
+        if path[-1] == end:
+            return path
+        successors = graph.get(path[-1], set()) - visited
+        visited |= successors
+        paths.extend([*path, node] for node in sorted(successors))
+    return None
+
+
+@pytest.mark.checkout
+def test_no_import_cycles() -> None:
+    cycles = find_cycles(build_import_graph(sources()))
+    assert not cycles, "\n".join(["Move what they share into a module of its own:", *cycles])
+
+
+def test_hidden_and_long_cycles_are_found(tmp_path: Path) -> None:
+    texts = {
+        "__init__": "import vsodpipe.d\ndef load():\n    import vsodpipe.a",
+        "a": "import vsodpipe\ndef read():\n    import vsodpipe.b",
+        "b": "if TYPE_CHECKING:\n    from vsodpipe.c import Image",
+        "c": "from vsodpipe import a",
+        "d": "from vsodpipe import e, load",
+        "e": "import os",
+    }
+    modules = {}
+    for stem, text in texts.items():
+        file = tmp_path / f"{stem}.py"
+        file.write_text(text)
+        modules[f"vsodpipe.{stem}".removesuffix(".__init__")] = file
+    assert find_cycles(build_import_graph(modules)) == [
+        "vsodpipe -> vsodpipe.d -> vsodpipe",
+        "vsodpipe.a -> vsodpipe.b -> vsodpipe.c -> vsodpipe.a",
+    ]
+
+
+@pytest.mark.checkout
+@pytest.mark.parametrize("package", PLUG_INS)
+def test_plug_ins_only_import_shared_modules(package: str) -> None:
+    modules = sources()
+    allowed = {*SHARED, *PLUG_INS[package]}
+    for name, file in modules.items():
+        if name.startswith(package):
+            others = {m for m in imports(file, modules) if not m.startswith(package)}
+            assert others <= allowed, f"{name} imports {others - allowed}"
+
+
+@pytest.mark.checkout
+def test_only_the_planner_knows_the_kinds_of_sources() -> None:
+    modules = sources()
+    inside = ("vsodpipe.pack.planner", "vsodpipe.pack.sources")
+    own = [node for name in modules if name.startswith(inside[1]) for node in nodes(modules[name])]
+    classes = {node.name for node in own if isinstance(node, ast.ClassDef)}
+    kinds = {name for name in classes if name.endswith("Source")}
+    kinds |= {"DecodeSettings", "FileVideo", "ScannedVideo", "is_copy"}
+    assert {"FileSource", "CopiedSource", "DecodedSource"} < kinds <= classes | {"is_copy"}
+    for name, file in modules.items():
+        if name.startswith(inside) or not any(m.startswith(inside) for m in imports(file, modules)):
+            continue
+        words = {getattr(node, key, "") for node in nodes(file) for key in ("id", "attr", "name")}
+        assert not words & kinds, f"{name} knows {words & kinds}"
+
+
+def test_help_imports_nothing_heavy() -> None:
+    heavy = ("torch", "cv2", "zarr", "dask", "pydantic", "numpy")
+    code = (
+        "import sys; sys.argv = ['vsodpipe', '--help']\n"
+        "from vsodpipe.__main__ import main\n"
+        "try: main()\n"
+        "except SystemExit: pass\n"
+        f"print('HEAVY', [m for m in {heavy!r} if m in sys.modules])"
+    )
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
+    assert done.stdout.splitlines()[-1] == "HEAVY []"
