@@ -13,9 +13,11 @@ K recurrent lags. A is appearance (the RGB frame), M motion (the flow image). Le
 are maps at strides 4, 8, 16, 32.
 """
 
+import logging
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import cache
 from typing import Any, Literal
 
 import torch
@@ -30,6 +32,8 @@ from vsodpipe.models.networks._dbsnet import augment, encoders
 from vsodpipe.models.networks._dinov2_features import FrozenDino, NetworkWithDino
 from vsodpipe.models.networks._losses import Tensors, average_over_annotated, bce_soft_iou
 from vsodpipe.models.recipe import Stage, positive, read_stages
+
+log = logging.getLogger(__name__)
 
 SIDES = ("side8", "side16", "side32")
 SIDE_WEIGHT = 0.4
@@ -251,6 +255,8 @@ class DBSNet(NetworkWithDino):
         dim = options.dim
         lags = max(1, options.num_frames - 1)
         if self.has_dinov2:
+            if options.backbone != Options.backbone:
+                _warn_of_unused_backbone(options.backbone)
             self.appearance = encoders.AppearanceEncoder(dim)
             self.motion = encoders.MotionEncoder(dim)
         else:
@@ -347,6 +353,14 @@ class DBSNet(NetworkWithDino):
         size = [side // self.output_stride for side in img.shape[-2:]]
         resized = F.interpolate(logits, size=size, mode="bilinear")
         return resized.unflatten(0, img.shape[:2])
+
+
+@cache
+def _warn_of_unused_backbone(backbone: str) -> None:
+    log.warning(
+        f"dbsnet option backbone: {backbone} is not used, as the encoder is dinov2. To use it, "
+        "train the full recipe, without --stage cpu or network.encoder=dinov2."
+    )
 
 
 def loss(logits: Tensors, sample: Tensors, weights: Mapping[str, float] = {}) -> Tensor:

@@ -12,7 +12,7 @@ def make_debug_batch(stage: Stage, sampling: Sampling) -> dict[str, Tensor]:
     frames = (stage.data.clip,) if sampling == "clip" else ()
     shape = (2, *frames, 3, *stage.data.size)
     sample = {key: torch.rand(shape) for key in stage.data.inputs}
-    if stage.data.flow == "vectors":
+    if stage.data.flow == "vectors" and "flow" in sample:
         sample["flow"] = sample["flow"][..., :2, :, :]
     for key in (key for key in sample if key.startswith("ref_")):
         sample[key] = torch.rand(2, stage.data.references, *shape[-3:])

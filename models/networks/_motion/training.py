@@ -86,7 +86,7 @@ def loss(logits: Tensors, sample: Tensors, weights: Mapping[str, float] = {}) ->
     """Return edge-weighted cross-entropy plus the soft IoU loss, mean over the batch.
 
     `logits` are of the middle frames, (B, 1, 1, h, w); `sample` holds `gt` (B, T, 1, H, W) in 0..1
-    and `valid` (B, T). `weights` is not used.
+    and `valid` (B, T). `weights` can scale `saliency`.
     """
     saliency = logits["saliency"][:, 0].float()
     middle = sample["gt"].shape[1] // 2
@@ -96,7 +96,7 @@ def loss(logits: Tensors, sample: Tensors, weights: Mapping[str, float] = {}) ->
     entropy = F.binary_cross_entropy_with_logits(saliency, mask, reduction="none")
     overlap = soft_iou(saliency.sigmoid(), mask, smooth=5)
     losses = (entropy * edges).mean((1, 2, 3)) + IOU_WEIGHT * (1 - overlap)
-    return (losses * valid).sum() / valid.sum().clamp_min(1)
+    return weights.get("saliency", 1.0) * (losses * valid).sum() / valid.sum().clamp_min(1)
 
 
 def objective(network: nn.Module, sample: Mapping[str, Any], stage: Stage, epoch: int) -> Tensor:

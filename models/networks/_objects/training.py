@@ -49,12 +49,12 @@ IOU_WEIGHT = 0.6
 def objective(network: nn.Module, sample: dict[str, Any], stage: Stage, epoch: int) -> Tensor:
     """Return the loss of a training step; `sample` is a batch of clips, or of still images."""
     if "flow" in sample:
-        return _compute_loss(network, list(examples_from_clips(sample)))
+        return _compute_loss(network, list(examples_from_clips(sample)), stage)
     images = _encode_batch(sample)
     examples = [sample_example(images) for _ in sample["size"]]
     if stage.name == "crowds":
         examples = [*examples[::2], *examples_from_animation(sample)]
-    return _compute_loss(network, examples)
+    return _compute_loss(network, examples, stage)
 
 
 def loss(
@@ -62,7 +62,7 @@ def loss(
 ) -> Tensor:
     """Return edge-weighted cross-entropy plus the soft IoU loss of `logits`, mean over images.
 
-    `sample` holds `gt` (..., 1, H, W) in 0..1 and `valid` (...). `weights` is not used.
+    `sample` holds `gt` (..., 1, H, W) in 0..1 and `valid` (...). `weights` can scale `saliency`.
     """
     saliency = logits["saliency"].float().flatten(0, -4)
     mask = adaptive_avg_pool(sample["gt"].float().flatten(0, -4), saliency.shape[-2:])
@@ -70,10 +70,10 @@ def loss(
     entropy = F.binary_cross_entropy_with_logits(saliency, mask, reduction="none") * edges
     losses = entropy.mean((1, 2, 3)) + IOU_WEIGHT * (1 - soft_iou(saliency.sigmoid(), mask, 2))
     valid = sample["valid"].flatten()
-    return (losses * valid).sum() / valid.sum().clamp_min(1)
+    return weights.get("saliency", 1.0) * (losses * valid).sum() / valid.sum().clamp_min(1)
 
 
-def _compute_loss(network: nn.Module, examples: Sequence[Example]) -> Tensor:
+def _compute_loss(network: nn.Module, examples: Sequence[Example], stage: Stage) -> Tensor:
     """Return the loss of the head on `examples`, with noisy tokens and random brightness."""
     tokens = torch.stack([example.image.tokens for example in examples]).float()
     img = torch.stack([example.image.img for example in examples]).float()
@@ -82,7 +82,8 @@ def _compute_loss(network: nn.Module, examples: Sequence[Example]) -> Tensor:
     noise = TOKEN_NOISE * torch.randn(()) * torch.randn(tokens.shape)
     brightness = 0.8 + 0.4 * torch.rand(len(img), 1, 1, 1)
     logits = network(img * brightness.to(img.device), prior, tokens + noise.to(tokens.device))
-    return loss(logits, {"gt": gt, "valid": torch.ones(len(gt), device=gt.device)})
+    valid = torch.ones(len(gt), device=gt.device)
+    return loss(logits, {"gt": gt, "valid": valid}, stage.loss_weights)
 
 
 def examples_from_clips(sample: Mapping[str, Tensor]) -> Iterator[Example]:
