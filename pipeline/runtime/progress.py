@@ -13,8 +13,9 @@ from importlib import import_module
 from typing import Any
 
 from rich import progress
-from rich.console import Console
+from rich.console import Console, RenderableType
 from rich.markup import escape
+from rich.table import Column
 from rich.text import Text
 
 from vsodpipe import environment
@@ -131,14 +132,7 @@ class Reporter:
             finally:
                 counter.show()
         elif self.console.is_terminal:
-            columns = (
-                progress.TextColumn("{task.description}"),
-                progress.BarColumn(),
-                progress.MofNCompleteColumn(),
-                progress.TimeElapsedColumn(),
-                _StatusColumn(),
-            )
-            with progress.Progress(*columns, console=self.console) as bar:
+            with _TerminalBar(self.console) as bar:
                 title = escape(counter.title)
                 task = bar.add_task(title, total=total, completed=done, counter=counter)
                 counter.show = lambda: bar.update(task, completed=counter.done)
@@ -196,10 +190,30 @@ def _format_plain_line(counter: Counter) -> str:
     return f"{line} ({counter.status()}{note})"
 
 
+class _TerminalBar(progress.Progress):
+    """One line, in which the bar takes the room that the text leaves, and the note below it."""
+
+    def __init__(self, console: Console) -> None:
+        super().__init__(
+            progress.TextColumn("{task.description}"),
+            progress.BarColumn(),
+            progress.MofNCompleteColumn(table_column=Column(no_wrap=True)),
+            progress.TimeElapsedColumn(table_column=Column(no_wrap=True)),
+            _StatusColumn(table_column=Column(no_wrap=True)),
+            console=console,
+        )
+
+    def get_renderables(self) -> Iterator[RenderableType]:
+        yield from super().get_renderables()
+        for task in self.tasks:
+            if note := task.fields["counter"].note:
+                yield Text(f"  {note}", no_wrap=True, overflow="ellipsis")
+
+
 class _StatusColumn(progress.ProgressColumn):
     def render(self, task: progress.Task) -> Text:
         counter: Counter = task.fields["counter"]
-        return Text(f"{counter.status()}  {counter.note}")
+        return Text(counter.status())
 
 
 def is_main_process() -> bool:

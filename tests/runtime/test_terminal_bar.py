@@ -1,0 +1,29 @@
+"""The progress bar in a terminal."""
+
+import io
+
+import pytest
+from rich.console import Console
+from rich.text import Text
+
+from vsodpipe.runtime.progress import Counter, Reporter
+
+NOTE = "loss 0.512, lr 0.00098, 12.3 samples/s, 10% waiting for data, 11.2 GB"
+
+
+@pytest.mark.parametrize("width", [40, 80, 200])
+def test_a_training_takes_two_lines(width, monkeypatch):
+    monkeypatch.setenv("TERM", "xterm")
+    monkeypatch.setattr(Counter, "rate", 0.5)
+    screen = io.StringIO()
+    reporter = Reporter()
+    reporter.console = Console(file=screen, force_terminal=True, width=width, soft_wrap=True)
+    with reporter.task("train dbsnet finetune", 9000, "step") as counter:
+        counter.advance(4500, NOTE)
+    last_drawn = screen.getvalue().rpartition("\x1b[2K")[2]
+    bar, note = Text.from_ansi(last_drawn).plain.rstrip().splitlines()
+    assert max(len(bar), len(note)) <= width
+    if width >= 80:
+        assert bar.startswith("train dbsnet finetune ━") and "4500/9000" in bar
+        assert bar.endswith("2.00 s/step, 2 h 30 min left")
+        assert note.strip() == NOTE
