@@ -1,12 +1,13 @@
 """The commands that reproduce the results in a report, from import to evaluation."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
 from vsodpipe import models
 from vsodpipe.datasets import card, catalogue, flow_hints, manifest_commands
 from vsodpipe.datasets.folders import find_run_folder
+from vsodpipe.datasets.importing.data_folder import ImportCall, read_calls
 from vsodpipe.errors import VsodpipeError, few, shell
 from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest.schema import Source, Split
@@ -103,7 +104,7 @@ def _build_data_commands(source: Source) -> Iterator[Row]:
     originals = {split.original_name: split for split in source.manifest.datasets}
     files = {name: split for name, split in originals.items() if source.of(split).store is None}
     if "://" not in source.root:
-        yield from _build_import_commands(source, [*files])
+        yield from _build_import_commands(source, files)
     for name, split in originals.items():
         has_engine = split.flow is not None and "engine" in split.flow
         if name not in files:
@@ -138,22 +139,29 @@ def _list_store_options(source: Source, split: Split) -> list[str]:
     return [*flow_hints.format_settings({key: value for key, value in values.items() if value})]
 
 
-def _build_import_commands(source: Source, names: Sequence[str]) -> Iterator[Row]:
-    """Yield the import of each dataset: of a download, or of the user's own videos."""
-    cards: dict[str, list[str]] = {}
-    for dataset in names:
+def _build_import_commands(source: Source, splits: Mapping[str, Split]) -> Iterator[Row]:
+    """Yield the imports of each dataset: of a download, or of the user's own videos."""
+    commands: dict[tuple[object, ...], list[str]] = {}
+    for dataset, split in splits.items():
         described = card.find_card(dataset, catalogue.cards_root(source.root))
-        cards.setdefault(described[0].key if described else f"--own {dataset}", []).append(dataset)
-    for key, datasets in cards.items():
-        place = "VIDEOS" if key.startswith("--own") else "DOWNLOAD"
-        command: list[object] = [
-            "vsodpipe",
-            "import",
-            *key.split(" "),
-            place,
-            *_build_data_option(source),
-        ]
+        target = [described[0].key] if described else ["--own", dataset]
+        masks = ["--masks", "MASKS"] if split.masks else []
+        placeholders = ["DOWNLOAD"] if described else ["VIDEOS", *masks]
+        for call in read_calls(Path(source.of(split).root, dataset)):
+            arguments = _list_import_arguments(call) if call.sources else placeholders
+            commands.setdefault((*target, *arguments), []).append(dataset)
+    for words, datasets in commands.items():
+        command = ["vsodpipe", "import", *words, *_build_data_option(source)]
         yield f"import of {few(datasets)}", command
+
+
+def _list_import_arguments(call: ImportCall) -> list[object]:
+    words: list[object] = [shorten_path(Path(place)) for place in call.sources]
+    words += [] if call.masks is None else ["--masks", shorten_path(Path(call.masks))]
+    words += [word for name in call.classes for word in ("--class", name)]
+    words += [] if call.masks_as is None else ["--masks-as", call.masks_as]
+    words += [] if call.stride is None else ["--stride", call.stride]
+    return [*words, "--damaged"] if call.damaged else words
 
 
 def _build_train_command(run: Path) -> Row:

@@ -4,8 +4,11 @@ import json
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
+from itertools import filterfalse
 from pathlib import Path
+
+from pydantic import TypeAdapter
 
 from vsodpipe.datasets import cut_outs, folders
 from vsodpipe.datasets.importing import mask_rules
@@ -225,9 +228,51 @@ def is_imported(folder: Path) -> bool:
     return (folder / RECORD).is_file()
 
 
-def write_record(folder: Path, card: str | None, source: Path, stride: int) -> None:
-    """Write the record of an import to the folder of the dataset."""
-    record = {"card": card, "source": str(source.resolve()), "stride": stride}
+@dataclass(frozen=True)
+class ImportCall:
+    """The arguments of one import into a dataset, with absolute paths."""
+
+    sources: tuple[str, ...] = ()
+    """Empty if the arguments are unknown."""
+    masks: str | None = None
+    classes: tuple[str, ...] = ()
+    masks_as: str | None = None
+    stride: int | None = None
+    damaged: bool = False
+
+
+def read_calls(folder: Path) -> list[ImportCall]:
+    """Return the imports that made a dataset, in their order; an empty one if they are unknown."""
+    with suppress(DataError, OSError, KeyError, TypeError, ValueError):
+        calls = read_json(folder / RECORD, "")["calls"]
+        return TypeAdapter(list[ImportCall]).validate_python(calls)
+    return [ImportCall()]
+
+
+def write_record(
+    folder: Path, card: str | None, sources: Sequence[str], stride: int, settings: ImportSettings
+) -> None:
+    """Write the record of an import to the folder of the dataset; own videos add to the others."""
+    call = ImportCall(
+        sources=tuple(map(os.path.abspath, sources)),
+        masks=None if settings.masks is None else os.path.abspath(settings.masks),
+        classes=tuple(settings.classes or ()),
+        masks_as=settings.masks_as,
+        stride=settings.stride,
+        damaged=settings.damaged,
+    )
+
+    def is_repeated(earlier: ImportCall) -> bool:
+        has_videos = bool(earlier.sources) and set(earlier.sources) <= set(call.sources)
+        return has_videos and earlier.masks in (None, call.masks)
+
+    calls = read_calls(folder) if card is None and is_imported(folder) else []
+    record = {
+        "card": card,
+        "source": str(Path(sources[0]).resolve()),
+        "stride": stride,
+        "calls": [asdict(each) for each in (*filterfalse(is_repeated, calls), call)],
+    }
     write_bytes(folder / RECORD, json.dumps(record, indent=1).encode() + b"\n")
 
 

@@ -76,7 +76,7 @@ def import_dataset(
                 continue
             _write_split(videos, downloads[name].layout.mask, folder, reporter, settings)
             if card.kind == "video":
-                data_folder.write_record(folder, key, source, step)
+                data_folder.write_record(folder, key, [str(source)], step, settings)
             count = len(videos) if card.kind == "video" else 0
             frames = sum(map(len, videos.values()))
             imported.append(ImportedDataset(folder.name, folder, count, frames, notes))

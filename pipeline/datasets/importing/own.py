@@ -81,7 +81,7 @@ def import_own(
         ):
             writer = _VideoImporter(settings, reporter, counter)
             imported = [writer.import_video(video, root / name / video.name) for video in videos]
-            data_folder.write_record(root / name, None, Path(places[0]), step)
+            data_folder.write_record(root / name, None, places, step, settings)
     mask_survey.report_surveys(name, writer.surveys, reporter)
     masks = {v.name: len(folders.list_images(root / name / v.name / "GT")) for v in videos}
     frames = sum(len(video.frames) for video in imported)
