@@ -238,7 +238,7 @@
   const tick = (value) => (value !== 0 && Math.abs(value) < 0.001 ? value.toExponential(0) : String(Number(value.toPrecision(4))));
 
   // lines: {name, colour, points: [[x, y], ...]}
-  const chart = (title, x, y, lines) => {
+  const chart = (title, x, y, lines, { hasLegend = false } = {}) => {
     const [width, height, left, right, top, bottom] = [420, 270, 46, 14, 8, 38];
     const across = (v) => left + ((v - x.low) / (x.high - x.low || 1)) * (width - left - right);
     const down = (v) => height - bottom - ((v - y.low) / (y.high - y.low || 1)) * (height - top - bottom);
@@ -257,7 +257,9 @@
         lines.map((line) => s("path", { class: `curve ${line.colour}`, d: path(line.points) }, s("title", {}, line.name))),
         lines.map((line) => line.dots && line.points.map(([a, b]) =>
           s("circle", { class: `dot ${line.colour}`, cx: round(across(a)), cy: round(down(b)), r: 3 },
-            s("title", {}, `${line.name} ${number(b)}`))))));
+            s("title", {}, `${line.name} ${number(b)}`))))),
+      hasLegend && h("ul", { class: "key" }, lines.map((line) =>
+        h("li", {}, h("span", { class: `swatch ${line.colour}`, "aria-hidden": "true" }), line.name))));
   };
 
   const share = (label) => ({ low: 0, high: 1, label });
@@ -288,10 +290,8 @@
       h("div", { class: "charts" },
         chart("Loss", x, { ...one(stage.loss, low), label: "loss" }, loss),
         chart("Learning rate", x, { ...one(stage.lr, 0), label: "rate" }, lr),
-        stage.proxies && chart("Estimated scores during training", x, share("score"), proxies(stage.proxies))),
-      stage.proxies && h("ul", { class: "key" }, proxies(stage.proxies).map((line) =>
-        h("li", {}, h("span", { class: `swatch ${line.colour}`, "aria-hidden": "true" }), line.name))),
-      stage.proxies && h("p", { class: "note" }, "These estimates choose the best weights. They are means over all annotated frames of the validation videos, whatever the protocol, so they differ from those in the tables. Do not publish them."),
+        stage.proxies && chart("Estimated scores during training", x, share("score"), proxies(stage.proxies), { hasLegend: true })),
+      stage.proxies && h("p", { class: "note" }, "The estimated scores choose the best weights. They are means over all annotated frames of the validation videos, whatever the protocol, so they differ from those in the tables. Do not publish them."),
     ];
   });
   const PROXIES = { j: "J", f_boundary: "F", s: "S", f_adaptive: "adp F", mae: "MAE" };
@@ -458,6 +458,8 @@
   }
   section("reproduce", "Reproduce",
     h("p", { class: "note" }, `Made by vsodpipe ${data.version}. Run these commands in the folder where the page was created:`),
+    data.commands.some(({ command }) => / (DOWNLOAD|VIDEOS|MASKS)( |$)/.test(command)) &&
+      h("p", { class: "note" }, "Put your own paths in the place of DOWNLOAD, VIDEOS and MASKS."),
     data.commands.map(({ what, command }) => [h("p", { class: "note" }, what), h("pre", { tabindex: "0" }, command)]),
     h("div", { class: "scroll left", tabindex: "0", role: "region", "aria-label": "Fingerprints" },
       h("table", {}, h("thead", {}, h("tr", {}, ["fingerprint of", "which", "value"].map((title) => h("th", { scope: "col" }, title)))),

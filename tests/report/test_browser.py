@@ -143,7 +143,7 @@ def test_validation_scores_are_drawn_as_estimates(page: Any) -> None:
     assert float(first.get_attribute("cy")) > float(last.get_attribute("cy")), "J has not risen"
     assert float(last.get_attribute("cx")) == 420 - 14, "the last point is not at the right"
     assert "Do not publish them" in training.inner_text()
-    assert training.locator("ul.key li").all_inner_texts()[0] == "J"
+    assert figure.locator("ul.key li").all_inner_texts() == ["J", "F", "S", "adp F", "MAE"]
 
 
 def test_sorting(page: Any) -> None:
