@@ -91,13 +91,15 @@ def _read_row(
     return make_row((dataset, video, frame.name), image, mask, {"flow": flow})
 
 
-def overlay_mask(image: NDArray[np.uint8], mask: NDArray[np.bool_]) -> NDArray[np.uint8]:
-    """Return the frame with the mask tinted and outlined."""
+def overlay_mask(
+    image: NDArray[np.uint8], mask: NDArray[np.bool_], shown_height: int = CELL_HEIGHT
+) -> NDArray[np.uint8]:
+    """Return the frame with the mask tinted and outlined, one pixel wide at `shown_height`."""
     canvas = image.copy()
     canvas[mask] = ((1 - TINT_OPACITY) * canvas[mask] + TINT_OPACITY * np.array(TINT)).astype(
         np.uint8
     )
     contours, _ = cv2.findContours(mask.astype(np.uint8), cv2.RETR_CCOMP, cv2.CHAIN_APPROX_NONE)
-    width = max(1, round(image.shape[0] / CELL_HEIGHT))
+    width = max(1, round(image.shape[0] / shown_height))
     cv2.drawContours(canvas, contours, -1, (255, 255, 255), width)
     return canvas

@@ -107,6 +107,18 @@ def test_the_overlay_shows_the_mask_as_it_is_read(get, data_root):
         get("overlay", video="ball", frame="../2")
 
 
+def test_a_thumbnail_has_the_shape_of_its_video(get, data_root):
+    height, width = images.image_size(data_root / NAME / "ball/RGB/00000.jpg")
+    of_files = images.decode_image("files", get("thumbnail", video="ball"))
+    vp.commands.pack(NAME, size=64, out="datasets/packed.zarr", quiet=True)
+    shutil.rmtree(data_root / NAME)
+    stored = images.decode_image("store", get("thumbnail", "packed", video="ball"))
+    assert of_files.shape == stored.shape == (round(160 * height / width), 160, 3)
+    assert np.median(np.abs(of_files.astype(int) - stored)) < 10
+    with pytest.raises(HTTPException, match="no such video"):
+        get("thumbnail", "packed", video="bal")
+
+
 def test_manifests_tell_their_held_out_videos(get, settings):
     vp.commands.manifest(quiet=True)
     os.utime("manifests/tiny.json", (0, 0))

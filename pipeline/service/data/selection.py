@@ -9,12 +9,14 @@ import hashlib
 import os
 import threading
 import time
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import asdict, dataclass
 from itertools import chain
 from pathlib import Path
 from typing import Any
 
+import cv2
 import numpy as np
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
@@ -29,16 +31,20 @@ from vsodpipe.manifest.schema import Video
 from vsodpipe.resolve import names
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.service.data.inventory import Inventory
-from vsodpipe.service.data.stores import JPEG_QUALITY, locate_metadata
+from vsodpipe.service.data.stores import JPEG_QUALITY, locate_metadata, open_store
 from vsodpipe.service.server.settings import Settings
 from vsodpipe.stats import findings, summary, where
 from vsodpipe.stats.distributions import BinnedValues
-from vsodpipe.stats.readers import DatasetReader, open_readers
+from vsodpipe.stats.readers import DatasetReader, StoreReader, open_readers
 from vsodpipe.stats.results import VideoResults
 from vsodpipe.stats.table import FrameTable, assemble_table
 
 OPEN_DATASETS = 3
 """Datasets whose tables stay in memory; one of 10,000 videos takes a few hundred MB."""
+CLOSEUP_HEIGHT = 1080
+"""Height in pixels for which masks are outlined, thinly enough to leave their border visible."""
+THUMBNAIL_SIDE = 160
+"""Longer side of a thumbnail in pixels: twice what the page shows, for dense screens."""
 CLOCK_TICK_NS = 2 * 10**9
 """The coarsest resolution of the times of files."""
 
@@ -65,6 +71,12 @@ class _Dataset:
         own = [reader for reader in readers if reader.split.dataset == name]
         self._videos = {v.name: (reader, v) for reader in own for v in reader.split.videos}
         self._loading = threading.Lock()
+
+    def find_video(self, video: str) -> tuple[DatasetReader, Video]:
+        """Return a video with its reader."""
+        if video not in self._videos:
+            raise HTTPException(404, f"{self.name}: no such video.")
+        return self._videos[video]
 
     def find_frame(self, video: str, frame: str) -> tuple[DatasetReader, Video, int]:
         """Return the reader of a frame, its video, and its position; a still image has no video."""
@@ -113,16 +125,23 @@ def create_routes(settings: Settings, inventory: Inventory) -> list[BaseRoute]:
         """Return a frame, given by its name, with its mask as training reads it laid over it."""
         name = request.path_params["dataset"]
         place = (request.query_params.get("video", ""), request.query_params.get("frame", ""))
-        try:
-            content = _render_overlay(datasets.get_latest(name), *place)
-        except (VsodpipeError, HTTPException):  # it may have changed since it was opened
-            content = _render_overlay(datasets.open_dataset(name), *place)
+        content = datasets.render_image(name, lambda dataset: _render_overlay(dataset, *place))
         return Response(content, media_type="image/jpeg", headers={"cache-control": "no-cache"})
+
+    def get_thumbnail(request: Request) -> Response:
+        """Return a small image of a video: its first frame with a mask, else its first."""
+        name = request.path_params["dataset"]
+        video = request.query_params.get("video", "")
+        content = datasets.render_image(name, lambda dataset: _render_thumbnail(dataset, video))
+        # the page adds the version of the statistics, which changes with the dataset
+        caching = "private, max-age=3600" if "v" in request.query_params else "no-cache"
+        return Response(content, media_type="image/jpeg", headers={"cache-control": caching})
 
     return [
         Route("/api/data/{dataset}/statistics", get_statistics, methods=["GET"]),
         Route("/api/data/{dataset}/selection", get_selection, methods=["GET"]),
         Route("/api/data/{dataset}/overlay", get_overlay, methods=["GET"]),
+        Route("/api/data/{dataset}/thumbnail", get_thumbnail, methods=["GET"]),
     ]
 
 
@@ -139,6 +158,13 @@ class _OpenDatasets:
     def get_latest(self, name: str) -> _Dataset:
         """Return a dataset as it was opened last."""
         return self._datasets.get(name) or self.open_dataset(name)
+
+    def render_image(self, name: str, render: Callable[[_Dataset], bytes]) -> bytes:
+        """Return an image of a dataset, whose files are only checked again if that fails."""
+        try:
+            return render(self.get_latest(name))
+        except (VsodpipeError, HTTPException):  # it may have changed since it was opened
+            return render(self.open_dataset(name))
 
     def open_dataset(self, name: str) -> _Dataset:
         """Return a dataset as it is now. It is only read again if one of its files has changed."""
@@ -220,5 +246,22 @@ def _render_overlay(dataset: _Dataset, video_name: str, frame_name: str) -> byte
     reader, video, frame = dataset.find_frame(video_name, frame_name)
     image = reader.read_image(video, frame)
     mask = reader.read_mask(video, frame)
-    shown = image if mask is None else preview.overlay_mask(image, mask)
+    shown = image if mask is None else preview.overlay_mask(image, mask, CLOSEUP_HEIGHT)
     return images.encode_jpeg(shown, JPEG_QUALITY)
+
+
+def _render_thumbnail(dataset: _Dataset, video_name: str) -> bytes:
+    reader, video = dataset.find_video(video_name)
+    frame = int(np.argmax(video.list_present("gt")))
+    image = reader.read_image(video, frame)
+    if (mask := reader.read_mask(video, frame)) is not None:
+        image = preview.overlay_mask(image, mask)
+    size = video.size
+    if isinstance(reader, StoreReader):  # which may have stretched the frame
+        store = open_store(Path(reader.url))
+        if video.name not in store.videos:
+            raise HTTPException(404, f"{dataset.name}: no such video.")
+        size = store.size(store.videos.index(video.name))
+    height, width = (max(1, round(side * THUMBNAIL_SIDE / max(size))) for side in size)
+    small = cv2.resize(image, (width, height), interpolation=cv2.INTER_AREA)
+    return images.encode_jpeg(np.asarray(small, np.uint8), JPEG_QUALITY)

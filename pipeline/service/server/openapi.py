@@ -22,6 +22,7 @@ _QUERIES = {
     "/api/data/{dataset}/image": {"video": "string", "frame": "integer", "key": "string"},
     "/api/data/{dataset}/selection": {"where": "string", "version": "string"},
     "/api/data/{dataset}/overlay": {"video": "string", "frame": "string"},
+    "/api/data/{dataset}/thumbnail": {"video": "string"},
     "/api/events": {"job": "integer"},
 }
 """Query parameters of GET requests."""
