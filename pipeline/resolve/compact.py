@@ -44,7 +44,7 @@ def expand_outline(outline: schema.Outline, file: Path | str) -> Source:
     splits = []
     with schema.valid(f"{file}: not a valid manifest", schema.REWRITE):
         for split in outline.datasets:
-            store = _locate_store(outline, split, file)
+            store = locate_store(outline, split, file)
             stored = index_videos(*store, file) if store else {}
             place = f"{file}: {split.dataset}"
             videos = tuple(
@@ -56,7 +56,7 @@ def expand_outline(outline: schema.Outline, file: Path | str) -> Source:
     return schema.attach_roots(manifest, file)
 
 
-def _locate_store(
+def locate_store(
     outline: schema.Outline, split: Split | CompactSplit, file: Path | str
 ) -> tuple[str, str] | None:
     """Return the path or URL and the fingerprint of the store of a dataset; None for files."""
@@ -97,7 +97,7 @@ def encode_manifest(manifest: Manifest, folder: Path) -> bytes:
     file = folder / f"{manifest.name}.json"
     splits = []
     for split in manifest.datasets:
-        store = _locate_store(manifest, split, file)
+        store = locate_store(manifest, split, file)
         stored = _index_videos(*store, file) if store else {}
         videos = tuple(_refer_to_video(video, stored.get(video.name)) for video in split.videos)
         splits.append(CompactSplit.model_validate(dict(split, videos=videos)))

@@ -1,7 +1,9 @@
 """Videos and masks that are uploaded to be packed, and what `pack` may name over HTTP."""
 
 import io
+import shlex
 import zipfile
+from dataclasses import replace
 
 import pytest
 
@@ -129,6 +131,23 @@ def test_pack_finds_videos_in_the_data_root(settings):
         "name": "DAVIS_train",
         "more": [f"{settings.data}/{p}" for p in paths],
     }
+
+
+@pytest.mark.parametrize("root", ["home/datasets", "home/my data/all", "elsewhere"])
+def test_the_shown_command_runs_in_the_folder_of_the_server(tmp_path, vsodpipe, monkeypatch, root):
+    (tmp_path / "home").mkdir(exist_ok=True)
+    settings = replace(settings_of(tmp_path / "home"), data=tmp_path / root)
+    monkeypatch.chdir(tmp_path / "home")
+    write_file(settings.sources / "a/videos/cat.mp4", render_shot(0, 2, (36, 48)))
+    pack = {"name": ".sources/a/videos", "out": "a.zarr", "engine": "dis", "size": "32"}
+    for kind, arguments in (("pack", pack), ("manifest", {"names": ["a"]})):
+        command = requests.validate_request(kind, arguments, settings).command
+        assert str(tmp_path) not in command
+        assert ("$VSODPIPE_DATA" in command) == (root == "elsewhere")
+        words = shlex.split(command.replace("$VSODPIPE_DATA", settings.data.as_posix()))
+        code, _, err = vsodpipe(*words[1:])
+        assert code == 0, err
+    assert (settings.data / "a.zarr").is_dir()
 
 
 def test_messages_name_no_path_of_the_server(settings):

@@ -6,6 +6,7 @@
 The folder is hidden, so it is neither served nor taken for a dataset.
 """
 
+import asyncio
 import filecmp
 import os
 import re
@@ -23,16 +24,17 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import archive, images
 from vsodpipe.io.files import remove
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.service.server.settings import SOURCES, Settings
+from vsodpipe.service.data import removal as removals
+from vsodpipe.service.jobs import requests
+from vsodpipe.service.server.settings import MASKS, SOURCES, VIDEOS, Settings
 
 NAME = r"^[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}$"
 """The name of a dataset."""
-VIDEOS = "videos"
-MASKS = "masks"
 
 
 def create_routes(settings: Settings) -> list[BaseRoute]:
-    """Return the routes. Starlette runs these functions in threads, as they read the disk."""
+    """Return the routes. They read the disk in threads."""
+    removing = asyncio.Lock()
 
     def list_sources(request: Request) -> Response:
         """List the uploaded videos and masks of each dataset, and how `pack` names them."""
@@ -42,21 +44,60 @@ def create_routes(settings: Settings) -> list[BaseRoute]:
     def delete_source(request: Request) -> Response:
         """Delete an uploaded video, or a folder of masks; a store keeps what it has packed."""
         dataset = request.path_params["dataset"]
-        kind = request.path_params["kind"]
-        is_known = re.fullmatch(NAME, dataset) and kind in (VIDEOS, MASKS)
-        entries = folders.list_entries(settings.sources / dataset / kind) if is_known else []
-        entry = next((path for path in entries if path.name == request.path_params["name"]), None)
-        if entry is None:
-            raise HTTPException(404, "no such upload.")
-        remove(entry)
+        remove(_find_upload(request, request.path_params["kind"], settings))
         if not _list_files(settings.sources / dataset):
             remove(settings.sources / dataset)
         return Response(status_code=204)
 
+    async def get_removal(request: Request) -> Response:
+        """Say what removing an uploaded video would do to masks, store and manifests."""
+        removal = await _plan_removal(request, settings)
+        return JSONResponse(await asyncio.to_thread(removals.describe_removal, removal, settings))
+
+    async def remove_video(request: Request) -> Response:
+        """Remove an uploaded video from store, manifests and uploads; `job` is null if done."""
+        async with removing:
+            removal = await _plan_removal(request, settings)
+            if removal.video is not None and not removal.is_last:
+                return JSONResponse({"job": request.app.state.jobs.submit_removal(removal)}, 202)
+            await asyncio.to_thread(removals.remove_without_job, removal, settings)
+            return JSONResponse({"job": None})
+
     return [
         Route("/api/sources", list_sources, methods=["GET"]),
+        Route("/api/sources/{dataset}/videos/{name}/removal", get_removal, methods=["GET"]),
+        Route("/api/sources/{dataset}/videos/{name}/removal", remove_video, methods=["POST"]),
         Route("/api/sources/{dataset}/{kind}/{name}", delete_source, methods=["DELETE"]),
     ]
+
+
+def _find_upload(request: Request, kind: str, settings: Settings) -> Path:
+    dataset = request.path_params["dataset"]
+    is_known = re.fullmatch(NAME, dataset) and kind in (VIDEOS, MASKS)
+    for path in folders.list_entries(settings.sources / dataset / kind) if is_known else []:
+        if path.name == request.path_params["name"]:
+            return path
+    raise HTTPException(404, "no such upload.")
+
+
+async def _plan_removal(request: Request, settings: Settings) -> removals.Removal:
+    """Return the requested removal. It is refused while a job needs what it would change."""
+    dataset = request.path_params["dataset"]
+    upload = await asyncio.to_thread(_find_upload, request, VIDEOS, settings)
+
+    def check_is_free(is_exclusive: bool) -> None:
+        locks = {requests.get_dataset_group(dataset): is_exclusive}
+        if job := request.app.state.jobs.queue.find_conflict(locks):
+            raise HTTPException(
+                409,
+                f"{upload.name}: cannot be removed while job {job['id']} ({job['kind']}) uses "
+                f"{dataset}. Wait for it, or cancel it.",
+            )
+
+    check_is_free(is_exclusive=False)  # or the store could change while it is read
+    removal = await asyncio.to_thread(removals.plan_removal, dataset, upload.name, settings)
+    check_is_free(is_exclusive=removal.video is not None)
+    return removal
 
 
 def check_name(dataset: str, settings: Settings) -> None:

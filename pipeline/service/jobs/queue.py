@@ -8,10 +8,12 @@ import json
 import sqlite3
 import time
 import weakref
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
 from vsodpipe.errors import VsodpipeError
+from vsodpipe.service.data.removal import Removal
 from vsodpipe.service.jobs.requests import Request
 
 OPEN = ("queued", "waiting", "running")
@@ -76,7 +78,15 @@ class Queue:
             ).fetchone()
             if new and request.after is not None:
                 self._db.execute("INSERT INTO followers VALUES (?, ?)", (job, request.after))
+            if new and request.removal is not None:
+                removal = json.dumps(asdict(request.removal))
+                self._db.execute("INSERT INTO removals VALUES (?, ?)", (job, removal))
         return self.get(job), bool(new)
+
+    def get_removal(self, job: int) -> Removal | None:
+        """Return the removal that a job is a part of, if any."""
+        row = self._db.execute("SELECT removal FROM removals WHERE job = ?", (job,)).fetchone()
+        return None if row is None else Removal(**json.loads(row["removal"]))
 
     def list_followers(self, job: int) -> list[int]:
         """Return the open jobs that were submitted to run after `job`."""
@@ -102,6 +112,14 @@ class Queue:
         values = [before or 2**62, *([] if state is None else [state]), limit]
         call = f"SELECT {_PUBLIC_COLUMNS} FROM jobs WHERE {where} ORDER BY id DESC LIMIT ?"
         return [_decode_job(row) for row in self._db.execute(call, values)]
+
+    def find_conflict(self, locks: dict[str, bool]) -> dict[str, Any] | None:
+        """Return the first open job that work with these `locks` would have to wait for."""
+        rows = self._db.execute(f"SELECT id, locks FROM jobs WHERE state IN {OPEN} ORDER BY id")
+        for row in rows.fetchall():
+            if _has_conflict(locks, set(json.loads(row["locks"]).items())):
+                return self.get(row["id"])
+        return None
 
     def counts(self) -> dict[str, int]:
         """Return the number of jobs in each state."""

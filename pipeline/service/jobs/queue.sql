@@ -24,3 +24,5 @@ CREATE TABLE IF NOT EXISTS followers (
     predecessor INTEGER NOT NULL
 );
 CREATE INDEX IF NOT EXISTS by_predecessor ON followers (predecessor);
+-- what is deleted once a job has taken a video out of its store, as JSON
+CREATE TABLE IF NOT EXISTS removals (job INTEGER PRIMARY KEY, removal TEXT NOT NULL);

@@ -21,8 +21,9 @@ from vsodpipe import flows, models
 from vsodpipe.cli.choices import hide_old_words
 from vsodpipe.cli.help_page import list_choices
 from vsodpipe.cli.parameters import REQUIRED, Parameter, format_command_line, list_parameters
-from vsodpipe.errors import UsageError, shell, unknown
+from vsodpipe.errors import UsageError, shell, unknown, use_slashes
 from vsodpipe.service.data.inventory import read_dataset_names
+from vsodpipe.service.data.removal import Removal
 from vsodpipe.service.data.runs import RUN_RECORDS
 from vsodpipe.service.jobs.kinds import KINDS, Rule, confine_value, list_available_options
 from vsodpipe.service.server.settings import SOURCES, Settings
@@ -43,11 +44,13 @@ class Request:
     values: dict[str, Any]
     """The arguments with absolute paths, as the command receives them."""
     command: str
-    """The command as a user would type it."""
+    """The command as a user would type it in the server's folder."""
     locks: dict[str, bool]
     """The datasets and devices it uses -> whether exclusively."""
     after: int | None = None
     """The job that has to succeed first."""
+    removal: Removal | None = None
+    """What the server finishes after the command."""
 
     @property
     def digest(self) -> str:
@@ -84,14 +87,31 @@ def validate_request(kind: str, arguments: dict[str, Any], settings: Settings) -
             allowed[name] = confine_value(value, rules.get(name, Rule.FREE), settings)
         except UsageError as error:
             raise UsageError(f"{kind}: {name}: {error}") from None
-    words = map(settings.hide_paths, format_command_line(kind, requested))
-    return Request(
-        kind,
-        requested,
-        allowed,
-        shell("vsodpipe", *(word for word in words if word != "--")),
-        _list_locks(kind, allowed, settings.data),
-    )
+    command = _format_command(kind, allowed, settings)
+    return Request(kind, requested, allowed, command, _list_locks(kind, allowed, settings.data))
+
+
+def _format_command(kind: str, values: dict[str, Any], settings: Settings) -> str:
+    """Return the command of a job, with paths from the folder in which the server was started.
+
+    No absolute path of the server is shown, so a data root elsewhere is `$VSODPIPE_DATA`.
+    """
+    home = settings.runs.parent
+    if "data" in list_parameters(kind) and settings.data != home / "datasets":
+        values = {**values, "data": settings.data}
+    root = '"$VSODPIPE_DATA"'
+    if settings.data.is_relative_to(home):
+        root = shell(settings.data.relative_to(home))
+
+    def format_word(word: str) -> str:
+        place = re.fullmatch(rf"(.*=)?{re.escape(str(settings.data))}([/\\].*)?", word)
+        if place is None or str(settings.state) in word:  # an upload keeps the name of its file
+            return shell(settings.hide_paths(word))
+        option, rest = (shell(use_slashes(part)) if part else "" for part in place.groups())
+        return f"{option}{root}{rest}"
+
+    words = (word for word in format_command_line(kind, values) if word != "--")
+    return " ".join(["vsodpipe", *map(format_word, words)])
 
 
 def describe_validation_error(error: ValidationError) -> str:
@@ -212,10 +232,11 @@ def _list_locks(kind: str, values: dict[str, Any], data: Path) -> dict[str, bool
             locks |= dict.fromkeys(_find_dataset_groups(name, data), is_exclusive)
     if kind == "manifest" and "name" in values:  # it only reads them, so it waits for no training
         locks = dict.fromkeys(locks, False)
-        locks[_get_dataset_group(values["name"])] = True
+        locks[get_dataset_group(values["name"])] = True
     uses_engine_only = kind in ("flow", "pack") and "for" not in values
     is_dis = uses_engine_only and values.get("engine") == "dis"  # which needs no device to itself
-    if "device" in list_parameters(kind) and not is_dis:
+    only_removes = values.keys() == {"name", "remove"} and values["name"].endswith(".zarr")
+    if "device" in list_parameters(kind) and not (is_dis or only_removes):
         aliases = {"auto": "cuda:0" if Path("/dev/nvidia0").exists() else "cpu", "cuda": "cuda:0"}
         devices = map(str.strip, values.get("device", "auto").split(","))
         locks |= {f"device {aliases.get(name, name)}": True for name in devices}
@@ -227,16 +248,16 @@ def _find_dataset_groups(name: str, data: Path) -> set[str]:
     if name.endswith(".json"):
         with suppress(OSError, ValueError):  # missing or invalid: left to the command
             return {
-                _get_dataset_group(dataset)
+                get_dataset_group(dataset)
                 for dataset in (Path(name).stem, *read_dataset_names(Path(name)))
             }
-        return {_get_dataset_group(Path(name).stem)}
+        return {get_dataset_group(Path(name).stem)}
     parts = Path(name).relative_to(data).parts if Path(name).is_absolute() else (name,)
     inside = parts[1:2] if parts[:1] == (SOURCES,) else parts[:1]
     # the data root itself has no parts
-    return {"*"} if set("*?[") & set("".join(inside) or "*") else {_get_dataset_group(inside[0])}
+    return {"*"} if set("*?[") & set("".join(inside) or "*") else {get_dataset_group(inside[0])}
 
 
-def _get_dataset_group(dataset: str) -> str:
+def get_dataset_group(dataset: str) -> str:
     """Return the group of a dataset: davis for DAVIS_train and DAVIS_train.zarr."""
     return re.sub(r"(_train|_val|_test)?(\.zarr|\.h5|\.hdf5)?$", "", dataset).lower()

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe.errors import UsageError, VsodpipeError
+from vsodpipe.service.data.removal import Removal, finish_removal
 from vsodpipe.service.jobs import processes, requests
 from vsodpipe.service.jobs.hub import Hub
 from vsodpipe.service.jobs.queue import OPEN, Queue
@@ -58,8 +59,17 @@ class Runner:
         """Return the job for a request, possibly an existing one. Raises UsageError."""
         return self.submit_or_reuse(kind, arguments)[0]
 
+    def submit_removal(self, removal: Removal) -> dict[str, Any]:
+        """Return a job that takes a video out of its store, and then finishes the `removal`."""
+        arguments = {"name": f"./{removal.store_name}", "remove": [removal.video]}
+        return self.submit_or_reuse("pack", arguments, removal=removal)[0]
+
     def submit_or_reuse(
-        self, kind: str, arguments: dict[str, Any], after: int | None = None
+        self,
+        kind: str,
+        arguments: dict[str, Any],
+        after: int | None = None,
+        removal: Removal | None = None,
     ) -> tuple[dict[str, Any], bool]:
         """Return the job for a request, and whether it is new.
 
@@ -70,7 +80,7 @@ class Runner:
             predecessor = None if after is None else self.queue.get(after)
         except KeyError:
             raise UsageError(f"after: no such job: {after}.") from None
-        job, new = self.queue.submit(replace(request, after=after))
+        job, new = self.queue.submit(replace(request, after=after, removal=removal))
         if new:
             self._report_state(job["id"], "queued", kind=kind)
             self._due.set()
@@ -197,7 +207,15 @@ class Runner:
                 self._start_task(processes.stop_job(process))
             async for line in self._read_stderr(job, process):
                 last_line = line
-            code = await process.wait()
+            exit_code = await process.wait()
+            # the store decides, as a job may be cancelled too late, or repeated after a crash
+            removal = self.queue.get_removal(job)
+            if removal and await asyncio.to_thread(finish_removal, removal, self.settings):
+                exit_code = 0
+                last_line = (
+                    f"removed {removal.upload} from the store, its manifests and the uploads"
+                )
+            code = exit_code
         except (VsodpipeError, OSError) as error:
             last_line = self.settings.hide_paths(str(error))
         except Exception as error:

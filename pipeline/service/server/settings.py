@@ -10,6 +10,9 @@ STATE = ".service"
 """Hidden folder in the data root for the queue, logs and uploads."""
 SOURCES = ".sources"
 """Hidden folder in the data root for the videos and masks that were uploaded to be packed."""
+VIDEOS = "videos"
+MASKS = "masks"
+"""The two folders of each dataset in `SOURCES`."""
 
 
 @dataclass(frozen=True)

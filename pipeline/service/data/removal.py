@@ -1,0 +1,195 @@
+"""Taking an uploaded video out of its dataset: the store, its manifests, and the upload.
+
+A job of `pack --remove` changes the store. Only then do the manifests lose the video, and the
+upload goes last, so a job that fails or is cancelled loses nothing. The manifests are edited, not
+selected again: that would move quantiles, and with them other frames and the sides of a split.
+"""
+
+import os
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path, PurePath
+from typing import Any
+
+from vsodpipe.datasets import folders
+from vsodpipe.errors import DataError, UsageError, few
+from vsodpipe.io.files import remove, remove_atomically, write_bytes
+from vsodpipe.manifest import schema
+from vsodpipe.manifest.schema import CompactSplit, Outline, Split, Video
+from vsodpipe.pack import losses
+from vsodpipe.pack.sources.scanned import ScannedVideo
+from vsodpipe.pack.sources.settings import DecodeSettings, parse_settings
+from vsodpipe.pack.sources.videos import load_scanned_videos
+from vsodpipe.resolve.compact import locate_store
+from vsodpipe.resolve.stores import describe_videos
+from vsodpipe.runtime import locks
+from vsodpipe.service.server.settings import MASKS, SOURCES, VIDEOS, Settings
+from vsodpipe.store.reader import Store
+
+
+@dataclass(frozen=True)
+class Removal:
+    """What belongs to an uploaded video."""
+
+    dataset: str
+    upload: str
+    """The name of its file."""
+    masks: Sequence[str]
+    """Files, relative to the dataset's folder of masks."""
+    video: str | None = None
+    """Its name in the store; None if it is not packed."""
+    fingerprint: str | None = None
+    """That of the store with the video."""
+    is_last: bool = False
+    """Whether the store has no other video. A store cannot be empty, so it is deleted."""
+
+    @property
+    def store_name(self) -> str:
+        """The store in the data root."""
+        return f"{self.dataset}.zarr"
+
+
+def plan_removal(dataset: str, upload: str, settings: Settings) -> Removal:
+    """Return what belongs to an upload. Raises DataError and UsageError if it cannot be removed."""
+    folder = settings.sources / dataset
+    path = settings.data / f"{dataset}.zarr"
+    store = Store(str(path)) if path.exists() else None
+    stored = []
+    if store is not None and isinstance(
+        parse_settings(store.attributes, store.url), DecodeSettings
+    ):
+        stored = load_scanned_videos(store.url)
+    place = (SOURCES, dataset, VIDEOS, upload)  # the data root may have moved
+    video = next((each for each in stored if PurePath(each.url).parts[-4:] == place), None)
+    masks = _list_masks(folder, upload, video)
+    if store is None or video is None:
+        return Removal(dataset, upload, masks)
+    is_removed = losses.Removal([video.name]).is_removed
+    if others := [name for name in store.videos if name != video.name and is_removed(name)]:
+        raise UsageError(
+            f"{upload}: the * in its name would also remove {few(others)}. Leave it out with a "
+            f"selection instead: video != {video.name!r}"
+        )
+    return Removal(dataset, upload, masks, video.name, store.fingerprint, len(stored) == 1)
+
+
+def _list_masks(folder: Path, upload: str, video: ScannedVideo | None) -> list[str]:
+    """Return the uploaded masks of a video; `pack` might give those that stay to another one."""
+    masks = folder / MASKS
+    files = {*(masks / Path(upload).stem).rglob("*")}
+    if len(folders.list_entries(folder / VIDEOS)) == 1:  # whose masks need no folder
+        files.update(folders.list_entries(masks))
+    for entry in filter(None, video.labels.list_files().get("gt", ()) if video else ()):
+        files.update(map(Path, [entry] if isinstance(entry, str) else entry))
+    root = masks.resolve()
+    existing = {file.resolve() for file in files if file.is_file()}
+    return sorted(str(file.relative_to(root)) for file in existing if file.is_relative_to(root))
+
+
+def describe_removal(removal: Removal, settings: Settings) -> dict[str, Any]:
+    """Return what a removal would do, with the manifests that have the video."""
+    manifests = []
+    for file, outline, splits in _find_manifests(removal, settings):
+        if losing := [s for s in splits if any(v.name == removal.video for v in s.videos)]:
+            emptied = [split.dataset for split in losing if len(split.videos) == 1]
+            is_deleted = len(emptied) == len(outline.datasets)
+            manifests.append({"name": file.name, "emptied": emptied, "is_deleted": is_deleted})
+    return {
+        "masks": len(removal.masks),
+        "is_stored": removal.video is not None,
+        "is_last": removal.is_last,
+        "manifests": manifests,
+    }
+
+
+def remove_without_job(removal: Removal, settings: Settings) -> None:
+    """Remove a video that is not packed, or the last one with its store."""
+    if removal.is_last:
+        path = settings.data / removal.store_name
+        with locks.hold_lock_or_raise(
+            path, lambda holder: UsageError(f"{path}: is in use by {holder}. Wait for it.")
+        ):
+            _update_manifests(removal, None, settings)
+            remove_atomically(path)
+    _delete_upload(removal, settings)
+
+
+def finish_removal(removal: Removal, settings: Settings) -> bool:
+    """Do what follows the job, if the video has left the store; return whether it has.
+
+    After an interruption, it can be called again.
+    """
+    try:
+        store = Store(str(settings.data / removal.store_name))
+    except DataError:  # which the job has reported
+        return False
+    if removal.video in store.videos:
+        return False
+    _update_manifests(removal, store, settings)
+    _delete_upload(removal, settings)
+    return True
+
+
+def _find_manifests(
+    removal: Removal, settings: Settings
+) -> Iterator[tuple[Path, Outline, list[Split | CompactSplit]]]:
+    """Yield the manifests of the store as it was before the removal, and their datasets in it."""
+    path = os.path.realpath(settings.data / removal.store_name)
+
+    def is_own(place: tuple[str, str] | None) -> bool:
+        return place is not None and (os.path.realpath(place[0]), place[1]) == (
+            path,
+            removal.fingerprint,
+        )
+
+    for file in sorted(settings.manifests.glob("*.json")) if removal.fingerprint else ():
+        try:
+            # parsing the large manifests of other datasets would take seconds
+            if str(removal.fingerprint).encode() not in file.read_bytes():
+                continue
+            outline = schema.read_outline(file)
+        except (OSError, DataError):  # no command reads it either
+            continue
+        if splits := [s for s in outline.datasets if is_own(locate_store(outline, s, file))]:
+            yield file, outline, splits
+
+
+def _update_manifests(removal: Removal, store: Store | None, settings: Settings) -> None:
+    """Take the video out of the manifests, and let them refer to the `store` as it is now."""
+    contents = {} if store is None else {v.name: v.contents for v in describe_videos(store)}
+    fingerprint = removal.fingerprint if store is None else store.fingerprint
+
+    def update_split(split: Split | CompactSplit) -> Split | CompactSplit:
+        videos = tuple(
+            video.model_copy(update={"contents": contents[video.name]})
+            if isinstance(video, Video)
+            else video
+            for video in split.videos
+            if video.name in contents
+        )
+        return split.model_copy(update={"videos": videos, "store": split.store and fingerprint})
+
+    # the page shows the newest manifest, so they keep their order
+    manifests = sorted(_find_manifests(removal, settings), key=lambda m: m[0].stat().st_mtime_ns)
+    for file, outline, own in manifests:
+        splits = (update_split(split) if split in own else split for split in outline.datasets)
+        values: dict[str, Any] = {"datasets": tuple(split for split in splits if split.videos)}
+        if any(split.root is None for split in own):
+            values["store"] = fingerprint
+        if values["datasets"]:
+            write_bytes(file, schema.dump(outline.model_copy(update=values)))
+            os.utime(file, ns=(time.time_ns(),) * 2)  # finer than the file system's own clock
+        else:
+            remove(file)
+
+
+def _delete_upload(removal: Removal, settings: Settings) -> None:
+    folder = settings.sources / removal.dataset
+    for mask in removal.masks:
+        remove(folder / MASKS / mask)
+    remove(folder / VIDEOS / removal.upload)
+    for inner, _, _ in os.walk(folder, topdown=False):
+        with suppress(OSError):  # it is not empty
+            os.rmdir(inner)
