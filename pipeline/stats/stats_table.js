@@ -1,7 +1,9 @@
 // The videos of `vsodpipe stats --json` as a sortable table, and what deserves a look.
-// Used by the report and by the service's page: renderStats(element, stats, onpick).
+// Used by the report and by the service's page: renderStats(element, stats, onpick, getThumbnail).
 // With onpick(video, frame), rows, plots and findings can be clicked; frame is a position or a name.
-// It returns highlight(name of a video), and mark({countKept, isKept, getSide}) for a selection.
+// getThumbnail(video) returns an element to show before its name.
+// It returns highlight(name of a video), listVideos() in the order of the rows,
+// and mark({countKept, isKept, getSide}) for a selection.
 "use strict";
 
 globalThis.renderStats = (() => {
@@ -76,13 +78,14 @@ globalThis.renderStats = (() => {
     return plot;
   }
 
-  function listColumns(stats, marks, onpick) {
+  function listColumns(stats, marks, onpick, getThumbnail) {
     const has = (key) => stats.videos.some((video) => video[key] !== null);
     const text = (key) => ({ key, title: key, show: (video) => video[key] });
     const columns = Object.keys(stats.flow).length > 1 ? [text("dataset")] : [];
     // the row takes the click
     const showName = ({ video }) => (onpick ? makeButton(null, make("bdi", "", video)) : video);
-    columns.push({ ...text("video"), show: showName });
+    const showBoth = (video) => make("div", "stats-video", getThumbnail(video), showName(video));
+    columns.push({ ...text("video"), show: getThumbnail ? showBoth : showName });
     if (marks.getSide) {
       const show = (video) => {
         const side = marks.getSide(video);
@@ -123,7 +126,7 @@ globalThis.renderStats = (() => {
     });
   }
 
-  function createTable(stats, onpick) {
+  function createTable(stats, onpick, getThumbnail) {
     const head = make("thead");
     const body = make("tbody");
     const more = makeButton(() => {
@@ -156,9 +159,12 @@ globalThis.renderStats = (() => {
     }
 
     // The videos that stay come first.
+    function listVideos() {
+      return videos.filter(marks.countKept).concat(videos.filter((video) => !marks.countKept(video)));
+    }
+
     function fillBody() {
-      const listed = videos.filter(marks.countKept).concat(videos.filter((video) => !marks.countKept(video)));
-      body.replaceChildren(...listed.slice(0, limit).map(makeRow));
+      body.replaceChildren(...listVideos().slice(0, limit).map(makeRow));
       highlight(current);
       more.hidden = limit >= videos.length;
       more.textContent = `Show more of the ${videos.length} videos`;
@@ -183,13 +189,13 @@ globalThis.renderStats = (() => {
 
     function mark(newMarks) {
       marks = newMarks;
-      columns = listColumns(stats, marks, onpick);
+      columns = listColumns(stats, marks, onpick, getThumbnail);
       head.replaceChildren(make("tr", "", ...columns.map(makeHeading)));
       fillBody();
     }
 
     mark(marks);
-    return { element: make("div", "stats-scroll", make("table", "", head, body), more), mark, highlight };
+    return { element: make("div", "stats-scroll", make("table", "", head, body), more), mark, highlight, listVideos };
   }
 
   function renderLegend(stats) {
@@ -225,11 +231,11 @@ globalThis.renderStats = (() => {
     });
   }
 
-  return (element, stats, onpick = null) => {
-    const { element: table, mark, highlight } = createTable(stats, onpick);
+  return (element, stats, onpick = null, getThumbnail = null) => {
+    const { element: table, ...controls } = createTable(stats, onpick, getThumbnail);
     element.classList.add("stats");
     element.classList.toggle("stats-clickable", Boolean(onpick));
     element.replaceChildren(renderLegend(stats), table, ...renderFindings(stats, onpick));
-    return { mark, highlight };
+    return controls;
   };
 })();

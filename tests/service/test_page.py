@@ -113,6 +113,19 @@ def open_step(page: Any, name: str) -> None:
     page.locator("#steps").get_by_role("link", name=re.compile(f"^{name}")).click()
 
 
+def run_copied_code(page: Any, server: Server, printed: str) -> str:
+    """Run what Copy code gives, and return the output of `print(printed)` after it."""
+    page.context.grant_permissions(["clipboard-read", "clipboard-write"])
+    page.get_by_role("button", name="Copy code").click()
+    program = page.evaluate("navigator.clipboard.readText()") + f"\nprint({printed})"
+    login = {"VSODPIPE_SERVER": server.url, "VSODPIPE_TOKEN": TOKEN}
+    streamed = subprocess.run(
+        [sys.executable, "-c", program], env=os.environ | login, capture_output=True, text=True
+    )
+    assert streamed.returncode == 0, streamed.stderr
+    return streamed.stdout.strip()
+
+
 def test_datasets_and_runs_are_listed(page: Any) -> None:
     page.get_by_label("Dataset", exact=True).first.select_option("TINY_train")
     facts = page.locator(".facts dd")
@@ -162,6 +175,73 @@ def test_viewer(page: Any, server: Server) -> None:
     expect(page.locator("#viewer output")).not_to_have_text("frame 00004, 5 of 5")
 
 
+def test_closeup(page: Any, server: Server) -> None:
+    page.goto(f"{server.url}/#dataset/TINY_train")
+    page.get_by_role("button", name="enlarge the frame").click()
+    large = page.locator("#closeup .large img")
+    expect(page.locator("#closeup h2")).to_have_text(HOSTILE)
+    page.keyboard.press("ArrowDown")
+    expect(page.locator("#closeup h2")).to_have_text("ball")
+    for key in ("ArrowRight", "ArrowRight", "ArrowRight", "ArrowLeft"):
+        page.keyboard.press(key)
+    expect(large).to_have_attribute("src", re.compile(r"overlay\?video=ball&frame=00002"))
+    page.keyboard.press("m")
+    expect(large).to_have_attribute("src", "/data/TINY_train/ball/RGB/00002.jpg")
+    page.get_by_role("button", name="enlarge the mask").click()
+    expect(large).to_have_attribute("alt", "mask")
+    expect(large).not_to_have_js_property("naturalWidth", 0)
+    for width in (390, 1280):
+        page.set_viewport_size({"width": width, "height": 800})
+        expect(large).to_be_in_viewport(ratio=0.99)
+        assert large.bounding_box()["width"] > 0.7 * width
+        check_layout(page, width)
+    large.click()
+    assert large.bounding_box()["width"] > 2 * 1280
+    page.keyboard.press("Escape")
+    expect(page.locator("#viewer output")).to_have_text("frame 00002, 3 of 5")
+    page.keyboard.press("ArrowRight")
+    expect(page.locator("#viewer output")).to_have_text("frame 00003, 4 of 5")
+
+
+def test_thumbnails_and_removing_a_video(page: Any, server: Server) -> None:
+    sources = server.log.parent / "datasets/.sources/zoo"
+    names = [*(f"{letter} #1" for letter in "abcdefghijk"), "zebra & co"]
+    for seed, name in enumerate(names):
+        write_clip(sources / f"videos/{name}.mp4", seed, masks=sources / "masks" / name)
+    page.goto(f"{server.url}/#prepare/zoo")
+    page.reload()
+    page.get_by_label("Frame size").select_option("native")
+    page.get_by_role("button", name="Prepare").click()
+    page.get_by_role("link", name="Next: look").click(timeout=JOB_MS)
+    thumbnails = page.locator(".thumbnail img")
+    expect(thumbnails).to_have_count(12, timeout=JOB_MS)
+    expect(page.locator("#kept")).to_contain_text("12 of 12")
+    expect(page.locator(".stats-side")).to_have_count(12)
+    expect(thumbnails.first).to_have_js_property("naturalWidth", 160)
+    assert thumbnails.last.get_attribute("src") is None, "it is loaded before it is in view"
+    thumbnails.last.click()
+    expect(thumbnails.last).to_have_js_property("naturalWidth", 160)
+    expect(page.get_by_role("dialog", name="zebra & co")).to_be_visible()
+    page.keyboard.press("Escape")
+    sides = page.locator(".stats-side").all_inner_texts()
+
+    open_step(page, "Videos")
+    remove = page.get_by_role("button", name="remove a #1.mp4")
+    with page.expect_event("dialog") as asked:
+        remove.evaluate("button => button.click()")
+    assert "8 masks" in asked.value.message and "zoo-split.json loses" in asked.value.message
+    asked.value.dismiss()
+    page.once("dialog", lambda dialog: dialog.accept())
+    remove.click()  # which is only possible if the first click has done nothing
+    expect(remove).to_have_count(0, timeout=JOB_MS)
+    assert not list(sources.glob("*/a #1*"))
+    open_step(page, "Dataset")
+    expect(page.locator("#statistics td:first-child")).to_have_text(names[1:])
+    expect(page.locator(".stats-side")).to_have_text(sides[1:])
+    training = VideoDataset(server.log.parent / "manifests/zoo-split.json", "train")
+    assert len(training.videos) == sides[1:].count("train")
+
+
 def test_from_videos_to_a_report_by_clicks(page: Any, server: Server, tmp_path: Path) -> None:
     for seed, name in enumerate(("cat", "dög #2")):
         write_clip(tmp_path / f"{name}.mp4", seed, masks=tmp_path / "masks" / name)
@@ -181,15 +261,10 @@ def test_from_videos_to_a_report_by_clicks(page: Any, server: Server, tmp_path: 
         expect(image).to_have_js_property("naturalWidth", 96)
     expect(page.locator("#statistics table")).to_contain_text("dög #2", timeout=JOB_MS)
 
-    page.context.grant_permissions(["clipboard-read", "clipboard-write"])
+    assert run_copied_code(page, server, "*batch['flow'].shape") == "2 4 3 64 96"
     page.get_by_role("button", name="Copy URL").click()
-    assert page.evaluate("navigator.clipboard.readText()") == f"{server.url}/data/clips.zarr"
-    program = page.locator("#store-code").inner_text() + "\nprint(*batch['flow'].shape)"
-    login = {"VSODPIPE_SERVER": server.url, "VSODPIPE_TOKEN": TOKEN}
-    streamed = subprocess.run(
-        [sys.executable, "-c", program], env=os.environ | login, capture_output=True, text=True
-    )
-    assert streamed.stdout == "2 4 3 64 96\n", streamed.stderr
+    copied = page.evaluate("navigator.clipboard.readText()")
+    assert copied == f"{server.url}/manifests/clips-split.json"
 
     page.get_by_role("link", name="Next: train").click()
     expect(page.get_by_label("Manifest")).to_have_value("clips-split.json")
@@ -232,6 +307,7 @@ def test_from_an_upload_over_a_dragged_selection_to_training(page, server, tmp_p
     onlooker.close()
     held[0].continue_()
     expect(page.get_by_label("Frame size")).to_have_value(re.compile("256x448|384x640"))
+    expect(page.locator("#size :checked")).to_have_text(re.compile("256 × 448|384 × 640"))
     page.get_by_label("Frame size").select_option("native")
     prepare.click(timeout=JOB_MS)
     page.get_by_role("link", name="Next: look").click(timeout=JOB_MS)
@@ -276,6 +352,7 @@ def test_from_an_upload_over_a_dragged_selection_to_training(page, server, tmp_p
         page.set_viewport_size({"width": width, "height": 800})
         check_layout(page, width)
 
+    expect(page.locator(".streaming")).to_contain_text("The filter is not in this code yet")
     open_step(page, "Train")
     expect(page.locator("#train-note")).to_contain_text("is not in this manifest")
     open_step(page, "Dataset")
@@ -289,6 +366,8 @@ def test_from_an_upload_over_a_dragged_selection_to_training(page, server, tmp_p
     rejected = {("clip1", 0), ("clip1", 3), ("clip3", 0), ("clip4", 0)}
     training = [name for name in names if sides[name] == "train"]
     shown = {(name, number) for name in training for number in range(8)} - rejected
+    streamed = run_copied_code(page, server, "len(data), *data.videos")
+    assert streamed.split() == [str(len(shown)), *(f"lab_train/{name}" for name in training)]
 
     page.get_by_role("link", name="Train on it").click()
     expect(page.get_by_label("Manifest")).to_have_value("lab-selection.json")

@@ -115,6 +115,14 @@ const proposeName = (dataset, taken) => {
   return name;
 };
 
+// The expression of a manifest may select other frames than it did, as after a video was removed.
+const describeDifference = (manifest, dataset) => {
+  if (!readExpression() || readExpression() !== findExpression(manifest, dataset)) return "";
+  const frames = manifest.splits.filter(({ origin }) => origin === dataset).reduce((sum, split) => sum + split.frames, 0);
+  const differs = isSettled() ? shown.selection.frames !== frames : at("where").ariaInvalid === "true";
+  return differs ? `${manifest.name} keeps the ${counted(frames, "frame")} that it has, whatever this filter selects now.` : "";
+};
+
 export const drawFilter = (dataset) => {
   if (!shown) return;
   const { list, manifest, identity, isPending } = findManifests(dataset);
@@ -130,6 +138,7 @@ export const drawFilter = (dataset) => {
   setChoices(at("shown-manifest"), names.map((name) => [name, name]), manifest?.name);
   at("shown-manifest").closest(".field").hidden = !manifest;
   at("manifest-contents").textContent = manifest ? `${describeManifest(manifest)}.` : "";
+  at("where-note").textContent = isPending ? "" : describeDifference(manifest, dataset.name);
 
   const input = at("selection-name");
   if (input.value === proposedName && document.activeElement !== input) input.value = proposedName = proposeName(dataset.name, names);

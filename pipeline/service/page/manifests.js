@@ -1,5 +1,6 @@
 // The manifests of the dataset in the address, and the one that the steps Dataset and Train show.
 import { ask, counted, setChoices } from "./dom.js";
+import { findRemoval } from "./removal.js";
 import { complain, emit, isOpen, listJobs } from "./state.js";
 
 const SHARES = [["0.1", "10 %"], ["0.2", "20 %"], ["0.3", "30 %"], ["", "None"]];
@@ -27,7 +28,8 @@ const loadManifests = async (mine) => {
 export const findManifests = (dataset) => {
   if (dataset.name !== known.dataset) known = { dataset: dataset.name, version: null, list: [], chosen: null };
   const jobs = listManifestJobs(dataset.name);
-  const version = JSON.stringify([dataset.manifests, jobs.filter((job) => job.state === "done").map((job) => job.id)]);
+  const removal = findRemoval(dataset.name);
+  const version = JSON.stringify([dataset.manifests, dataset.stores, removal?.id, removal?.state, jobs.filter((job) => job.state === "done").map((job) => job.id)]);
   if (version !== known.version) loadManifests(Object.assign(known, { version, isLoading: true })).catch(complain);
   const manifest = known.list.find(({ name }) => name === known.chosen);
   return { list: known.list, manifest, identity: identify(manifest), isPending: known.isLoading || jobs.some(isOpen) };

@@ -60,7 +60,7 @@ export const refresh = async () => {
 
 // Many jobs may end at once, so wait a little and refresh only once.
 let refreshTimer = 0;
-const refreshSoon = () => {
+export const refreshSoon = () => {
   clearTimeout(refreshTimer);
   refreshTimer = setTimeout(() => refresh().catch(complain), RESCAN_MS);
 };

@@ -1,10 +1,12 @@
 // Step 3: look at a dataset, select from it by its statistics, and stream it from elsewhere.
-import { ask, at, bytes, count, counted, createButton, createCopyButton, createFault, getFileName, h, redraw } from "./dom.js";
+import { ask, at, bytes, count, counted, createButton, createFault, getFileName, h, redraw } from "./dom.js";
 import { drawFilter, hideFilter, showFilter, startFilter } from "./filter.js";
 import { createJobCard } from "./jobs.js";
 import { findManifests } from "./manifests.js";
 import { complain, emit, isOpen, linkStep, listJobs, on, state, submitJobs } from "./state.js";
-import { clearViewer, openViewer, setFrameNotes, showVideo } from "./viewer.js";
+import { createStreaming } from "./streaming.js";
+import { createThumbnails } from "./thumbnails.js";
+import { clearViewer, enlargeVideo, openViewer, setFrameNotes, showVideo, startViewer } from "./viewer.js";
 
 const SIDES = { train: "train", val: "held out", test: "test" };
 
@@ -21,36 +23,20 @@ const describeFlow = ({ flow, videos }) => {
 };
 
 const describeStore = (store) =>
-  `${store.size ? `${store.size[1]} × ${store.size[0]}` : "several sizes"}, ${store.compression}, ${bytes(store.bytes)}`;
+  `${store.size ? `${store.size[0]} × ${store.size[1]} (height × width)` : "several sizes"}, ${store.compression}, ${bytes(store.bytes)}`;
 
 const createFacts = (dataset) => {
   const facts = {
     Contents: `${dataset.videos ? `${counted(dataset.videos, "video")}, ` : ""}${counted(dataset.frames, "frame")}, ${count(dataset.masks)} with a mask`,
     Flow: describeFlow(dataset),
     Store: dataset.stores.map(describeStore).join("; ") || "none",
+    ...(dataset.stores.length && { "Store URL": h("code", {}, location.origin + dataset.stores[0].url) }),
     Manifest: dataset.manifests.length ? dataset.manifests.map((url) => [h("a", { href: url, target: "_blank" }, getFileName(url)), " "]) : "none",
   };
   const [step, label] = dataset.manifests.length ? ["train", "Next: train"] : ["prepare", "Prepare it for training"];
   return h("div", { class: "card facts" },
     h("dl", {}, Object.entries(facts).map(([term, value]) => [h("dt", {}, term), h("dd", {}, value)])),
     h("a", { class: "button main", href: linkStep(step, dataset.name), "data-key": "next" }, label));
-};
-
-const createStreaming = (store) => {
-  const url = location.origin + store.url;
-  const clips = store.frames > store.videos ? ", frames_per_clip=4" : "";
-  const program = [
-    "import vsodpipe as vp",
-    `data = vp.VideoDataset(${JSON.stringify(url)}${clips}${store.size ? "" : ", size=(384, 384)"})`,
-    "batch = next(iter(vp.VideoLoader(data, batch_size=2, shuffle=True)))",
-  ].join("\n");
-  const address = h("code", { class: "command", id: "store-url" }, url);
-  const code = h("pre", { id: "store-code" }, program);
-  return h("div", { class: "card streaming" },
-    h("div", { class: "line" }, h("span", { class: "what" }, h("b", {}, "Stream it"), address),
-      h("span", { class: "buttons" }, createCopyButton("Copy URL", url, address), createCopyButton("Copy code", program, code))),
-    code,
-    state.machine.token && h("p", { class: "note" }, "First set ", h("code", {}, `VSODPIPE_SERVER=${location.origin}`), " and ", h("code", {}, "VSODPIPE_TOKEN"), "."));
 };
 
 const nameVideo = (dataset, video) => JSON.stringify([dataset, video]);
@@ -86,8 +72,10 @@ const showStatistics = (name, stats) => {
   const onpick = async ({ video }, frame) => {
     await showVideo(video, frame);
     at("viewer").scrollIntoView({ block: "nearest" });
+    at("viewer").firstChild?.focus({ preventScroll: true }); // for the arrow keys
   };
-  Object.assign(statistics, { stats, places, table: renderStats(at("statistics"), stats, onpick), selection: null, manifest: null });
+  const table = renderStats(at("statistics"), stats, onpick, createThumbnails(name, stats.version, enlargeVideo));
+  Object.assign(statistics, { stats, places, table, selection: null, manifest: null });
   showFilter(name, stats, (selection) => {
     statistics.selection = selection;
     markVideos();
@@ -154,11 +142,12 @@ export const drawDataset = ({ name, dataset }) => {
     return redraw(at("about"), h("p", { class: "soft" }, hint, h("a", { href: linkStep(name ? "prepare" : "videos", name) }, name ? "Prepare it" : "drop videos"), "."));
   }
   if (!isReadable) return redraw(at("about"), createFault(dataset.problem));
-  redraw(at("about"), dataset.stores.length && createStreaming(dataset.stores[0]), createFacts(dataset));
   drawStatistics(dataset);
+  redraw(at("about"), createStreaming(dataset), createFacts(dataset));
 };
 
 export const startDataset = () => {
   startFilter();
+  startViewer(() => statistics.table?.listVideos().map(({ video }) => video));
   on("video", (video) => statistics.table?.highlight(video));
 };

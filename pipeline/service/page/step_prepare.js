@@ -2,6 +2,7 @@
 import { ask, at, attempt, bytes, counted, createButton, createFault, duration, h, redraw, setChoices } from "./dom.js";
 import { createJobCard } from "./jobs.js";
 import { offerShares } from "./manifests.js";
+import { findRemoval } from "./removal.js";
 import { cancelJob, complain, emit, findProject, isOpen, linkStep, listJobs, readAddress, refresh, state, submitJobs } from "./state.js";
 import { countUnsent, listUploadFaults } from "./step_videos.js";
 
@@ -53,12 +54,12 @@ const planJobs = async (project) => {
 };
 
 // The jobs of the dataset's latest preparation, in their order.
-export const findPreparation = ({ name }) => {
+export const findPreparation = ({ name, dataset, sources }) => {
   const isOwn = ({ kind, arguments: values }) =>
     kind in TITLES && !values.dry_run && !(kind === "manifest" && values.name) && (values.out === `${name}.zarr` || [values.name, ...(values.names ?? [])].includes(name));
   const order = Object.keys(TITLES);
   const jobs = [];
-  for (const job of name ? listJobs().filter(isOwn) : []) {
+  for (const job of dataset || sources ? listJobs().filter(isOwn) : []) {
     if (jobs.length && order.indexOf(job.kind) >= order.indexOf(jobs[0].kind)) break;
     jobs.unshift(job);
   }
@@ -116,8 +117,8 @@ const showSettings = ({ dataset }) => {
   setChoices(at("engine"), label(existing ? [existing] : engine.examples, ENGINES), isFirstDraw || at("engine").disabled ? state.machine.engine : undefined);
   setChoices(at("compression"), label(compression.examples, COMPRESSIONS), store?.compression);
   const [height, width] = store?.size ?? state.machine.size;
-  const stored = [["", store?.size ? `${width} × ${height}` : "Several sizes"]];
-  setChoices(at("size"), store ? stored : [[`${height}x${width}`, `${width} × ${height}, as in training`], ...SIZES]);
+  const stored = [["", store?.size ? `${height} × ${width}` : "Several sizes"]];
+  setChoices(at("size"), store ? stored : [[`${height}x${width}`, `${height} × ${width}, as in training`], ...SIZES]);
 };
 
 // Say which files have not arrived; return whether any still may.
@@ -142,7 +143,9 @@ export const drawPrepare = (project) => {
   showSettings(project);
   isFirstDraw = false;
   for (const [id, isFixed] of Object.entries(listFixedFields(project))) at(id).disabled = isFixed;
-  const jobs = findPreparation(project);
+  const removal = findRemoval(project.name);
+  const isRemoving = Boolean(removal) && isOpen(removal);
+  const jobs = isRemoving ? [removal] : findPreparation(project);
   const isRunning = jobs.some(isOpen);
   const { name, dataset, sources } = project;
   // a still image counts as a video
@@ -152,7 +155,7 @@ export const drawPrepare = (project) => {
   if (isUploading) clearTimeout(estimateTimer);
   if (!isRunning) redraw(at("estimate"), ...(isUploading ? ["The estimate follows the upload."] : describeEstimate(project)));
   const isDone = project.dataset && jobs.length > 0 && jobs.every((job) => job.state === "done" || job.kind === "stats");
-  redraw(at("preparation"), ...jobs.map((job) => createJobCard({ ...job, message: describeResult(job) }, TITLES[job.kind])),
+  redraw(at("preparation"), ...jobs.map((job) => createJobCard({ ...job, message: describeResult(job) }, isRemoving ? "Remove a video" : TITLES[job.kind])),
     isDone && h("a", { class: "button main", href: linkStep("dataset", project.name), "data-key": "next" }, "Next: look at the dataset"),
     !jobs.length && h("dl", { class: "explanation" },
       h("dt", {}, "Flow"), h("dd", {}, "The motion of every pixel from each frame to the next. Shot boundaries are detected on the way."),

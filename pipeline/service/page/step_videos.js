@@ -1,6 +1,8 @@
 // Step 1: upload videos and masks, and see which belong together.
 import { ask, at, bytes, count, counted, createButton, createFault, h, name, redraw, table } from "./dom.js";
-import { complain, emit, findProject, linkStep, readAddress, refresh, state } from "./state.js";
+import { createJobCard } from "./jobs.js";
+import { findRemoval, removeVideo } from "./removal.js";
+import { complain, emit, findProject, isOpen, linkStep, readAddress, refresh, state } from "./state.js";
 import { createArchive, listChosenFiles, sendFile } from "./upload.js";
 
 const IMAGE = /\.(png|jpe?g|jfif|bmp|webp|p[pg]m|tiff?)$/i;
@@ -8,6 +10,7 @@ const HIDDEN = /(^|\/)(\.|__MACOSX\/)/;
 let uploads = Promise.resolve(); // files are sent one after the other
 const unsent = []; // the dataset of each file that waits or is being sent
 const faults = new Map(); // by dataset: why files of the latest drop were not taken
+let refusal = {}; // the `dataset` and `message` of the latest Remove, if it failed
 
 export const countUnsent = (dataset) => unsent.filter((each) => each === dataset).length;
 export const listUploadFaults = (dataset) => faults.get(dataset) ?? [];
@@ -58,15 +61,21 @@ export const addSources = (files) => {
   for (const file of queue) uploads = uploads.then(() => sendSource(file, dataset));
 };
 
-const createRemoveButton = (dataset, kind, entries, label) => {
-  const remove = async () => {
-    for (const entry of entries) await ask(`/api/sources/${dataset}/${kind}/${encodeURIComponent(entry)}`, { method: "DELETE" });
-    await refresh();
-  };
-  return createButton("Remove", `${kind}-${label}`, () => remove().catch(complain), { class: "link", "aria-label": `remove ${label}` });
+const removeMasks = async (dataset, entries, listed) => {
+  if (!confirm(`Delete the uploaded masks ${listed}?`)) return;
+  for (const entry of entries) await ask(`/api/sources/${dataset}/masks/${encodeURIComponent(entry)}`, { method: "DELETE" });
+  await refresh();
 };
 
-const listSources = ({ name: dataset, videos, masks }) => {
+const createRemoveButton = (dataset, label, remove, disabled) => {
+  const onclick = async () => {
+    refusal = await remove().then(() => ({}), ({ message }) => ({ dataset, message }));
+    emit("change");
+  };
+  return createButton("Remove", `remove-${dataset}-${label}`, onclick, { class: "link", "aria-label": `remove ${label}`, disabled });
+};
+
+const listSources = ({ name: dataset, videos, masks }, isRemoving) => {
   const strays = Object.keys(masks).filter((entry) => !videos.some((video) => video.stem === entry));
   // the masks of an only video need no folder
   const isLoose = videos.length === 1 && strays.length === Object.keys(masks).length && strays.every((entry) => IMAGE.test(entry));
@@ -75,13 +84,13 @@ const listSources = ({ name: dataset, videos, masks }) => {
     ["video", (video) => name(video.name)],
     ["size", (video) => bytes(video.bytes)],
     ["masks", (video) => (countMasks(video) ? count(countMasks(video)) : "none")],
-    ["", (video) => createRemoveButton(dataset, "videos", [video.name], video.name)],
+    ["", (video) => createRemoveButton(dataset, video.name, () => removeVideo(dataset, video.name), isRemoving)],
   ];
   const listed = `${strays.slice(0, 3).join(", ")}${strays.length > 3 ? ` and ${strays.length - 3} more` : ""}`;
   return [
     videos.length && table("Uploaded videos", columns, videos),
     strays.length && !isLoose && h("p", { class: "warning" }, "These masks are in no folder with the name of a video: ", name(listed),
-      ". Add their videos, or rename the folders. ", createRemoveButton(dataset, "masks", strays, "these masks")),
+      ". Add their videos, or rename the folders. ", createRemoveButton(dataset, "these masks", () => removeMasks(dataset, strays, listed), isRemoving)),
   ];
 };
 
@@ -93,9 +102,12 @@ export const drawVideos = (project) => {
     : acceptsVideos(project) ? `Its store has ${counted(dataset.videos, "video")}. Those that you drop are added to it.`
       : "This dataset is on the server as image files. Videos that you drop make a new dataset.";
   const canGoOn = (sources?.videos.length || dataset) && !countUnsent(project.name);
-  redraw(at("source-faults"), ...listUploadFaults(project.name).map(createFault));
+  const removal = dataset && findRemoval(project.name);
+  const isRemoving = Boolean(removal) && isOpen(removal);
+  redraw(at("source-faults"), ...listUploadFaults(project.name).map(createFault), refusal.dataset === project.name && createFault(refusal.message));
   redraw(at("sources"),
-    ...(sources ? listSources(sources) : [h("p", { class: "soft" }, remark)]),
+    removal && createJobCard(removal, "Remove a video"),
+    ...(sources ? listSources(sources, isRemoving) : [h("p", { class: "soft" }, remark)]),
     canGoOn && h("a", { class: "button main", href: linkStep("prepare", project.name), "data-key": "next" }, "Next: prepare"));
 };
 
