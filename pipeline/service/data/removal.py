@@ -19,9 +19,7 @@ from vsodpipe.io.files import remove, remove_atomically, write_bytes
 from vsodpipe.manifest import schema
 from vsodpipe.manifest.schema import CompactSplit, Outline, Split, Video
 from vsodpipe.pack import losses
-from vsodpipe.pack.sources.scanned import ScannedVideo
-from vsodpipe.pack.sources.settings import DecodeSettings, parse_settings
-from vsodpipe.pack.sources.videos import load_scanned_videos
+from vsodpipe.pack.sources.video_origins import find_origin
 from vsodpipe.resolve.compact import locate_store
 from vsodpipe.resolve.stores import describe_videos
 from vsodpipe.runtime import locks
@@ -56,14 +54,11 @@ def plan_removal(dataset: str, upload: str, settings: Settings) -> Removal:
     folder = settings.sources / dataset
     path = settings.data / f"{dataset}.zarr"
     store = Store(str(path)) if path.exists() else None
-    stored = []
-    if store is not None and isinstance(
-        parse_settings(store.attributes, store.url), DecodeSettings
-    ):
-        stored = load_scanned_videos(store.url)
     place = (SOURCES, dataset, VIDEOS, upload)  # the data root may have moved
-    video = next((each for each in stored if PurePath(each.url).parts[-4:] == place), None)
-    masks = _list_masks(folder, upload, video)
+    video = None
+    if store is not None:
+        video = find_origin(store, lambda url: PurePath(url).parts[-4:] == place)
+    masks = _list_masks(folder, upload, video.masks if video else ())
     if store is None or video is None:
         return Removal(dataset, upload, masks)
     is_removed = losses.Removal([video.name]).is_removed
@@ -72,17 +67,15 @@ def plan_removal(dataset: str, upload: str, settings: Settings) -> Removal:
             f"{upload}: the * in its name would also remove {few(others)}. Leave it out with a "
             f"selection instead: video != {video.name!r}"
         )
-    return Removal(dataset, upload, masks, video.name, store.fingerprint, len(stored) == 1)
+    return Removal(dataset, upload, masks, video.name, store.fingerprint, len(store.videos) == 1)
 
 
-def _list_masks(folder: Path, upload: str, video: ScannedVideo | None) -> list[str]:
+def _list_masks(folder: Path, upload: str, packed: Sequence[str]) -> list[str]:
     """Return the uploaded masks of a video; `pack` might give those that stay to another one."""
     masks = folder / MASKS
-    files = {*(masks / Path(upload).stem).rglob("*")}
+    files = {*(masks / Path(upload).stem).rglob("*"), *map(Path, packed)}
     if len(folders.list_entries(folder / VIDEOS)) == 1:  # whose masks need no folder
         files.update(folders.list_entries(masks))
-    for entry in filter(None, video.labels.list_files().get("gt", ()) if video else ()):
-        files.update(map(Path, [entry] if isinstance(entry, str) else entry))
     root = masks.resolve()
     existing = {file.resolve() for file in files if file.is_file()}
     return sorted(str(file.relative_to(root)) for file in existing if file.is_relative_to(root))

@@ -210,7 +210,9 @@ class Runner:
             exit_code = await process.wait()
             # the store decides, as a job may be cancelled too late, or repeated after a crash
             removal = self.queue.get_removal(job)
-            if removal and await asyncio.to_thread(finish_removal, removal, self.settings):
+            if removal is not None and await asyncio.to_thread(
+                finish_removal, removal, self.settings
+            ):
                 exit_code = 0
                 last_line = (
                     f"removed {removal.upload} from the store, its manifests and the uploads"
