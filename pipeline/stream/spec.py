@@ -6,6 +6,7 @@ from typing import Any
 
 from vsodpipe import models
 from vsodpipe.errors import UsageError, unknown
+from vsodpipe.models import own_file
 from vsodpipe.models.recipe import Data, Stage, override
 from vsodpipe.models.recipe_toml import list_assignments
 from vsodpipe.pack.settings import PackSettings
@@ -69,7 +70,7 @@ def specify_recipe(
     videos: Sequence[str] | None,
 ) -> DatasetSpec:
     """Check the arguments of `VideoDataset.from_recipe`, and open its source."""
-    stages = models.stages(model)
+    stages = models.stages(own_file.register_network(model))
     if stage is not None and stage not in stages:
         raise unknown("stage", stage, stages)
     recipe = override(stages[stage or next(iter(stages))], list_assignments(settings))

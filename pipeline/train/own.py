@@ -25,6 +25,7 @@ from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest import build, current, subset
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models import contract, own_file, recipe
+from vsodpipe.models.choose import check_losses
 from vsodpipe.models.recipe_toml import list_assignments
 from vsodpipe.resolve import compact, names
 from vsodpipe.runtime.global_state import keep_global_state
@@ -108,6 +109,7 @@ def fit(
     assignments = [f"data.size=[{size[0]}, {size[1]}]", f"optim.lr={float(lr)}"]
     assignments += [f"epochs={epochs}", f"batch={batch_size}"]
     stage = recipe.override(stage, [*assignments, *settings])
+    check_losses(name, [stage])
     options = job.TrainOptions(
         model=name,
         manifest=manifest,

@@ -5,6 +5,7 @@ import shlex
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
@@ -18,6 +19,7 @@ from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.build import build_manifests, write_manifest
 from vsodpipe.manifest.schema import Source, read_manifest
+from vsodpipe.models import checkpoint
 from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.pack import job as pack_job
 from vsodpipe.pack.settings import PackSettings
@@ -170,6 +172,8 @@ def test_the_chain_of_rgb_d(
     assert 0 <= scores["stage 2"]["NJUD_test"]["mae"] <= 1
     trained = json.loads((run / "stage2-d" / "run.json").read_text())
     assert trained["model"] == "midnet" and [*trained["trained_on"]["debug"]] == ["RGBD-TR_pseudo"]
+    student = checkpoint.read(run / "stage2-d", "midnet").stage.data
+    assert (student.datasets, student.inputs) == (("RGBD-TR_pseudo",), ("img", "depth"))
     # the labels are a separate data set, with values 0 and 255 at the size of the images
     labelled = read_manifest(run / "pseudo-d" / "pseudo.json")
     (split,) = labelled.manifest.datasets
@@ -210,6 +214,10 @@ def test_the_chain_of_rgb_d(
     name = "RGBD-TR_pseudo/p0/GT/p0.png"
     made, here = tmp_path / "labels" / name, run / "pseudo-d" / name
     assert made.read_bytes() == here.read_bytes()
+    other = (*alone[:-2], "--dataset", "DUTS_train", "--out", "labels")
+    assert vsodpipe(*other)[0] == 2 and made.exists()
+    assert vsodpipe(*other, "--force")[0] == 0 and not made.exists()
+    assert "either --task or --dataset" in vsodpipe(*other, "--task", "d")[2]
 
 
 @pytest.mark.slow
@@ -276,6 +284,11 @@ def test_the_joint_chain_from_stores(mini: Source, tmp_path: Path, vsodpipe: Run
         (("a2s-v2", "--task", "x"), "unknown task 'x'"),
         (("a2s-v3", "--task", "d"), "unknown model 'a2s-v3'. Did you mean a2s-v2"),
         (("a2s-v2", "--task", "d", "--compile"), "a2s-v2 does not support --recipe"),
+        (("a2s-v2", "--task", "d", "--cluster", "nowhere", *SMALL), "--cluster nowhere"),
+        (("a2s-v2", "--task", "d", "--stage", "cpu", *SMALL), "a2s-v2 takes one of"),
+        (("a2s-v2", "--resume", "old"), "--resume uses the saved options"),
+        (("a2s-v2", "--task", "d", "--set", "loss_weights.saliency=2", *SMALL), "unknown recipe"),
+        (("a2s-v2", "--task", "d", "--set", "loss_weights.boundary=2", *SMALL), "unknown recipe"),
         (("a2s", "--task", "d"), "--task is only for a2s-v2"),
     ],
 )
@@ -411,3 +424,64 @@ def test_hints_can_be_pasted(
     assert code == 0
     made = {"manifest": "my labels/pseudo.json", "frames": {"VT5000_pseudo": 3}}
     assert json.loads(out) == made
+
+
+@pytest.fixture
+def start(mini: Source, vsodpipe: Run, monkeypatch: pytest.MonkeyPatch) -> Run:
+    """Starts a chain, which is interrupted when stage 1 begins to train."""
+    monkeypatch.setattr(train_loop, "train", Mock(side_effect=KeyboardInterrupt))
+    return lambda *words: vsodpipe("train", "a2s-v2", "--manifest", mini.file, *words)
+
+
+def test_the_options_of_a_chain_reach_stage_1(start: Run, tmp_path: Path) -> None:
+    Path("moco.pth").touch()
+    options = ("--backbone-weights", "moco.pth", "--workers", 5, "--log", "wandb")
+    assert start("--task", "cd", *options, "--cluster", "local:2", "--set", "epochs=3")[0] == 130
+    job = train_loop.train.call_args.args[0]
+    (stage,) = job.stages
+    assert (job.workers, job.logs, job.compute.cluster) == (5, ("wandb",), "local:2")
+    assert (stage.name, stage.epochs, stage.data.labels) == ("cdot", 3, False)
+    assert stage.data.datasets == ("DUTS_train", "RGBD-TR_train")
+    assert stage.data.aux_inputs == ("depth",)
+    assert stage.network.backbone_weights == str(tmp_path / "moco.pth")
+
+
+@pytest.mark.parametrize("words, stage", [((), "cpu"), (("--set", "epochs=3"), "d")])
+def test_a_chain_keeps_its_default_stage(start: Run, words: tuple[str, ...], stage: str) -> None:
+    for _ in range(2):
+        assert start("--task", "d", "--run", "run", *words)[0] == 130
+        assert train_loop.train.call_args.args[0].stages[0].name == stage
+
+
+def test_an_interrupted_chain_with_the_same_options_is_named(start: Run) -> None:
+    start("--task", "d", "--run", "runs/first")
+    start("--task", "t", "--run", "runs/done")
+    Path("runs/done/scores.json").touch()
+    assert "is an interrupted run" not in start("--task", "t")[2]
+    assert "first is an interrupted run" in start("--task", "d")[2]
+
+
+def test_a_chain_needs_its_own_folder_and_one_process(
+    start: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert "already exists" in start("--task", "d", "--run", "datasets")[2]
+    start("--task", "d", "--run", "run")
+    train_loop.train.side_effect = DataError("bad frame")
+    assert start("--resume", "run")[0] == 2 and Path("run/chain.json").exists()
+    monkeypatch.setenv("WORLD_SIZE", "2")
+    assert "runs in one process" in start("--task", "d")[2]
+
+
+@pytest.mark.usefixtures("small")
+def test_the_options_of_pseudo_labels_reach_the_prediction(
+    mini: Source, vsodpipe: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    stage = models.stages("a2s")["debug"]
+    checkpoint.save(Path("a2s.pt"), "a2s", stage, models.create("a2s"), {}, {})
+    predict = Mock(side_effect=KeyboardInterrupt)
+    monkeypatch.setattr(a2s_chain.predict_job, "test", predict)
+    files = ("--checkpoint", "a2s.pt", "--manifest", mini.file, "--out", "labels")
+    assert vsodpipe("pseudo-labels", *files, "--task", "t", "--batch=3", "--device=cpu")[0] == 130
+    options = predict.call_args.args[0]
+    assert (options.crf, options.batch, options.device) == ("a2s", 3, "cpu")
+    assert options.dataset == ["VT5000_train"]

@@ -80,6 +80,8 @@ class Chain:
     device: str
     workers: int | None
     logs: tuple[str, ...] = ()
+    cluster: str | None = None
+    """Where the stages pack their stores and compute features."""
 
 
 def run(options: TrainOptions, reporter: Reporter) -> Outcome:
@@ -107,7 +109,9 @@ def run(options: TrainOptions, reporter: Reporter) -> Outcome:
         source = open_source(source, reporter)
     if not (options.resume or options.names_stages):
         settings = _choose_default_stage(options, settings, folder, device, reporter)
-    chain = Chain(settings, source, folder, device, options.workers, tuple(options.log))
+    chain = Chain(
+        settings, source, folder, device, options.workers, tuple(options.log), options.cluster
+    )
     if not (options.resume or options.run) and (interrupted := _find_interrupted(chain)):
         options.warn_of_interrupted_run(interrupted, reporter)
     try:
@@ -346,6 +350,7 @@ def _train_stage(
         from_python=True,
         log=chain.logs,
         workers=chain.workers,
+        cluster=chain.cluster,
         device=chain.device,
     )
     train_network(options, reporter)
