@@ -124,6 +124,14 @@ def test_samples_have_backward_flow_in_each_form(pack):
         vp.VideoDataset(url, direction="backward")
 
 
+def test_a_recipe_finds_backward_flow_in_the_store_beside_the_files(pack):
+    pack("datasets/d.zarr", direction="both")
+    data = {"inputs": ["img", "flow_backward"], "flow": "vectors", "labels": False, "size": SIZE}
+    changes = {"augment.flip": 0, **{f"data.{key}": value for key, value in data.items()}}
+    clip = vp.VideoDataset.from_recipe("dbsnet", "d", stage="debug", settings=changes)[1]
+    assert clip["flow_backward"][:, 0, 0, 0].tolist() == BACKWARD[1:4]
+
+
 @pytest.mark.parametrize("step", [1, 2])
 def test_warping_aligns_the_frames_after_transforms(pack, step):
     data = vp.VideoDataset(

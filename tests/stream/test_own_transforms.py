@@ -155,3 +155,82 @@ def test_samples_batches_and_tuples_take_transforms(source):
         assert result["size"] == loaded["size"]
     gt, img = transform(VideoDataset(source.file, "train", as_tuple=("gt", "img"))[0])
     assert gt.equal(result["gt"][0]) and img.allclose(result["img"][0], atol=1e-5)
+
+
+def test_renamed_keys_get_their_types_from_their_shapes():
+    batch = make_batch()
+    fields = Fields(frame=batch["img"], side=batch["flow"], motion=batch["flow_vectors"])
+    fields |= {"label": batch["gt"], "small": batch["img"][..., :4]}
+    result = v2.Compose([v2.RandomInvert(1), v2.RandomVerticalFlip(1)])(fields)
+    expected = {key: value.flip(-2) for key, value in fields.items()}
+    expected["motion"][:, :, 1] *= -1
+    expected |= {"frame": 255 - expected["frame"], "small": fields["small"]}
+    torch.testing.assert_close(dict(result), expected)
+
+
+def test_padding_is_filled_with_no_motion_and_black_depth():
+    batch = {**make_batch(), "depth": make_batch()["img"]}
+    padded = TransformRunner(clips=True).run(v2.Pad(1, fill=7), batch, torch.uint8, None)
+    for key, fill in {"img": 7, "flow": 255, "flow_vectors": 0, "depth": 0}.items():
+        assert padded[key][..., 0].eq(fill).all() and padded[key][..., 1:-1, 1:-1].equal(batch[key])
+
+
+@pytest.mark.parametrize("padding", [2, (1, 2), (1, 2, 3, 0), (0, 0, 1, 3)])
+def test_reflected_padding_mirrors_the_flow_on_each_side(padding):
+    reflect = v2.Pad(padding, padding_mode="reflect")
+    padded = run(reflect, turn_flow=True)
+    inside = v2.Pad(padding)(torch.ones(1, 8, 10))[0].bool()
+    expected = reflect(make_batch()["flow_vectors"])
+    expected[:, :, 0, :, ~inside.any(0)] *= -1
+    expected[:, :, 1, ~inside.any(1)] *= -1
+    assert padded["flow_vectors"].equal(expected)
+    kept = run(reflect)["flow"]
+    assert kept.equal(reflect(make_batch()["flow"]) / 255)
+    assert padded["flow"].eq(kept).flatten(0, 2).all(0).equal(inside)
+
+
+def test_a_resized_crop_scales_vectors_by_the_size_of_the_crop():
+    def crop(value):
+        return v2.functional.resized_crop(value, 1, 1, 4, 5, [8, 15])
+
+    expected = crop(make_batch()["flow_vectors"]) * torch.tensor([3, 2]).view(2, 1, 1)
+    assert run(on_all(crop))["flow_vectors"].allclose(expected)
+
+
+def test_flow_that_is_normalised_twice_is_still_padded_with_white():
+    steps = [v2.ToDtype(torch.float32, True), v2.Normalize([0.2], [4]), v2.Normalize([0.1], [0.5])]
+    flow = run(v2.Compose([*steps, v2.Pad(1)]), normalize_flow=True)["flow"]
+    assert flow[..., 0].allclose(torch.tensor(((1 - 0.2) / 4 - 0.1) / 0.5))
+
+
+@pytest.mark.parametrize("label", [0, 1])
+@pytest.mark.parametrize(
+    "transform, valid",
+    [
+        (dict, [True, False, False]),
+        (on_all(lambda value: value[[2, 1, 0]]), [False, False, True]),
+        (v2.Compose([on_all(lambda value: value[[1, 0]]), on_all(v2.Pad(1, 255))]), [False, True]),
+        (on_all(lambda value: value.transpose(0, 1)), [True, False, False]),
+        (lambda sample: {"img": sample["img"]}, [True, False, False]),
+        (lambda sample: {"img": sample["img"][:1], "valid": [False]}, [False]),
+    ],
+)
+def test_valid_follows_reordered_frames_also_without_an_object(transform, valid, label):
+    batch = make_batch()
+    batch["valid"][:, 1:] = False
+    batch["gt"].zero_()[:, 0] = label
+    result = TransformRunner(clips=True).run(transform, batch, torch.uint8, None)
+    assert result["valid"].tolist() == [valid] * 2
+
+
+def test_valid_is_traced_with_the_same_random_numbers():
+    def shuffle(sample):
+        return {"gt": sample["gt"][torch.randperm(3)[:2]]}
+
+    batch = make_batch()
+    batch["valid"][:, 1] = batch["gt"][:, 1] = 0
+    for _ in range(5):
+        result = TransformRunner(clips=True).run(shuffle, batch, torch.uint8, None)
+        assert result["valid"].equal(result["gt"].flatten(2).bool().any(2))
+    with pytest.raises(UsageError, match="does not return their gt"):
+        TransformRunner(clips=True).run(lambda s: {"img": s["img"][:2]}, batch, torch.uint8, None)

@@ -2,15 +2,18 @@
 
 from collections import Counter
 from dataclasses import replace
+from inspect import signature
 
+import numpy as np
 import pytest
 import torch
 
 from helpers.made_frames import Made
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.models.recipe import Augment, Data, Stage
-from vsodpipe.stream import loader
+from vsodpipe.stream import loader, order, sampling, transforms
 from vsodpipe.stream.dataset import VideoDataset
+from vsodpipe.stream.prefetch import ShardWindow
 from vsodpipe.stream.spec import specify_stage
 from vsodpipe.stream.video_loader import VideoLoader
 
@@ -138,3 +141,103 @@ def test_the_recipe_key_gives_the_same_clips(window):
 def test_wrong_arguments_say_what_to_use(options, words):
     with pytest.raises(UsageError, match=words):
         VideoLoader(make_dataset(Made((5,))), **options)
+
+
+def test_shards_are_numbered_across_datasets():
+    data = make_dataset(Made((2, 1)), Made((1, 2), "B"), Made((1,), "C"))
+    window = ShardWindow(data.readers, data.anchors, STAGE.data, 2)
+    assert window.blocks.tolist() == [0, 0, 1, 2, 3, 3, 4]
+
+
+def test_weighted_indices_and_samples_find_each_other():
+    mixture = [2, 4, 3], [2.5, 0.5, 1]
+    for draw, samples in {0: [0, 2, 4], 0.99: [1, 3, 5]}.items():
+        chosen = [order.find_sample(*mixture, index, lambda draw=draw: draw) for index in range(10)]
+        assert chosen == [0, 1, 0, 1, *samples, 6, 7, 8]
+    assert order.find_indices(*mixture, np.arange(9)).tolist() == [0, 1, 5, 5, 6, 6, 7, 8, 9]
+
+
+def test_indices_count_from_either_end():
+    data = make_dataset(Made((1, 1)))
+    assert [data[index]["video"][-1] for index in range(-2, 2)] == [*"0101"]
+    for index in (-3, 2):
+        with pytest.raises(IndexError):
+            data[index]
+
+
+def test_a_training_clip_lies_anywhere_around_a_sparse_mask_and_takes_any_step():
+    def sample(annotated):
+        generators = map(sampling.LazyGenerator, range(30))
+        return {sampling.sample_training_clip(annotated, 4, 3, (1, 3, 9), g)[0] for g in generators}
+
+    assert sample([True] * 12) == {(4, 5, 6), (4, 7, 10), (1, 6, 11)}
+    assert sample([frame == 4 for frame in range(12)]) == {(2, 3, 4), (3, 4, 5), (4, 5, 6)}
+
+
+def test_sampled_augmentations_cover_their_ranges():
+    augment = Augment(crop=4, flip=0.5, rotate=30, rotate_probability=0.5, brightness=(0.5, 1.5))
+    rng = np.random.default_rng(0)
+    changes = [transforms.sample_change(augment, rng) for _ in range(200)]
+    assert {change.cut for change in changes} == set(np.ndindex(5, 5))
+    angles = [change.angle for change in changes]
+    assert np.quantile(angles, [0, 0.35, 0.65, 1]) == pytest.approx([-30, 0, 0, 30], abs=2)
+    factors = np.quantile([change.factors for change in changes], [0, 1], axis=0)
+    np.testing.assert_allclose(factors, [[0.5, 1, 1, 1], [1.5, 1, 1, 1]], atol=0.05)
+
+
+def test_rank_and_world_size_can_be_set_later():
+    batches = VideoLoader(make_dataset(Made((1,) * 4)), 2)
+    batches.rank, batches.world_size = 1, 2
+    assert list_clips(batches) == [(1, 0), (3, 0)]
+    batches.rank = 2
+    with pytest.raises(UsageError, match="rank: expected 0 to 1"):
+        list(batches)
+
+
+def test_the_getitems_of_a_subclass_is_seeded_for_each_batch():
+    class Drawing(VideoDataset):
+        def __getitems__(self, indices):
+            return list(torch.rand(len(indices)))
+
+    data = make_dataset(Made((5,)), kind=Drawing)
+    first, second = (torch.cat(list(VideoLoader(data, 2))) for _ in range(2))
+    assert first.equal(second) and len(first.unique()) == 5
+
+
+def test_a_state_loads_into_a_loader_that_is_in_use():
+    batches = VideoLoader(make_dataset(Made((1,) * 6)), 2, shuffle=True, threads=0)
+    epochs = [list_clips(batches) for _ in range(3)]
+    batches.set_epoch(0)
+    first, _, last = (batches.state_dict() for _ in batches)
+    next(iter(batches))
+    batches.load_state_dict(first)
+    assert list_clips(batches) == epochs[0][2:]
+    batches.set_epoch(2)
+    batches.load_state_dict(last)
+    assert list_clips(batches) == epochs[1]
+    batches.load_state_dict(first)
+    batches.set_epoch(2)
+    assert list_clips(batches) == epochs[2]
+    batches.load_state_dict(first)
+    next(iter(batches))
+    batches.set_epoch(0)
+    assert list_clips(batches) == epochs[0]
+    with pytest.raises(UsageError, match="step"):
+        batches.load_state_dict({**first, "step": -1})
+    with pytest.raises(UsageError, match="epoch"):
+        batches.set_epoch(-1)
+
+
+def test_ranks_need_one_whole_batch_of_clips():
+    assert loader.Clips([Made((4,))], STAGE, world=2).steps() == 1
+    with pytest.raises(DataError, match="3 samples are less than a batch"):
+        loader.Clips([Made((3,))], STAGE, world=2)
+
+
+@pytest.mark.parametrize("kind", [VideoDataset, VideoLoader])
+def test_every_argument_is_checked(kind, one_store):
+    store = one_store / "TINY_train.zarr"
+    data = store if kind is VideoDataset else VideoDataset(store)
+    for name in sorted(signature(kind).parameters.keys() - {"source", "dataset", "unsupported"}):
+        with pytest.raises(UsageError, match=f"^{name}: "):
+            kind(data, **{name: -1})

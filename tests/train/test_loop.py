@@ -472,6 +472,11 @@ def test_curves_and_images_go_to_the_loggers(
     count = {name: sum(n == name for n, _ in calls) for name, _ in calls}
     assert count["mlflow.log_metrics"] == 8 + 4 and count["mlflow.log_image"] == 4 * 2
     assert count["wandb.log"] == 12 + 8 and count["wandb.finish"] == count["mlflow.end_run"] == 1
+    wandb_steps, mlflow_steps = (
+        [named["step"] for name, (_, named) in calls if name in kinds]
+        for kinds in (["wandb.log"], ["mlflow.log_metrics", "mlflow.log_image"])
+    )
+    assert wandb_steps == mlflow_steps
     steps = [named["step"] for name, (_, named) in calls if name == "mlflow.log_metrics"]
     assert steps == sorted(steps) and steps[-1] == 7, "steps do not continue over the stages"
     values = next(given[0] for name, (given, _) in calls if name == "mlflow.log_metrics")
@@ -497,6 +502,12 @@ def test_logged_runs_and_images_have_names_that_the_services_accept(
                 log.log_image(0, name, np.zeros((4, 12, 3), np.uint8))
     started = [named for name, (_, named) in calls if name == "wandb.init"]
     ids = [named["id"] for named in started]
+    expected = {"project": "vsodpipe", "name": "first", "resume": "allow", "config": {}}
+    assert started[0] == {**expected, "id": ids[0], "dir": str(tmp_path / "a/first")}
+    mlflow_runs = [named for name, (_, named) in calls if name == "mlflow.start_run"]
+    assert mlflow_runs == [{"run_id": known, "run_name": "first"} for known in (None, None, "abc")]
+    assert calls.count(("mlflow.log_dict", (({}, "recipe.json"), {}))) == 2
+    assert ("mlflow.set_experiment", (("vsodpipe",), {})) in calls
     assert ids[0] != ids[1] == ids[2] and all(one.isalnum() for one in ids)
     assert {named["name"] for named in started} == {"first"}
     keys = [named["key"] for name, (_, named) in calls if name == "mlflow.log_image"][:5]
@@ -513,6 +524,7 @@ def test_tensorboard_reads_what_was_written(tmp_path: Path) -> None:
     with loggers.open_loggers(["tensorboard"], tmp_path, {}) as (log,):
         log.log_scalars(3, {"loss": 0.5})
         log.log_image(3, "TINY_train/ball", np.zeros((4, 12, 3), np.uint8))
+    assert log._writer.all_writers is None, "it is not closed, so the last events may be missing"
     found = EventAccumulator(str(tmp_path))
     found.Reload()
     assert [(event.step, event.value) for event in found.Scalars("loss")] == [(3, 0.5)]

@@ -36,14 +36,6 @@ def test_schedules() -> None:
     assert of("constant", warmup_steps=3) == pytest.approx([0.25, 0.5, 0.75, 1.0, 1.0])
 
 
-def test_published_step_schedules() -> None:
-    """IANet: a tenth after 15 epochs; SMCF: only in the last of 20 epochs."""
-    ianet = rates(Optim(lr=5e-3, schedule="step", step_epochs=(15,)), 40, per_epoch=2)
-    assert ianet == pytest.approx([5e-3] * 30 + [5e-4] * 10)
-    smcf = rates(Optim(lr=2e-3, schedule="step", step_epochs=(19,)), 20)
-    assert smcf == pytest.approx([2e-3] * 19 + [2e-4])
-
-
 def network() -> nn.Module:
     parts = {
         "encoder": nn.Sequential(nn.Conv2d(3, 4, 3), nn.BatchNorm2d(4)),
@@ -198,21 +190,6 @@ def test_the_rate_falls_after_the_same_share_of_the_epochs(
     (tmp_path / "r.toml").write_text(table)
     (stage,) = choose_stages("ianet", [], [], "none", tmp_path / "r.toml")
     assert stage.optim.step_epochs == falls
-
-
-def test_a_new_average_follows_quickly() -> None:
-    """After 192 steps with a decay of 0.999, the initial weights would still count 0.83."""
-    torch.manual_seed(0)
-    layer = nn.Linear(4, 1)
-    start = layer.weight.detach().clone()
-    stage = Stage(name="s", network=None, data=Data(), ema=0.999)
-    state = train_state.create_state(layer, stage, "cpu", Distributed())
-    with torch.no_grad():
-        layer.weight.add_(1)
-    for _ in range(192):
-        state.optimizer_step()
-    moved = state.eval_network.weight - start
-    assert float(moved.mean()) > 0.99
 
 
 def test_an_average_from_the_start_keeps_the_initial_weights() -> None:

@@ -7,9 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from helpers import write_video
+from helpers import small_job, write_video
+from vsodpipe.resolve.names import open_source
 from vsodpipe.store.reader import Store
-from vsodpipe.train import loop, packing
+from vsodpipe.train import loop, packing, stores
 
 STORE = Path("datasets/TINY_train.32x32.zarr")
 STREAMS = f"streams from {STORE}"
@@ -109,3 +110,19 @@ def test_a_damaged_checkpoint_names_the_last_finished_stage(train):
     assert "copy run/checkpoints/debug.pt over it" in train("--run", "run", code=2)
     shutil.copy("run/checkpoints/debug.pt", "run/checkpoints/last.pt")
     assert "is finished" in train("--run", "run")
+
+
+def test_a_required_store_may_be_the_one_that_train_has_packed(source, tmp_path, quiet):
+    for kind in ("auto", "store"):
+        job = small_job.job(source, tmp_path, f"data.source={kind}")
+        (store,) = stores.open_stores(job, job.stages[0], source, ("TINY_train",), quiet)
+        assert store.url.endswith("TINY_train.32x32.zarr")
+
+
+def test_still_images_are_packed_without_backward_flow(tmp_path, quiet):
+    write_video(tmp_path / "stills" / "a", 0, 1)
+    source = open_source(tmp_path / "stills")
+    changes = ('data.inputs=["img","flow_backward"]', "data.without_flow=zero")
+    job = small_job.job(source, tmp_path, *changes)
+    (store,) = stores.open_stores(job, job.stages[0], source, ("stills",), quiet)
+    assert set(store.arrays) == {"img", "gt"}

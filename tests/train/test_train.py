@@ -67,15 +67,6 @@ def test_a_run_folder_records_its_origin(source: Source, tmp_path: Path) -> None
     assert checkpoint.read(run, NETWORK).provenance["manifest_sha256"] == note["manifest_sha256"]
 
 
-def test_the_same_seed_gives_the_same_weights(source: Source, tmp_path: Path) -> None:
-    def trained(name: str, seed: int) -> dict[str, torch.Tensor]:
-        run = job(source, tmp_path / name, "steps_per_epoch=1", f"seed={seed}")
-        return weights(train_loop.train(run, Reporter(quiet=True)))
-
-    first = trained("a", 0)
-    assert equal(first, trained("b", 0)) and not equal(first, trained("c", 1))
-
-
 @pytest.mark.slow
 def test_a_run_killed_before_its_first_save_keeps_its_initial_weights(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

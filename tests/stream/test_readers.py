@@ -1,0 +1,55 @@
+"""A store and the files that it was packed from read alike, and collate like plain dicts."""
+
+import numpy as np
+import pytest
+import torch
+from torch.utils.data import default_collate
+
+from helpers.stores import open_reader, pack_train
+from vsodpipe.errors import UsageError
+from vsodpipe.stream.buffers import Buffers
+from vsodpipe.stream.dataset import VideoDataset
+
+
+@pytest.mark.parametrize("soft", [False, True])
+def test_a_store_reads_the_images_and_masks_of_its_files(source, soft):
+    pack_train(source, f"{source.root}/TINY_train.zarr", size=None)
+    files, store = (open_reader(source, "TINY_train", kind) for kind in ("files", "store"))
+    keys = ("img", "flow", "gt")
+    for key in keys:
+        assert np.array_equal(store.read(1, 2, key, soft=soft), files.read(1, 2, key, soft=soft))
+    clips = [reader.load_clip(1, [2, 0], keys, soft=soft) for reader in (files, store)]
+    torch.testing.assert_close(*clips)
+    assert clips[0]["gt"].max() == (255 if soft else 1) and store.weight == files.weight == 1
+    with pytest.raises(UsageError, match="has no flow vectors, only images"):
+        store.check_flow("vectors")
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda samples, others: samples.reverse(),
+        lambda samples, others: samples.pop(),
+        lambda samples, others: samples.__setitem__(1, others[1]),
+        lambda samples, others: samples[1].update(img=others[1]["img"]),
+        lambda samples, others: [sample.update(new=sample["gt"]) for sample in samples],
+    ],
+    ids=["order", "part", "mixed", "value", "key"],
+)
+def test_changed_samples_are_collated_anew(one_store, change):
+    data = VideoDataset(one_store / "TINY_train.zarr")
+    samples = data.__getitems__([0, 1])
+    change(samples, data.__getitems__([5, 6]))
+    batch = default_collate(samples)
+    assert batch.keys() == samples[0].keys()
+    assert batch["img"].equal(torch.stack([sample["img"] for sample in samples]))
+
+
+def test_output_for_a_gpu_is_allocated_in_pinned_memory(monkeypatch):
+    def mark_pinned(shape, dtype, pin_memory):
+        return torch.full(shape, 7 * pin_memory, dtype=dtype)
+
+    monkeypatch.setattr(torch.cuda, "is_available", lambda: True)
+    monkeypatch.setattr(torch, "empty", mark_pinned)
+    array = Buffers().take_output((2,), np.uint8)
+    assert array.tolist() == [7, 7] and array.dtype == np.uint8
