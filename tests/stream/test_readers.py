@@ -1,4 +1,6 @@
-"""A store and the files that it was packed from read alike, and collate like plain dicts."""
+"""From a store or files to a batch: what is downloaded, read, allocated and collated."""
+
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
@@ -7,8 +9,10 @@ from torch.utils.data import default_collate
 
 from helpers.stores import open_reader, pack_train
 from vsodpipe.errors import UsageError
+from vsodpipe.models.recipe import Data
 from vsodpipe.stream.buffers import Buffers
 from vsodpipe.stream.dataset import VideoDataset
+from vsodpipe.stream.prefetch import ShardWindow
 
 
 @pytest.mark.parametrize("soft", [False, True])
@@ -53,3 +57,13 @@ def test_output_for_a_gpu_is_allocated_in_pinned_memory(monkeypatch):
     monkeypatch.setattr(torch, "empty", mark_pinned)
     array = Buffers().take_output((2,), np.uint8)
     assert array.tolist() == [7, 7] and array.dtype == np.uint8
+
+
+@pytest.mark.parametrize("labels, arrays", [(True, ["gt", "img"]), (False, ["img"])])
+def test_only_the_arrays_in_use_are_downloaded_ahead(one_store, labels, arrays):
+    dataset = VideoDataset(one_store / "TINY_train.zarr")
+    store = dataset.readers[0].store
+    store.prefetch = Mock()
+    data = Data(inputs=("img",), aux_inputs=("depth",), labels=labels)
+    ShardWindow(dataset.readers, dataset.anchors, data, 1)._download(7)
+    store.prefetch.assert_called_once_with([7], arrays)

@@ -316,6 +316,7 @@ def test_the_chain_of_video_from_stores_and_files(
     """With flow, and frames larger than the input of the network, results are identical."""
     for kind in ("train", "test"):
         (with_flow / f"TINY_{kind}").rename(with_flow / f"DAVIS_{kind}")
+    (with_flow / "DAVIS_test/dice/GT/00002.png").unlink()  # sparse masks are evaluated too
     quiet = Reporter(quiet=True)
     made = build_manifests([], with_flow, tmp_path / "m", quiet)["davis"]
     source = read_manifest(write_manifest(made, tmp_path / "m", with_flow)[0])
