@@ -152,7 +152,8 @@ def test_viewer(page: Any, server: Server) -> None:
     video.select_option("ball")
     images = page.locator("#viewer figure")
     expect(images).to_have_count(4)
-    assert images.all_inner_texts() == ["frame", "flow", "mask", "saliency map of mine"]
+    captions = ["frame", "flow", "mask", "saliency map of mine"]
+    expect(images.locator("figcaption")).to_have_text(captions)
     for image in images.locator("img").all():
         expect(image).not_to_have_js_property("naturalWidth", 0)
     page.get_by_role("region", name="viewer: arrow keys").focus()
@@ -256,7 +257,7 @@ def test_from_videos_to_a_report_by_clicks(page: Any, server: Server, tmp_path: 
     expect(page.locator("#estimate")).to_contain_text("16 frames")
     page.get_by_role("button", name="Prepare").click()
     page.get_by_role("link", name="Next: look").click(timeout=JOB_MS)
-    expect(page.locator("#viewer figure")).to_have_text(["frame", "flow", "mask"])
+    expect(page.locator("#viewer figcaption")).to_have_text(["frame", "flow", "mask"])
     for image in page.locator("#viewer img").all():
         expect(image).to_have_js_property("naturalWidth", 96)
     expect(page.locator("#statistics table")).to_contain_text("dög #2", timeout=JOB_MS)
