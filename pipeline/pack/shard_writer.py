@@ -20,10 +20,12 @@ class ShardWriter:
     journal: PackJournal
     context: ReadContext
     arrays: tuple[str, ...]
+    may_run_twice: bool = True
+    """Whether tasks start over on another worker if theirs dies."""
 
     def __call__(self, tasks: Sequence[ShardTask], advance: Callable[[], None]) -> None:
         """Write the shards of `tasks`; `advance` is called for each frame."""
-        if len(tasks) > 1:  # a worker may have died after some of them
+        if self.may_run_twice and len(tasks) > 1:  # some of them may be finished
             notes = list(self.journal.load_notes(task.key for task in tasks))
             tasks = [task for task, note in zip(tasks, notes, strict=True) if note is None]
         with run_behind(1, 1) as upload:

@@ -321,8 +321,11 @@ class _StoreUpdate(Generic[V]):
             journal.output.remove(outdated)
         planner = TaskPlanner(self._source, layout, stored)
         missing = [shard for note, shard in notes.items() if note not in finished]
-        batches = split_tasks([planner.plan_task(shard) for shard in missing], MAX_SHARDS_PER_TASK)
-        writer = ShardWriter(journal, self._source.context, layout.arrays)
+        tasks = [planner.plan_task(shard) for shard in missing]
+        has_workers = self._cluster.has_workers
+        # Within a batch, a shard is encoded while the one before it is written and synced.
+        batches = split_tasks(tasks, MAX_SHARDS_PER_TASK) if has_workers else [tasks]
+        writer = ShardWriter(journal, self._source.context, layout.arrays, has_workers)
         total = layout.offsets[-1]
         finished_frames = total - sum(shard.frames for shard in missing)
         title = f"pack {self._source.dataset}"

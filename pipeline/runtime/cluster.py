@@ -79,6 +79,11 @@ class Cluster(ExitStack):
         self._say = say
         self._connection: tuple[Client, ClusterWatch] | None = None
 
+    @property
+    def has_workers(self) -> bool:
+        """Whether tasks run in other processes, and not here one after another."""
+        return self._where is not None
+
     def map_unordered(
         self,
         function: Callable[..., R],

@@ -1,9 +1,11 @@
 """A worker writes each missing shard once, and reports a failed upload."""
 
+from threading import Semaphore
 from unittest.mock import Mock
 
 import pytest
 
+from helpers.stores import use_small_shards
 from vsodpipe.pack import encode
 from vsodpipe.pack.shard_writer import ShardWriter
 
@@ -29,3 +31,27 @@ def test_a_failed_upload_is_raised(journal, uploaded):
     journal.save_note.side_effect = [None] * uploaded + [OSError("full"), None, None]
     with pytest.raises(OSError, match="full"):
         write_shards(journal, 1, 2, 3)
+
+
+def test_without_a_cluster_a_shard_is_encoded_while_the_last_is_written(
+    vsodpipe, with_flow, monkeypatch
+):
+    use_small_shards(monkeypatch)
+    encode_segments = encode.encode_segments
+    write_files = ShardWriter.write_files
+    encoded = Semaphore(0)
+    overlaps = []
+
+    def encode_and_tell(*arguments):
+        encoded.release()
+        return encode_segments(*arguments)
+
+    def wait_and_write(self, task, rows):
+        if task.number == 0:
+            overlaps.append(encoded.acquire() and encoded.acquire(timeout=20))
+        return write_files(self, task, rows)
+
+    monkeypatch.setattr(encode, "encode_segments", encode_and_tell)
+    monkeypatch.setattr(ShardWriter, "write_files", wait_and_write)
+    assert vsodpipe("pack", "TINY_train", "--size", "32x40")[0] == 0
+    assert overlaps == [True]
