@@ -3,9 +3,10 @@
 import hashlib
 import json
 import os
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 from vsodpipe.datasets import flow_hints, manifest_commands
 from vsodpipe.datasets.catalogue import VideoFiles, data_option, data_root
@@ -21,6 +22,40 @@ CUTS = "cuts"
 """Key in a record's `made`: the names of the frames that begin a new shot."""
 _NOT_SETTINGS = frozenset({"engine", "fingerprint", "version", "source"})
 """Keys of flow.json that a description leaves out."""
+_FLOW_AT_CUTS = "flow_at_cuts"
+"""Key in the `made` of a store, and of the flow that is unpacked from it: a `FlowAtCuts`."""
+
+
+@dataclass(frozen=True)
+class FlowAtCuts:
+    """What the flow of a dataset is at the last frame of a shot."""
+
+    stops: bool = False
+    """Whether it is known to end there, as in a last frame; otherwise it crosses the cut."""
+    videos: tuple[str, ...] = ()
+    """The videos that are known to have cuts. The gaps of a selection are none."""
+
+    @property
+    def crossed_videos(self) -> tuple[str, ...]:
+        """The videos whose flow crosses a cut."""
+        return () if self.stops else self.videos
+
+    def select_videos(self, names: Collection[str]) -> Self:
+        """Return it for a part of the dataset."""
+        wanted = set(names)
+        return replace(self, videos=tuple(name for name in self.videos if name in wanted))
+
+    def as_made(self) -> dict[str, Any]:
+        """Return it as a part of a record's `made`."""
+        return {_FLOW_AT_CUTS: {"stops": self.stops, "videos": list(self.videos)}}
+
+    @classmethod
+    def parse(cls, made: Mapping[str, Any]) -> Self | None:
+        """Return the one in a record's `made`, if it has one."""
+        match made.get(_FLOW_AT_CUTS):
+            case {"stops": bool(stops), "videos": list(videos)}:
+                return cls(stops, tuple(map(str, videos)))
+        return None
 
 
 def add_fingerprint(settings: Mapping[str, Any]) -> dict[str, Any]:

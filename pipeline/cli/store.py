@@ -256,11 +256,13 @@ def unpack(
 ) -> Outcome:
     """Turn a store back into image files."""
     from vsodpipe.datasets import catalogue
+    from vsodpipe.pack.sources import flow_at_cuts
     from vsodpipe.resolve import names, stores
     from vsodpipe.store import unpack as store_unpack
 
     store = stores.open_named_store(names.locate_store(url), catalogue.data_root(None))
-    folder = store_unpack.unpack(store, out, reporter, force=force)
+    at_cuts = flow_at_cuts.read_from_store(store)
+    folder = store_unpack.unpack(store, out, reporter, force=force, at_cuts=at_cuts)
     videos = len(store.videos)
     frames = len(store)
     return Outcome(

@@ -162,10 +162,8 @@ def _describe_flow_changes(
     """Return how the flow of a dataset, which has this `record`, differs from the training's."""
     rate = flow_settings.name_frame_rate(files.split)
     changes = [flow_settings.describe_difference(saved, record, rate)]
-    # where flow is computed, each video with cuts gets a warning of its own
-    if saved.provenance.get("flow_stops_at_cuts") and not _computes_flow(saved, files):
-        if crossed := stored.list_crossed_videos(files):
-            changes.append(f"it crosses the cuts of {few(crossed)}")
+    if not _computes_flow(saved, files):  # otherwise each video with cuts gets a warning of its own
+        changes.append(flow_settings.describe_cut_difference(saved, files.read_flow_at_cuts()))
     return ", ".join(filter(None, changes))
 
 

@@ -8,6 +8,7 @@ from vsodpipe.datasets import catalogue, folders
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.files import STEPS, write_flo
 from vsodpipe.flows.formats import FLOW_FORMATS
+from vsodpipe.flows.record import FlowAtCuts
 from vsodpipe.io import derived, images
 from vsodpipe.manifest import inheritance
 from vsodpipe.runtime.progress import Reporter
@@ -17,15 +18,23 @@ from vsodpipe.store.shards import JPEG_SETTINGS
 
 RECORD = ".store.json"
 """File in a dataset that records the store it was unpacked from."""
+_UNKNOWN = FlowAtCuts()
 
 
-def unpack(store: Store, out: Path, reporter: Reporter, *, force: bool = False) -> Path:
+def unpack(
+    store: Store,
+    out: Path,
+    reporter: Reporter,
+    *,
+    force: bool = False,
+    at_cuts: FlowAtCuts = _UNKNOWN,
+) -> Path:
     """Write the files of `store` below `out`; return the folder of the dataset.
 
     Images become PNG, or stay JPEG if stored so; flow vectors become `.flo`, and flow images if the
     store has none. The folder appears complete or not at all, and is kept if it came from the same
     store. Raises DataError if it holds anything else, unless that came from another store and
-    `force` is set.
+    `force` is set. The record of each video's flow gets its part of `at_cuts`.
     """
     target = out / store.dataset
     record = derived.Record("vsodpipe unpack", {}, {"store": store.fingerprint})
@@ -42,14 +51,16 @@ def unpack(store: Store, out: Path, reporter: Reporter, *, force: bool = False) 
             return target
         owner = catalogue.find_card(store.dataset, catalogue.cards_root(str(out)))
         stills = owner is not None and owner[0].kind == "image"
+        with_cuts = set(at_cuts.videos)
         with reporter.task(f"unpack {store.dataset}", len(store), "frame") as counter:
             for video, name in enumerate(store.videos):
+                own_cuts = FlowAtCuts(at_cuts.stops, (name,) if name in with_cuts else ())
                 for key in (key for key in KINDS if store.name_source(key) in store.arrays):
                     inner = KINDS[key].folder
                     place = folder / name / inner
                     if stills:  # all images in one folder, but a flow folder for each
                         place = folder / inner / (name if key.startswith("flow") else "")
-                    _write_frames(store, video, key, place)
+                    _write_frames(store, video, key, place, own_cuts)
                 counter.advance(len(store.frames(video)))
         _write_records(store, folder, stills)
     return target
@@ -73,7 +84,7 @@ def _write_records(store: Store, folder: Path, stills: bool) -> None:
             (folder / name / KINDS["img"].folder / inheritance.FILE).write_bytes(text.encode())
 
 
-def _write_frames(store: Store, video: int, key: str, folder: Path) -> None:
+def _write_frames(store: Store, video: int, key: str, folder: Path, at_cuts: FlowAtCuts) -> None:
     """Write the frames that a video has in array `key`."""
     start = int(store.offsets[video])
     names = store.frames(video)
@@ -94,10 +105,12 @@ def _write_frames(store: Store, video: int, key: str, folder: Path) -> None:
         else:
             image = array * np.uint8(255) if key in ("gt", "occlusion") else array
             Path(f"{file}.png").write_bytes(images.encode_png(image))
-    _write_flow_metadata(store, key, folder, is_jpeg)
+    _write_flow_metadata(store, key, folder, is_jpeg, at_cuts)
 
 
-def _write_flow_metadata(store: Store, key: str, folder: Path, is_jpeg: bool) -> None:
+def _write_flow_metadata(
+    store: Store, key: str, folder: Path, is_jpeg: bool, at_cuts: FlowAtCuts
+) -> None:
     """Write `flow.json` if array `key` is flow and the store knows how it was computed."""
     vectors = store.attributes["flow_vectors"]["record"]
     records = {
@@ -113,4 +126,5 @@ def _write_flow_metadata(store: Store, key: str, folder: Path, is_jpeg: bool) ->
             settings.setdefault("colour", "frame")
         settings |= {"format": FLOW_FORMATS[form].words, "store": store.fingerprint}
         note = flow_record.make_derived_record(flow_record.add_fingerprint(settings))
+        note.made.update(at_cuts.as_made())
         (folder / folders.FLOW_RECORD).write_bytes(note.dump())

@@ -15,11 +15,13 @@ from numpy.typing import NDArray
 
 from vsodpipe.datasets import masks
 from vsodpipe.errors import DataError, UsageError
+from vsodpipe.flows.record import FlowAtCuts
 from vsodpipe.io import images
 from vsodpipe.manifest import current, mask_reading
 from vsodpipe.manifest.schema import KINDS, Source, Split, require_flow
 from vsodpipe.models.recipe import FLOW_KEYS, Data
-from vsodpipe.pack import fit
+from vsodpipe.pack import fit, for_stage
+from vsodpipe.pack.sources import flow_at_cuts
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import readers as stats_readers
 from vsodpipe.stream import transforms
@@ -44,8 +46,6 @@ class Packing(NamedTuple):
     """The provenance of its cached features, if they are in use."""
     flow_records: dict[str, dict[str, Any] | None]
     """How its flow was computed, for the forms "picture" and "vectors"."""
-    stops_at_cuts: bool
-    """Whether its flow is known to cross no cut."""
 
 
 class ClipReader(Protocol):
@@ -115,6 +115,10 @@ class Reader(ClipReader, Protocol):
     def cuts(self, video: int) -> Sequence[int]:
         """Return the frames of a video that begin a new shot, as far as they are known."""
         return ()
+
+    def read_flow_at_cuts(self) -> FlowAtCuts:
+        """Return whether its flow crosses cuts, and which videos have any."""
+        return FlowAtCuts()
 
     def stored_size(self, video: int) -> tuple[int, int]:
         """Return the (height, width) at which a video is read."""
@@ -268,6 +272,11 @@ class FileReader(Reader):
 
     def cuts(self, video: int) -> Sequence[int]:
         return self.split.videos[video].cuts or ()
+
+    def read_flow_at_cuts(self) -> FlowAtCuts:
+        if (store := for_stage.open_root_store(self.source)) is None:
+            return flow_at_cuts.read_from_files(self.split, self.source.root, self.split.flow)
+        return flow_at_cuts.read_from_store(store).select_videos(self.videos)
 
     @property
     def weight(self) -> float:

@@ -12,10 +12,11 @@ from vsodpipe.datasets import mask_survey
 from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError, RemoteError, UsageError
 from vsodpipe.flows.files import STEPS
+from vsodpipe.flows.record import FlowAtCuts
 from vsodpipe.io import images
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import FLOW_KEYS
-from vsodpipe.pack.sources.settings import has_computed_flow
+from vsodpipe.pack.sources import flow_at_cuts
 from vsodpipe.redaction import redact
 from vsodpipe.resolve import stores
 from vsodpipe.runtime.progress import Reporter
@@ -70,7 +71,7 @@ class StoreReader(Reader):
         features = None if store.features is None else dict(store.features.layout.provenance)
         attributes = store.attributes
         records = {"picture": attributes["flow"], "vectors": attributes["flow_vectors"]["record"]}
-        return Packing(store.url, pixels, features, records, has_computed_flow(attributes))
+        return Packing(store.url, pixels, features, records)
 
     def holds(self, key: str) -> bool:
         return self.store.holds(key)
@@ -86,6 +87,9 @@ class StoreReader(Reader):
 
     def cuts(self, video: int) -> Sequence[int]:
         return self.store.cuts(video)
+
+    def read_flow_at_cuts(self) -> FlowAtCuts:
+        return flow_at_cuts.read_from_store(self._whole).select_videos(self.videos)
 
     def size(self, video: int) -> tuple[int, int]:
         return self.store.size(video)

@@ -143,12 +143,13 @@ def build_provenance(
     names = dict.fromkeys(name for data in selections for name in data.datasets)
     splits = {name: job.source.split(name) for name in names}
     flows = {name: split.flow for name, split in splits.items() if not split.is_still}
-    stops_at_cuts = {}
+    at_cuts = []
     for stage, part in zip(job.stages, clips, strict=True):
         for reader in part.readers:
-            if reader.dataset in flows and (packing := reader.packing):
-                stops_at_cuts[reader.dataset] = packing.stops_at_cuts
-                if stage.data.needs_vectors:  # a manifest only knows of flow images
+            if reader.dataset in flows:
+                at_cuts.append(reader.read_flow_at_cuts())
+                # a manifest only knows of flow images
+                if stage.data.needs_vectors and (packing := reader.packing):
                     flows[reader.dataset] = packing.flow_records[stage.data.flow]
     init: Any = recipe.to_dict(job.stages[0].network).get("backbone_weights") or "random"
     trained_on = {}
@@ -172,7 +173,8 @@ def build_provenance(
         "flow": {name: record["fingerprint"] for name, record in flows.items() if record},
         "flow_records": {name: record for name, record in flows.items() if record},
         "frame_rates": {name: flow_settings.name_frame_rate(splits[name]) for name in flows},
-        "flow_stops_at_cuts": bool(flows) and all(map(stops_at_cuts.get, flows)),
+        "flow_stops_at_cuts": bool(at_cuts) and all(flow.stops for flow in at_cuts),
+        "flow_crosses_cuts": any(flow.crossed_videos for flow in at_cuts),
         "initial_weights": init,
         "trained_on": trained_on,
         "frames_and_masks": _hash_frames_and_masks(job.source, selections),

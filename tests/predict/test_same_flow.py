@@ -10,6 +10,7 @@ import pytest
 import vsodpipe as vp
 from helpers.videos import render_shot, write_file, write_masks
 from vsodpipe import models
+from vsodpipe.flows.record import FlowAtCuts
 from vsodpipe.predict.inference import video_pass
 from vsodpipe.predict.inference.frame_pass import NetworkTask
 from vsodpipe.predict.inputs.video_source import wrap_frames
@@ -164,6 +165,65 @@ def test_flow_that_crosses_cuts_gets_one_warning(run):
     assert "crosses" not in run(f"{TEST} s.zarr")
     assert run(f"{TEST} s --out maps").count("it crosses the cuts of v0") == 1
     assert run(f"{PREDICT} --no-overlay").count("The flow crosses them") == 1
+
+
+SELECT = "--where frame!=1 --name part"
+CROSSES = "it crosses the cuts of v0."
+STOPS = "it stops at the cuts of v0 instead of crossing them."
+FILES = [IMPORT, FLOW]
+PACKED_FILES = [*FILES, "pack s --size 32 --out f.zarr"]
+SELECTED_FILES = [*FILES, f"manifest s {SELECT}"]
+COPY = "--size 16 --out copy.zarr"
+UNPACK = "--out datasets"
+
+
+@pytest.mark.parametrize(
+    "commands, data, stops",
+    [
+        ([PACK, f"pack s.zarr {COPY}"], "copy.zarr", True),
+        (SELECTED_FILES, "part", False),
+        *(
+            pytest.param(*case, marks=SLOW)
+            for case in [
+                ([PACK], "s.zarr", True),
+                ([PACK, f"manifest s.zarr {SELECT}"], "part", True),
+                ([PACK, f"manifest s.zarr {SELECT}", f"pack part {COPY}"], "copy.zarr", True),
+                ([PACK, f"unpack s.zarr {UNPACK}"], "s", True),
+                ([PACK, f"unpack s.zarr {UNPACK}", f"pack s {COPY}"], "copy.zarr", True),
+                (FILES, "s", False),
+                (PACKED_FILES, "f.zarr", False),
+                ([*PACKED_FILES, f"pack f.zarr {COPY}"], "copy.zarr", False),
+                ([*PACKED_FILES, f"manifest f.zarr {SELECT}"], "part", False),
+                ([*SELECTED_FILES, f"pack part {COPY}"], "copy.zarr", False),
+                ([*PACKED_FILES, "unpack f.zarr --out other"], "other/s", False),
+            ]
+        ),
+    ],
+)
+def test_every_form_of_a_dataset_knows_its_flow_at_cuts(run, commands, data, stops):
+    write_file("clips/v0.mp4", [*render_shot(0, 4), *render_shot(3, 4)])
+    for command in commands:
+        run(command)
+    (reader,) = vp.VideoDataset(data).readers
+    assert reader.read_flow_at_cuts() == FlowAtCuts(stops, ("v0",))
+
+
+@SLOW
+def test_flow_that_stops_at_cuts_gets_a_warning_if_that_of_the_training_crossed_them(run):
+    write_file("clips/v0.mp4", [*render_shot(0, 4), *render_shot(3, 4)])
+    for command in (PACK, f"pack s.zarr {COPY}", *SELECTED_FILES, f"{TRAIN} part"):
+        run(command)
+    assert "cuts" not in run(f"{TEST} s")
+    assert run(f"{TEST} copy.zarr --out maps").count(STOPS) == 1
+
+
+@SLOW
+def test_a_training_on_a_copy_warns_of_a_selection_that_crosses_cuts(run):
+    write_file("clips/v0.mp4", [*render_shot(0, 4), *render_shot(3, 4)])
+    for command in (PACK, f"pack s.zarr {COPY}", *SELECTED_FILES, f"{TRAIN} copy.zarr"):
+        run(command)
+    assert "cuts" not in run(f"{TEST} s.zarr")
+    assert run(f"{TEST} part --out maps").count(CROSSES) == 1
 
 
 @SLOW

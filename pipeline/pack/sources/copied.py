@@ -17,17 +17,16 @@ from numpy.typing import NDArray
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Image
 from vsodpipe.flows.files import STEPS
+from vsodpipe.flows.record import FlowAtCuts
 from vsodpipe.manifest.schema import Split, parse_store_root
 from vsodpipe.pack.rows import Cell, LazyRow, ReadContext, Row, RowReader, resize_frame, scale_flow
 from vsodpipe.pack.settings import PackSettings, Size
 from vsodpipe.pack.source import BadVideo, Listing, Provenance, SourceSample
+from vsodpipe.pack.sources import flow_at_cuts
 from vsodpipe.pack.sources.files import INPUT_KEYS, FileSource, FileVideo, is_colored_first
-from vsodpipe.pack.sources.settings import parse_settings
+from vsodpipe.pack.sources.settings import COPY_OF, parse_settings
 from vsodpipe.store import filesystem, schema, view
 from vsodpipe.store.reader import Store
-
-COPY_OF = "copy_of"
-"""Key in the `made` of a store's record: the fingerprint of the store that it was packed from."""
 
 
 def open_listed_source(
@@ -138,6 +137,9 @@ class CopiedSource(FileSource):
         record = self._store.attributes["flow_vectors"]["record"]
         return record if self.settings.has_vectors else None
 
+    def _read_flow_at_cuts(self) -> FlowAtCuts:
+        return flow_at_cuts.read_from_store(self._store)
+
     def describe(self, listing: Listing[FileVideo]) -> Provenance:
         """See `PackSource`."""
         store = self._store
@@ -145,11 +147,12 @@ class CopiedSource(FileSource):
         if not self._keeps_vectors:
             error = (error or 0) * max(self._scales) + (self.settings.flow_error or 0) or None
         provenance = super().describe(listing)
+        made = {**provenance.record.made, COPY_OF: store.fingerprint}
         return replace(
             provenance,
             flow_error=error,
             is_colored_first=is_colored_first(store),
-            record=replace(provenance.record, made={COPY_OF: store.fingerprint}),
+            record=replace(provenance.record, made=made),
         )
 
     def take_sample(self, frames: int) -> SourceSample:

@@ -29,6 +29,7 @@ from vsodpipe.manifest.schema import KINDS, REWRITE, Manifest, Source, Split, Vi
 from vsodpipe.pack.rows import ReadContext, RowReader
 from vsodpipe.pack.settings import PackSettings, Size
 from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
+from vsodpipe.pack.sources import flow_at_cuts
 from vsodpipe.pack.sources.file_rows import plan_file_rows
 from vsodpipe.pack.tasks import split_tasks
 from vsodpipe.runtime.progress import Reporter
@@ -285,10 +286,20 @@ class FileSource:
         record = Record("vsodpipe pack", {}, before)
         derived.check_unchanged(url, record, lambda: _flatten(self._fingerprint_files()))
 
+    def _read_flow_at_cuts(self) -> flow_record.FlowAtCuts:
+        if vectors := self._vectors:
+            return flow_at_cuts.read_from_files(
+                self.split, self.root, vectors.record, vectors.folders
+            )
+        return flow_at_cuts.read_from_files(self.split, self.root, self.split.flow)
+
     def describe(self, listing: Listing[FileVideo]) -> Provenance:
         """See `PackSource`."""
         vectors = self._vector_record
         settings = {"dataset": self.dataset, **self.settings.as_record()}
+        at_cuts = self._read_flow_at_cuts().select_videos([video.name for video in listing.videos])
+        is_needed = at_cuts.stops or any(video.cuts for video in listing.videos)
+        made = at_cuts.as_made() if is_needed else {}
         return Provenance(
             dataset=self.dataset,
             split=self.split.split,
@@ -297,7 +308,7 @@ class FileSource:
             flow_error=self.settings.flow_error,
             is_colored_first=True,
             part=self._part,
-            record=Record("vsodpipe pack", settings, list_inputs(listing.videos)),
+            record=Record("vsodpipe pack", settings, list_inputs(listing.videos), made),
             skipped=listing.skipped or None,
         )
 

@@ -16,7 +16,7 @@ from vsodpipe.pack.sources import file_rows, scan
 from vsodpipe.pack.sources.copied import is_copy, open_listed_source
 from vsodpipe.pack.sources.files import FileSource, list_inputs
 from vsodpipe.pack.sources.scanned import ScannedVideo, decompress
-from vsodpipe.pack.sources.settings import DecodeSettings, has_computed_flow, parse_settings
+from vsodpipe.pack.sources.settings import DecodeSettings, parse_settings
 from vsodpipe.pack.sources.videos import load_scanned_videos
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
@@ -199,8 +199,3 @@ def format_update(store: Store, root: Path) -> str:
         *catalogue.data_option(root),
     ]
     return f"Run: {shell('vsodpipe', 'pack', store.dataset, *options)}"
-
-
-def has_flow_of_files(store: Store) -> bool:
-    """Return whether the flow of a store is known to come from flow files."""
-    return not (has_computed_flow(store.attributes) or is_copy(store))

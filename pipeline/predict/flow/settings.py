@@ -9,7 +9,7 @@ from typing import Any
 
 from vsodpipe import flows, models
 from vsodpipe.datasets import flow_hints
-from vsodpipe.errors import UsageError, WeightsError, shell
+from vsodpipe.errors import UsageError, WeightsError, few, shell
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.creation import create_engine
 from vsodpipe.flows.engine_options import DEFAULT_ENGINE, find_weights_file
@@ -102,6 +102,18 @@ def describe_difference(saved: Checkpoint, record: Mapping[str, Any], frame_rate
     except (TypeError, AttributeError) as error:
         raise _make_metadata_error(saved) from error
     return min(differences, key=len)
+
+
+def describe_cut_difference(saved: Checkpoint, at_cuts: flow_record.FlowAtCuts) -> str:
+    """Return how flow differs from the training's at the cuts of its videos; empty if it does not.
+
+    A network that has never seen flow across a cut misses nothing where flow stops at one.
+    """
+    if at_cuts.crossed_videos and saved.provenance.get("flow_stops_at_cuts"):
+        return f"it crosses the cuts of {few(at_cuts.videos)}"
+    if at_cuts.stops and at_cuts.videos and saved.provenance.get("flow_crosses_cuts"):
+        return f"it stops at the cuts of {few(at_cuts.videos)} instead of crossing them"
+    return ""
 
 
 def choose_options(saved: Checkpoint, colour: str | None, tail: str | None) -> FlowOptions:

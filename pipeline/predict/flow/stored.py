@@ -4,10 +4,10 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from vsodpipe.errors import DataError
+from vsodpipe.flows.record import FlowAtCuts
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Data
 from vsodpipe.pack import fit, for_stage
-from vsodpipe.pack.sources.originals import has_flow_of_files
 from vsodpipe.store import view
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import packed
@@ -38,22 +38,15 @@ class StoredVectors(FileReader):
         """See `Reader`."""
         return self._clips.load_clip(video, frames, keys, flow, soft=soft)
 
+    def read_flow_at_cuts(self) -> FlowAtCuts:
+        """See `Reader`."""
+        return self._clips.read_flow_at_cuts()
+
 
 def needs_vectors(split: Split, data: Data) -> bool:
     """Return whether a network with this recipe needs the flow vectors of a dataset."""
     has_zero_images = data.flow == "picture" and is_zero_flow("flow", split, data)
     return data.needs_vectors and not has_zero_images
-
-
-def list_crossed_videos(files: FileReader) -> list[str]:
-    """Return the videos whose stored flow is known to cross cuts, as that of flow files does."""
-    names = [video.name for video in files.split.videos if video.cuts]
-    if not names or files.split.selections:  # the gaps of a selection are listed as cuts, too
-        return []
-    store = (
-        files.store if isinstance(files, StoredVectors) else for_stage.open_root_store(files.source)
-    )
-    return names if store is None or has_flow_of_files(store) else []
 
 
 def open_vectors(source: Source, split: Split, data: Data) -> StoredVectors | None:
