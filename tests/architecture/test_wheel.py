@@ -22,9 +22,11 @@ def tracked() -> list[str]:
 
 @pytest.fixture(scope="session")
 def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The wheel, built from a copy so that the checkout stays clean."""
+    """The wheel, built from a copy of what `.dockerignore` lets into an image."""
     folder = tmp_path_factory.mktemp("wheel")
-    for name in tracked():
+    rules = (ROOT / ".dockerignore").read_text(encoding="utf-8").splitlines()
+    admitted = [rule[1:] for rule in rules if rule.startswith("!")]
+    for name in (name for name in tracked() if any(map(Path(name).is_relative_to, admitted))):
         (folder / "tree" / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / "tree" / name).write_bytes((ROOT / name).read_bytes())
     build = [sys.executable, "-m", "build", "--no-isolation", "--wheel", "--outdir", str(folder)]
