@@ -8,7 +8,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from helpers import DAVIS, ROOT, card_table, files_below, number_of, raw_sets
+from helpers import ROOT, card_table, files_below, number_of, raw_sets, require_sample
 from helpers.raw_sets import RAW, SIZE, TWO, Raw, box, grey, saved
 from vsodpipe.datasets import card, catalogue, inventory
 from vsodpipe.datasets.importing.data_folder import ImportSettings
@@ -18,7 +18,6 @@ from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.runtime.progress import Reporter
 
-SHARED = DAVIS.parent
 Run = Callable[..., tuple[int, str, str]]
 
 
@@ -342,12 +341,10 @@ def test_the_table_of_cards_is_up_to_date() -> None:
 
 
 def test_real_samples(tmp_path: Path, quiet: Reporter) -> None:
-    if not all((SHARED / name).is_dir() for name in ("duts_sample", "davsod_layout_sample")):
-        pytest.skip(f"no real samples in {SHARED}")
-    (done,) = import_dataset("duts", SHARED / "duts_sample", tmp_path, quiet)
+    (done,) = import_dataset("duts", require_sample("duts_sample"), tmp_path, quiet)
     assert (done.dataset, done.videos, done.frames) == ("DUTS_train", 0, 24)
     assert all(v.frames[0].gt for v in catalogue.find("DUTS_train", tmp_path).videos)
-    (done,) = import_dataset("davis", SHARED / "davsod_layout_sample", tmp_path, quiet)
+    (done,) = import_dataset("davis", require_sample("davsod_layout_sample"), tmp_path, quiet)
     assert (done.dataset, done.videos, done.frames) == ("DAVIS_test", 2, 10)
 
 

@@ -6,6 +6,7 @@ from functools import cache
 from pathlib import Path
 
 import numpy as np
+import pytest
 
 from vsodpipe import synthetic
 from vsodpipe.io import images
@@ -13,9 +14,15 @@ from vsodpipe.io.files import write_bytes
 
 TESTS = Path(__file__).resolve().parents[1]
 ROOT = TESTS.parent
-REAL_DATA = Path(os.environ.get("VSODPIPE_TEST_DATA") or ROOT.parent / "shared" / "data").resolve()
-"""Samples of real datasets; see CONTRIBUTING.md. Without them, their tests are skipped."""
-DAVIS = REAL_DATA / "davis"
+_REAL_DATA = os.environ.get("VSODPIPE_TEST_DATA")
+_START = Path.cwd()
+
+
+def require_sample(name: str) -> Path:
+    """Return a folder of real data, or skip the test; CONTRIBUTING.md lists the samples."""
+    if not _REAL_DATA or not (_START / _REAL_DATA / name).is_dir():
+        pytest.skip(f"needs the sample {name} in the folder VSODPIPE_TEST_DATA")
+    return (_START / _REAL_DATA / name).resolve()
 
 
 def write_video(folder: Path, seed: int, frames: int, size: tuple[int, int] = (48, 64)) -> None:

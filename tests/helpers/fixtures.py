@@ -14,7 +14,7 @@ import typer.main
 from fsspec.implementations.memory import MemoryFileSystem
 from hypothesis import settings
 
-from helpers import DAVIS, write_video
+from helpers import require_sample, write_video
 from helpers.s3 import S3Server, serve_bucket
 from helpers.systems import IS_WINDOWS
 from helpers.zygote import Zygote
@@ -151,9 +151,7 @@ def quiet() -> Reporter:
 @pytest.fixture
 def davis() -> Path:
     """Six real videos of DAVIS; CONTRIBUTING.md says how to provide them."""
-    if not DAVIS.is_dir():
-        pytest.skip(f"no real DAVIS frames in {DAVIS}: set VSODPIPE_TEST_DATA")
-    return DAVIS
+    return require_sample("davis")
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from helpers import DAVIS, number_of
+from helpers import number_of, require_sample
 from helpers.systems import HAS_LINKS
 from vsodpipe.curate import export as layouts_export
 from vsodpipe.datasets import catalogue, masks
@@ -24,7 +24,6 @@ from vsodpipe.manifest.layouts.table import LAYOUTS
 from vsodpipe.manifest.schema import Manifest, read_manifest
 from vsodpipe.runtime.progress import Reporter
 
-SAMPLE = DAVIS.parent / "davsod_layout_sample"
 Rows = dict[str, dict[tuple[str, str], tuple[int, ...]]]
 """Dataset -> (video, frame) -> the grey level of img, share of foreground of gt, level of flow"""
 
@@ -438,9 +437,8 @@ def test_private_cards_name_datasets(tmp_path: Path, quiet: Reporter) -> None:
 
 
 def test_the_real_sample_of_the_davsod_layout(quiet: Reporter) -> None:
-    if not SAMPLE.is_dir():
-        pytest.skip(f"no sample in {SAMPLE}")
-    made = layouts_read.read_layout(SAMPLE, None, quiet)
+    sample = require_sample("davsod_layout_sample")
+    made = layouts_read.read_layout(sample, None, quiet)
     (split,) = made.datasets
     assert (split.dataset, split.split, split.frames, split.flow) == (
         "DAVIS_test",
@@ -450,7 +448,7 @@ def test_the_real_sample_of_the_davsod_layout(quiet: Reporter) -> None:
     )
     assert [video.name for video in split.videos] == ["blackswan", "bmx-trees"]
     assert split.videos[0].size == (480, 854)
-    inside = layouts_read.read_layout(SAMPLE / "DAVIS", "davsod", quiet)
+    inside = layouts_read.read_layout(sample / "DAVIS", "davsod", quiet)
     assert inside.datasets[0].videos[0].frames[4].img == "blackswan/Imgs/blackswan_00004.jpg"
     assert inside.datasets[0].dataset == "DAVIS_test"
 

@@ -26,7 +26,7 @@ from vsodpipe.score.metrics.frame import ALL, FrameScores, frame_scores
 from vsodpipe.score.metrics.grey_levels import count_levels, f_values, mae, thresholds
 
 EXPECTED = json.loads((TESTS / "parity" / "expected_eval.json").read_text())
-DAVIS = helpers.DAVIS / "Annotations" / "480p"
+MASKS = "davis/Annotations/480p"
 TOLERANCE = 1e-6  # tolerance of the fixture, whose values are rounded to 6 decimals
 KINDS = tuple(EXPECTED["results"])
 VIDEOS = ("blackswan", "car-shadow", "dog")
@@ -34,14 +34,16 @@ Mask = NDArray[np.bool_]
 Map = NDArray[np.uint8]
 
 
+def list_masks(video):
+    return sorted(helpers.require_sample(f"{MASKS}/{video}").glob("*.png"))
+
+
 def scores_of(kind: str, videos: tuple[str, ...]) -> dict[str, list[FrameScores]]:
     """Return video -> scores of its frames, for one kind of predictions in the fixture."""
-    if not all((DAVIS / video).is_dir() for video in videos):
-        pytest.skip(f"needs the masks of {', '.join(videos)} in {DAVIS}")
     out: dict[str, list[FrameScores]] = {video: [] for video in videos}
     for video in videos:
         digest = hashlib.sha256()
-        for index, path in enumerate(sorted((DAVIS / video).glob("*.png"))):
+        for index, path in enumerate(list_masks(video)):
             with Image.open(path) as image:
                 mask = np.asarray(image) > 128
             prediction = make_prediction(kind, mask, video, index)
@@ -133,9 +135,7 @@ def test_scores_of_the_davis_fixture(kind: str, names: tuple[str, ...]) -> None:
 def test_scores_of_the_matlab_toolboxes(name: str) -> None:
     """DAVSOD's toolbox and davis-matlab, run under Octave; E with >=."""
     video, index, kind = name.split("_")
-    files = sorted((DAVIS / video).glob("*.png"))
-    if not files:
-        pytest.skip(f"needs the masks of {video} in {DAVIS}")
+    files = list_masks(video)
     with Image.open(files[int(index)]) as image:
         mask = np.asarray(image) > 128
     got = frame_scores(make_prediction(kind, mask, video, int(index)), mask)
