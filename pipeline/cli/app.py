@@ -252,6 +252,10 @@ def _build_signature(function: Callable[..., Any]) -> inspect.Signature:
 
 def _run_job(job: str, options: dict[str, Any], reporter: Reporter) -> Outcome:
     """Run a job, whose options have the names of the command's parameters."""
+    if isinstance(manifest := options.get("manifest"), str):
+        from vsodpipe.resolve.names import check_manifest_exists
+
+        check_manifest_exists(manifest)  # before the job's imports, which take seconds
     module, _, name = job.partition(":")
     run = getattr(import_module(f"vsodpipe.{module}"), name)  # imports torch, unlike --help
     options_class = get_type_hints(run)["options"]

@@ -88,8 +88,7 @@ def open_source(
         path = MANIFESTS / f"{place}.json"
         if not os.path.isfile(path):
             raise catalogue.make_not_found_error(place, root, list_datasets(root))
-    if path.suffix.lower() == ".json" and not os.path.lexists(path):
-        raise _make_missing_manifest_error(path, root)
+    check_manifest_exists(str(path), data)
     return mask_reading.override_encoding(load_manifest(path), masks_as)
 
 
@@ -117,8 +116,14 @@ def _mark_selection(source: Source, file: Path) -> Source:
     return source
 
 
-def _make_missing_manifest_error(file: Path, root: Path) -> DataError:
-    """Return the error for a manifest that is not there, with the command that leads to it."""
+def check_manifest_exists(place: str, data: Path | None = None) -> None:
+    """Raise DataError, with the command that writes it, if `place` is a missing JSON file."""
+    file = Path(place)
+    if "://" in place or file.suffix.lower() != ".json" or os.path.lexists(file):
+        return
+    root = catalogue.data_root(data)
+    if is_in_data_root(place, root):  # a dataset may have such a name
+        return
     name = file.stem
     if is_in_data_root(name, root):
         options = (*manifest_commands.list_out_option(file.parent), *catalogue.data_option(root))
@@ -127,7 +132,7 @@ def _make_missing_manifest_error(file: Path, root: Path) -> DataError:
         remedy = f"The {catalogue.make_not_found_error(name, root, list_datasets(root))}"
     else:
         remedy = "Check the path, or write it with vsodpipe manifest."
-    return DataError(f"{file}: no such file. {remedy}")
+    raise DataError(f"{file}: no such file. {remedy}")
 
 
 def locate_store(name: str, data: Path | None = None) -> str:

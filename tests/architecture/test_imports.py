@@ -159,6 +159,18 @@ def test_only_the_planner_knows_the_kinds_of_sources() -> None:
         assert not words & kinds, f"{name} knows {words & kinds}"
 
 
+def test_a_missing_manifest_is_reported_without_torch(tmp_path) -> None:
+    code = (
+        "import sys; sys.argv = ['vsodpipe', 'train', 'dbsnet', '--manifest', 'gone.json']\n"
+        "from vsodpipe.__main__ import main\n"
+        "try: main()\n"
+        "except SystemExit as end: print(end.code, 'torch' in sys.modules)"
+    )
+    program = [sys.executable, "-c", code]
+    done = subprocess.run(program, capture_output=True, text=True, cwd=tmp_path)
+    assert done.stdout == "2 False\n" and "gone.json: no such file" in done.stderr
+
+
 def test_help_imports_nothing_heavy() -> None:
     heavy = ("torch", "cv2", "zarr", "dask", "pydantic", "numpy")
     code = (
