@@ -173,7 +173,7 @@ def describe_data(stage: Stage, data: StageData) -> list[str]:
         )
     names = ", ".join(split.dataset for split in data.validation)
     if data.validation:
-        use = f"best.pt is chosen on {names}"
+        use = f"{stage.name}-best.pt is chosen on {names}"
         if stage.validate.split == "train":
             count = sum(len(split.videos) for split in data.validation)
             use = f"{count} videos of {names} are held out for validation"

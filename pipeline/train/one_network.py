@@ -9,7 +9,7 @@ from vsodpipe.datasets import next_step
 from vsodpipe.errors import UsageError, VsodpipeError, WeightsError, shell
 from vsodpipe.manifest import progress
 from vsodpipe.manifest.schema import Source
-from vsodpipe.models import choose, own_file
+from vsodpipe.models import checkpoint, choose, own_file
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack.features.add_features import Compute
 from vsodpipe.resolve.names import open_source
@@ -62,7 +62,10 @@ def train_network(options: TrainOptions, reporter: Reporter) -> Outcome:
             raise VsodpipeError(f"another process died. {remedy}") from error
     next_command = _propose_test(options.model, job)
     value = {"run": str(job.run), "weights": str(weights)}
-    return Outcome(value, (f"weights: {weights}",), next_command)
+    summary = [f"weights: {weights}"]
+    if job.last.is_file() and (best := checkpoint.locate(job.run)) != job.last:
+        summary.append(f"best weights, which test and predict load: {best}")
+    return Outcome(value, tuple(summary), next_command)
 
 
 def _has_offline_stage(job: Job) -> bool:
