@@ -1,7 +1,8 @@
 """Render the figures of the documentation from videos of DAVIS:
 
-    python docs/make_figures.py ~/Downloads/DAVIS
+    python docs/make_figures.py ~/Downloads/DAVIS [WEIGHTS OF RAFT-SMALL]
 
+`overview.webp` has a frame, its RAFT flow and its ground truth.
 `result.webp` has frames, their optical flow, and the segmentation by `objects`;
 `failures.webp` shows where it fails.
 """
@@ -22,6 +23,7 @@ from vsodpipe.predict.outputs.overlay import paint_saliency
 RgbImage = NDArray[np.uint8]
 """(H, W, 3) RGB."""
 
+OVERVIEW = ("horsejump-high", 20)
 RESULTS = {"car-shadow": 20, "dog": 20}
 FAILURES = {"motocross-jump": 18, "kite-surf": 20, "bmx-trees": 40}
 """Video -> frame."""
@@ -33,13 +35,28 @@ GAP = 6
 """Distance between two panels, in pixels."""
 
 
-def main(davis: Path) -> None:
+def main(davis: Path, weights: str | None = None) -> None:
+    save_figure("overview", render_overview(davis, weights))
     predict = vp.Predictor()
     videos = davis / "JPEGImages/480p"
     for name, frames in (("result", RESULTS), ("failures", FAILURES)):
         rows = [render_row(predict, videos / video, number) for video, number in frames.items()]
-        figure = Image.fromarray(join_images(rows, axis=0))
-        figure.save(Path(__file__).parent / f"{name}.webp", quality=80, method=6)
+        save_figure(name, join_images(rows, axis=0))
+
+
+def save_figure(name: str, figure: RgbImage) -> None:
+    """Write a figure beside the pages."""
+    Image.fromarray(figure).save(Path(__file__).parent / f"{name}.webp", quality=80, method=6)
+
+
+def render_overview(davis: Path, weights: str | None) -> RgbImage:
+    """Return the three columns of a manifest: a frame, its flow and its ground truth."""
+    video, number = OVERVIEW
+    pair = list(islice(vp.read_frames(davis / "JPEGImages/480p" / video), number, number + 2))
+    options = {"weights": weights} if weights else {}
+    flow = list(vp.optical_flow(pair, engine="raft_small", **options))[0]
+    mask = cv2.imread(f"{davis}/Annotations/480p/{video}/{number:05d}.png")
+    return join_panels((pair[0], flow_to_picture(flow), mask))
 
 
 def render_row(predict: vp.Predictor, video: Path, number: int) -> RgbImage:
@@ -48,7 +65,12 @@ def render_row(predict: vp.Predictor, video: Path, number: int) -> RgbImage:
     clip = list(islice(vp.read_frames(video), number - centre, number + centre + 1))
     flow = list(vp.optical_flow(clip[centre : centre + 2], engine="dis"))[0]
     saliency = np.rint(255 * list(predict(clip))[centre]).astype(np.uint8)
-    panels = (clip[centre], flow_to_picture(flow), paint_saliency(clip[centre], saliency))
+    frame = clip[centre]
+    return join_panels((frame, flow_to_picture(flow), paint_saliency(frame, saliency)))
+
+
+def join_panels(panels: tuple[RgbImage, ...]) -> RgbImage:
+    """Return the images side by side, each at PANEL_SIZE."""
     small = [cv2.resize(panel, PANEL_SIZE, interpolation=cv2.INTER_AREA) for panel in panels]
     return join_images([np.uint8(panel) for panel in small], axis=1)
 
@@ -62,4 +84,4 @@ def join_images(images: list[RgbImage], axis: int) -> RgbImage:
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]).expanduser())
+    main(Path(sys.argv[1]).expanduser(), *sys.argv[2:])

@@ -10,8 +10,6 @@ from mkdocs.plugins import event_priority
 from mkdocs.structure.files import File, Files
 from mkdocs.structure.pages import Page
 
-import reference
-
 DOCS = Path(__file__).resolve().parents[1]
 ROOT = DOCS.parent
 PACKAGE = tempfile.TemporaryDirectory()
@@ -26,7 +24,7 @@ MENU = {
     "Program and operate": ("python", "examples", "service", "clusters", "reliability"),
     "Reference": (
         *("commands", "environment", "api/names", "api/modules"),
-        *("results", "published_code", "licences", "changelog"),
+        *("results", "limits", "published_code", "licences", "changelog"),
     ),
     "Developers": ("architecture",),
 }
@@ -107,8 +105,6 @@ def on_files(files: Files, config: Any) -> Files:
     names = "".join(f"\n::: vsodpipe.{name}{options}" for name in NAMES.values())
     modules = "".join(f"\n::: vsodpipe.{name}\n" for name in MODULES)
     pages = {
-        "commands.md": reference.format_commands(),
-        "environment.md": reference.format_environment(),
         "api/names.md": f"# import vsodpipe\n{names}",
         "api/modules.md": f"# Other modules\n{modules}",
         **{page: (ROOT / file).read_text(encoding="utf-8") for file, page in ELSEWHERE.items()},
@@ -131,8 +127,6 @@ def on_page_markdown(markdown: str, page: Page, config: Any, files: Files) -> st
             there, anchor = "api/names.md", f"#vsodpipe.{NAMES[file]}"
         elif get_module_name(file) in MODULES:
             there, anchor = "api/modules.md", f"#vsodpipe.{get_module_name(file)}"
-        elif file == "pipeline/environment.py":
-            there = "environment.md"
         elif file in ELSEWHERE:
             there = ELSEWHERE[file]
         elif file.startswith("docs/"):

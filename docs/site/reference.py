@@ -1,8 +1,12 @@
-"""The reference of commands, options and environment variables, from their declarations."""
+"""Write the reference of commands, options and environment variables, from their declarations:
+
+python docs/site/reference.py
+"""
 
 import inspect
 import re
 from collections.abc import Iterable, Sequence
+from pathlib import Path
 from typing import Any
 
 import typer.main
@@ -12,11 +16,23 @@ from vsodpipe import environment
 from vsodpipe.cli import help_page
 from vsodpipe.cli.app import GROUPS, app
 
+DOCS = Path(__file__).resolve().parents[1]
+GENERATED = "<!-- Written by docs/site/reference.py. Do not edit. -->"
+
+
+def format_pages() -> dict[str, str]:
+    """Return the text of each page, by the name of its file."""
+    pages = {"commands.md": format_commands(), "environment.md": format_environment()}
+    return {name: f"{text}\n{GENERATED}\n" for name, text in pages.items()}
+
 
 def format_commands() -> str:
     """Return the page of all commands, in the order of `vsodpipe --help`."""
     program: Any = typer.main.get_command(app)
     lines = ["# Commands and options", "", "`vsodpipe COMMAND --help` prints the same.", ""]
+    for title, names in GROUPS.items():
+        lines.append(f"- {title}: {', '.join(f'[`{name}`](#{name})' for name in names)}")
+    lines.append("")
     for title, names in GROUPS.items():
         lines += [f"## {title}", ""]
         for name in names:
@@ -42,18 +58,30 @@ def _format_command(name: str, command: Any) -> list[str]:
 
 
 def _format_table(heading: str, rows: Iterable[Sequence[str]]) -> list[str]:
-    cells = (f"| `{term}` | {_escape(' '.join(text.split()))} |" for term, text in rows)
+    cells = (f"| {_format_term(term)} | {_escape(' '.join(text.split()))} |" for term, text in rows)
     return [f"| {heading} | |", "| --- | --- |", *cells, ""]
+
+
+def _format_term(term: str) -> str:
+    """Return it as code. GitHub would end the cell at a bar, even between backticks."""
+    return " or ".join(f"`{part}`" for part in term.split("|"))
 
 
 def _escape(text: str) -> str:
     """Return help text as Markdown: options as code, and all else as it is written."""
     parts = re.split(r"(`[^`]*`|(?<![\w-])--[a-z][\w-]*)", text)
     return "".join(
-        f"`{part.strip('`')}`" if number % 2 else re.sub(r"[\\*_\[\]<>|#&]", _to_entity, part)
+        f"`{part.strip('`')}`"
+        if number % 2
+        else re.sub(r"[\\*_\[\]<>|#&]", _escape_character, part)
         for number, part in enumerate(parts)
     )
 
 
-def _to_entity(character: re.Match[str]) -> str:
-    return f"&#{ord(character[0])};"
+def _escape_character(character: re.Match[str]) -> str:
+    return {"<": "&lt;", ">": "&gt;", "&": "&amp;"}.get(character[0], f"\\{character[0]}")
+
+
+if __name__ == "__main__":
+    for file, page in format_pages().items():
+        (DOCS / file).write_text(page, encoding="utf-8")

@@ -78,7 +78,7 @@ def write_davis():
 
 def test_ranks_train_on_the_flow_of_local_workers(run, forks, tmp_path):
     write_davis()
-    run(*read_commands("Flow and packing with dask", {}))
+    run(*read_commands("Flow and packing with dask", {"--cluster": "--engine dis --cluster"}))
     commands.flow("DAVIS_test", engine="dis")
     commands.manifest()
     changes = {"dbsnet": "my_network.py", "cuda:0,cuda:1": "cpu"}

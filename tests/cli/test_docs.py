@@ -2,6 +2,7 @@
 
 import os
 import re
+import runpy
 import shlex
 import subprocess
 import sys
@@ -68,7 +69,7 @@ def check_options(words: list[str]) -> None:
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 def test_commands(page: Path) -> None:
-    text = page.read_text(encoding="utf-8")
+    text = re.sub(r"(?m)^    vsodpipe \S+ \[OPTIONS\].*", "", page.read_text(encoding="utf-8"))
     for words in commands(text):
         try:
             if "..." in words or words[0].startswith("-"):
@@ -154,6 +155,14 @@ def test_every_environment_variable_is_declared() -> None:
     }
     assert "VSODPIPE_DEBUG" in found
     assert found <= {variable.name for variable in environment.VARIABLES}
+
+
+@pytest.mark.checkout
+def test_the_reference_is_up_to_date() -> None:
+    pages = runpy.run_path(str(ROOT / "docs/site/reference.py"))["format_pages"]()
+    for name, text in pages.items():
+        is_current = (ROOT / "docs" / name).read_text(encoding="utf-8") == text
+        assert is_current, f"docs/{name} is outdated. Run: python docs/site/reference.py"
 
 
 @pytest.fixture(scope="module")

@@ -1,7 +1,8 @@
 """What README and guides show runs, as it stands there, on small data and with small networks.
 
-A page starts in an empty folder, or where the README ends if it links to that, and gets only the
-files that its prose names. A block fenced as `text` has lines that the commands before it print.
+A page starts where the README ends; one that does not link to that also in an empty folder. It gets
+only the files that its prose names.
+A block fenced as `text` has lines that the commands before it print.
 Blocks below the comment `<!-- not run: REASON -->` are left out; `test_docs.py` checks at least
 that their commands and options exist.
 """
@@ -23,7 +24,7 @@ from vsodpipe import models
 from vsodpipe.__main__ import main
 from vsodpipe.manifest.schema import read_manifest
 
-TESTED_APART = ("tutorial", "own_script", "clusters")
+TESTED_APART = ("commands", "clusters")
 """Pages with a test of their own."""
 README_LINK = "(../README.md#train-on-davis)"
 INSTALLS = ("pip", "python3")
@@ -40,6 +41,12 @@ PAGES = sorted(
     for page in (ROOT / "docs").glob("*.md")
     if has_commands(page) and page.stem not in TESTED_APART
 )
+
+
+def is_standalone(page: str) -> bool:
+    """Return whether a page needs nothing of the README, and has no test of its own for that."""
+    text = (ROOT / "docs" / f"{page}.md").read_text(encoding="utf-8")
+    return README_LINK not in text and page not in ("tutorial", "own_script")
 
 
 def read(page: str, folder: Path, patch: pytest.MonkeyPatch) -> None:
@@ -78,6 +85,10 @@ def run(line: str, place: str, patch: pytest.MonkeyPatch) -> str:
         return ""
     if words[0] == "python" and len(words) == 2:
         runpy.run_path(words[1], run_name="__main__")
+        return ""
+    if words[0] == "mv":
+        (source,) = Path().glob(words[1])
+        source.rename(words[2])
         return ""
     assert words[0] == "vsodpipe", f"{place}: cannot run {words[0]}; say why above the block"
     words, target = (words[:-2], words[-1]) if words[-2] == ">" else (words, None)
@@ -129,8 +140,11 @@ def reader(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.mark.slow
 def test_the_readme_leads_to_a_network_a_report_and_a_store(reader: Path) -> None:
-    for file in ("runs/first/checkpoints/last.pt", "runs/first/maps", "datasets/clips.zarr"):
+    for file in ("runs/first/checkpoints/last.pt", "runs/first/maps"):
         assert (reader / file).exists(), file
+    assert list(reader.glob("datasets/DAVIS_train.*.zarr"))
+    flow = read_manifest(reader / "manifests/davis.json").split("DAVIS_train").flow
+    assert flow["engine"]["engine"] == "raft_large"
     assert "DAVIS_test" in (reader / "report.html").read_text(encoding="utf-8")
 
 
@@ -153,6 +167,13 @@ def test_the_page_on_your_own_script_runs_without_a_warning(tmp_path, monkeypatc
 @pytest.mark.slow
 @pytest.mark.parametrize("page", PAGES)
 def test_a_guide(page: str, reader: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    if README_LINK in (ROOT / "docs" / f"{page}.md").read_text(encoding="utf-8"):
-        shutil.copytree(reader, tmp_path, symlinks=True, dirs_exist_ok=True)
+    shutil.copytree(reader, tmp_path, symlinks=True, dirs_exist_ok=True)
+    if page == "tutorial":  # it makes its own
+        monkeypatch.setattr(guides, "MATERIAL", {})
+    read(f"docs/{page}.md", tmp_path, monkeypatch)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("page", [page for page in PAGES if is_standalone(page)])
+def test_a_guide_in_an_empty_folder(page, tmp_path, monkeypatch) -> None:
     read(f"docs/{page}.md", tmp_path, monkeypatch)
