@@ -62,6 +62,17 @@ def test_an_outdated_manifest_is_refused(source, change):
     assert len(VideoDataset(source.file, "test")) == 5
 
 
+def test_a_weight_gives_the_samples_of_its_dataset_more_indices(source):
+    assert len(VideoDataset(write_mixture(source, 3), keys="gt")) == 9 + 3 * 5
+
+
+def test_a_manifest_without_training_data_proposes_its_first_split(source):
+    file = Path(source.file)
+    file.write_text(file.read_text().replace('"train"', '"val"'))
+    with pytest.raises(UsageError, match="Choose one, such as split='val'"):
+        VideoDataset(file)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("weight, count", [(3, 15), (0.4, 2), (1.6, 8)])
 @pytest.mark.parametrize("kind", [VideoLoader, DataLoader])

@@ -131,6 +131,12 @@ def test_fit_takes_the_val_splits_of_a_list_unless_it_has_validation_data(fit, s
     assert list(fit([file], validation=file).source.names()) == ["TINY_train", "TINY_test"]
 
 
+@pytest.mark.parametrize("split, warnings", [("train", 0), ("test", 1)])
+def test_fit_warns_of_test_data(fit, source, capsys, split, warnings):
+    fit(vp.VideoDataset(source.file, split))
+    assert capsys.readouterr().err.count("is test data but serves as train") == warnings
+
+
 def test_a_dataset_takes_the_recipe_of_an_own_file(source):
     data = vp.VideoDataset.from_recipe(
         "pairs.py", source.file, "train", settings=["data.size=[8,6]"]

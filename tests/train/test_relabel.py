@@ -64,6 +64,14 @@ def test_a_label_is_the_map_above_the_middle_of_its_levels() -> None:
     )
 
 
+def test_levels_are_truncated_as_in_the_published_files():
+    """0.502 gives level 76 of 152, and 0.504 level 77."""
+    labels = RefinedLabels(0)
+    labels.collect(sample(flipped=False), logits_of([[0.001, 0.502], [0.504, 0.995]]))
+    labels.commit(Distributed())
+    assert refined(labels, flipped=False, size=(2, 2)) == [[0, 0], [1, 1]]
+
+
 def test_labels_as_state() -> None:
     labels, again = RefinedLabels(1), RefinedLabels(1)
     again.load_state_dict(labels.state_dict())

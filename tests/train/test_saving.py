@@ -12,6 +12,7 @@ import pytest
 from helpers import small_job
 from helpers.small_job import NETWORK
 from vsodpipe.errors import DataError, UsageError, WeightsError
+from vsodpipe.manifest.schema import Frame, Split, Video
 from vsodpipe.models import checkpoint
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter
@@ -120,6 +121,16 @@ def test_a_run_does_not_resume_with_another_order_or_other_masks(interrupted, qu
     job.last.write_bytes(job.last.read_bytes()[:1000])
     with pytest.raises(WeightsError, match="best.pt keeps the best weights"):
         loop.train(job, quiet, resume=True)
+
+
+@pytest.mark.parametrize(
+    "store, expected", [(None, "847354919de9ab76"), ("a.zarr", "cade7dd43a1dab74")]
+)
+def test_hashes_stay_those_that_runs_have_recorded(store, expected):
+    video = Video(name="v", size=(2, 2), frames=(Frame(name="0", img="v/0.png"),))
+    manifest = Mock(datasets=[Split(dataset="D", videos=(video,))])
+    source = Mock(manifest=manifest, of=lambda split: Mock(store=store))
+    assert data_hashes.hash_data(source, ())["training_data_sha256"][:16] == expected
 
 
 @pytest.mark.parametrize("kind", ["files", "store"])

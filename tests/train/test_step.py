@@ -135,6 +135,7 @@ def test_ranks_agree_on_micro_batches_and_undo_the_trial(batch, fits, other, agr
     ranks = SimpleNamespace(rank=0, world=2, gather=lambda own: [own, other])
     state = make_state("relabel_from=0", "scales=[1.0,2.0]", fits=fits, checkpoint_blocks="body")
     outputs = record_outputs(state)
+    state.forward = None  # DDP would wait for the other ranks
     job = SimpleNamespace(model="Noisy", ranks=ranks)
     step.agree_on_micro_batches(job, state, batch, Position())
     assert (state.is_checkpointing, state.accumulate) == agreed and outputs[0].shape[-1] == 64

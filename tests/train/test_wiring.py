@@ -65,6 +65,7 @@ def test_train_equals_a_plain_loop(source, tmp_path, monkeypatch):
     weights, events = train(source, tmp_path / "run", *changes)
     keys = [key for batch in batches for key in batch["key"]]
     assert len(set(keys[:8])) == len(set(keys[8:])) == 8 and keys[:8] != keys[8:]
+    assert not any("accumulate" in event for event in events), "it is noted only if it changes"
     torch.manual_seed(0)
     expected = train_plainly(models.create("plainnet"), batches)
     actual = weights, [event["lr"] for event in events], [event["loss"] for event in events]
