@@ -84,6 +84,21 @@ def test_turn_flow_follows_plain_flips(flip, steps, caplog):
     assert caplog.text.count("flow goes through flip") == 1
 
 
+@pytest.mark.parametrize("axis", [0, -4, 1, -3])
+def test_flips_of_time_and_channels_mirror_no_flow(axis):
+    batch = run(lambda sample: {"flow_vectors": sample["flow_vectors"].flip(axis)}, turn_flow=True)
+    assert batch["flow_vectors"].equal(make_batch()["flow_vectors"].flip(1 + axis % 4))
+
+
+def test_turn_flow_follows_the_flip_of_a_cropped_single_frame():
+    vectors = make_batch()["flow_vectors"][:, 0]
+    frames = Fields({k: v if k == "video" else v[:, 0] for k, v in make_batch().items()})
+    runner = TransformRunner(clips=False, turn_flow=True)
+    batch = runner.run(on_all(lambda value: value[:, 2:].flip(-1)), frames, torch.float32, None)
+    signs = torch.tensor([-1, 1]).view(2, 1, 1)
+    assert batch["flow_vectors"].equal(vectors[..., 2:, :].flip(-1) * signs)
+
+
 def flip_by_hand(sample):
     sample = on_all(v1.hflip)(sample)
     sample["flow_vectors"][:, 0] *= -1

@@ -3,6 +3,7 @@
 from collections import Counter
 from dataclasses import replace
 from inspect import signature
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
@@ -147,6 +148,35 @@ def test_shards_are_numbered_across_datasets():
     data = make_dataset(Made((2, 1)), Made((1, 2), "B"), Made((1,), "C"))
     window = ShardWindow(data.readers, data.anchors, STAGE.data, 2)
     assert window.blocks.tolist() == [0, 0, 1, 2, 3, 3, 4]
+
+
+@pytest.mark.parametrize("start", [0, 2])
+def test_all_remaining_samples_are_downloaded_ahead(start):
+    window = Mock(blocks=None, download_ahead=Mock(side_effect=lambda visits, *_: visits))
+    data = make_dataset(Made((20,)))
+    batches = VideoLoader(data, 4)
+    batches.load_state_dict({**batches.state_dict(), "step": start})
+    data.shard_window = window
+    assert len(list(batches)) == 5 - start
+    assert list(window.download_ahead.call_args.args[1]) == list(range(4 * start, 20))
+
+
+@pytest.mark.parametrize("frame_step, expected", [(1, 1), (2, 2)])
+def test_vectors_are_composed_only_for_clips_that_skip_frames(frame_step, expected):
+    class Vectors(Made):
+        has_vectors = True
+
+        def read_clips(self, clips, out, *_, **__):
+            for array in out.values():
+                array[...] = 1
+
+        def compose_flow(self, clip, step, flow, key):
+            flow += 1
+
+    stage = replace(STAGE, data=replace(STAGE.data, flow="vectors"))
+    spec = specify_stage([Vectors((9,))], stage, None, ())
+    data = VideoDataset(replace(spec, frame_step=frame_step, compose_flow=True))
+    assert data[0]["flow"].unique().tolist() == [expected]
 
 
 def test_weighted_indices_and_samples_find_each_other():

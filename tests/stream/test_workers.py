@@ -23,6 +23,7 @@ from vsodpipe.store.reader import Store
 from vsodpipe.stream import handover, video_loader
 from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.stream.video_loader import VideoLoader
+from vsodpipe.stream.workers import Workers
 
 pytestmark = [
     needs_posix("fork"),
@@ -71,6 +72,14 @@ def test_workers_give_the_same_batches_and_last_across_epochs(source, method):
     assert pickle.loads(pickle.dumps(in_workers)).state_dict() == in_threads.state_dict()
     del in_workers
     assert not any(process.is_alive() for process in processes)
+
+
+def test_workers_are_not_used_with_another_transform_or_count(source):
+    data = train(source)
+    workers = Workers(data, 1, None)
+    assert workers.is_usable(data, 1) and not workers.is_usable(data, 2)
+    data.transform = AUGMENT
+    assert not workers.is_usable(data, 1)
 
 
 @pytest.mark.slow

@@ -144,6 +144,13 @@ def test_hashes_depend_on_the_data_but_not_on_its_place(source, one_store, kind)
     assert hash_with(videos=data.split("TINY_train").videos[:1]) != hash_with()
 
 
+@pytest.mark.parametrize("file", ["run.json", "recipe.toml"])
+def test_a_run_needs_its_record_and_its_recipe(source, tmp_path, file):
+    (tmp_path / file).touch()
+    with pytest.raises(DataError, match="is not a run folder"):
+        run_folder.read_saved_stages(tmp_path, NETWORK, source)
+
+
 def test_the_provenance_of_a_run_on_files(interrupted):
     note = json.loads((interrupted.run / "run.json").read_text())
     expected = {
