@@ -149,8 +149,10 @@ def test_a_transform_after_loading_moves_all_keys(caplog):
     loaded_types._warn_once.cache_clear()
     batch = make_batch()
     batch["edge"] = batch["gt"].clone()
+    batch["typed"] = tv_tensors.Mask(batch["gt"])
     batch["valid"][:, 0] = False
     flipped = v2.RandomHorizontalFlip(1)(batch)
+    assert type(flipped["typed"]) is tv_tensors.Mask
     for key in ("img", "flow", "gt", "edge"):
         assert type(flipped[key]) is torch.Tensor and flipped[key].equal(batch[key].flip(-1))
     assert flipped["flow_vectors"][:, :, 0].equal(-batch["flow_vectors"][:, :, 0].flip(-1))
