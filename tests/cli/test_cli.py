@@ -101,7 +101,7 @@ def test_missing_and_unknown_names(vsodpipe: Run, data_root: Path, tmp_path: Pat
     refused(vsodpipe(*dis, "--cluster", "local:0"), "expected local:N")
     refused(vsodpipe(*dis, "--preview", "a.png", "--format", "flo"), "--preview needs flow")
     refused(vsodpipe("flow", "none/*.mp4", "--engine", "dis"), "no video or folder matches")
-    refused(vsodpipe("train", "dbsnt", "--manifest", "m.json"), "Did you mean dbsnet?")
+    refused(vsodpipe("train", "dbsnt", "--manifest", "TINY_train"), "Did you mean dbsnet?")
     refused(vsodpipe("train", "dbsnet", "--manifest", "m.json"), "m.json: no such file")
     refused(vsodpipe("import", "davis", tmp_path / "none"), "none: does not exist")
     refused(vsodpipe("pack", "TINY_train", "--size", "big", "-q"), "expected N, HEIGHTxWIDTH")
