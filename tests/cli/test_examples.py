@@ -15,6 +15,8 @@ import torch
 from helpers import ROOT
 from vsodpipe import flows, models
 from vsodpipe.flows.colour import flow_to_picture
+from vsodpipe.models.choose import choose_stages
+from vsodpipe.models.recipe import without_backbone_weights
 
 PROGRAMS = {
     "own_training_loop": "loss of the last batch",
@@ -52,6 +54,13 @@ def test_every_program_is_listed() -> None:
     assert files == {*PROGRAMS, *LAUNCHED, "ptlflow_engine", "augment_with_albumentations"}
     table = (ROOT / "examples/README.md").read_text(encoding="utf-8")
     assert all(f"({name}.py)" in table for name in files)
+
+
+def test_the_recipe_has_two_stages_of_one_full_network() -> None:
+    stages = choose_stages("dbsnet", [], [], None, ROOT / "examples/dbsnet_resnet18.toml")
+    first, second = (without_backbone_weights(stage.network) for stage in stages)
+    assert first == second and first.backbone == "resnet18"
+    assert first.use_prop and first.use_refine and first.use_codga
 
 
 @pytest.mark.slow
