@@ -35,6 +35,13 @@ HOSTILE = "<img src=x onerror=document.title=1>"
 TOKEN = "a-token-for-the-tests"
 JOB_MS = 600_000
 """Timeout for a job, which may wait for cores."""
+REFRESH_WITH_ANOTHER_MANIFEST = """async () => {
+    const { findManifests } = await import("/static/manifests.js");
+    const { state } = await import("/static/state.js");
+    const dataset = state.datasets.find(({ name }) => name === "lab");
+    const before = findManifests(dataset).isPending;
+    window.wasPending = !before && findManifests({ ...dataset, manifests: ["other"] }).isPending;
+}"""
 
 
 @pytest.fixture(scope="module")
@@ -361,6 +368,8 @@ def test_from_an_upload_over_a_dragged_selection_to_training(page, server, tmp_p
     page.get_by_role("button", name="Save").click()
     expect(page.locator("#saved")).to_contain_text("--hold-out=0.3")
     expect(page.get_by_role("link", name="Train on it")).to_be_visible(timeout=JOB_MS)
+    page.evaluate(REFRESH_WITH_ANOTHER_MANIFEST)
+    assert page.evaluate("window.wasPending") is False, "the code vanishes while it is reloaded"
     expect(page.locator("#statistics tr[data-video=dark]")).to_contain_text("left out")
     sides = dict(cells(page, "statistics", number)[:2] for number in range(5))
     assert set(sides.values()) == {"train", "held out", "left out"}

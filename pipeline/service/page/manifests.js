@@ -29,8 +29,11 @@ export const findManifests = (dataset) => {
   if (dataset.name !== known.dataset) known = { dataset: dataset.name, version: null, list: [], chosen: null };
   const jobs = listManifestJobs(dataset.name);
   const removal = findRemoval(dataset.name);
-  const version = JSON.stringify([dataset.manifests, dataset.stores, removal?.id, removal?.state, jobs.filter((job) => job.state === "done").map((job) => job.id)]);
-  if (version !== known.version) loadManifests(Object.assign(known, { version, isLoading: true })).catch(complain);
+  const work = JSON.stringify([dataset.stores, removal?.id, removal?.state, jobs.filter((job) => job.state === "done").map((job) => job.id)]);
+  const version = JSON.stringify([dataset.manifests, work]);
+  // The listing learns of a job's manifest seconds after it was loaded here. What is shown then stays.
+  const isLoading = known.isLoading || work !== known.work;
+  if (version !== known.version) loadManifests(Object.assign(known, { version, work, isLoading })).catch(complain);
   const manifest = known.list.find(({ name }) => name === known.chosen);
   return { list: known.list, manifest, identity: identify(manifest), isPending: known.isLoading || jobs.some(isOpen) };
 };
