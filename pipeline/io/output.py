@@ -123,9 +123,12 @@ class OutputFolder:
             yield from map(request, items)
             return
         waiting = iter(items)
-        with ThreadPoolExecutor(PARALLEL_REQUESTS) as pool:
-            while batch := list(islice(waiting, 8 * PARALLEL_REQUESTS)):
-                yield from pool.map(request, batch)
+        while batch := list(islice(waiting, 8 * PARALLEL_REQUESTS)):
+            # No pool lives across a yield: the garbage collector would close an abandoned generator
+            # in any thread, and joining the pool from one that is just starting is a deadlock.
+            with ThreadPoolExecutor(PARALLEL_REQUESTS) as pool:
+                results = list(pool.map(request, batch))
+            yield from results
 
     def _name_file(self, url: str) -> str:
         return url[len(self.url.rstrip("/")) + 1 :]
