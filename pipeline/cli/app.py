@@ -252,7 +252,8 @@ def _build_signature(function: Callable[..., Any]) -> inspect.Signature:
 
 def _run_job(job: str, options: dict[str, Any], reporter: Reporter) -> Outcome:
     """Run a job, whose options have the names of the command's parameters."""
-    if isinstance(manifest := options.get("manifest"), str):
+    is_rank = "WORLD_SIZE" in os.environ  # ranks stop together, once they have connected
+    if isinstance(manifest := options.get("manifest"), str) and not is_rank:
         from vsodpipe.resolve.names import check_manifest_exists
 
         check_manifest_exists(manifest)  # before the job's imports, which take seconds
