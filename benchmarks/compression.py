@@ -1,13 +1,12 @@
-"""The compression `video` against `small` and image files: bytes, errors, CPU time, a slow line.
+"""The compression `video` against `small`: bytes, errors, a slow line.
 
     python benchmarks/compression.py DAVIS [--videos NAME ...] [--rounds N] [--only PART]
 
 DAVIS is the folder of the download. The first 32 frames of each video are stored at 384x384, with
 masks and DIS flow. It needs 1.5 GB of temporary space, and more than ten minutes.
 
-The part `loading` compares all compressions with each other, `video` with torchcodec, and the
-augmentations with torchvision's. It needs `pip install torchcodec` and FFmpeg's libraries, and two
-quiet cores for its figures of two threads. Everything else runs on one thread.
+The part `decoding` compares `video` with torchcodec. It needs `pip install torchcodec` and FFmpeg's
+libraries. Everything runs on one thread. `loading.py` has the throughput of each compression.
 """
 
 import argparse
@@ -23,7 +22,7 @@ import cv2
 import numpy as np
 import torch
 
-import compression_loading
+import compression_decoding
 from stream_remote import LATENCY, read_server_counters, serve_folder
 from timing import measure_variants
 from vsodpipe import VideoDataset, VideoLoader, commands
@@ -35,8 +34,6 @@ VIDEOS = ("breakdance", "camel", "car-shadow", "dog", "libby", "soapbox")
 FRAMES = 32
 SIDE = 384
 CLIP = 4
-SAMPLES = 24
-"""Random clips or frames in a round."""
 LINE_BITS = 100e6
 """Bandwidth of the server, for all connections together, in bits per second."""
 COMPRESSIONS = ("small", "video")
@@ -52,7 +49,6 @@ def lay_out_dataset(davis: Path, videos: list[str], root: Path) -> None:
             for file in sorted((davis / source / "480p" / video).iterdir())[:FRAMES]:
                 (folder / file.name).symlink_to(file.resolve())
     commands.flow(DATASET, engine="dis", format=["jpg", "flo"], data=root, quiet=True)
-    commands.manifest(DATASET, data=root, out=root.parent / "manifests", quiet=True)
 
 
 def pack_store(root: Path, compression: str) -> tuple[Store, float]:
@@ -65,9 +61,9 @@ def pack_store(root: Path, compression: str) -> tuple[Store, float]:
 
 
 def pack_for_training(root: Path) -> dict[str, Store]:
-    """Return a store of each compression, with flow as `pack` stores it by default."""
+    """Return a `raw` and a `video` store, with flow as `pack` stores it by default."""
     stores = {}
-    for compression in ("raw", "lossless", "jpeg", "small", "video"):
+    for compression in ("raw", "video"):
         out = str(root.parent / "training" / f"{compression}.zarr")
         flow = "vectors" if compression == "video" else "images"
         commands.pack(DATASET, compression=compression, flow=flow, out=out, data=root, quiet=True)
@@ -100,30 +96,6 @@ def measure_errors(stores: dict[str, Store], root: Path) -> dict[str, np.ndarray
                 psnr = cv2.PSNR(read("img"), image)
                 rows[compression].append((psnr, errors.mean(), errors.max(), levels))
     return {name: np.array(values) for name, values in rows.items()}
-
-
-def prepare_reading(source: Any, flow: Any, frames: int, samples: int) -> Callable[[], None]:
-    """Return a function that reads random samples of `frames` frames, others at each call."""
-    dataset = VideoDataset(source, frames_per_clip=frames, size=(SIDE, SIDE), flow=flow)
-    rng = np.random.default_rng(0)
-
-    def read_samples() -> None:
-        for index in rng.permutation(len(dataset))[:samples].tolist():
-            dataset[index]
-
-    return read_samples
-
-
-def measure_reading(
-    stores: dict[str, Store], manifest: Path, frames: int, rounds: int
-) -> dict[str, float]:
-    """Return the CPU milliseconds per frame through VideoDataset."""
-    variants = {"files, picture": prepare_reading(manifest, "picture", frames, SAMPLES)}
-    for name, store in stores.items():
-        for flow in ("vectors", "picture"):
-            variants[f"{name}, {flow}"] = prepare_reading(store, flow, frames, SAMPLES)
-    seconds = measure_variants(variants, rounds, clock=time.process_time)
-    return {name: 1e3 * value / (SAMPLES * frames) for name, value in seconds.items()}
 
 
 def measure_server(folder: Path, rounds: int) -> dict[str, tuple[float, float]]:
@@ -159,19 +131,6 @@ def format_bytes(store: Store) -> str:
     return f"{' + '.join(f'{size:.1f}' for size in sizes)} = {sum(sizes):.1f}"
 
 
-def print_reading(title: str, times: dict[str, float]) -> None:
-    """Print the rows of one result of `measure_reading`."""
-    files = times["files, picture"]
-    for flow, words in (("vectors", "vectors"), ("picture", "rendered flow images")):
-        cells = {
-            name: f"{times[f'{name}, {flow}']:.2f} "
-            f"({times[f'{name}, {flow}'] / times[f'small, {flow}']:.2f} x small, "
-            f"{times[f'{name}, {flow}'] / files:.2f} x files)"
-            for name in COMPRESSIONS
-        }
-        print_row(f"CPU ms a frame, {title}, {words}; files: {files:.1f}", cells.__getitem__)
-
-
 def compare_compressions(root: Path, rounds: int) -> None:
     """Print the table for the dataset in data root `root`."""
     packs = {name: pack_store(root, name) for name in COMPRESSIONS}
@@ -195,9 +154,6 @@ def compare_compressions(root: Path, rounds: int) -> None:
         "CPU ms a frame to pack from files, once",
         lambda n: f"{1e3 * packs[n][1] / len(stores[n]):.1f}",
     )
-    (manifest,) = (root.parent / "manifests").glob("*.json")
-    print_reading(f"random clips of {CLIP}", measure_reading(stores, manifest, CLIP, rounds))
-    print_reading("single random frames", measure_reading(stores, manifest, 1, rounds))
     rates = measure_server(root.parent / "stores", rounds)
     print_row(
         f"frames a second from a server, {1e3 * LATENCY:.0f} ms, {LINE_BITS / 1e6:.0f} Mbit/s",
@@ -213,7 +169,7 @@ def main() -> None:
     parser.add_argument("davis", type=Path)
     parser.add_argument("--videos", nargs="+", default=list(VIDEOS))
     parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--only", choices=["quality", "loading"], help="only this part")
+    parser.add_argument("--only", choices=["quality", "decoding"], help="only this part")
     arguments = parser.parse_args()
     cv2.setNumThreads(1)
     torch.set_num_threads(1)
@@ -221,10 +177,10 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as folder:
         root = Path(folder, "data")
         lay_out_dataset(arguments.davis, arguments.videos, root)
-        if arguments.only != "loading":
+        if arguments.only != "decoding":
             compare_compressions(root, arguments.rounds)
         if arguments.only != "quality":
-            compression_loading.print_tables(pack_for_training(root), root.parent, arguments.rounds)
+            compression_decoding.print_table(pack_for_training(root), root.parent, arguments.rounds)
 
 
 if __name__ == "__main__":

@@ -1,0 +1,276 @@
+"""Loading, with a user's transform and without: stores of each compression against image files.
+
+    pip install albumentations mosaicml-streaming
+    python benchmarks/loading.py ~/Downloads/DAVIS
+
+Frames of four videos come with flow image and mask, at 384x384, as float32. The transform flips
+them, crops them to 352, jitters their colours and normalises them. A batch has eight frames: single
+ones, or clips of four. Stores and MosaicML's shards were resized when they were written; files are
+resized as they are read. Every process has one thread of torch and OpenCV. Throughput is by the
+clock, so the machine has to be quiet.
+"""
+
+import argparse
+import os
+import platform
+import random
+import shutil
+import sys
+import tempfile
+import time
+from pathlib import Path
+from typing import Any, Literal
+
+import cv2
+import numpy as np
+import psutil
+import torch
+from torch.utils.data import DataLoader, Dataset
+from torchvision import tv_tensors
+from torchvision.io import decode_image
+from torchvision.transforms import v2
+
+import vsodpipe as vp
+
+VIDEOS = ("bear", "bus", "tennis", "train")
+SIZE = (384, 384)
+CROP = 352
+JITTER = (0.4, 0.4, 0.4)
+MEAN = (0.485, 0.456, 0.406)
+STD = (0.229, 0.224, 0.225)
+BATCH_FRAMES = 8
+TO_FLOAT = v2.ToDtype(torch.float32, scale=True)
+BASELINE = "`DataLoader`, image files, torchvision"
+COMPRESSIONS = ("raw", "lossless", "jpeg", "small", "video")
+Augmentation = Literal["random", "fixed", "none"]
+"""The fixed one serves to compare the results of the datasets."""
+
+
+def make_transforms(augmentation: Augmentation) -> tuple[v2.Transform, v2.Transform]:
+    """Return the geometric transform, and that of the colours."""
+    if augmentation == "none":
+        return v2.Identity(), TO_FLOAT
+    is_random = augmentation == "random"
+    crop = v2.RandomCrop(CROP) if is_random else v2.CenterCrop(CROP)
+    jitter = v2.ColorJitter(*JITTER) if is_random else v2.ColorJitter((0.8, 0.8))
+    geometry = v2.Compose([v2.RandomHorizontalFlip(0.5 if is_random else 1), crop])
+    return geometry, v2.Compose([jitter, TO_FLOAT, v2.Normalize(MEAN, STD)])
+
+
+class Files(Dataset[Any]):
+    """Clips that follow each other, as a user would list them."""
+
+    def __init__(self, folder: Path, length: int) -> None:
+        self.clips = []
+        for video in VIDEOS:
+            frames = sorted((folder / video / "RGB").glob("*.jpg"))
+            starts = (min(start, len(frames) - length) for start in range(0, len(frames), length))
+            self.clips += [frames[start : start + length] for start in starts]
+
+    def __len__(self) -> int:
+        return len(self.clips)
+
+    def list_paths(self, index: int, kind: str) -> list[str]:
+        suffix = ".png" if kind == "GT" else ".jpg"
+        return [str(file.parents[1] / kind / (file.stem + suffix)) for file in self.clips[index]]
+
+
+class TorchvisionFiles(Files):
+    def __init__(self, folder: Path, length: int, augmentation: Augmentation) -> None:
+        super().__init__(folder, length)
+        self.geometry, self.colours = make_transforms(augmentation)
+
+    def read(self, index: int, kind: str) -> torch.Tensor:
+        mode, wrap = ("GRAY", tv_tensors.Mask) if kind == "GT" else ("RGB", tv_tensors.Image)
+        frames = [wrap(decode_image(path, mode)) for path in self.list_paths(index, kind)]
+        return wrap(torch.stack([v2.functional.resize(frame, SIZE) for frame in frames]))
+
+    def read_clip(self, index: int) -> list[torch.Tensor]:
+        return [self.read(index, kind) for kind in ("RGB", "FLOW", "GT")]
+
+    def __getitem__(self, index: int) -> dict[str, torch.Tensor]:
+        img, flow, gt = self.geometry(*self.read_clip(index))
+        return {"img": self.colours(img), "flow": TO_FLOAT(flow), "gt": gt / 255}
+
+
+class MosaicShards(TorchvisionFiles):
+    """The resized frames as raw arrays in MDS shards, with the transforms of torchvision."""
+
+    def __init__(self, folder: Path, length: int, augmentation: Augmentation) -> None:
+        from streaming import LocalDataset
+
+        super().__init__(folder, length, augmentation)
+        self.shards = LocalDataset(str(folder.with_suffix(".mds")))
+        self.rows = {file: row for row, (file,) in enumerate(Files(folder, 1).clips)}
+
+    @staticmethod
+    def write_shards(folder: Path) -> None:
+        from streaming import MDSWriter
+
+        files = TorchvisionFiles(folder, 1, "none")
+        columns = dict.fromkeys(("RGB", "FLOW", "GT"), "ndarray")
+        with MDSWriter(out=str(folder.with_suffix(".mds")), columns=columns) as writer:
+            for index in range(len(files)):
+                writer.write({kind: files.read(index, kind)[0].numpy() for kind in columns})
+
+    def read_clip(self, index: int) -> list[torch.Tensor]:
+        rows = [self.shards[self.rows[file]] for file in self.clips[index]]
+        kinds = {"RGB": tv_tensors.Image, "FLOW": tv_tensors.Image, "GT": tv_tensors.Mask}
+        return [wrap(np.stack([row[kind] for row in rows])) for kind, wrap in kinds.items()]
+
+
+class AlbumentationsFiles(Files):
+    def __init__(self, folder: Path, length: int, augmentation: Augmentation) -> None:
+        os.environ["NO_ALBUMENTATIONS_UPDATE"] = "1"  # or its import asks PyPI
+        import albumentations as A
+
+        super().__init__(folder, length)
+        is_random = augmentation == "random"
+        steps = [
+            A.HorizontalFlip(p=0.5 if is_random else 1),
+            (A.RandomCrop if is_random else A.CenterCrop)(CROP, CROP),
+            A.ColorJitter(*(JITTER if is_random else ((0.8, 0.8), 0, 0)), hue=0, p=1),
+            A.Normalize(MEAN, STD),
+        ]
+        if augmentation == "none":
+            steps = [A.ToFloat()]
+        self.names = {
+            kind: [f"{name}{frame or ''}" for frame in range(length)]
+            for kind, name in (("RGB", "image"), ("FLOW", "flow"), ("GT", "mask"))
+        }
+        targets = dict.fromkeys(self.names["RGB"][1:], "image")
+        targets |= dict.fromkeys(self.names["FLOW"] + self.names["GT"][1:], "mask")
+        self.transform = A.Compose(steps, additional_targets=targets)
+
+    def __getitem__(self, index: int) -> dict[str, torch.Tensor]:
+        images = {}
+        for kind, names in self.names.items():
+            mode = cv2.IMREAD_GRAYSCALE if kind == "GT" else cv2.IMREAD_COLOR_RGB
+            rule = cv2.INTER_NEAREST if kind == "GT" else cv2.INTER_LINEAR
+            for name, path in zip(names, self.list_paths(index, kind), strict=True):
+                images[name] = cv2.resize(cv2.imread(path, mode), SIZE, interpolation=rule)
+        images = self.transform(**images)
+        img, flow, gt = (
+            torch.from_numpy(np.stack([np.atleast_3d(images[n]) for n in names])).movedim(-1, 1)
+            for names in self.names.values()
+        )
+        return {"img": img, "flow": flow / 255, "gt": gt / 255}
+
+
+def prepare_data(davis: Path, root: Path) -> Path:
+    """Return the folder of a dataset with flow, beside its store."""
+    folder = root / "D_train"
+    for video in VIDEOS:
+        for source, kind in (("JPEGImages", "RGB"), ("Annotations", "GT")):
+            shutil.copytree(davis / source / "480p" / video, folder / video / kind)
+    options: dict[str, Any] = {"data": root, "quiet": True}
+    vp.commands.flow(folder.name, engine="dis", format=["jpg", "vectors"], **options)
+    for name in COMPRESSIONS:
+        flow = "vectors" if name == "video" else "images"
+        out = str(root / name / f"{folder.name}.zarr")
+        vp.commands.pack(folder.name, size=SIZE, compression=name, flow=flow, out=out, **options)
+    MosaicShards.write_shards(folder)
+    return folder
+
+
+def open_datasets(folder: Path, length: int, augmentation: Augmentation) -> dict[str, Any]:
+    """Return the datasets of other libraries, and a store of each compression."""
+    datasets: dict[str, Any] = {
+        "image files, torchvision": TorchvisionFiles(folder, length, augmentation),
+        "image files, OpenCV and albumentations": AlbumentationsFiles(folder, length, augmentation),
+        "MosaicML Streaming, torchvision": MosaicShards(folder, length, augmentation),
+    }
+    for name in COMPRESSIONS:
+        datasets[f"store, `{name}`"] = vp.VideoDataset(
+            folder.parent / name / f"{folder.name}.zarr",
+            frames_per_clip=length if length > 1 else None,
+            step_between_clips=length,
+            transform=None if augmentation == "none" else v2.Compose(make_transforms(augmentation)),
+            turn_flow=False,
+            normalize_flow=False,
+        )
+    return datasets
+
+
+def check_samples(folder: Path, length: int, augmentation: Augmentation) -> None:
+    """Check that all datasets give the same samples, but for resizing filters and compression."""
+    datasets = open_datasets(folder, length, augmentation)
+    raw = datasets["store, `raw`"]
+    for name, dataset in datasets.items():
+        assert len(dataset) == len(raw)
+        for key, limit in (("img", 0.06), ("flow", 0.01), ("gt", 0.01)):
+            error = (dataset[-1][key] - raw[-1][key]).abs().mean()
+            assert error < limit, (name, key, error)
+
+
+def make_loaders(datasets: dict[str, Any], length: int, workers: int) -> dict[str, Any]:
+    common = {"batch_size": BATCH_FRAMES // length, "shuffle": True}
+    forked = {**common, "num_workers": workers, "multiprocessing_context": "fork"}
+    loaders: dict[str, Any] = {}
+    for name, dataset in datasets.items():
+        if name == "store, `raw`" or not name.startswith("store"):
+            loaders[f"`DataLoader`, {name}"] = DataLoader(
+                dataset, **forked, persistent_workers=True
+            )
+        if name == "store, `raw`":
+            loaders[f"`VideoLoader`, {name}, no workers"] = vp.VideoLoader(dataset, **common)
+        if name.startswith("store"):
+            loaders[f"`VideoLoader`, {name}"] = vp.VideoLoader(dataset, **forked)
+    return loaders
+
+
+def read_clocks() -> np.ndarray:
+    """Return the seconds of the clock, of this thread, and of this process with its workers."""
+    workers = sum(sum(child.cpu_times()[:2]) for child in psutil.Process().children())
+    return np.array([time.perf_counter(), time.thread_time(), time.process_time() + workers])
+
+
+def measure_loaders(loaders: dict[str, Any], length: int, rounds: int) -> dict[str, np.ndarray]:
+    """Return `read_clocks` in ms a frame: medians of `rounds` epochs, after one for warming up."""
+    times: dict[str, list[np.ndarray]] = {name: [] for name in loaders}
+    for _ in range(1 + rounds):
+        for name in random.sample(list(loaders), len(loaders)):
+            start = read_clocks()
+            frames = length * sum(len(batch["img"]) for batch in loaders[name])
+            times[name].append(1000 * (read_clocks() - start) / frames)
+    return {name: np.median(rows[1:], axis=0) for name, rows in times.items()}
+
+
+def print_table(frames: dict[str, Any], clips: dict[str, Any], plain: dict[str, Any]) -> None:
+    """Print the results of `measure_loaders` for single frames, clips, and no transform."""
+    print("| loader | frames/s | ratio | CPU ms a frame | in the training thread |", end="")
+    print(" clips of four: frames/s | without the transform: frames/s |")
+    print("| --- |" + " ---: |" * 6)
+    for name, (clock, caller, total) in frames.items():
+        print(
+            f"| {name} | {1000 / clock:,.0f} | {frames[BASELINE][0] / clock:.1f} | {total:.1f} | "
+            f"{caller:.1f} | {1000 / clips[name][0]:,.0f} | {1000 / plain[name][0]:,.0f} |"
+        )
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("davis", type=Path, help="the unpacked download of DAVIS-2016")
+    parser.add_argument("--workers", type=int, default=2)
+    parser.add_argument("--rounds", type=int, default=5)
+    options = parser.parse_args()
+    torch.set_num_threads(1)
+    cv2.setNumThreads(0)
+    print(*sys.argv, f"on {os.cpu_count()} cores of {platform.processor() or platform.machine()}")
+    print(f"torch {torch.__version__}, OpenCV {cv2.__version__}, {options.workers} workers")
+    with tempfile.TemporaryDirectory() as root:
+        folder = prepare_data(options.davis, Path(root))
+        results = []
+        cases: list[tuple[int, Augmentation]] = [(1, "random"), (4, "random"), (1, "none")]
+        for length, augmentation in cases:
+            check_samples(folder, length, "fixed" if augmentation == "random" else "none")
+            datasets = open_datasets(folder, length, augmentation)
+            loaders = make_loaders(datasets, length, options.workers)
+            results.append(measure_loaders(loaders, length, options.rounds))
+        print_table(*results)
+
+
+if __name__ == "__main__":
+    main()
