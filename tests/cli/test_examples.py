@@ -57,9 +57,9 @@ def test_every_program_is_listed() -> None:
 
 
 def test_the_recipe_has_two_stages_of_one_full_network() -> None:
-    stages = choose_stages("dbsnet", [], [], None, ROOT / "examples/dbsnet_resnet18.toml")
+    stages = choose_stages("dbsnet", [], [], None, ROOT / "examples/dbsnet_convnext.toml")
     first, second = (without_backbone_weights(stage.network) for stage in stages)
-    assert first == second and first.backbone == "resnet18"
+    assert first == second and first.backbone == "convnext_tiny.fb_in1k"
     assert first.use_prop and first.use_refine and first.use_codga
 
 
