@@ -9,9 +9,8 @@ import errno
 import hashlib
 import os
 import tempfile
-import time
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager
 from functools import partial
 from pathlib import Path
 
@@ -55,7 +54,7 @@ def _acquire_lock(path: Path, wait: bool = False) -> Release | None:
     try:
         import fcntl
     except ImportError:
-        return _acquire_sqlite_lock(path, wait)
+        return _acquire_portable_lock(path, wait)
     # NFS only locks what is open for writing
     writable = not path.is_dir() and os.access(path, os.W_OK)
     handle = os.open(path, os.O_RDWR if writable else os.O_RDONLY)
@@ -78,53 +77,25 @@ def _acquire_lock(path: Path, wait: bool = False) -> Release | None:
     return None
 
 
-def _acquire_sqlite_lock(path: Path, wait: bool) -> Release | None:
+def _acquire_portable_lock(path: Path, wait: bool) -> Release | None:
     """Do the same as `_acquire_lock` without `fcntl`.
 
     Windows cannot open a folder, nor rename a file that is open. So an empty temporary file stands
-    for the path, and SQLite locks it: the one portable file lock of the standard library.
+    for the path.
     """
-    import sqlite3
+    import filelock
 
     name = hashlib.sha256(os.fsencode(os.path.normcase(os.path.realpath(path)))).hexdigest()[:32]
     file = Path(tempfile.gettempdir(), f"vsodpipe-{name}.lock")
-    with suppress(FileExistsError):  # an open and close would release the lock of another thread
-        file.touch(exist_ok=False)
-    with ExitStack() as stack:
-        try:
-            identity = file.stat()
-            database = sqlite3.connect(
-                file, timeout=0, isolation_level=None, check_same_thread=False
-            )
-            stack.callback(database.close)
-            database.execute("PRAGMA journal_mode = OFF")
-            database.execute("BEGIN EXCLUSIVE")
-            if not os.path.samestat(identity, file.stat()):
-                return None
-        except FileNotFoundError:  # its holder has just deleted it
-            return None
-        except sqlite3.OperationalError as error:
-            is_busy = error.sqlite_errorcode & 0xFF == sqlite3.SQLITE_BUSY
-            with suppress(FileNotFoundError):
-                if not is_busy and os.path.samestat(identity, file.stat()):
-                    raise OSError(errno.EIO, str(error), str(file)) from error
-            time.sleep(_POLL_SECONDS * wait)
-            return None
-        stack.pop_all()
-
-    def release() -> None:
-        try:
-            file.unlink()
-        except OSError:  # Windows deletes only what nobody has open, so never a lock in use
-            database.close()
-            with suppress(OSError):
-                file.unlink()
-        database.close()
-
+    lock = filelock.FileLock(file, thread_local=False)  # another thread may release it
+    try:
+        lock.acquire(blocking=wait, poll_interval=_POLL_SECONDS)
+    except filelock.Timeout:
+        return None
     if not path.exists():
-        release()
+        lock.release()
         raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), str(path))
-    return release
+    return lock.release
 
 
 def _create_lock_file(folder: Path) -> Path | None:

@@ -14,6 +14,7 @@ from pathlib import Path
 import fsspec
 import numpy as np
 import pytest
+from filelock import FileLock  # noqa: F401  (must be loaded before a test hides fcntl)
 
 from helpers.stores import pack_train, read_batch, serve_folder, use_small_shards
 from vsodpipe.errors import DataError
