@@ -1,4 +1,7 @@
-"""Play random sequences of commands; see `python -m tests.sequences --help`."""
+"""Run random sequences of commands, or random combinations of `table.py`.
+
+See `python -m tests.sequences --help`.
+"""
 
 from __future__ import annotations
 
@@ -11,16 +14,21 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
+from sequences.journey import travel  # noqa: E402
 from sequences.machine import play_sequences  # noqa: E402
+from sequences.table import TABLE  # noqa: E402
 
 SEQUENCES_PER_SEED = 10
 
 
 def main() -> int:
-    """Play sequences until the time is up, and print each fault; return 1 if there was one."""
+    """Run seeds until the time is up, and print each fault; return 1 if there was one."""
     parser = argparse.ArgumentParser(prog="python -m tests.sequences", description=__doc__)
     parser.add_argument("--minutes", type=float, default=5)
     parser.add_argument("--seed", type=int, help="the first seed (default: a random one)")
+    parser.add_argument(
+        "--pixels", action="store_true", help="follow known pixels from files to metrics instead"
+    )
     asked = parser.parse_args()
     first = random.randrange(10**9) if asked.seed is None else asked.seed
     end = time.monotonic() + 60 * asked.minutes
@@ -28,13 +36,17 @@ def main() -> int:
     seed = first
     while seed == first or time.monotonic() < end:
         try:
-            play_sequences(seed, SEQUENCES_PER_SEED)
+            if asked.pixels:
+                travel(TABLE.sample(seed))
+            else:
+                play_sequences(seed, SEQUENCES_PER_SEED)
         except Exception as error:
             faults[getattr(error, "kind", type(error).__name__)] += 1
             notes = getattr(error, "__notes__", ())
             print(*notes, f"FAULT with --seed {seed}: {error!r}\n", sep="\n", flush=True)
         seed += 1
-    print(f"seeds {first} to {seed - 1}, up to {SEQUENCES_PER_SEED} sequences each")
+    each = "a combination" if asked.pixels else f"up to {SEQUENCES_PER_SEED} sequences"
+    print(f"seeds {first} to {seed - 1}, {each} each")
     for kind, count in faults.most_common():
         print(f"{count} x {kind}")
     print(f"{faults.total()} faults")

@@ -100,7 +100,8 @@ def _compare_pixels(store: Store, number: int, video: Video) -> None:
 
     for position in (0, len(video.frames) - 1):
         place = f"{store.url}: {store.videos[number]}, frame {video.frames[position]}"
-        image, mask = footage.render_frame(video, video.frames[position])
+        image = footage.render_image(video, video.frames[position])
+        mask = footage.render_mask(video, video.frames[position])
         error = np.abs(shrink(store.read(number, position, "img")) - shrink(image)).mean()
         require(error < MAX_IMAGE_ERROR, "other pixels", place)
         stored = shrink(store.read(number, position, "gt") * np.uint8(255))

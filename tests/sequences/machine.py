@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
 from hypothesis.stateful import run_state_machine_as_test as run_machine
 
-from sequences import footage
+from sequences import files
 from sequences.model import LENGTH, WHERE, Dataset, Video, count_frames
 from sequences.player import Player
 from vsodpipe.runtime import hints
@@ -31,7 +31,7 @@ FOLDERS = {
         "v_g01_c02": Video(3, start=LENGTH),
     },
     "datasets/B_train": {"c": Video(4), "copy": Video(1), "d": Video(5)},
-    footage.FLAT: {"a": Video(6), "e": Video(7)},
+    files.FLAT: {"a": Video(6), "e": Video(7)},
 }
 CLIPS = {"a": Video(8), "f": Video(9, has_cut=True)}
 
@@ -84,9 +84,9 @@ class Commands(RuleBasedStateMachine):
             name = Path(path).name
             self.model.folders[path] = Dataset(name, name.partition("_")[2], videos, folder=path)
             for video_name, video in videos.items():
-                footage.add_video(path, video_name, video)
+                files.add_video(path, video_name, video)
         for name, video in CLIPS.items():
-            footage.add_clip(name, video)
+            files.add_clip(name, video)
             self.model.clips[name] = video
 
     def teardown(self) -> None:
@@ -138,7 +138,7 @@ class Commands(RuleBasedStateMachine):
         # a store knows where the masks of its own videos are
         known = {video.recording for video in stored.videos.values()} if stored else set()
         is_complete = known >= {video.recording for video in self.model.clips.values()}
-        masks = () if is_complete else ("--masks", footage.MASKS)
+        masks = () if is_complete else ("--masks", files.MASKS)
         self.player.play("pack", "./clips", *masks, *decoding, *options)
 
     @precondition(lambda self: self.model.stores)
@@ -206,10 +206,10 @@ class Commands(RuleBasedStateMachine):
         place = pick([*FOLDERS, "clips"], choice)
         self.player.log.append(f"# add {name} to {place}")
         if place == "clips":
-            footage.add_clip(name, video)
+            files.add_clip(name, video)
             self.model.clips[name] = video
         else:
-            footage.add_video(place, name, video)
+            files.add_video(place, name, video)
             self._set_videos(place, {**self.model.folders[place].videos, name: video})
 
     @rule(choice=CHOICE)
@@ -221,8 +221,8 @@ class Commands(RuleBasedStateMachine):
         self.player.log.append(f"# rename {old} to {new} in {place}")
         videos[new] = videos.pop(old)
         if place == "clips":
-            os.rename(footage.CLIPS / f"{old}.avi", footage.CLIPS / f"{new}.avi")
-            shutil.copytree(footage.MASKS / old, footage.MASKS / new)
+            os.rename(files.CLIPS / f"{old}.avi", files.CLIPS / f"{new}.avi")
+            shutil.copytree(files.MASKS / old, files.MASKS / new)
         else:
             os.rename(f"{place}/{old}", f"{place}/{new}")
             self._set_videos(place, videos)
@@ -236,9 +236,9 @@ class Commands(RuleBasedStateMachine):
         if is_kept:
             moved = f"moved{video.recording}"
             self.model.clips[moved] = self.model.clips[name]
-            os.rename(footage.CLIPS / f"{name}.avi", footage.CLIPS / f"{moved}.avi")
-            os.rename(footage.MASKS / name, footage.MASKS / moved)
-        footage.add_clip(name, video)
+            os.rename(files.CLIPS / f"{name}.avi", files.CLIPS / f"{moved}.avi")
+            os.rename(files.MASKS / name, files.MASKS / moved)
+        files.add_clip(name, video)
         self.model.clips[name] = video
 
     @rule(choice=CHOICE)
@@ -246,7 +246,7 @@ class Commands(RuleBasedStateMachine):
         place = "datasets/B_train"
         name = pick(self.model.folders[place].videos, choice)
         self.player.log.append(f"# rename the frames of {name} in {place}")
-        footage.rename_frames(place, name)
+        files.rename_frames(place, name)
 
     @rule(choice=CHOICE)
     def remove_video(self, choice: int) -> None:
@@ -255,7 +255,7 @@ class Commands(RuleBasedStateMachine):
         if len(videos) > 2:
             name = pick(videos, choice // 3)
             self.player.log.append(f"# remove {name} from {place}")
-            footage.remove_video(place, name)
+            files.remove_video(place, name)
             del videos[name]
             self._set_videos(place, videos)
 

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
 LENGTH = 8
-"""Frames of every video."""
+"""Frames of a video, unless it lists others."""
 CUT_FRAME = 4
 """The frame that begins the second shot of a video with a cut."""
 NATIVE = (32, 48)
@@ -43,6 +43,18 @@ class Video:
     """The numbers of the frames that the dataset has."""
     cuts: frozenset[int] = frozenset()
     """Those that are known to begin a shot."""
+    size: tuple[int, int] = NATIVE
+    brightness: int = 0
+    """Grey levels that this copy of the recording is brighter by."""
+    without_masks: tuple[int, ...] = ()
+    """The frames that nobody has annotated."""
+    empty_masks: tuple[int, ...] = ()
+    """The frames in which no object is marked."""
+
+    @property
+    def annotated(self) -> tuple[int, ...]:
+        """The frames that have a mask."""
+        return tuple(frame for frame in self.frames if frame not in self.without_masks)
 
     def select(self, frames: tuple[int, ...]) -> "Video":
         """Return the video with only these frames; each gap becomes a cut."""

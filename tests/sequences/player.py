@@ -11,7 +11,7 @@ from typing import Any
 
 import numpy as np
 
-from sequences import compare, footage, model, shell
+from sequences import compare, files, footage, model, shell
 from sequences.model import NATIVE, Dataset, Manifest, Model, require
 from sequences.shell import Result, Words
 from vsodpipe.manifest.schema import Split, read_manifest
@@ -118,7 +118,7 @@ class Player:
     def _read_flow_files(self) -> None:
         """Note the flow of the folders, which also `pack` and a command that fails may write."""
         for path, dataset in self.model.folders.items():
-            self.model.folders[path] = replace(dataset, preset=footage.read_preset(path))
+            self.model.folders[path] = replace(dataset, preset=files.read_preset(path))
 
     def _resolve(self, name: str, data: object = None) -> list[Dataset]:
         """Return the datasets that a command gets for `name`."""
@@ -145,8 +145,8 @@ class Player:
         """Return the videos that a training after `command` is to use; None if it is open."""
         options = shell.parse_options(command)
         if command[0] == "manifest" and options["name"]:
-            (files,) = result.value.values()
-            return _name_training_videos(self.model.manifests[os.path.relpath(files[0])].datasets)
+            (written,) = result.value.values()
+            return _name_training_videos(self.model.manifests[os.path.relpath(written[0])].datasets)
         if command[0] == "pack" and options["name"].startswith("manifests/"):
             return _name_training_videos(self._resolve(options["name"]))
         return None
@@ -186,8 +186,8 @@ class Player:
         if options["where"]:
             datasets = [model.select_frames(dataset, options["where"]) for dataset in datasets]
         expected = {dataset.name: dataset for dataset in datasets if dataset.videos}
-        for files in result.value.values():
-            file = os.path.relpath(files[0])
+        for written in result.value.values():
+            file = os.path.relpath(written[0])
             splits = read_manifest(Path(file)).manifest.datasets
             if options["hold_out"]:
                 parts = self._check_sides(splits, expected, result)
@@ -247,7 +247,7 @@ class Player:
                 require(not is_replaced, "a part replaces the whole", path)
             expected = self._expect_store(source, stored, options)
             if expected.preset is None and source.folder and "flow" in Store(path).arrays:
-                expected = replace(expected, preset=footage.read_preset(source.folder, "FLOW_RAW"))
+                expected = replace(expected, preset=files.read_preset(source.folder, "FLOW_RAW"))
             self.model.stores[path] = replace(
                 compare.compare_store(Store(path), expected, result), folder="", store=path
             )
@@ -260,19 +260,19 @@ class Player:
 
     def _list_clips(self, stored: Dataset | None, options: dict[str, Any]) -> Dataset:
         """Return the videos that a store gets from the video files; it knows them by content."""
-        files = {video.recording: name for name, video in self.model.clips.items()}
+        packed = {video.recording: name for name, video in self.model.clips.items()}
         before = stored.videos if stored else {}
         known = {old.recording for old in before.values()}
         new = {n: v.find_cut() for n, v in self.model.clips.items() if v.recording not in known}
         videos = {}
         for name, old in before.items():
             videos[name] = model.Video(old.recording, has_cut=old.has_cut).find_cut()
-            if old.recording not in files:  # it was replaced, if a new video has its file
+            if old.recording not in packed:  # it was replaced, if a new video has its file
                 videos[name] = new.pop(self.model.packed_files[old.recording], videos[name])
         for name, video in new.items():
             names = (name, f"clips-{name}", *(f"clips-{name}-{n}" for n in range(2, 99)))
             videos[next(free for free in names if free not in videos)] = video
-        self.model.packed_files |= files
+        self.model.packed_files |= packed
         name = Path(options["out"] or "clips").stem
         return Dataset(name, None, videos)
 
@@ -337,8 +337,8 @@ class Player:
         shutil.rmtree("maps", ignore_errors=True)
         for name, video in dataset.videos.items():
             for frame in video.frames:
-                mask = np.roll(footage.render_frame(video, frame)[1], 2, 0)
-                footage.save_image(Path(f"maps/{dataset.name}/{name}/{name}_{frame:05d}.png"), mask)
+                mask = np.roll(footage.render_mask(video, frame), 2, 0)
+                files.save_image(Path(f"maps/{dataset.name}/{name}/{name}_{frame:05d}.png"), mask)
         self._evaluated = dataset
         resize = () if dataset.size == NATIVE else ("--resize",)
         self.play("eval", "maps", "--manifest", place, "--workers", 1, *resize)

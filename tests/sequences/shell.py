@@ -64,8 +64,8 @@ def _split_commands(text: str) -> list[Words]:
     return [tuple(shlex.split(part)[1:]) for part in re.split(r" && |, then ", text)]
 
 
-def run_command(words: Sequence[str]) -> Result:
-    """Run a command with --json. Raises Fault if it fails other than for bad usage or data."""
+def run_command(words: Sequence[str], codes: Sequence[int] = (0, 2)) -> Result:
+    """Run a command with --json. Raises Fault unless it ends with one of the exit `codes`."""
     printed = io.StringIO()
     said = io.StringIO()
     code: object = 0
@@ -78,7 +78,7 @@ def run_command(words: Sequence[str]) -> Result:
             main()
         except SystemExit as end:
             code = end.code
-    require(code in (0, 2), "crash", said.getvalue())
+    require(code in codes, "crash", said.getvalue())
     return Result(None if code else json.loads(printed.getvalue()), said.getvalue())
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import cv2
 import pytest
 
-from sequences import footage
+from sequences import files
 from sequences.model import LENGTH, NATIVE, Video
 from sequences.shell import refuse, succeed
 from vsodpipe import VideoDataset
@@ -18,7 +18,7 @@ from vsodpipe.store.reader import Store
 
 @pytest.mark.slow
 def test_a_selection_made_before_the_flow_reaches_the_training() -> None:
-    footage.add_dataset("datasets/A_train", 3)
+    files.add_dataset("datasets/A_train", 3)
     last = succeed("""manifest A_train --where "video != 'v1'" --name chosen""")
     for expected in ("flow", "manifest"):
         (command,) = last.list_next()
@@ -32,7 +32,7 @@ def test_a_selection_made_before_the_flow_reaches_the_training() -> None:
 
 @pytest.mark.slow
 def test_a_better_seed_keeps_the_selection() -> None:
-    footage.add_dataset("datasets/A_train", 10)
+    files.add_dataset("datasets/A_train", 10)
     command = "manifest A_train --where 'frame > 1' --hold-out 0.3 --name mine --out lists"
     (better,) = succeed(f"{command} --seed 2").list_better_seeds()
     succeed(shlex.join(better))
@@ -42,10 +42,10 @@ def test_a_better_seed_keeps_the_selection() -> None:
 
 @pytest.mark.slow
 def test_a_video_that_is_gone_can_be_removed_from_the_stores_of_a_group() -> None:
-    footage.add_dataset("datasets/A_train", 2)
-    footage.add_video("datasets/A_val", "other", Video(5))
+    files.add_dataset("datasets/A_train", 2)
+    files.add_video("datasets/A_val", "other", Video(5))
     succeed("pack a --size 16")
-    footage.remove_video("datasets/A_train", "v1")
+    files.remove_video("datasets/A_train", "v1")
     assert "add --remove v1" in refuse("pack a").error
     assert "--remove v7: a has no such video" in refuse("pack a --remove v1 --remove v7").error
     stores = succeed("pack a --remove v1").value
@@ -55,7 +55,7 @@ def test_a_video_that_is_gone_can_be_removed_from_the_stores_of_a_group() -> Non
 @pytest.mark.slow
 @pytest.mark.parametrize("file", ["lists/a.json", "lists/part.json"])
 def test_the_advice_for_flow_writes_the_manifest_that_lacks_it(file: str) -> None:
-    footage.add_dataset("datasets/A_train", 2)
+    files.add_dataset("datasets/A_train", 2)
     succeed("manifest --out lists")
     succeed("manifest A_train --sample 1 --name part --out lists")
     succeed("manifest A_train --video v0 --name latest")
@@ -68,7 +68,7 @@ def test_the_advice_for_flow_writes_the_manifest_that_lacks_it(file: str) -> Non
 
 
 def test_frames_of_another_size_name_the_command_of_the_selection() -> None:
-    footage.add_dataset("datasets/A_train", 2)
+    files.add_dataset("datasets/A_train", 2)
     succeed("manifest A_train --video v0 --name part")
     samples = VideoDataset("manifests/part.json", keys=("img",))
     for file in Path("datasets/A_train/v0").glob("*/*.png"):
@@ -82,10 +82,10 @@ def test_frames_of_another_size_name_the_command_of_the_selection() -> None:
 
 @pytest.mark.slow
 def test_pack_proposes_no_manifest_that_is_older_than_the_dataset() -> None:
-    footage.add_dataset("datasets/A_train", 2)
+    files.add_dataset("datasets/A_train", 2)
     for change in (
         lambda: None,
-        lambda: footage.add_video("datasets/A_train", "new", Video(5)),
+        lambda: files.add_video("datasets/A_train", "new", Video(5)),
     ):
         succeed("manifest")
         change()
@@ -98,8 +98,8 @@ def test_pack_proposes_no_manifest_that_is_older_than_the_dataset() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("formats", ["--format vectors", "--format jpg --format vectors"])
 def test_stores_of_vectors_are_joined_for_the_training(formats: str) -> None:
-    footage.add_dataset("datasets/A_train", 3)
-    footage.add_video("datasets/B_train", "other", Video(50))
+    files.add_dataset("datasets/A_train", 3)
+    files.add_video("datasets/B_train", "other", Video(50))
     succeed(f"flow A_train --engine dis {formats}")
     succeed("flow B_train --engine dis --format vectors")
     last = succeed("manifest A_train B_train --name both --weight B_train=3")
@@ -115,7 +115,7 @@ def test_stores_of_vectors_are_joined_for_the_training(formats: str) -> None:
 
 
 def test_a_missing_manifest_names_the_command_that_writes_it() -> None:
-    footage.add_dataset("datasets/A_train", 1)
+    files.add_dataset("datasets/A_train", 1)
     (remedy,) = refuse("stats lists/a.json").list_remedies()
     succeed(shlex.join(remedy))
     assert succeed("stats lists/a.json").value["frames"] == LENGTH
@@ -126,7 +126,7 @@ def test_a_missing_manifest_names_the_command_that_writes_it() -> None:
     "name, store", [("A_train", None), ("part", "--format zarr"), ("A_train", "--format hdf5")]
 )
 def test_the_advice_for_vectors_gives_vectors(name: str, store: str | None) -> None:
-    footage.add_dataset("datasets/A_train", 2)
+    files.add_dataset("datasets/A_train", 2)
     succeed("flow A_train --engine dis --preset fast")
     succeed("manifest A_train --sample 1 --name part")
     if store is not None:
@@ -137,12 +137,12 @@ def test_the_advice_for_vectors_gives_vectors(name: str, store: str | None) -> N
         succeed(command)
     size = (384, 384) if store is None else (16, 32)
     assert VideoDataset(name, flow="vectors")[0]["flow"].shape == (2, *size)
-    assert footage.read_preset("datasets/A_train") == "fast"
+    assert files.read_preset("datasets/A_train") == "fast"
 
 
 def test_a_list_of_videos_may_have_a_title() -> None:
     for number, name in enumerate("ab"):
-        footage.add_clip(name, Video(number))
+        files.add_clip(name, Video(number))
     Path("list.csv").write_text(
         "Recordings of May,\npath,label\nclips/a.avi,cat\nclips/b.avi,dog\n"
     )

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from helpers import files_below
-from sequences import footage
+from sequences import files
 from sequences.model import CUT_FRAME, LENGTH, NATIVE, Video
 from sequences.shell import TRAIN, refuse, succeed
 from vsodpipe.store.reader import Store
@@ -18,7 +18,7 @@ WHOLE = "datasets/A_train.zarr"
 
 @pytest.mark.slow
 def test_force_changes_only_what_is_given() -> None:
-    footage.add_clip("a", Video(1))
+    files.add_clip("a", Video(1))
     succeed("pack clips --engine dis --preset fast --masks clip_masks --stride 2 --size 16x32")
     assert "--force" in refuse("pack ./clips --compression jpeg").error
     succeed("pack ./clips --compression jpeg --force")
@@ -30,7 +30,7 @@ def test_force_changes_only_what_is_given() -> None:
 
 
 def test_a_copy_of_a_store_keeps_its_size_vectors_and_cuts() -> None:
-    footage.add_clip("a", Video(1, has_cut=True))
+    files.add_clip("a", Video(1, has_cut=True))
     succeed("pack clips --engine dis --size native --out old.zarr")
     succeed("pack old.zarr --compression lossless --out new.zarr")
     old, new = Store("old.zarr"), Store("new.zarr")
@@ -47,7 +47,7 @@ def test_a_copy_of_a_store_keeps_its_size_vectors_and_cuts() -> None:
 def test_a_dataset_with_flow_files_keeps_flow_and_cuts(
     options: str, preset: str, frames: int, cuts: list[int]
 ) -> None:
-    footage.add_video("datasets/A_train", "a", Video(1, has_cut=True))
+    files.add_video("datasets/A_train", "a", Video(1, has_cut=True))
     succeed(f"flow A_train --engine dis --preset {preset}")
     succeed(f"pack A_train --size native {options}")
     store = Store(WHOLE)
@@ -60,7 +60,7 @@ def test_a_dataset_with_flow_files_keeps_flow_and_cuts(
     "selection, rate", [("--sample 2", "--stride 2"), ("--where 'frame > 1'", "")]
 )
 def test_a_part_never_replaces_the_whole(selection: str, rate: str) -> None:
-    footage.add_dataset("datasets/A_train", 3)
+    files.add_dataset("datasets/A_train", 3)
     succeed(f"pack A_train --size native {rate}")
     fingerprint = Store(WHOLE).fingerprint
     succeed(f"manifest A_train {selection} --name part")
@@ -73,7 +73,7 @@ def test_a_part_never_replaces_the_whole(selection: str, rate: str) -> None:
 
 @pytest.mark.slow
 def test_no_copy_of_a_part_replaces_the_whole() -> None:
-    footage.add_dataset("datasets/A_train", 2)
+    files.add_dataset("datasets/A_train", 2)
     succeed("pack A_train --size 16")
     fingerprint = Store(WHOLE).fingerprint
     succeed("manifest A_train --where 'frame > 1' --name part")
@@ -90,23 +90,23 @@ def test_no_copy_of_a_part_replaces_the_whole() -> None:
 
 
 def test_the_copy_of_a_strided_store_can_be_updated() -> None:
-    footage.add_dataset("datasets/A_train", 1)
+    files.add_dataset("datasets/A_train", 1)
     succeed("pack A_train --size 16 --stride 2")
     assert [succeed(f"pack {WHOLE} --out copy.zarr").value["kept"] for _ in "12"] == [False, True]
 
 
-@pytest.mark.parametrize("name", ["A_test", footage.FLAT])
+@pytest.mark.parametrize("name", ["A_test", files.FLAT])
 def test_videos_that_share_a_folder_are_all_decoded(name: str) -> None:
-    footage.add_dataset(footage.FLAT, 2)
+    files.add_dataset(files.FLAT, 2)
     succeed(f"pack {name} --size 16 --stride 2 --out s.zarr")
     assert Store("s.zarr").videos == ["v0", "v1"]
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("folder", ["datasets/A_train", footage.FLAT])
+@pytest.mark.parametrize("folder", ["datasets/A_train", files.FLAT])
 def test_force_finds_the_masks_of_videos_that_are_not_named(folder: str) -> None:
-    footage.add_dataset(folder, 2)
-    footage.add_video("more", "new", Video(5))
+    files.add_dataset(folder, 2)
+    files.add_video("more", "new", Video(5))
     succeed(f"pack {Path(folder).name} --size 16 --stride 2 --out s.zarr")
     succeed("pack more/new --stride 1 --force --out s.zarr")
     store = Store("s.zarr")
@@ -116,7 +116,7 @@ def test_force_finds_the_masks_of_videos_that_are_not_named(folder: str) -> None
 
 @pytest.mark.slow
 def test_a_store_gets_a_stride_by_the_advised_commands() -> None:
-    footage.add_dataset("datasets/A_train", 1)
+    files.add_dataset("datasets/A_train", 1)
     succeed("pack A_train --engine dis --preset fast --size 16x32 --compression jpeg")
     for command in refuse(f"pack {WHOLE} --stride 2 --out s.zarr").list_remedies():
         succeed(shlex.join(command))
@@ -128,7 +128,7 @@ def test_a_store_gets_a_stride_by_the_advised_commands() -> None:
 
 @pytest.mark.slow
 def test_what_files_cannot_give_a_decoded_store_is_named_first() -> None:
-    footage.add_dataset("datasets/A_train", 1)
+    files.add_dataset("datasets/A_train", 1)
     succeed("pack A_train --engine dis --stride 2 --size 16")
     assert refuse("pack a").names("drops --stride 2, all its flow, its vectors")
     succeed("pack a --force")
@@ -137,7 +137,7 @@ def test_what_files_cannot_give_a_decoded_store_is_named_first() -> None:
 
 @pytest.mark.slow
 def test_a_store_whose_masks_are_gone_gets_new_settings_in_a_copy() -> None:
-    footage.add_dataset("datasets/A_train", 1)
+    files.add_dataset("datasets/A_train", 1)
     succeed("pack A_train --size 16")
     shutil.rmtree("datasets/A_train/v0/GT")
     (remedy,) = refuse("pack A_train --compression jpeg --force").list_remedies()
@@ -147,10 +147,10 @@ def test_a_store_whose_masks_are_gone_gets_new_settings_in_a_copy() -> None:
 
 @pytest.mark.slow
 def test_a_dry_run_shows_the_plan_and_writes_nothing() -> None:
-    footage.add_dataset("datasets/A_train", 1)
+    files.add_dataset("datasets/A_train", 1)
     succeed("flow A_train --engine dis")
     succeed("pack A_train --size 16x32")
-    footage.add_video("datasets/A_train", "new", Video(5))
+    files.add_video("datasets/A_train", "new", Video(5))
     command = "pack A_train --engine dis --compression lossless --force"
     before = files_below(Path("datasets"))
     plan = succeed(f"{command} --dry-run").value["plan"]
@@ -162,14 +162,14 @@ def test_a_dry_run_shows_the_plan_and_writes_nothing() -> None:
 
 
 def test_the_plan_says_that_flow_images_are_only_rendered() -> None:
-    footage.add_dataset("datasets/A_train", 1)
+    files.add_dataset("datasets/A_train", 1)
     succeed("flow A_train --engine dis --format vectors")
     assert succeed("pack A_train --size 16 --flow both").names("has no flow images")
     assert Store(WHOLE).arrays == ("img", "gt", "flow")
 
 
 def test_a_store_is_named_by_its_file() -> None:
-    footage.add_dataset("datasets/A_train", 1)
+    files.add_dataset("datasets/A_train", 1)
     succeed("pack A_train --size 16 --out datasets/cars.zarr")
     assert "A_train" in succeed("store cars").text
     Path("datasets/cars.zarr").rename("cars_val.zarr")
@@ -181,7 +181,7 @@ def test_a_store_is_named_by_its_file() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("source", ["auto", "store"])
 def test_a_split_trains_on_the_store_of_its_dataset(source: str) -> None:
-    footage.add_dataset("datasets/A_train", 4)
+    files.add_dataset("datasets/A_train", 4)
     succeed("flow A_train --engine dis")
     succeed("pack A_train --size 32x32")
     succeed("manifest A_train --hold-out 0.3 --name split")
@@ -193,7 +193,7 @@ def test_a_split_trains_on_the_store_of_its_dataset(source: str) -> None:
     assert len(training["videos"]) == 3
     assert "12/12 steps" in said  # of two frames each
 
-    footage.add_video("datasets/A_train", training["videos"][0]["name"], Video(20))
+    files.add_video("datasets/A_train", training["videos"][0]["name"], Video(20))
     succeed("flow A_train --engine dis")
     succeed("manifest A_train --hold-out 0.3 --name split")
     if source == "auto":
@@ -205,7 +205,7 @@ def test_a_split_trains_on_the_store_of_its_dataset(source: str) -> None:
 
 @pytest.mark.slow
 def test_an_engine_does_not_take_unpacked_flow_for_its_own() -> None:
-    footage.add_clip("a", Video(1))
+    files.add_clip("a", Video(1))
     succeed("pack clips --engine dis --size native --out A.zarr")
     succeed("unpack A.zarr --out unpacked")
     packed = succeed("pack A --data unpacked --engine dis --size 16")

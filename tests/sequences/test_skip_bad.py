@@ -8,7 +8,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from sequences import footage
+from sequences import files
 from sequences.model import Video
 from sequences.shell import refuse, succeed
 from vsodpipe.store.reader import Store
@@ -35,9 +35,9 @@ FRAME_FAULTS = {
     "first frame": lambda: (BAD / "RGB/00000.png").write_text("no image"),
     "truncated frame": lambda: os.truncate(BAD / "RGB/00003.png", 200),
     "dangling frame": lambda: replace_by_dangling_link(BAD / "RGB/00003.png"),
-    "frame size": lambda: footage.save_image(BAD / "RGB/00003.png", np.zeros((8, 8, 3), np.uint8)),
+    "frame size": lambda: files.save_image(BAD / "RGB/00003.png", np.zeros((8, 8, 3), np.uint8)),
     "mask": lambda: (BAD / "GT/00003.png").write_text("no image"),
-    "mask size": lambda: footage.save_image(BAD / "GT/00003.png", np.zeros((8, 9), np.uint8)),
+    "mask size": lambda: files.save_image(BAD / "GT/00003.png", np.zeros((8, 9), np.uint8)),
     "mask without frame": lambda: shutil.copy(BAD / "GT/00003.png", BAD / "GT/00099.png"),
 }
 
@@ -48,7 +48,7 @@ FRAME_FAULTS = {
 @pytest.mark.parametrize("fault", FILE_FAULTS)
 def test_a_bad_video_file_is_skipped(fault: str, names: str) -> None:
     for number, name in enumerate("ab"):
-        footage.add_clip(name, Video(number))
+        files.add_clip(name, Video(number))
     Path("list.txt").write_text("clips/a.avi\nclips/b.avi\n")
     FILE_FAULTS[fault](Path("clips/b.avi"))
     command = f"pack {names} --size 16 --out s.zarr"
@@ -74,7 +74,7 @@ def test_a_bad_video_file_is_skipped(fault: str, names: str) -> None:
     ],
 )
 def test_a_bad_video_of_a_dataset_is_skipped_until_it_is_repaired(fault: str, options: str) -> None:
-    footage.add_dataset("datasets/A_train", 3)
+    files.add_dataset("datasets/A_train", 3)
     FRAME_FAULTS[fault]()
     command = f"pack A_train --size 16 {options}"
     assert "v1" in refuse(command).error
@@ -83,13 +83,13 @@ def test_a_bad_video_of_a_dataset_is_skipped_until_it_is_repaired(fault: str, op
     assert [Path(bad["video"]).parts.count("v1") for bad in store.attributes["skipped"]] == [1]
     del store
     shutil.rmtree(BAD)
-    footage.add_video("datasets/A_train", "v1", Video(1))
+    files.add_video("datasets/A_train", "v1", Video(1))
     store = Store(succeed(command).value["path"])
     assert (sorted(store.videos), store.attributes.get("skipped") or []) == (["v0", "v1", "v2"], [])
 
 
 def test_a_video_of_a_manifest_whose_files_are_gone_is_skipped() -> None:
-    footage.add_dataset("datasets/A_train", 3)
+    files.add_dataset("datasets/A_train", 3)
     succeed("manifest")
     shutil.rmtree(BAD)
     store = Store(succeed("pack manifests/a.json --size 16 --skip-bad").value["path"])

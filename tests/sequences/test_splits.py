@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from sequences import footage
+from sequences import files, footage
 from sequences.model import LENGTH, Video
 from sequences.shell import succeed
 from vsodpipe.manifest.schema import read_manifest
@@ -19,8 +19,8 @@ def read_sides() -> dict[str, str | None]:
 @pytest.mark.slow
 def test_copies_in_two_datasets_stay_on_one_side() -> None:
     for number in range(5):
-        footage.add_video("datasets/X_train", f"x{number}", Video(number))
-        footage.add_video("datasets/Y_train", f"y{number}", Video(number))
+        files.add_video("datasets/X_train", f"x{number}", Video(number))
+        files.add_video("datasets/Y_train", f"y{number}", Video(number))
     succeed("manifest X_train Y_train --hold-out 0.4 --name split")
     sides = read_sides()
     assert set(sides.values()) == {"train", "val"}
@@ -33,7 +33,7 @@ def test_pieces_of_a_recording_stay_on_one_side(pattern: str) -> None:
     names = [[pattern.format(whole=whole, piece=piece) for piece in (0, 1)] for whole in range(4)]
     for whole, pieces in enumerate(names):
         for piece, name in enumerate(pieces):
-            footage.add_video("datasets/A_train", name, Video(whole, start=piece * LENGTH))
+            files.add_video("datasets/A_train", name, Video(whole, start=piece * LENGTH))
     succeed("manifest A_train --hold-out 0.5 --name split")
     sides = read_sides()
     assert set(sides.values()) == {"train", "val"}
@@ -41,11 +41,11 @@ def test_pieces_of_a_recording_stay_on_one_side(pattern: str) -> None:
 
 
 def test_a_shared_intro_does_not_make_videos_one() -> None:
-    footage.add_dataset("datasets/A_train", 6)
+    files.add_dataset("datasets/A_train", 6)
     for folder in Path("datasets/A_train").iterdir():
         for frame in range(3):
-            footage.save_image(
-                folder / f"RGB/{frame:05d}.png", footage.render_frame(Video(77), frame)[0]
+            files.save_image(
+                folder / f"RGB/{frame:05d}.png", footage.render_image(Video(77), frame)
             )
     result = succeed("manifest A_train --hold-out 0.3 --name split")
     assert set(read_sides().values()) == {"train", "val"}
@@ -54,7 +54,7 @@ def test_a_shared_intro_does_not_make_videos_one() -> None:
 
 def test_odd_frames_in_validation_are_named() -> None:
     for side, start in (("train", 0), ("val", 1)):
-        footage.add_video(f"datasets/A_{side}", "walk", Video(1))
+        files.add_video(f"datasets/A_{side}", "walk", Video(1))
         for kind in ("RGB", "GT"):
             for file in sorted(Path(f"datasets/A_{side}/walk", kind).iterdir())[start::2]:
                 file.unlink()

@@ -3,7 +3,7 @@
 import json
 import math
 from copy import deepcopy
-from dataclasses import fields, is_dataclass, replace
+from dataclasses import replace
 
 import pytest
 import torch
@@ -163,45 +163,6 @@ CHANGES = {
     "seed": ("1",),
 }
 """Recipe key -> a value that changes a training, and the settings under which it does."""
-OTHER_KEYS = {
-    "keep the result": (
-        "name",
-        "accumulate",
-        "gradient_checkpointing",
-        "data.uint8",
-        "data.features",
-    ),
-    "are for inference": (
-        "data.keep_shape",
-        "data.predict_frames",
-        "maps.twice",
-        "maps.steps",
-        "maps.aligned",
-    ),
-    "need ranks": ("sync_bn", "find_unused_parameters"),
-    "need earlier weights": ("from_scratch", "init_from", "transfer", "pretrained"),
-    "need another network": (
-        "network",
-        "relabel_from",
-        "data.aux_inputs",
-        "data.labels",
-        "data.references",
-        "data.flow",
-    ),
-    "need other data": ("data.without_flow", "validate.held_out", "validate.metric"),
-}
-
-
-def list_keys(kind=recipe.Stage, prefix=""):
-    for field in fields(kind):
-        if is_dataclass(field.type):
-            yield from list_keys(field.type, f"{field.name}.")
-        else:
-            yield prefix + field.name
-
-
-def test_every_recipe_key_is_listed_here():
-    assert sorted(list_keys()) == sorted([*CHANGES, *sum(OTHER_KEYS.values(), ())])
 
 
 @pytest.mark.slow

@@ -1,0 +1,45 @@
+"""Known pixels come out right at every step, for every pair of the values that users vary."""
+
+from itertools import combinations, product
+
+import pytest
+
+from sequences.combinations import Choice, Table
+from sequences.journey import travel
+from sequences.table import TABLE
+
+COMBINATIONS = list(TABLE.cover_pairs())
+
+
+@pytest.mark.parametrize("number", range(len(COMBINATIONS)))
+def test_from_files_to_metrics(number):
+    travel(COMBINATIONS[number])
+
+
+def list_pairs(rows):
+    pairs = {pair for row in rows for pair in combinations(row.items(), 2)}
+    return {(a, b) for a, b in pairs if a[1] is not None and b[1] is not None}
+
+
+def test_the_combinations_have_every_value_and_the_pairs_of_random_ones():
+    assert {value for row in COMBINATIONS for value in row.items()} == set(TABLE.values)
+    assert list_pairs(map(TABLE.sample, range(100))) <= list_pairs(COMBINATIONS)
+
+
+def test_pairs_are_covered_unless_a_third_choice_rules_them_out():
+    table = Table(
+        way=Choice("files", "store"),
+        size=Choice(16, 32, way=("store",)),
+        masks=Choice("binary", ("soft", {"way": ("files",)})),
+        flip=Choice(False, True),
+    )
+    possible = [
+        dict(way=way, size=size, masks=masks, flip=flip)
+        for way, size, masks, flip in product(
+            ("files", "store"), (None, 16, 32), ("binary", "soft"), (False, True)
+        )
+        if (size is None) == (way == "files") and (masks, way) != ("soft", "store")
+    ]
+    rows = list(table.cover_pairs())
+    assert all(row in possible for row in rows) and len(rows) < len(possible)
+    assert list_pairs(rows) == list_pairs(possible)
