@@ -11,11 +11,13 @@ import math
 from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import lru_cache
+from itertools import pairwise
 
 import cv2
 import numpy as np
 from numpy.typing import NDArray
 
+from vsodpipe.score.metrics.boxes import find_box
 from vsodpipe.score.metrics.grey_levels import check_pair
 
 CUT = 128
@@ -66,7 +68,8 @@ def _extract_boundary(mask: NDArray[np.bool_]) -> NDArray[np.uint8]:
 def _decompose_disk(height: int, width: int) -> list[tuple[int, int]]:
     """Return the half sizes (y, x) of rectangles whose union is the disk of the tolerance.
 
-    Dilation with these rectangles gives the same result as with the disk, ten times faster.
+    They get lower and wider. Dilation with them gives the same result as with the disk, ten times
+    faster.
     """
     r = math.ceil(_TOLERANCE * math.sqrt(height**2 + width**2))
     widest = {math.isqrt(r * r - x * x): x for x in range(r + 1)}
@@ -75,10 +78,20 @@ def _decompose_disk(height: int, width: int) -> list[tuple[int, int]]:
 
 def _dilate_boundary(edge: NDArray[np.uint8], shape: tuple[int, int]) -> NDArray[np.uint8]:
     """Return 1 for pixels within the tolerance of `edge`, in a frame of this `shape`."""
-    near = np.zeros_like(edge)
-    for y, x in _decompose_disk(*shape):
-        np.maximum(near, cv2.dilate(edge, np.ones((2 * y + 1, 2 * x + 1), np.uint8)), out=near)
-    return near
+    # As in Horner's scheme, each rectangle only adds what it differs by from the one before.
+    rectangles = _decompose_disk(*shape)
+    near = widened = _dilate(edge, 0, rectangles[0][1])
+    for (last_y, last_x), (y, x) in pairwise(rectangles):
+        widened = _dilate(widened, 0, x - last_x)
+        near = _dilate(near, last_y - y, 0) | widened
+    return _dilate(near, rectangles[-1][0], 0)
+
+
+def _dilate(image: NDArray[np.uint8], y: int, x: int) -> NDArray[np.uint8]:
+    """Return `image` dilated by `y` rows and `x` columns on either side."""
+    if not (y or x):
+        return image
+    return np.asarray(cv2.dilate(image, np.ones((2 * y + 1, 2 * x + 1), np.uint8)))
 
 
 def boundary_f(mask: NDArray[np.bool_], gt: NDArray[np.bool_]) -> float:
@@ -87,10 +100,9 @@ def boundary_f(mask: NDArray[np.bool_], gt: NDArray[np.bool_]) -> float:
     The image border is not a boundary, so a full mask has none and scores 1 against an empty one.
     """
     check_pair(mask, gt, np.bool_)
-    x, y, width, height = cv2.boundingRect((mask | gt).view(np.uint8))
-    # There are no boundaries outside this box, which has a margin of one pixel at the top and left;
-    # the margin at the bottom and right only provides neighbours.
-    box = np.s_[max(y - 1, 0) : y + height + 1, max(x - 1, 0) : x + width + 1]
+    # There are no boundaries outside this box; its margin at the bottom and right only provides
+    # neighbours.
+    box = find_box(mask | gt, margin=1)
     predicted = _extract_boundary(mask[box])
     true = _extract_boundary(gt[box])
     if not predicted.any() or not true.any():

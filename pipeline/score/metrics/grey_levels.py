@@ -16,14 +16,18 @@ Curves have one value per threshold t = 0..255, with levels >= t as foreground, 
 import math
 from dataclasses import dataclass
 
+import cv2
 import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.errors import DataError
+from vsodpipe.score.metrics.boxes import find_box
 
 _EPS = 2.0**-52
 """The machine epsilon of float64, which the reference adds to divisors."""
 _LEVELS = np.arange(256, dtype=np.int64)
+_MAX_EXACT_COUNT = 2**24
+"""Pixels up to which a histogram of OpenCV, which has float32, is exact."""
 
 Counts = NDArray[np.int64]
 """Numbers of pixels."""
@@ -69,14 +73,36 @@ def check_pair(prediction: NDArray[np.generic], gt: NDArray[np.generic], dtype: 
 
 def _find_centroid(gt: NDArray[np.bool_]) -> tuple[int, int]:
     """Return the numbers of rows and columns in the upper left block of a mask."""
-    rows = np.count_nonzero(gt, axis=1)
-    columns = np.count_nonzero(gt, axis=0)
+    mask = gt.view(np.uint8)
+    rows, columns = (
+        cv2.reduce(mask, axis, cv2.REDUCE_SUM, dtype=cv2.CV_32S).ravel().astype(np.int64)
+        for axis in (1, 0)
+    )
     total = int(rows.sum())
     if total == 0:
         return gt.shape[0], gt.shape[1]
     # rounds half to even, like numpy in the reference
     y, x = (round(int(n @ np.arange(n.size)) / total) + 1 for n in (rows, columns))
     return y, x
+
+
+def _count_values(image: NDArray[np.uint8]) -> Counts:
+    """Return the histogram (256,) of an image, which may have no pixels."""
+    counts = np.zeros(256, np.int64)
+    if image.size:
+        nonzero = image[find_box(image)].ravel()
+        for start in range(0, nonzero.size, _MAX_EXACT_COUNT):
+            part = nonzero[None, start : start + _MAX_EXACT_COUNT]
+            counts += cv2.calcHist([part], [0], None, [256], [0, 256]).ravel().astype(np.int64)
+        counts[0] += image.size - nonzero.size
+    return counts
+
+
+def _count_block(prediction: NDArray[np.uint8], gt: NDArray[np.bool_]) -> Counts:
+    """Return the histograms (2, 256) of background and foreground."""
+    foreground = _count_values(prediction * gt.view(np.uint8))
+    foreground[0] -= gt.size - np.count_nonzero(gt)
+    return np.stack([_count_values(prediction) - foreground, foreground])
 
 
 def count_levels(
@@ -87,13 +113,9 @@ def count_levels(
     The map is stretched to 0..1 unless it is constant or `stretched` is false (A2S-v2).
     """
     check_pair(prediction, gt, np.uint8)
-    key = gt.astype(np.uint16)
-    key *= 256
-    key += prediction  # 0..255 background, 256..511 foreground
     cy, cx = _find_centroid(gt)
-    parts = (key[:cy, :cx], key[:cy, cx:], key[cy:, :cx], key[cy:, cx:])
-    raw = np.stack([np.bincount(part.ravel(), minlength=512) for part in parts])
-    raw = raw.astype(np.int64).reshape(4, 2, 256)
+    parts = (np.s_[:cy, :cx], np.s_[:cy, cx:], np.s_[cy:, :cx], np.s_[cy:, cx:])
+    raw = np.stack([_count_block(prediction[part], gt[part]) for part in parts])
     present = np.flatnonzero(raw.sum(axis=(0, 1)))
     low = int(present[0])
     high = int(present[-1])

@@ -7,11 +7,15 @@ their distance. Steps and ties are those of PySODMetrics 1.6.2 with scipy's dist
 """
 
 import math
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
 
 import cv2
 import numpy as np
 from numpy.typing import NDArray
 
+from vsodpipe.score.metrics.boxes import find_box, pad_box
 from vsodpipe.score.metrics.grey_levels import check_pair
 
 _EPS = 2.0**-52
@@ -50,26 +54,54 @@ _REACH = int(_STEPS.max())
 """The longest step along one axis, in pixels."""
 
 
-def _spread_nearest_error(
-    error: NDArray[np.float32], gt: NDArray[np.bool_], in_reach: NDArray[np.bool_]
-) -> None:
-    """Give the background pixels `in_reach` the `error` of the nearest foreground pixel."""
-    padded = np.pad(gt, _REACH).ravel()
-    width = gt.shape[1] + 2 * _REACH
-    rows, columns = np.nonzero(in_reach)
-    indices = (rows + _REACH) * width + columns + _REACH
-    steps = _STEPS @ np.array([width, 1])
-    nearest = np.empty_like(indices)
-    remaining = np.arange(indices.size)
-    for step in steps:  # most pixels are found in the first steps
-        target = indices[remaining] + step
-        hit = padded[target]
-        nearest[remaining[hit]] = target[hit]
-        remaining = remaining[~hit]
-        if not remaining.size:
-            break
-    sources = np.divmod(nearest, width)
-    error[rows, columns] = error[sources[0] - _REACH, sources[1] - _REACH]
+@contextmanager
+def _bypass_ipp() -> Iterator[None]:
+    """Turn off Intel's IPP in this thread: its masked copy and distance transform are slower."""
+    was_used = cv2.ipp.useIPP()
+    cv2.ipp.setUseIPP(False)
+    try:
+        yield
+    finally:
+        cv2.ipp.setUseIPP(was_used)
+
+
+def _spread_foreground(levels: NDArray[np.uint8], mask: NDArray[np.uint8]) -> NDArray[np.uint8]:
+    """Return `levels`, with the level of the nearest foreground pixel around the `mask`."""
+    height, width = mask.shape
+    borders = (_REACH,) * 4
+    padded_levels = cv2.copyMakeBorder(levels, *borders, cv2.BORDER_CONSTANT)
+    padded_mask = cv2.copyMakeBorder(mask, *borders, cv2.BORDER_CONSTANT)
+    spread = levels.copy()
+    for top, left in (_STEPS[::-1] + _REACH).tolist():  # nearer pixels overwrite farther ones
+        shifted = np.s_[top : top + height, left : left + width]
+        cv2.copyTo(padded_levels[shifted], padded_mask[shifted], spread)
+    cv2.copyTo(levels, mask, spread)
+    return spread
+
+
+def _sum_misses(
+    levels: NDArray[np.uint8], mask: NDArray[np.uint8], table: NDArray[np.float32]
+) -> float:
+    """Return the weighted error of the foreground; `table` converts `levels` to 0..1."""
+    error = cv2.LUT(_spread_foreground(levels, mask), 1 - table)
+    smooth = cv2.sepFilter2D(error, -1, _GAUSSIAN, _GAUSSIAN, borderType=cv2.BORDER_CONSTANT)
+    return _sum_pixels(cv2.copyTo(cv2.min(smooth, error), mask))
+
+
+def _sum_discounts(
+    levels: NDArray[np.uint8], mask: NDArray[np.uint8], table: NDArray[np.float32], low: int
+) -> float:
+    """Return the sum of exp(decay * distance) p over the background; p is 0 at the level `low`."""
+    box = find_box((levels > low) | mask.view(np.bool_))
+    is_background = 1 - mask[box]
+    distance = cv2.distanceTransform(is_background, cv2.DIST_L2, cv2.DIST_MASK_PRECISE)
+    discounts = cv2.exp(distance * _DECAY) * cv2.LUT(levels[box], table)
+    return _sum_pixels(cv2.copyTo(discounts, is_background))
+
+
+def _sum_pixels(image: NDArray[Any]) -> float:
+    """Return the sum of an image with one channel, in double precision."""
+    return float(cv2.sumElems(image)[0])
 
 
 def weighted_f(
@@ -82,8 +114,8 @@ def weighted_f(
     """
     check_pair(prediction, gt, np.uint8)
     mask = gt.view(np.uint8)
-    x, y, width, height = cv2.boundingRect(mask)
-    if not width:
+    foreground = int(np.count_nonzero(gt))
+    if not foreground:
         return 0.0
     low = int(prediction.min())
     high = int(prediction.max())
@@ -92,33 +124,17 @@ def weighted_f(
         high = 255
     table = ((np.arange(256) - low) / (high - low)).astype(np.float32)
 
-    def pad_box(margin: int) -> tuple[slice, slice]:
-        """Return the box of the foreground with a margin."""
-        top = max(y - margin, 0)
-        start = max(x - margin, 0)
-        return np.s_[top : y + height + margin, start : x + width + margin]
+    box = find_box(mask)
+    near = pad_box(box, _RADIUS)  # all that the Gaussian reaches
+    far = pad_box(box, _FAR)
+    with _bypass_ipp():
+        missed = _sum_misses(prediction[near], mask[near], table)
+        discounts = _sum_discounts(prediction[far], mask[far], table, low)
 
-    # Foreground: only the surrounding box that the Gaussian reaches
-    box = pad_box(_RADIUS)
-    inside = gt[box]
-    error = 1.0 - cv2.LUT(prediction[box], table)
-    side = 2 * _RADIUS + 1
-    in_reach = cv2.dilate(mask[box], np.ones((side, side), np.uint8)).view(np.bool_) & ~inside
-    _spread_nearest_error(error, inside, in_reach)
-    smooth = cv2.sepFilter2D(error, -1, _GAUSSIAN, _GAUSSIAN, borderType=cv2.BORDER_CONSTANT)
-    foreground = int(np.count_nonzero(inside))
-    missed = float(np.minimum(smooth, error)[inside].sum(dtype=np.float64))
-
-    # Background: the sum of (2 - exp(decay * distance)) p; the exponential only matters near
-    # foreground
+    # the sum of (2 - exp(decay * distance)) p over the background
     background = prediction.size - foreground
-    levels = int(prediction.sum(dtype=np.int64)) - int(prediction[box][inside].sum(dtype=np.int64))
-    box = pad_box(_FAR)
-    distance = cv2.distanceTransform(1 - mask[box], cv2.DIST_L2, cv2.DIST_MASK_PRECISE)
-    spared = cv2.exp(distance * _DECAY) * cv2.LUT(prediction[box], table)
-    spared[gt[box]] = 0.0
-    false = 2.0 * (levels - background * low) / (high - low)
-    false -= float(spared.sum(dtype=np.float64))
+    levels = _sum_pixels(prediction) - _sum_pixels(prediction[box] * mask[box])
+    false = 2.0 * (levels - background * low) / (high - low) - discounts
 
     true = foreground - missed
     recall = 1.0 - missed / foreground
