@@ -134,6 +134,7 @@ def _check_extras() -> Iterator[Finding]:
         missing = [module for module in needed if find_spec(module) is None]
         if missing:
             state = f"{', '.join(missing)} missing, needed for: {features}"
-            yield Finding("extras", extra, state, fine=False, remedy=f"pip install '.[{extra}]'")
+            remedy = f"pip install 'vsodpipe[{extra}]'"
+            yield Finding("extras", extra, state, fine=False, remedy=remedy)
         else:
             yield Finding("extras", extra, f"installed, for: {features}")

@@ -1,5 +1,7 @@
 """Any model of timm as an encoder with maps at four strides. Importing timm takes seconds."""
 
+import logging
+import threading
 from collections.abc import Iterable, Mapping
 from difflib import get_close_matches
 from pathlib import Path
@@ -8,10 +10,13 @@ from typing import Any
 import torch
 import torch.nn.functional as F
 from torch import Tensor, nn
+from torch.nn.modules.module import register_module_module_registration_hook
 
 from vsodpipe.errors import UsageError, WeightsError
 from vsodpipe.models.networks._backbones import CLASSIFIER_KEYS, MOBILEVITS, fetch_timm
 from vsodpipe.models.networks._hub import load_strictly, read_state_dict
+
+log = logging.getLogger(__name__)
 
 STRIDES = (4, 8, 16, 32)
 _REMEDY = "Choose a model of timm such as mobilevit_s, resnet18 or convnext_tiny."
@@ -118,9 +123,56 @@ def load_weights(encoders: Iterable[Any], name: str, source: str) -> None:
             "--backbone-weights FILE, or none."
         )
     path = fetch_timm(hub_id) if source == "imagenet" else Path(source).expanduser()
-    state = _rename_keys(read_state_dict(path), encoders[0].state_dict(), name)
+    published = read_state_dict(path)
+    expected = encoders[0].state_dict()
+    state = _rename_keys(published, expected, name)
+    if _list_shapes(state) != _list_shapes(expected):
+        # Only now, as filters may take the weights of an encoder for those of another library.
+        state = _rename_keys(_apply_filter(published, name), expected, name)
     for encoder in encoders:
         load_strictly(encoder, state, f"{path} as weights of {name}")
+
+
+def _list_shapes(state: Mapping[str, Tensor]) -> dict[str, torch.Size]:
+    return {key: tensor.shape for key, tensor in state.items()}
+
+
+class _Filtered(Exception):
+    """Stops timm when it is about to load weights, which are its argument."""
+
+
+def _apply_filter(state: Mapping[str, Tensor], name: str) -> Mapping[str, Tensor]:
+    """Return `state` as timm would load it, after the filter of the model's family.
+
+    Filters drop outdated buffers, and rename the weights of the authors' own code. They are not
+    public, and timm lets some families load incomplete weights. So the result is intercepted, and
+    checked by the caller. Weights on which the filter fails are returned as they are.
+    """
+    import timm
+
+    if not state:  # timm would download its own
+        return state
+
+    def intercept(_: nn.Module, filtered: Mapping[str, Tensor], *__: object) -> None:
+        raise _Filtered(filtered)
+
+    def watch_parent(parent: nn.Module, *_: object) -> None:
+        if threading.current_thread() is thread:
+            parent.register_load_state_dict_pre_hook(intercept)
+
+    thread = threading.current_thread()
+    source = {"state_dict": dict(state), "label_offset": 0}
+    try:
+        with (
+            torch.random.fork_rng(devices=[]),
+            register_module_module_registration_hook(watch_parent),
+        ):
+            timm.create_model(name, pretrained=True, pretrained_cfg_overlay=source)
+    except _Filtered as stop:
+        return dict(stop.args[0])
+    except Exception:  # a filter raises anything for the weights of another model
+        log.debug("timm cannot convert the weights of %s", name, exc_info=True)
+    return state
 
 
 def _rename_keys(

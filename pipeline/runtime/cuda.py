@@ -11,6 +11,10 @@ from vsodpipe.runtime import hints
 _WHEELS = "https://download.pytorch.org/whl"
 _WIDEST_BUILD = "cu126"
 """Runs with every driver for CUDA 12, on compute capabilities 5.0 to 9.0."""
+_BLACKWELL_BUILD = "cu128"
+"""The first build with kernels for compute capabilities 10.0 and 12.0."""
+_BLACKWELL_DRIVER = 12080
+"""The CUDA version of the first driver for these cards, as torch prints it."""
 _CUDA_11_BUILD = "cu118"
 _LOOK_UP_BUILD = "Install the build that https://pytorch.org/get-started/locally names for it"
 
@@ -49,11 +53,16 @@ def _propose_build(cause: str, capability: tuple[int, int] | None) -> str:
     install = f"pip install --force-reinstall torch torchvision --index-url {_WHEELS}"
     if driver := re.search(r"too old \(found version (\d+)", cause):
         build = _WIDEST_BUILD if int(driver[1]) >= 12000 else _CUDA_11_BUILD
-        return f"Update the driver, or install a build for it ({install}/{build})"
+        remedy = f"Update the driver, or install a build for it ({install}/{build})"
+        if int(driver[1]) >= _BLACKWELL_DRIVER:  # without a working torch, the card is unknown
+            remedy += f"; RTX 50 and other Blackwell cards need {_BLACKWELL_BUILD} instead"
+        return remedy
     if capability is None:
         return "Check the driver with nvidia-smi"
     if (5, 0) <= capability <= (9, 0):
         return f"Install a build for this GPU ({install}/{_WIDEST_BUILD})"
+    if capability >= (10, 0):
+        return f"{_LOOK_UP_BUILD}, with CUDA 12.8 or later"
     return _LOOK_UP_BUILD
 
 

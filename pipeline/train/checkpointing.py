@@ -62,25 +62,33 @@ def _wrap_method(block: nn.Module, name: str) -> Callable[..., Any]:
             method,
             *args,
             use_reentrant=False,
-            context_fn=lambda: (nullcontext(), _protect_buffers(block)),
+            context_fn=lambda: (nullcontext(), _ProtectedBuffers(block)),
             **kwargs,
         )
 
     return run_checkpointed
 
 
-@contextmanager
-def _protect_buffers(block: nn.Module) -> Iterator[None]:
-    """Give `block` copies of its buffers, so that batch norm does not count a batch twice."""
-    buffers = [
-        (module, name, buffer)
-        for module in block.modules()
-        for name, buffer in module.named_buffers(recurse=False)
-    ]
-    try:
-        for module, name, buffer in buffers:
-            setattr(module, name, buffer.clone())
-        yield
-    finally:
-        for module, name, buffer in buffers:
+class _ProtectedBuffers:
+    """Gives `block` copies of its buffers, so that batch norm does not count a batch twice.
+
+    Torch enters the same object once for each backward pass, which a generator would not allow.
+    """
+
+    def __init__(self, block: nn.Module) -> None:
+        self._block = block
+        self._buffers: list[tuple[nn.Module, str, torch.Tensor]] = []
+
+    def __enter__(self) -> None:
+        self._buffers = [
+            (module, name, buffer)
+            for module in self._block.modules()
+            for name, buffer in module.named_buffers(recurse=False)
+        ]
+        copies = [buffer.clone() for _, _, buffer in self._buffers]  # may run out of memory
+        for (module, name, _), copy in zip(self._buffers, copies, strict=True):
+            setattr(module, name, copy)
+
+    def __exit__(self, *_: object) -> None:
+        for module, name, buffer in self._buffers:
             setattr(module, name, buffer)

@@ -6,6 +6,7 @@ Every rank trains on its share of each batch; only rank 0 reads and writes the r
 """
 
 import os
+import re
 import socket
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -23,6 +24,8 @@ T = TypeVar("T")
 MAX_BARRIER_WAIT = timedelta(days=30)
 """Longest wait at a barrier: rank 0 may pack a store meanwhile, and torch would allow 30 minutes.
 A rank that dies ends the wait at once."""
+_CLOSED_CONNECTION = re.compile("(closed|reset) by (remote )?peer|broken pipe", re.IGNORECASE)
+"""What Gloo says when the process at the other end is gone."""
 
 
 @dataclass(frozen=True)
@@ -112,13 +115,28 @@ def assign_device(device: str) -> str:
     return f"cuda:{local_rank}"
 
 
-def is_rank_lost(error: BaseException) -> bool:
-    """Return whether `error` means that another rank died."""
+def is_communication_error(error: BaseException) -> bool:
+    """Return whether `error` comes from the backend that connects the ranks."""
     if not isinstance(error, RuntimeError):
         return False
     if not distributed.is_initialized() or distributed.get_world_size() == 1:
         return False
     return isinstance(error, distributed.DistError) or "gloo" in str(error).lower()
+
+
+def explain_communication_error(error: BaseException, resuming: str = "") -> VsodpipeError:
+    """Return an error that quotes one of the backend; `resuming` says how to continue the run."""
+    quote = " ".join(str(error).split()).rstrip(".")
+    if "nccl" in quote.lower():
+        explanation = (
+            f"NCCL failed ({quote}). NCCL_DEBUG=INFO prints its reasons. In a container, it needs "
+            "more shared memory than the default, such as docker run --shm-size 1g."
+        )
+    elif _CLOSED_CONNECTION.search(quote):
+        explanation = f"another process died ({quote}). Its output says why."
+    else:
+        explanation = f"the ranks cannot communicate ({quote}). See the output of the others."
+    return VsodpipeError(f"{explanation} {resuming}".rstrip())
 
 
 @contextmanager

@@ -5,7 +5,7 @@
             logger.log_scalars(step, {"loss": 0.3})
             logger.log_image(step, "DAVIS_val/dog", image)  # uint8 RGB (H, W, 3)
 
-Each needs an optional package: `pip install '.[tensorboard]'`.
+Each needs an optional package: `pip install 'vsodpipe[tensorboard]'`.
 """
 
 import hashlib
@@ -128,5 +128,5 @@ def _import_optional(module: str, extra: str) -> Any:
         return importlib.import_module(module)
     except ImportError as error:
         raise UsageError(
-            f"--log {extra} needs a package. In the folder of vsodpipe: pip install '.[{extra}]'"
+            f"--log {extra} needs a package. Run: pip install 'vsodpipe[{extra}]'"
         ) from error

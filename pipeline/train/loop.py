@@ -217,7 +217,7 @@ def _train_in_run_folder(
         try:
             _run_stages(runs, position, state)
         except Exception as error:
-            if job.ranks.is_main and not (resume or distributed.is_rank_lost(error)):
+            if job.ranks.is_main and not (resume or distributed.is_communication_error(error)):
                 run_folder.remove_unless_started(job.run)
             raise
 

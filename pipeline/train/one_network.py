@@ -40,9 +40,9 @@ def train_network(options: TrainOptions, reporter: Reporter) -> Outcome:
         try:
             job, is_started = _prepare_job(options, device, ranks, reporter)
         except RuntimeError as error:
-            if not distributed.is_rank_lost(error):
+            if not distributed.is_communication_error(error):
                 raise
-            raise VsodpipeError("another process died. Its output says why.") from error
+            raise distributed.explain_communication_error(error) from error
         try:
             weights = loop.train(job, reporter, resume=is_started)
         except KeyboardInterrupt:
@@ -56,10 +56,10 @@ def train_network(options: TrainOptions, reporter: Reporter) -> Outcome:
         except (RuntimeError, MemoryError) as error:
             if devices.is_out_of_memory(error):
                 raise _explain_out_of_memory(job, error) from error
-            if not distributed.is_rank_lost(error):
+            if not distributed.is_communication_error(error):
                 raise
             remedy = options.explain_resuming(job.run)
-            raise VsodpipeError(f"another process died. {remedy}") from error
+            raise distributed.explain_communication_error(error, remedy) from error
     next_command = _propose_test(options.model, job)
     value = {"run": str(job.run), "weights": str(weights)}
     summary = [f"weights: {weights}"]

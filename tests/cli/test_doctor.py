@@ -35,7 +35,7 @@ def test_broken_parts_are_listed(vsodpipe: Run, monkeypatch: pytest.MonkeyPatch)
     words = " ".join(out.split())
     assert code == 0 and "no \\x1b driver" in words and "pip install no-such-package" in words
     assert "matplotlib missing, needed for: eval --curves" in words
-    assert "pip install '.[plots]'" in words
+    assert "pip install 'vsodpipe[plots]'" in words
 
 
 def test_extras_equal_those_of_the_package() -> None:

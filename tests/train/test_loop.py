@@ -533,7 +533,7 @@ def test_tensorboard_reads_what_was_written(tmp_path: Path) -> None:
 
 
 def test_missing_loggers_are_named(source: Source, tmp_path: Path) -> None:
-    with pytest.raises(UsageError, match=r"pip install '\.\[wandb\]'"):
+    with pytest.raises(UsageError, match=r"pip install 'vsodpipe\[wandb\]'"):
         with pytest.MonkeyPatch.context() as patch:
             patch.setitem(sys.modules, "wandb", None)
             train_loop.train(job(source, tmp_path / "r", logs=("wandb",)), QUIET)

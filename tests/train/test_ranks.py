@@ -48,11 +48,11 @@ def test_a_rank_joins_the_process_group_on_its_gpu(backend, monkeypatch):
     backend.destroy_process_group.assert_called_once()
 
 
-def test_only_errors_of_the_backend_mean_a_lost_rank(backend):
+def test_only_errors_of_the_backend_are_communication_errors(backend):
     errors = backend.DistError(), RuntimeError("Gloo: reset"), RuntimeError(), ValueError("gloo")
-    assert [*map(distributed.is_rank_lost, errors)] == [True, True, False, False]
+    assert [*map(distributed.is_communication_error, errors)] == [True, True, False, False]
     backend.is_initialized.return_value = False
-    assert not any(map(distributed.is_rank_lost, errors))
+    assert not any(map(distributed.is_communication_error, errors))
 
 
 @pytest.mark.parametrize(

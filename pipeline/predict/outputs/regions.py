@@ -57,7 +57,9 @@ def detections(saliency: Any) -> Any:
     try:
         import supervision
     except ImportError as error:
-        raise UsageError("detections need supervision: pip install '.[detections]'") from error
+        raise UsageError(
+            "detections need supervision: pip install 'vsodpipe[detections]'"
+        ) from error
     array = to_array(saliency)
     if array.ndim != 2:
         raise DataError(f"saliency: expected one map (H, W), got {array.shape}.")
