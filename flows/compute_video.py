@@ -4,11 +4,12 @@ Folders appear only when complete. An interrupted run resumes at the last checkp
 journals.
 """
 
+import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
-from itertools import groupby
+from itertools import chain, groupby
 from pathlib import Path
 
 from vsodpipe.datasets import flow_hints
@@ -36,13 +37,13 @@ from vsodpipe.flows.writers import create_writer
 from vsodpipe.io import derived
 from vsodpipe.io.files import remove
 from vsodpipe.io.fingerprints import read_fingerprint
+from vsodpipe.io.images import MAX_PIXELS
 from vsodpipe.io.thumbnails import Change
-from vsodpipe.runtime.background import read_ahead, run_behind
+from vsodpipe.runtime.background import Submit, read_ahead, run_behind
+from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 
-WRITER_THREADS = 2
-"""Threads for colouring, encoding and writing."""
-MAX_QUEUED_FLOWS = 8
-"""Flow fields that may wait for these threads."""
+MIN_QUEUED_FLOWS = 8
+"""Flow fields that may wait for the writing threads, at least: a GPU delivers a batch at once."""
 PREFETCHED_FRAMES = 4
 """Frames decoded in advance."""
 CHECKPOINT_PAIRS = 24
@@ -157,6 +158,7 @@ def _fill_outputs(
     limiter = MotionLimiter(video.name)
     has_16_bits = any(folder.output.form in SIXTEEN_BIT_FORMATS for folder in opened)
     length = 0
+    pixels = 0
 
     def check_frame_count(frames: int) -> None:
         nonlocal length
@@ -198,13 +200,15 @@ def _fill_outputs(
             # before a further pair only, as tail `repeat` needs the flow of the last one
             if has_checkpoints and pairs_done is not None:
                 _save_checkpoints(opened, pairs_done)
-            with run_behind(WRITER_THREADS, MAX_QUEUED_FLOWS) as run:
-                for result in section:
+            first = next(section)
+            pixels = math.prod(first.flow.shape[:2])
+            with _start_writers(pixels) as run:
+                for result in chain([first], section):  # noqa: B031
                     run(partial(write_entry, result))
                     if result.way == ways[0]:
                         advance()
     expected = count_entries(length, options)
-    _finish_outputs(opened, expected, "".join(damage))
+    _finish_outputs(opened, expected, "".join(damage), pixels)
     limiter.warn("save it with --format flo")
     resumed = expected - len(motions)
     if options.tail == "zero":  # not a measured motion
@@ -245,9 +249,15 @@ def _save_checkpoints(opened: Sequence[_OpenOutput], pairs: int) -> None:
             folder.journal.commit(Checkpoint(pairs, folder.writer.save_state()))
 
 
-def _finish_outputs(opened: Sequence[_OpenOutput], expected: int, damage: str) -> None:
+def _start_writers(pixels: int) -> AbstractContextManager[Submit]:
+    """Return the threads that write flow fields of so many `pixels`; 0 if that is unknown."""
+    threads = choose_threads(THREAD_BYTES_PER_PIXEL * (pixels or MAX_PIXELS))
+    return run_behind(threads, max(MIN_QUEUED_FLOWS, 2 * threads))
+
+
+def _finish_outputs(opened: Sequence[_OpenOutput], expected: int, damage: str, pixels: int) -> None:
     """Write the rest and mark the folders complete. Raises VsodpipeError for missing entries."""
-    with run_behind(WRITER_THREADS, MAX_QUEUED_FLOWS) as run:
+    with _start_writers(pixels) as run:
         for folder in opened:
             folder.writer.finish(run)
     for folder in opened:

@@ -64,7 +64,9 @@ class Engine(Protocol):
 
     An engine whose flow of a pair depends on earlier pairs, as with a warm start, also sets
     `stateful = True`. An interrupted video then starts again instead of continuing. One that
-    iterates may count that in `tally`, an `IterationTally`, for the summary of a job.
+    iterates may count that in `tally`, an `IterationTally`, for the summary of a job. One
+    whose `clip` may run in several threads, and costs no more per pair for two frames than for
+    many, sets `parallel_pairs = True`: `flow` and `pack` then compute a pair on each core.
     """
 
     fingerprint: dict[str, object]

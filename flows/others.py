@@ -5,7 +5,6 @@ datasets/Foo_train/bear/FLOW_COLOUR/00000.jpg       its flow image, with a flow.
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
@@ -21,15 +20,14 @@ from vsodpipe.flows.formats import FLOW_FORMATS, JPEG_QUALITY
 from vsodpipe.flows.vector_files import detect_format, read_vectors
 from vsodpipe.io import derived, images
 from vsodpipe.io.fingerprints import compute_digests
-from vsodpipe.runtime.background import map_ahead
+from vsodpipe.runtime.background import map_in_threads
+from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Counter, Reporter
 
 T = TypeVar("T")
 
 UNKNOWN_METADATA = {"engine": {"engine": "unknown"}, "fingerprint": "published-pictures"}
 """The record for flow images without a flow.json."""
-THREADS = 2
-"""Threads that convert vectors to flow images."""
 
 
 @dataclass(frozen=True)
@@ -246,7 +244,8 @@ def _convert_to_images(
             image = flow_to_picture(flow)
             (draft / f"{name}.jpg").write_bytes(images.encode_jpeg(image, JPEG_QUALITY))
 
-        with ThreadPoolExecutor(THREADS) as pool:
-            for _ in map_ahead(convert_frame, flows, pool, 2 * THREADS):
+        threads = choose_threads(THREAD_BYTES_PER_PIXEL * size[0] * size[1])
+        with map_in_threads(convert_frame, flows, threads) as converted:
+            for _ in converted:
                 counter.advance()
     return flow_images, record

@@ -6,18 +6,25 @@ such target, the last ones forward and the first ones backward, follow the tail 
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
-from itertools import islice
-from typing import Literal
+from itertools import chain, islice
+from typing import Any, Literal
 
 import numpy as np
 
 from vsodpipe.flows import Engine, Flow, Image
-from vsodpipe.flows.engines.resized import bypass_upscaling
+from vsodpipe.flows.engines.resized import bypass_upscaling, unwrap_engine
+from vsodpipe.flows.interface import checked
+from vsodpipe.runtime.background import map_ahead
+from vsodpipe.runtime.cores import choose_threads
 
 Tail = Literal["backward", "repeat", "zero", "none"]
 Way = Literal["forward", "backward"]
 _FlowAndReverse = tuple[Flow, Flow | None]
+
+PAIR_BYTES_PER_PIXEL = 22
+"""Memory of a pair of frames and its flow in both directions, besides that of the engine."""
 
 
 @dataclass(frozen=True)
@@ -52,18 +59,20 @@ def compute_frame_flows(
     *,
     with_reverse: bool = False,
     first_pair: int = 0,
+    is_live: bool = False,
 ) -> Iterator[FrameFlow]:
     """Yield the flow of all pairs from `first_pair` on, then of the frames filled by `tail`.
 
     Copies of the first backward flow (tail `repeat`) come with the first pair. `images` are those
     of the whole video, read as needed; at most 2 * gap at either end are kept. `check` is called
-    with their number before the tail rule is applied, and raises for too few.
+    with their number before the tail rule is applied, and raises for too few. If
+    `is_live`, pairs are not computed in parallel, which would delay their flow.
     """
     ends = _VideoEnds(2 * gap)
     direction = "both" if len(ways) == 2 or with_reverse else ways[0]
     last_forward: _FlowAndReverse | None = None
     remaining = islice(ends.observe(images), first_pair, None)
-    results = _run_engine(engine, remaining, direction, gap)
+    results = _run_engine(engine, remaining, direction, gap, not is_live)
     for pair, (flow, reverse) in enumerate(results, first_pair):
         if "forward" in ways:
             last_forward = flow, reverse
@@ -171,9 +180,42 @@ class _VideoEnds:
 
 
 def _run_engine(
-    engine: Engine, frames: Iterable[Image], direction: str, gap: int
+    engine: Engine, frames: Iterable[Image], direction: str, gap: int, in_parallel: bool = False
 ) -> Iterator[_FlowAndReverse]:
     """Yield the flow of each pair, with its reverse if `direction` is `both`."""
-    # simple engines may lack the argument `gap`
-    results = engine.clip(frames, direction, gap) if gap > 1 else engine.clip(frames, direction)
+    if in_parallel and getattr(unwrap_engine(engine), "parallel_pairs", False):
+        results = _compute_pairs_in_threads(engine, frames, direction, gap)
+    elif gap > 1:
+        results = engine.clip(frames, direction, gap)
+    else:  # simple engines may lack the argument `gap`
+        results = engine.clip(frames, direction)
     return results if direction == "both" else ((flow, None) for flow in results)
+
+
+def _compute_pairs_in_threads(
+    engine: Engine, frames: Iterable[Image], direction: str, gap: int
+) -> Iterator[Any]:
+    """Yield what `engine.clip` would, but compute each pair as a clip of its own, in a thread."""
+    frames = checked(frames)
+    first = next(frames, None)
+    if first is None:
+        return
+    height, width = first.shape[:2]
+    threads = choose_threads(
+        engine.plan(height, width, direction).bytes + PAIR_BYTES_PER_PIXEL * height * width
+    )
+
+    def pair_frames() -> Iterator[tuple[Image, Image]]:
+        earlier: deque[Image] = deque(maxlen=gap)
+        for frame in chain([first], frames):
+            if len(earlier) == gap:
+                yield earlier[0], frame
+            earlier.append(frame)
+
+    pool = ThreadPoolExecutor(threads, "flow")
+    try:
+        yield from map_ahead(
+            lambda pair: next(engine.clip(pair, direction)), pair_frames(), pool, threads
+        )
+    finally:
+        pool.shutdown(wait=False)  # the garbage collector may close this generator in any thread

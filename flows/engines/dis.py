@@ -32,6 +32,8 @@ _BYTES_PER_PIXEL = 60
 class Dis:
     """Flow between the grey values of two frames; `preset` is `ultrafast`, `fast` or `medium`."""
 
+    parallel_pairs = True
+
     def __init__(self, name: str, *, preset: str = "medium") -> None:
         if not isinstance(preset, str) or preset not in PRESETS:
             raise unknown("dis preset", str(preset), PRESETS)

@@ -104,7 +104,10 @@ def train(
     log: Annotated[list[choices.Log] | None, Option(help="Additional logger; repeatable.")] = None,
     compiled: Annotated[bool, Option("--compile", help="Use torch.compile.")] = False,
     workers: Annotated[
-        int | None, Option(min=0, help="Data loading threads (default: 4 on CUDA, else 0).")
+        int | None,
+        Option(
+            min=0, help="Data loading threads (default: on a GPU, one per core up to 8; else 0)."
+        ),
     ] = None,
     cache_dir: Annotated[
         Path | None, Option(help="Local cache for a remote store (default: none).")

@@ -53,8 +53,8 @@ def read_json(path: str | Path, remedy: str = "Restore the file and run again.")
         raise DataError(f"{path}: not a JSON file ({summarise_error(error)}). {remedy}") from error
 
 
-def write_bytes(path: Path, data: bytes) -> None:
-    """Write `data` atomically: `path` appears complete or not at all.
+def write_bytes(path: Path, *parts: bytes | memoryview) -> None:
+    """Write `parts` one after another, atomically: `path` appears complete or not at all.
 
     If several processes write the same file, the last one wins. Raises the errors of
     `replace_atomically`.
@@ -64,7 +64,8 @@ def write_bytes(path: Path, data: bytes) -> None:
             partial.touch()
             # FileNotFoundError: another process has just renamed the partial file
             with suppress(FileNotFoundError), locks.hold_lock(partial):
-                partial.write_bytes(data)
+                with partial.open("wb") as file:
+                    file.writelines(parts)
                 move_into_place(partial, path)
                 return
 

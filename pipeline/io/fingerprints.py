@@ -19,6 +19,7 @@ from pathlib import Path
 from vsodpipe import environment
 from vsodpipe.io.files import make_read_error
 from vsodpipe.runtime.background import map_ahead
+from vsodpipe.runtime.cores import choose_threads
 
 Stamp = list[int]
 """Size, inode, and the modification and status change times in nanoseconds."""
@@ -28,8 +29,8 @@ DigestCache = dict[str, dict[str, tuple[Stamp, str]]]
 SETTLE_SECONDS = 2.0
 """Seconds after a change before a digest is cached. File system clocks are coarse: a second change
 within that time may leave the same stamp."""
-HASH_THREADS = 4
-"""Files that are hashed in parallel."""
+MIN_HASH_THREADS = 4
+"""Files that are hashed in parallel, even on fewer cores: the threads also wait for the disk."""
 WAITING_FILES = 64
 """Files that wait for these threads; each takes more memory than a row of a manifest."""
 FILES_PER_BATCH = 10_000
@@ -85,7 +86,10 @@ def _digest_batch(files: Sequence[Path | str]) -> list[str]:
     if missing:
         settled_before = (time.time() - SETTLE_SECONDS) * 1e9
         new: DigestCache = {}
-        with ThreadPoolExecutor(HASH_THREADS) as pool:
+        threads = MIN_HASH_THREADS
+        if len(missing) > WAITING_FILES:
+            threads = max(threads, choose_threads())
+        with ThreadPoolExecutor(threads) as pool:
             unread = (files[number] for number in missing)
             computed = map_ahead(_hash_file, unread, pool, WAITING_FILES)
             for number, digest in zip(missing, computed, strict=True):

@@ -32,12 +32,12 @@ class OutputFolder:
         """Whether the folder is on this machine."""
         return self._local_folder is not None
 
-    def write(self, name: str, data: bytes) -> None:
-        """Write `data` as the file `name`, atomically."""
+    def write(self, name: str, *parts: bytes | memoryview) -> None:
+        """Write the file `name`, which consists of `parts`, atomically."""
         if folder := self._local_folder:
-            files.write_bytes(folder / name, data)
+            files.write_bytes(folder / name, *parts)
         else:
-            self._upload(name, data)
+            self._upload(name, b"".join(parts))
 
     def _upload(self, name: str, data: bytes) -> None:
         remote.write_file(remote.join_url(self.url, name), data)

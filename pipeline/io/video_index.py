@@ -6,6 +6,7 @@ does not find that frame after seeking decodes from the start instead.
 
 Some videos have few seek points or none. A reader that had to skip many frames therefore leaves its
 decoder open for the next one, so that a process which reads a video part by part decodes it once.
+Within `keep_decoders_open`, every reader does.
 """
 
 import atexit
@@ -14,7 +15,7 @@ import threading
 import zlib
 from collections import Counter, deque
 from collections.abc import Hashable, Iterator, Sequence
-from contextlib import closing, suppress
+from contextlib import AbstractContextManager, closing, contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from itertools import chain, pairwise
@@ -32,6 +33,7 @@ from vsodpipe.io.memory import Image
 from vsodpipe.io.remote_file import RemoteFile
 from vsodpipe.io.thumbnails import Change, Thumbnail, compare_thumbnails, make_thumbnail
 from vsodpipe.io.video import Location
+from vsodpipe.runtime.background import check_cancelled
 
 MIN_SEEK_DISTANCE = 64
 """Minimum number of frames between two seek points; decoding fewer is quicker than seeking."""
@@ -82,6 +84,7 @@ def index_video(location: Location, thumbnail: tuple[int, int], limit: int) -> V
     pts_counts: Counter[int | None] = Counter()
     size = (0, 0)
     for number, frame in enumerate(video.decode(location, None, limit)):
+        check_cancelled()
         if first is None:
             first = frame
             size = video.make_converter(location, frame)(frame).shape[:2]
@@ -132,6 +135,7 @@ def index_images(
     thumbnails: list[Thumbnail] = []
     size = (0, 0)
     for number, (time, load) in enumerate(frames):
+        check_cancelled()
         image = load()
         if times and image.shape[:2] != size:
             raise DataError(
@@ -157,7 +161,8 @@ def read_frames(
             yield decoder.read_frame(number)
         last = decoder.read_frame(numbers[-1])
         # before the last frame, after which the caller need not come back
-        should_stay_open = decoder.has_skipped_far and not decoder.is_finished()
+        is_wanted = decoder.has_skipped_far or _open_decoders.is_keeping_all
+        should_stay_open = is_wanted and not decoder.is_finished()
     except BaseException:
         decoder.close()
         raise
@@ -166,6 +171,11 @@ def read_frames(
     else:
         decoder.close()
     yield last
+
+
+def keep_decoders_open() -> AbstractContextManager[None]:
+    """Return a block for reading consecutive parts of videos, in which no part has to seek."""
+    return _open_decoders.keep_all()
 
 
 class _Decoder:
@@ -217,6 +227,27 @@ class _OpenDecoders:
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._decoders: list[_Decoder] = []
+        self._blocks = 0
+
+    @property
+    def is_keeping_all(self) -> bool:
+        """Whether a block of `keep_all` is open."""
+        return self._blocks > 0
+
+    @contextmanager
+    def keep_all(self) -> Iterator[None]:
+        """Keep every unfinished decoder until the last such block ends."""
+        with self._lock:
+            self._blocks += 1
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._blocks -= 1
+                unwanted = [d for d in self._decoders if not (self._blocks or d.has_skipped_far)]
+                self._decoders = [d for d in self._decoders if d not in unwanted]
+            for decoder in unwanted:
+                self._discard(decoder)
 
     def take(
         self, location: Location, numbers: Sequence[int], point: SeekPoint | None

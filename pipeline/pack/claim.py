@@ -31,10 +31,10 @@ class ClaimedFolder(OutputFolder):
                 "when it has finished."
             )
 
-    def write(self, name: str, data: bytes) -> None:
+    def write(self, name: str, *parts: bytes | memoryview) -> None:
         """See `OutputFolder`."""
         self.check_claim()
-        super().write(name, data)
+        super().write(name, *parts)
 
     def _upload(self, name: str, data: bytes) -> None:
         while not remote.create_file(remote.join_url(self.url, name), data):

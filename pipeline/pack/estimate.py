@@ -35,11 +35,14 @@ def estimate_pack(source: PackSource[Any]) -> PackEstimate:
     settings = source.context.settings
     sample = _take_sample(source)
     size = settings.choose_size(sample.size)
-    segment = encode.Segment(source.dataset, sample.readers)
+    segment = encode.Segment(source.dataset, sample.size, sample.readers)
     started = time.perf_counter()
-    rows = encode.encode_segments([segment], source.context, size, lambda: None)
+    with encode.open_encoder(source.context, [segment], [size]) as encoder:
+        pending = encoder.submit_segments([segment], size, lambda: None)
+    rows = pending.wait()
+    pending.warn()
     seconds_per_pixel = (time.perf_counter() - started) / len(rows) / math.prod(sample.size)
-    columns = ([row[array][0] for row in rows if array in row] for array in sample.arrays)
+    columns = ([row[array].data for row in rows if array in row] for array in sample.arrays)
     frame_bytes = sum(map(_count_shard_bytes, columns)) / len(rows)
     groups: dict[Size, float] = defaultdict(float)
     for native, frames in sample.frames.items():
@@ -75,6 +78,6 @@ def _take_sample(source: PackSource[Any]) -> SourceSample:
     return source.take_sample(group_frames) if group_frames > frames else sample
 
 
-def _count_shard_bytes(chunks: list[bytes]) -> int:
+def _count_shard_bytes(chunks: list[shards.Data]) -> int:
     """Return what `chunks` take in a shard, where they may overlap."""
     return len(shards.build_shard(chunks, len(chunks))) - shards.count_index_bytes(len(chunks))

@@ -1,16 +1,23 @@
-"""Writing shards on a worker, which uploads one while it encodes the next."""
+"""Writing shards on a worker, which uploads them while it encodes the next."""
 
+import math
 from collections.abc import Callable, Sequence
+from contextvars import copy_context
 from dataclasses import dataclass
 from functools import partial
 
 from vsodpipe.pack import encode
-from vsodpipe.pack.encode import EncodedRow
+from vsodpipe.pack.encode import EncodedRow, PendingRows
 from vsodpipe.pack.journal import Note, PackJournal
 from vsodpipe.pack.rows import ReadContext
 from vsodpipe.pack.tasks import ShardTask
 from vsodpipe.runtime.background import run_behind
 from vsodpipe.store import shards, zarr_format
+
+ENCODERS_PER_WRITER = 6
+"""Encoding threads for each thread that writes shards; for a raw store, that is 1/8 of the work."""
+MAX_WRITERS = 8
+"""Maximum shards that are written at once. Each is in memory until then."""
 
 
 @dataclass(frozen=True)
@@ -28,12 +35,18 @@ class ShardWriter:
         if self.may_run_twice and len(tasks) > 1:  # some of them may be finished
             notes = list(self.journal.load_notes(task.key for task in tasks))
             tasks = [task for task, note in zip(tasks, notes, strict=True) if note is None]
-        with run_behind(1, 1) as upload:
-            for task in tasks:
-                rows = encode.encode_segments(task.segments, self.context, task.group.size, advance)
-                upload(partial(self._finish_shard, task, rows))
+        segments = [segment for task in tasks for segment in task.segments]
+        sizes = {task.group.size for task in tasks}
+        with encode.open_encoder(self.context, segments, sizes) as encoder:
+            writers = min(math.ceil(encoder.threads / ENCODERS_PER_WRITER), MAX_WRITERS)
+            with run_behind(writers, writers) as upload:
+                for task in tasks:
+                    pending = encoder.submit_segments(task.segments, task.group.size, advance)
+                    upload(partial(copy_context().run, self._finish_shard, task, pending))
 
-    def _finish_shard(self, task: ShardTask, rows: Sequence[EncodedRow]) -> None:
+    def _finish_shard(self, task: ShardTask, pending: PendingRows) -> None:
+        rows = pending.wait()
+        pending.warn()
         self.journal.save_note(task.key, self.write_files(task, rows))
 
     def write_files(self, task: ShardTask, rows: Sequence[EncodedRow]) -> Note:
@@ -41,10 +54,11 @@ class ShardWriter:
         output = self.journal.staging if task.is_staged else self.journal.output
         note: Note = {"bytes": {}, "stored": {}, "source": {}}
         for array in self.arrays:
-            cells = [row.get(array, (None, 0)) for row in rows]
-            data = shards.build_shard([chunk for chunk, _ in cells], task.group.shard)
-            output.write(zarr_format.name_shard_file(task.group.named(array), task.number), data)
-            note["bytes"][array] = len(data)
-            note["stored"][array] = [0 if c is None else shards.crc32c(c) for c, _ in cells]
-            note["source"][array] = [crc for _, crc in cells]
+            chunks = [row.get(array) for row in rows]
+            frames = [None if chunk is None else chunk.data for chunk in chunks]
+            parts = shards.list_shard_parts(frames, task.group.shard)
+            output.write(zarr_format.name_shard_file(task.group.named(array), task.number), *parts)
+            note["bytes"][array] = sum(map(len, parts))
+            note["stored"][array] = [0 if chunk is None else chunk.crc for chunk in chunks]
+            note["source"][array] = [0 if chunk is None else chunk.source_crc for chunk in chunks]
         return note

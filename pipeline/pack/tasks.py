@@ -69,7 +69,7 @@ class TaskPlanner(Generic[V]):
             else:
                 indices = range(offset + span.start, offset + span.stop)
                 copies.append(StoredRows(stored.url, stored.fingerprint, tuple(arrays), indices))
-        return Segment(video.name, readers, copies)
+        return Segment(video.name, video.size, readers, copies)
 
 
 def split_tasks(items: Sequence[T], most: int) -> list[Sequence[T]]:

@@ -6,13 +6,13 @@ get new maps. Several devices share the videos.
 """
 
 import math
-import os
 import threading
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
 from contextlib import closing
 from dataclasses import dataclass, replace
 from functools import partial
+from itertools import compress
 from pathlib import Path
 from typing import Any
 
@@ -41,13 +41,16 @@ from vsodpipe.predict.inputs.scene_check import SceneLog
 from vsodpipe.predict.predictor import Predictor
 from vsodpipe.redaction import redact
 from vsodpipe.runtime import devices, locks
-from vsodpipe.runtime.background import run_behind
+from vsodpipe.runtime.background import check_cancelled, map_in_threads, run_behind
+from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Counter, Reporter
 from vsodpipe.stream import loader
 from vsodpipe.stream.readers import FileReader
 
 MAX_NAMED_VIDEOS = 5
 """Maximum number of recreated videos that are reported by name."""
+CRF_BYTES_PER_PIXEL = 750
+"""Memory of a thread that refines a saliency map with the CRF."""
 
 
 def choose_datasets(source: Source, names: list[str]) -> list[str]:
@@ -278,13 +281,8 @@ def _find_outdated(
     records: Mapping[str, Record], files: FileReader, folder: Path, say: Callable[[str], None]
 ) -> dict[str, Record]:
     """Return the `records` of the videos whose existing maps were misled by bars or repeats."""
-    outdated = {
-        name: records[name]
-        for video, name in enumerate(files.videos)
-        if name in records
-        and scene.is_unchecked(folder / name / folders.MAPS_RECORD)
-        and scene.has_bars_or_repeats(partial(_read_images, files, video))
-    }
+    unchecked = {n for n in records if scene.is_unchecked(folder / n / folders.MAPS_RECORD)}
+    outdated = {name: records[name] for name in _select_misleading(files, unchecked)}
     if outdated:
         say(f"{folder}: recreating the maps of {few(list(outdated))}, {scene.OUTDATED}.")
     return outdated
@@ -292,11 +290,7 @@ def _find_outdated(
 
 def _warn_of_misleading_flow(files: FileReader, names: Container[str], reporter: Reporter) -> None:
     """Name the videos with bars or repeats. Stored flow is used as it is, as benchmarks do."""
-    misleading = [
-        name
-        for video, name in enumerate(files.videos)
-        if name in names and scene.has_bars_or_repeats(partial(_read_images, files, video))
-    ]
+    misleading = _select_misleading(files, names)
     if misleading:
         reporter.warn(
             f"{files.dataset}: bars or repeated frames in {few(misleading)} distort the stored "
@@ -304,8 +298,23 @@ def _warn_of_misleading_flow(files: FileReader, names: Container[str], reporter:
         )
 
 
+def _select_misleading(files: FileReader, names: Container[str]) -> list[str]:
+    """Return those of the videos with these `names` that have bars or repeated frames."""
+
+    def is_misleading(video: int) -> bool:
+        return scene.has_bars_or_repeats(partial(_read_images, files, video))
+
+    videos = [video for video, name in enumerate(files.videos) if name in names]
+    pixels = max((math.prod(files.size(video)) for video in videos), default=1)
+    threads = choose_threads(THREAD_BYTES_PER_PIXEL * pixels)
+    with map_in_threads(is_misleading, videos, threads) as results:
+        return [files.videos[video] for video in compress(videos, results)]
+
+
 def _read_images(files: FileReader, video: int) -> Iterator[Image]:
-    return (files.read(video, frame, "img") for frame in range(len(files.frames(video))))
+    for frame in range(len(files.frames(video))):
+        check_cancelled()
+        yield files.read(video, frame, "img")
 
 
 def _predict_dataset(
@@ -362,7 +371,10 @@ def _predict_video(
 ) -> None:
     """Write the maps of one video; refining, encoding and writing run in threads."""
     names = files.frames(video)
-    threads = min(4, os.cpu_count() or 1) if predictor.crf else 1
+    threads = 1
+    if predictor.crf or predictor.has_spare_cores:
+        pixel_bytes = CRF_BYTES_PER_PIXEL if predictor.crf else THREAD_BYTES_PER_PIXEL
+        threads = choose_threads(pixel_bytes * math.prod(files.size(video)))
     metadata_file = folder / folders.MAPS_RECORD
     with derived.build_result(metadata_file, record, lambda: record.inputs, anew=True) as draft:
         assert draft is not None

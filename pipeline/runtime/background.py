@@ -4,16 +4,22 @@ Each function limits the tasks in flight and re-raises errors in the caller's th
 end with the block or iterator.
 """
 
+import threading
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
-from concurrent.futures import Executor, Future, ThreadPoolExecutor
+from concurrent.futures import CancelledError, Executor, Future, ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from itertools import repeat, takewhile
 from typing import Any, TypeVar
 
 T = TypeVar("T")
 R = TypeVar("R")
+Submit = Callable[[Callable[[], Any]], Future[Any]]
+"""Starts a task in a thread, and returns its future."""
 _END: Any = object()
+
+_running_task = threading.local()
+"""In a thread of `map_in_threads`: the event `ended`, which is set when its block ends."""
 
 
 def map_ahead(
@@ -34,6 +40,30 @@ def map_ahead(
 
 
 @contextmanager
+def map_in_threads(
+    function: Callable[[T], R], items: Iterable[T], threads: int
+) -> Iterator[Iterator[R]]:
+    """Yield an iterator over `function(item)` in the order of `items`, computed by `threads`.
+
+    The end of the block waits for the running calls. Long ones should `check_cancelled`.
+    """
+    ended = threading.Event()
+    with ThreadPoolExecutor(threads, "map", setattr, (_running_task, "ended", ended)) as pool:
+        try:
+            with closing(map_ahead(function, items, pool, 2 * threads)) as results:
+                yield results
+        finally:
+            ended.set()
+
+
+def check_cancelled() -> None:
+    """In a thread of `map_in_threads`, raise CancelledError if nobody waits for its result."""
+    ended = getattr(_running_task, "ended", None)
+    if ended is not None and ended.is_set():
+        raise CancelledError
+
+
+@contextmanager
 def read_ahead(items: Iterable[T], depth: int) -> Iterator[Iterator[T]]:
     """Yield an iterator over `items` that a thread reads up to `depth` items ahead."""
     iterator = iter(items)
@@ -44,17 +74,19 @@ def read_ahead(items: Iterable[T], depth: int) -> Iterator[Iterator[T]]:
 
 
 @contextmanager
-def run_behind(threads: int, depth: int) -> Iterator[Callable[[Callable[[], None]], None]]:
+def run_behind(threads: int, depth: int) -> Iterator[Submit]:
     """Yield a function that submits a task to a pool of `threads`.
 
     It blocks while more than `depth` tasks are pending. The block waits for all tasks.
     """
-    pending: deque[Future[None]] = deque()
+    pending: deque[Future[Any]] = deque()
 
-    def submit(task: Callable[[], None]) -> None:
-        pending.append(pool.submit(task))
+    def submit(task: Callable[[], R]) -> Future[R]:
+        future = pool.submit(task)
+        pending.append(future)
         while len(pending) > depth or (pending and pending[0].done()):
             pending.popleft().result()
+        return future
 
     pool = ThreadPoolExecutor(threads, "run-behind")
     try:

@@ -13,25 +13,31 @@ import secrets
 import threading
 import time
 from asyncio import CancelledError
-from collections.abc import Callable, Generator, Iterable, Iterator
+from collections import Counter
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
+from urllib.parse import urlsplit
 
 from vsodpipe.errors import UsageError, VsodpipeError, format_notes
-from vsodpipe.runtime import allocator, worker_errors
+from vsodpipe.runtime import allocator, cores, worker_errors
+from vsodpipe.runtime.background import check_cancelled, map_in_threads
 from vsodpipe.runtime.cluster_watch import ClusterWatch, describe_workers
-from vsodpipe.runtime.cores import count_cores
 from vsodpipe.runtime.signals import ignore_interrupt
 
 if TYPE_CHECKING:
-    from dask.distributed import Client
+    from dask.distributed import Client, Worker
 
 log = logging.getLogger(__name__)
 
 T = TypeVar("T")
 R = TypeVar("R")
 Advance = Callable[[], None]
+CoreShare = int | Mapping[str | None, int]
+"""The cores of each task on `local:N`; on other clusters, the tasks that each host runs at once."""
 
 LOOPBACK = "127.0.0.1"
 """Where a local cluster listens: its web servers have no authentication."""
@@ -43,8 +49,19 @@ _CLEANUP_SECONDS = 3
 _MAX_INLINE_BYTES = 2**20
 """Size of a pickled function up to which each task carries its own copy."""
 
-_running_task = threading.local()
-"""On a worker: the `topic` on which the task of this thread reports."""
+
+@dataclass
+class _RunningTask:
+    """A task on a worker, and where it reports."""
+
+    worker: Worker
+    topic: str
+
+
+_running_task: ContextVar[_RunningTask | None] = ContextVar("running_task", default=None)
+"""The task of this thread. Threads that it starts may report in a copy of its context."""
+_reported = threading.local()
+"""On a worker: the topic and `device` that this thread has reported last."""
 
 
 def map_unordered(
@@ -54,17 +71,18 @@ def map_unordered(
     *,
     advance: Advance | None = None,
     say: Callable[[str], None] = lambda _: None,
-) -> Iterator[R]:
+    threads: int = 1,
+) -> Generator[R, None, None]:
     """Yield `function(item)` for each item, in order of completion.
 
-    `cluster` is None (run here, one by one), `local:N` (N worker processes on this machine) or the
-    address of a dask scheduler. With `advance`, tasks are called as `function(item, advance)`, and
-    each call of `advance` on a worker is repeated here. The first error is raised here; it cancels
-    waiting tasks, and running ones at their next `advance`. Raises UsageError for an invalid
-    `cluster`.
+    `cluster` is None (run here, in so many `threads`), `local:N` (N worker processes on this
+    machine) or the address of a dask scheduler. With `advance`, tasks are called as
+    `function(item, advance)`, and each call of `advance` on a worker is repeated here. The first
+    error is raised here; it cancels waiting tasks, and running ones at their next `advance`. Raises
+    UsageError for an invalid `cluster`.
     """
     with Cluster(cluster, say) as workers:
-        yield from workers.map_unordered(function, items, advance=advance)
+        yield from workers.map_unordered(function, items, advance=advance, threads=threads)
 
 
 class Cluster(ExitStack):
@@ -81,7 +99,7 @@ class Cluster(ExitStack):
 
     @property
     def has_workers(self) -> bool:
-        """Whether tasks run in other processes, and not here one after another."""
+        """Whether tasks run in other processes, and not here."""
         return self._where is not None
 
     def map_unordered(
@@ -91,6 +109,7 @@ class Cluster(ExitStack):
         *,
         advance: Advance | None = None,
         list_files: Callable[[T], Iterable[object]] = lambda _: (),
+        threads: int = 1,
     ) -> Generator[R, None, None]:
         """Yield `function(item)` for each item; see the function `map_unordered`.
 
@@ -98,8 +117,7 @@ class Cluster(ExitStack):
         process has one that its worker lacks, which the task might take for bad or absent data.
         """
         if self._where is None:
-            for item in items:
-                yield function(item) if advance is None else function(item, advance)
+            yield from _run_here(function, items, advance, threads)
             return
         tasks = list(items)
         if not tasks:
@@ -113,7 +131,38 @@ class Cluster(ExitStack):
         if not parse_local_workers(self._where):
             files = [worker_errors.select_local_files(list_files(task)) for task in tasks]
         with _translate_cluster_errors(client, self._where), watch.keep_watching():
-            yield from _run_tasks(client, function, tasks, files, advance, watch)
+            share = divide_cores(self._where)[0] or _count_host_tasks(client)
+            yield from _run_tasks(client, function, tasks, files, advance, watch, share)
+
+
+def _run_here(
+    function: Callable[..., R], items: Iterable[T], advance: Advance | None, threads: int
+) -> Iterator[R]:
+    """Run the tasks in this process, and yield their results in order."""
+    lock = threading.Lock()
+
+    def advance_in_turn() -> None:
+        check_cancelled()
+        if advance is not None:
+            with lock:
+                advance()
+
+    def run_task(item: T) -> R:
+        return function(item) if advance is None else function(item, advance_in_turn)
+
+    if threads == 1:
+        yield from map(run_task, items)
+        return
+    with map_in_threads(run_task, items, threads) as results:
+        yield from results
+
+
+def _count_host_tasks(client: Client) -> dict[str | None, int]:
+    """Return how many tasks the workers of each host run at once."""
+    tasks: Counter[str | None] = Counter()
+    for address, count in client.nthreads().items():
+        tasks[urlsplit(address).hostname] += count
+    return dict(tasks)
 
 
 def _run_tasks(
@@ -123,6 +172,7 @@ def _run_tasks(
     files: list[list[str] | None],
     advance: Advance | None,
     watch: ClusterWatch,
+    share: CoreShare,
 ) -> Iterator[R]:
     """Submit one task per item and yield the results; cancel the rest after an error."""
     from dask.distributed import as_completed
@@ -135,6 +185,7 @@ def _run_tasks(
         function=_send_function(client, function),
         topic=_subscribe_to_reports(client, advance, watch),
         has_progress=advance is not None,
+        share=share,
         key="vsodpipe",
         pure=False,
     )
@@ -217,10 +268,25 @@ def _subscribe_to_reports(client: Client, advance: Advance | None, watch: Cluste
     return topic
 
 
-def _run_on_worker(number: int, item: Any, files: list[str] | None, **options: Any) -> Any:
+def _run_on_worker(
+    number: int, item: Any, files: list[str] | None, *, share: CoreShare, **options: Any
+) -> Any:
     """Run a task that reads `files` of the client; these are None on a worker of `local:N`."""
     task = partial(_run_and_report, number, item, **options)
-    return task() if files is None else worker_errors.run_checked(task, files)
+    with cores.use_cores(_count_task_cores(share)):
+        return task() if files is None else worker_errors.run_checked(task, files)
+
+
+def _count_task_cores(share: CoreShare) -> int:
+    """Return the cores of a task on this worker."""
+    from dask.distributed import get_worker
+
+    if isinstance(share, int):
+        return share
+    worker = get_worker()
+    own_tasks = worker.state.nthreads
+    # a host that has joined since the tasks were submitted is not listed
+    return cores.share_machine(own_tasks, share.get(urlsplit(worker.address).hostname, own_tasks))
 
 
 def _run_and_report(
@@ -230,10 +296,10 @@ def _run_and_report(
     from dask.distributed import get_worker
 
     run = pickle.loads(function)  # from the client, like every task of dask
-    _running_task.topic = topic
+    worker = get_worker()
+    _running_task.set(_RunningTask(worker, topic))
     if not has_progress:
         return run(item)
-    worker = get_worker()
     key = worker.get_current_task()
     count = 0
     reported = time.monotonic()
@@ -255,25 +321,19 @@ def _run_and_report(
 
 def report_device(device: str) -> None:
     """In a task on a worker, tell the client that it computes on `device`; else do nothing."""
-    topic = getattr(_running_task, "topic", None)
-    if topic is not None and getattr(_running_task, "reported", None) != (topic, device):
-        from dask.distributed import get_worker
-
-        _running_task.reported = topic, device
-        worker = get_worker()
-        worker.log_event(topic, {"address": worker.address, "device": device})
+    task = _running_task.get()
+    if task is not None and getattr(_reported, "device", None) != (task.topic, device):
+        _reported.device = task.topic, device
+        task.worker.log_event(task.topic, {"address": task.worker.address, "device": device})
 
 
 def warn_client(message: str) -> None:
     """Log a warning where the user sees it: from a task on a worker, in its client."""
-    topic = getattr(_running_task, "topic", None)
-    if topic is None:
+    task = _running_task.get()
+    if task is None:
         log.warning("%s", message)
-        return
-    from dask.distributed import get_worker
-
-    worker = get_worker()
-    worker.log_event(topic, {"address": worker.address, "warning": message})
+    else:
+        task.worker.log_event(task.topic, {"address": task.worker.address, "warning": message})
 
 
 def get_worker_number() -> int | None:
@@ -295,7 +355,7 @@ def get_worker_number() -> int | None:
 def divide_cores(cluster: str) -> tuple[int | None, int]:
     """Return the cores per worker and N for `local:N`; None and 1 for other clusters."""
     workers = parse_local_workers(cluster)
-    return (None, 1) if workers is None else (max(1, count_cores() // workers), workers)
+    return (None, 1) if workers is None else (cores.share_cores(workers), workers)
 
 
 def check_cluster(cluster: str | None) -> None:

@@ -1,6 +1,8 @@
 """The OpenCV that is imported. Several packages provide `cv2`, and the last one installed wins."""
 
 import re
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 OLDEST = (4, 13)
 """The first version with lookup tables of 16 bits."""
@@ -17,3 +19,19 @@ def find_fault() -> str:
         f"{OLDEST[0]}.{OLDEST[1]} or later. Upgrade the package that brought it, such as "
         "opencv-python, or run: pip install --force-reinstall --no-deps opencv-python-headless"
     )
+
+
+@contextmanager
+def use_one_thread() -> Iterator[None]:
+    """Limit OpenCV to one thread during the block, in the whole process."""
+    import cv2
+
+    threads = cv2.getNumThreads()
+    if threads == 1:  # setting it while other threads compute is not safe
+        yield
+        return
+    cv2.setNumThreads(1)
+    try:
+        yield
+    finally:
+        cv2.setNumThreads(threads)

@@ -11,13 +11,14 @@ from typing import Any
 from vsodpipe.errors import DataError, UsageError, counted, few
 from vsodpipe.io import images
 from vsodpipe.runtime.background import map_ahead
+from vsodpipe.runtime.cores import choose_threads
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import flow_folders
 from vsodpipe.score.flow_folders import FlowField, FlowFolder
 from vsodpipe.score.metrics.flow_error import FlowError, measure_flow_error
 
-THREADS = 2
-"""Frames that are read and compared at once, unless the caller chooses."""
+THREAD_BYTES = 2**27
+"""Memory of a thread that compares two flow fields of 1080p."""
 
 
 @dataclass(frozen=True)
@@ -53,7 +54,7 @@ def evaluate_flow(
     truth_videos = flow_folders.find_videos(truth, reporter)
     matched = [_match_flow(folder, truth, truth_videos, reporter, partial) for folder in folders]
     methods = {}
-    threads = threads or THREADS
+    threads = threads or choose_threads(THREAD_BYTES)
     for name, folder, flow in zip(_name_methods(folders), folders, matched, strict=True):
         errors: dict[str, list[FlowError]] = {}
         with (

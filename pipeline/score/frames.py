@@ -7,7 +7,6 @@ do not depend on the number of workers.
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from concurrent.futures.process import BrokenProcessPool
-from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from multiprocessing import get_context
 from typing import Self
@@ -20,6 +19,7 @@ from vsodpipe.datasets import masks
 from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.io.images import check_size
+from vsodpipe.runtime.opencv import use_one_thread
 from vsodpipe.runtime.signals import end_with_parent, ignore_interrupt
 from vsodpipe.score.metrics.frame import ALL, OF_MASKS, a2s_scores, frame_scores
 from vsodpipe.score.protocols import Protocol
@@ -110,7 +110,7 @@ def run(frames: Sequence[FrameToScore], workers: int) -> Iterator[FrameTotals]:
     Raises the first DataError of a frame and cancels the others.
     """
     if workers < 2 or len(frames) < MIN_PARALLEL_FRAMES:
-        with use_one_thread():
+        with use_one_thread():  # the last digits of some metrics depend on their number
             yield from map(evaluate_frame, frames)
         return
     # spawn, as a forked child would inherit locks held by other threads
@@ -129,17 +129,6 @@ def _init_worker() -> None:
     ignore_interrupt(0)
     end_with_parent()
     cv2.setNumThreads(1)
-
-
-@contextmanager
-def use_one_thread() -> Iterator[None]:
-    """Limit OpenCV to one thread: the last digits of some metrics depend on their number."""
-    threads = cv2.getNumThreads()
-    cv2.setNumThreads(1)
-    try:
-        yield
-    finally:
-        cv2.setNumThreads(threads)
 
 
 def evaluate_frame(frame: FrameToScore) -> FrameTotals:

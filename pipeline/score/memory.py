@@ -10,9 +10,10 @@ from numpy.typing import NDArray
 from vsodpipe.errors import DataError, counted, few
 from vsodpipe.io.images import check_size
 from vsodpipe.io.memory import quantise_maps, to_array
+from vsodpipe.runtime.opencv import use_one_thread
 from vsodpipe.score import protocols
 from vsodpipe.score.averages import average_videos
-from vsodpipe.score.frames import FrameTotals, Rules, evaluate_map, use_one_thread
+from vsodpipe.score.frames import FrameTotals, Rules, evaluate_map
 
 
 class Scores:

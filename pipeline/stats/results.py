@@ -7,6 +7,7 @@ same content under any name and in any manifest, and an interrupted run loses on
 
 import hashlib
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -20,6 +21,8 @@ from vsodpipe.io.files import write_bytes
 from vsodpipe.io.fingerprints import locate_cache
 from vsodpipe.manifest.schema import Video
 from vsodpipe.runtime import cluster as clusters
+from vsodpipe.runtime.cores import choose_threads
+from vsodpipe.runtime.opencv import use_one_thread
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import measure
 from vsodpipe.stats.measure import Arrays
@@ -27,6 +30,8 @@ from vsodpipe.stats.readers import DatasetReader
 
 BATCH_FRAMES = 128
 """Short videos are joined to tasks of at least this many frames."""
+THREAD_BYTES = 2**27
+"""Memory of a thread that measures, with the frames that it reads ahead."""
 _FRAME_INPUTS = ("img", "size", "location")
 """The inputs that thumbnails depend on."""
 
@@ -92,14 +97,20 @@ class VideoResults:
         total = sum(reader.split.frames for reader in self.readers)
         title = "read thumbnails" if self._frames_only else "measure"
         is_writable = True
-        with reporter.task(title, total, "frame", total - self.missing_frames) as counter:
-            batches = clusters.map_unordered(
-                _measure_batch,
-                self._form_batches(),
-                cluster,
-                advance=counter.advance,
-                say=reporter.say,
-            )
+        with (
+            reporter.task(title, total, "frame", total - self.missing_frames) as counter,
+            use_one_thread(),  # around all threads, as the setting is global
+            closing(
+                clusters.map_unordered(
+                    _measure_batch,
+                    self._form_batches(),
+                    cluster,
+                    advance=counter.advance,
+                    say=reporter.say,
+                    threads=choose_threads(THREAD_BYTES),
+                )
+            ) as batches,
+        ):
             for batch, results in batches:
                 self._check_unchanged(batch)
                 for number, arrays in zip(batch.numbers, results, strict=True):
@@ -197,9 +208,5 @@ def _locate_file(record: derived.Record) -> Path:
 def _measure_batch(batch: _Batch, advance: Callable[[], None]) -> tuple[_Batch, list[Arrays]]:
     function = measure.make_thumbnails if batch.frames_only else measure.measure_video
     reader = batch.reader.read_ahead(frames_only=batch.frames_only)
-    threads = cv2.getNumThreads()
-    cv2.setNumThreads(1)  # on images this small, more threads only cost time
-    try:
+    with use_one_thread():  # on images this small, more threads only cost time
         return batch, [function(reader, video, advance) for video in reader.split.videos]
-    finally:
-        cv2.setNumThreads(threads)

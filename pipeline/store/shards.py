@@ -129,25 +129,30 @@ def crc32c(data: Any) -> int:
     return int(google_crc32c.value(data))
 
 
-def build_shard(chunks: Sequence[bytes | None], capacity: int) -> bytes:
-    """Return a shard of up to `capacity` encoded frames, None for absent ones.
+def build_shard(chunks: Sequence[Data | None], capacity: int) -> bytes:
+    """Return a shard of up to `capacity` encoded frames, None for absent ones."""
+    return b"".join(list_shard_parts(chunks, capacity))
+
+
+def list_shard_parts(chunks: Sequence[Data | None], capacity: int) -> list[Data]:
+    """Return the consecutive parts of the result of `build_shard`, without copying them.
 
     A chunk that extends the one before it, as in a group of `h264`, shares its bytes.
     """
     index = np.full((capacity, 2), ABSENT, "<u8")
-    parts: list[bytes] = []
+    parts: list[Data] = []
     start = 0
     for row, chunk in zip(index, chunks, strict=False):
         if chunk is None:
             continue
-        if parts and len(chunk) > len(parts[-1]) and chunk.startswith(parts[-1]):
+        if parts and len(chunk) > len(parts[-1]) and bytes(chunk).startswith(parts[-1]):
             parts.pop()
         elif parts:
             start += len(parts[-1])
         parts.append(chunk)
         row[:] = start, len(chunk)
     table = index.tobytes()
-    return b"".join([*parts, table, crc32c(table).to_bytes(CRC_BYTES, "little")])
+    return [*parts, table, crc32c(table).to_bytes(CRC_BYTES, "little")]
 
 
 def count_index_bytes(capacity: int) -> int:

@@ -1,5 +1,6 @@
 """Unpacking a store to files: VIDEO/RGB, GT, FLOW and so on, as `vsodpipe manifest` reads them."""
 
+import math
 from pathlib import Path
 
 import numpy as np
@@ -11,6 +12,8 @@ from vsodpipe.flows.formats import FLOW_FORMATS
 from vsodpipe.flows.record import FlowAtCuts
 from vsodpipe.io import derived, images
 from vsodpipe.manifest import inheritance
+from vsodpipe.runtime.background import map_in_threads
+from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 from vsodpipe.store.schema import KINDS, VECTOR_ARRAYS
@@ -93,11 +96,12 @@ def _write_frames(store: Store, video: int, key: str, folder: Path, at_cuts: Flo
         return
     folder.mkdir(parents=True, exist_ok=True)
     is_jpeg = store.codec(key) in JPEG_SETTINGS
-    for frame in frames:
+
+    def write_frame(frame: int) -> None:
         file = folder / names[frame]
         if is_jpeg:
             Path(f"{file}.jpg").write_bytes(store.chunk(start + frame, key) or b"")
-            continue
+            return
         array = store.read(video, frame, key)
         if key in VECTOR_ARRAYS:
             flow = array.transpose(1, 2, 0) / np.float32(STEPS)
@@ -105,6 +109,11 @@ def _write_frames(store: Store, video: int, key: str, folder: Path, at_cuts: Flo
         else:
             image = array * np.uint8(255) if key in ("gt", "occlusion") else array
             Path(f"{file}.png").write_bytes(images.encode_png(image))
+
+    threads = choose_threads(THREAD_BYTES_PER_PIXEL * math.prod(store.stored_size(start)))
+    with map_in_threads(write_frame, frames, threads) as written:
+        for _ in written:
+            pass
     _write_flow_metadata(store, key, folder, is_jpeg, at_cuts)
 
 

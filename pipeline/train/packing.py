@@ -19,6 +19,7 @@ from vsodpipe.pack import job as pack_job
 from vsodpipe.pack.estimate import estimate_pack
 from vsodpipe.pack.settings import PackSettings, format_size
 from vsodpipe.pack.sources.copied import open_listed_source
+from vsodpipe.runtime.cores import count_cores, use_cores
 from vsodpipe.runtime.progress import Reporter
 
 MAX_DISK_SHARE = 0.25
@@ -60,9 +61,10 @@ class MissingStore:
         )
         force = for_stage.has_other_settings(self.url, self.settings)
         root = self.source.root
-        pack_job.pack(
-            self.split, root, self.url, self.settings, reporter, where=cluster, force=force
-        )
+        with use_cores(count_cores()):  # the other ranks of this machine wait for the store
+            pack_job.pack(
+                self.split, root, self.url, self.settings, reporter, where=cluster, force=force
+            )
 
     def format_command(self, *options: str) -> str:
         """Return the command that packs just these frames; empty if nothing names them."""

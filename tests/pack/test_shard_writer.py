@@ -13,12 +13,14 @@ from vsodpipe.pack.shard_writer import ShardWriter
 @pytest.fixture
 def journal(monkeypatch):
     """A journal that has the note of shard 0."""
-    monkeypatch.setattr(encode, "encode_segments", Mock())
+    monkeypatch.setattr(encode.Encoder, "submit_segments", Mock())
     return Mock(load_notes=lambda keys: [None if key else {} for key in keys])
 
 
 def write_shards(journal, *keys):
-    ShardWriter(journal, None, ())([Mock(key=key) for key in keys], Mock())
+    ShardWriter(journal, None, ())(
+        [Mock(key=key, segments=(), group=Mock(size=(8, 8))) for key in keys], Mock()
+    )
 
 
 def test_shards_with_a_note_are_not_written_again(journal):
@@ -37,21 +39,21 @@ def test_without_a_cluster_a_shard_is_encoded_while_the_last_is_written(
     vsodpipe, with_flow, monkeypatch
 ):
     use_small_shards(monkeypatch)
-    encode_segments = encode.encode_segments
+    submit_segments = encode.Encoder.submit_segments
     write_files = ShardWriter.write_files
     encoded = Semaphore(0)
     overlaps = []
 
     def encode_and_tell(*arguments):
         encoded.release()
-        return encode_segments(*arguments)
+        return submit_segments(*arguments)
 
     def wait_and_write(self, task, rows):
         if task.number == 0:
             overlaps.append(encoded.acquire() and encoded.acquire(timeout=20))
         return write_files(self, task, rows)
 
-    monkeypatch.setattr(encode, "encode_segments", encode_and_tell)
+    monkeypatch.setattr(encode.Encoder, "submit_segments", encode_and_tell)
     monkeypatch.setattr(ShardWriter, "write_files", wait_and_write)
     assert vsodpipe("pack", "TINY_train", "--size", "32x40")[0] == 0
     assert overlaps == [True]

@@ -20,6 +20,11 @@ from vsodpipe.pack.rows import Cell, LazyRow, ReadContext, Row, RowReader, resiz
 from vsodpipe.pack.settings import Size
 from vsodpipe.pack.sources import listing
 from vsodpipe.pack.sources.scanned import Frames, ScannedVideo, compress, decompress
+from vsodpipe.runtime.background import map_in_threads
+from vsodpipe.runtime.cores import choose_threads
+
+DECODER_THREAD_BYTES = 2**26
+"""Memory of a thread that decodes image files: three frames of 4K."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +54,9 @@ class DecodedRows(RowReader):
         """See `RowReader`."""
         numbers = decompress(self.frames)
         if isinstance(numbers[0], str):
-            yield from map(images.read_image, numbers)
+            threads = choose_threads(DECODER_THREAD_BYTES)
+            with map_in_threads(images.read_image, numbers, threads) as frames:
+                yield from frames
             return
         if "://" not in self.url and listing.read_stamp(self.url) != self.stamp:
             raise DataError(f"{self.url}: has changed while it was packed. Run again.")

@@ -5,6 +5,7 @@ The store keeps no list of its sources: its tables and the fingerprints in its r
 
 import hashlib
 import json
+import math
 import os
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -32,6 +33,8 @@ from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, Sou
 from vsodpipe.pack.sources import flow_at_cuts
 from vsodpipe.pack.sources.file_rows import plan_file_rows
 from vsodpipe.pack.tasks import split_tasks
+from vsodpipe.runtime.background import check_cancelled
+from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import schema
 from vsodpipe.store.reader import Store
@@ -262,8 +265,13 @@ class FileSource:
         title = f"scan {self.dataset}"
         with context.reporter.task(title, len(requests), "video") as counter:
             check = _FileChecker(self.context)
+            pixels = max((math.prod(size) for _, size, _ in requests), default=1)
             for faults in context.cluster.map_unordered(
-                check, batches, advance=counter.advance, list_files=list_files
+                check,
+                batches,
+                advance=counter.advance,
+                list_files=list_files,
+                threads=choose_threads(THREAD_BYTES_PER_PIXEL * pixels),
             ):
                 reasons |= faults
         return {
@@ -344,6 +352,7 @@ class _FileChecker:
             try:
                 for reader in readers:
                     for read_row in reader.read_rows(self.context, size, iter(())):
+                        check_cancelled()
                         read_row()
             except DataError as error:
                 faults[name] = str(error)

@@ -39,6 +39,8 @@ from vsodpipe.pack.sources.settings import DecodeSettings
 
 TIMESTAMP_TOLERANCE = 1.001e-3
 """Seconds by which a frame may precede its tick: containers round timestamps to a millisecond."""
+THREAD_BYTES = 2**28
+"""Memory of a thread that scans videos; its decoder has threads and frames of its own."""
 
 
 class ScanRequest(NamedTuple):

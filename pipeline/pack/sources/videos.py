@@ -30,6 +30,7 @@ from vsodpipe.pack.sources.settings import DecodeSettings
 from vsodpipe.pack.stored import SOURCES
 from vsodpipe.pack.tasks import split_tasks
 from vsodpipe.redaction import redact
+from vsodpipe.runtime.cores import choose_threads
 from vsodpipe.runtime.progress import Reporter
 
 MAX_VIDEOS_PER_TASK = 64
@@ -151,7 +152,11 @@ class DecodedSource:
             context.reporter.task(title, len(listed), "video", len(results)) as counter,
             closing(
                 context.cluster.map_unordered(
-                    scanner, batches, advance=counter.advance, list_files=scan.list_files
+                    scanner,
+                    batches,
+                    advance=counter.advance,
+                    list_files=scan.list_files,
+                    threads=choose_threads(scan.THREAD_BYTES),
                 )
             ) as scanned,
         ):

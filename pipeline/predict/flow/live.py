@@ -158,7 +158,14 @@ class VideoFlow:
             engine, images = bypass_upscaling(engine, images)
         gap = options.gap
         flows = flow_pairs.compute_frame_flows(
-            engine, images, ("forward",), gap, options.tail, check, with_reverse=self._has_backward
+            engine,
+            images,
+            ("forward",),
+            gap,
+            options.tail,
+            check,
+            with_reverse=self._has_backward,
+            is_live=True,
         )
         return flow_pairs.add_backward_flow(flows, gap) if self._has_backward else flows
 

@@ -1,7 +1,7 @@
 """Predict the saliency maps of one video.
 
 The video is split into `groups` of consecutive frames, and several groups form a batch. Networks
-with references also get frames spread over the video. A thread reads the next batch.
+with references also get frames spread over the video. Threads read the next batch.
 
 Legend: B groups, T frames per group, N references, H x W pixels.
 """
@@ -13,9 +13,10 @@ import time
 from collections import deque
 from collections.abc import Callable, Generator, Iterator, Sequence
 from concurrent.futures import Future
-from contextlib import contextmanager, nullcontext
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
+from operator import call
 from typing import Any, Protocol, runtime_checkable
 
 import numpy as np
@@ -39,7 +40,8 @@ from vsodpipe.predict.inference.groups import (
     split_into_uneven_groups,
 )
 from vsodpipe.predict.inference.tracking_state import StateRelay, track_clip
-from vsodpipe.runtime.background import read_ahead
+from vsodpipe.runtime.background import map_ahead, read_ahead
+from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.devices import (
     convolution_precision,
     copy_to_device,
@@ -56,6 +58,8 @@ BatchMaps = NDArray[np.float32]
 """The saliency maps of a batch, (frames, H, W)."""
 Forward = Callable[[Sample], outputs.Output]
 """Maps a batch on the device to logits."""
+Load = Callable[[], tuple[Group, Sample]]
+"""Reads the sample of a group."""
 
 FRAMES_ON_GPU = 8
 """Default number of frames per batch on a GPU; on the CPU it is one group."""
@@ -156,6 +160,11 @@ class FramePredictor:
         return self._traits.tracking
 
     @property
+    def has_spare_cores(self) -> bool:
+        """Whether the cores are free for reading and writing, as the network runs on a GPU."""
+        return self.device != "cpu"
+
+    @property
     def _traits(self) -> models.InferenceTraits:
         return models.get_inference_traits(self.model)
 
@@ -187,6 +196,13 @@ class FramePredictor:
             return 1
         return min(self._traits.parallel_clips, torch.get_num_threads())
 
+    def _count_readers(self, native: tuple[int, int]) -> int:
+        """Return how many threads read frames of a `native` size."""
+        if not self.has_spare_cores:
+            return 1
+        pixels = max(math.prod(native), math.prod(self.stage.data.size))
+        return choose_threads(THREAD_BYTES_PER_PIXEL * pixels * group_length(self.stage.data))
+
     def span(self, step: int) -> int:
         """Return the number of frames that groups with a distance of `step` cover together."""
         return max(1, group_length(self.stage.data) // step) * step
@@ -199,7 +215,7 @@ class FramePredictor:
         reach: Reach | None = None,
         start: int = 0,
         relay: StateRelay | None = None,
-        reads_ahead: bool = True,
+        readers: int | None = None,
     ) -> Generator[tuple[int, Saliency]]:
         """Yield (frame, saliency map) for each frame of a video in order, for `finished`.
 
@@ -212,7 +228,8 @@ class FramePredictor:
             reach: Needed for a video of unknown length.
             start: First frame, a multiple of `span`.
             relay: The tracking states. A network that `follows` needs them restored at `start`.
-            reads_ahead: Whether a thread reads `files`.
+            readers: Threads that read `files`; 0 for none. With 1, frames are read in order, and
+                `reach` is called in that thread. None chooses by device and cores.
 
         Raises DataError for a frame that cannot be decoded, and Stopped.
         """
@@ -228,8 +245,9 @@ class FramePredictor:
             parallel=parallel,
         )
         self._load_networks()  # the frozen ones together, and before several threads do
-        samples = self._load_groups(files, video, step, reach, start)
-        reader = read_ahead(samples, self.batch) if reads_ahead else nullcontext(samples)
+        if readers is None:
+            readers = self._count_readers(files.size(video))
+        reader = _run_loads(self._plan_loads(files, video, step, reach, start), readers, self.batch)
         collector = _MapCollector(keeps_first=self.stage.maps.twice == "first")
         running: deque[_RunningBatch] = deque()
         with _open_executor(predict, parallel) as submit, reader as loaded:
@@ -246,15 +264,19 @@ class FramePredictor:
                 collector.add(running.popleft())
         yield from collector.release(before=math.inf)
 
-    def _load_groups(
+    def _plan_loads(
         self, files: ClipReader, video: int, step: int, reach: Reach, start: int
-    ) -> Iterator[tuple[Group, Sample]]:
-        """Yield the groups of a video with their samples; the arguments are those of `video`."""
+    ) -> Iterator[Load]:
+        """Yield the function that reads each group; the arguments are those of `video`."""
         traits = self._traits
+
+        def load_group(group: Group, frames: Sequence[int]) -> tuple[Group, Sample]:
+            return group, load_sample(files, video, frames, self.stage.data, traits.any_flow_size)
+
         split = split_into_uneven_groups if traits.any_clip_length else split_into_full_groups
         for group in split(reach, self.span(step) // step, step, start):
             frames = append_next_frame(group.frames, reach) if traits.tracking else group.frames
-            yield group, load_sample(files, video, frames, self.stage.data, traits.any_flow_size)
+            yield partial(load_group, group, frames)
 
     def _choose_map_size(self, native: tuple[int, int]) -> tuple[int, int]:
         """Return the `native` size of the frames, unless the CRF works at the input size."""
@@ -392,6 +414,24 @@ class FramePredictor:
         small = transforms.resize(clip, data.size, data.resize)["img"][0].permute(1, 2, 0).numpy()
         pixels = dense_crf.restored(small, data.mean, data.std)
         return dense_crf.mask(dense_crf.refine(pixels, saliency, self.crf), img.shape[:2])
+
+
+@contextmanager
+def _run_loads(
+    loads: Iterator[Load], threads: int, batch: int
+) -> Iterator[Iterator[tuple[Group, Sample]]]:
+    """Yield the results of `loads` in order; so many `threads` run them, a `batch` ahead."""
+    if threads == 0:
+        yield map(call, loads)
+    elif threads == 1:
+        with read_ahead(map(call, loads), batch) as samples:
+            yield samples
+    else:
+        with (
+            torch_thread_pool(threads, "read") as pool,
+            closing(map_ahead(call, loads, pool, batch + threads)) as samples,
+        ):
+            yield samples
 
 
 @contextmanager
