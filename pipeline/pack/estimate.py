@@ -42,6 +42,8 @@ def estimate_pack(source: PackSource[Any]) -> PackEstimate:
     rows = pending.wait()
     pending.warn()
     seconds_per_pixel = (time.perf_counter() - started) / len(rows) / math.prod(sample.size)
+    if source.context.get_engine is None:  # so few frames leave further threads idle
+        seconds_per_pixel *= min(1, len(rows) / encoder.threads)
     columns = ([row[array].data for row in rows if array in row] for array in sample.arrays)
     frame_bytes = sum(map(_count_shard_bytes, columns)) / len(rows)
     groups: dict[Size, float] = defaultdict(float)
