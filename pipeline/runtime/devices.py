@@ -144,6 +144,13 @@ def is_thread_safe(device: torch.device | str) -> bool:
     return torch.device(device).type != "mps"
 
 
+def has_tf32(device: torch.device) -> bool:
+    """Return whether `device` supports TF32: an NVIDIA GPU since Ampere."""
+    if device.type != "cuda" or torch.version.hip is not None:
+        return False
+    return torch.cuda.get_device_capability(device) >= (8, 0)
+
+
 @contextmanager
 def convolution_precision(device: torch.device | str, tf32: bool = False) -> Iterator[None]:
     """Run the block's float32 convolutions on a CUDA `device` in full precision, or in `tf32`.

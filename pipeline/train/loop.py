@@ -18,6 +18,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+import torch
 from torch import nn
 
 from vsodpipe.errors import few
@@ -80,6 +81,7 @@ def train(job: Job, reporter: Reporter, *, resume: bool = False) -> Path:
             return job.last
     else:
         train_data.report_choice(job, data, reporter)
+        _propose_tf32(job, reporter)
     # before anything is written, so that missing weights leave no files
     network = _load_network(job, position, saved)
     initial_weights.fetch_other_weights(job, position.stage, network)
@@ -115,6 +117,16 @@ def _select_data(job: Job, stages: Sequence[Stage]) -> list[StageData]:
     data = [train_data.select_data(stage, job.source, strict=job.strict_data) for stage in stages]
     train_data.check_current(job.source, data)
     return data
+
+
+def _propose_tf32(job: Job, reporter: Reporter) -> None:
+    """Name the precision tf32 if the job trains in fp32 on a GPU that has it."""
+    is_fp32 = any(stage.precision == "fp32" for stage in job.stages)
+    if is_fp32 and devices.has_tf32(torch.device(job.device)):
+        reporter.say(
+            "note: precision fp32 turns off the TF32 convolutions of this GPU, which PyTorch uses "
+            "by default. They are usually faster: --set precision=tf32"
+        )
 
 
 def _read_last(job: Job) -> checkpoint.Checkpoint:

@@ -12,6 +12,7 @@ from torch.nn.parallel import DistributedDataParallel
 from vsodpipe.errors import UsageError
 from vsodpipe.models import frozen
 from vsodpipe.models.recipe import Stage
+from vsodpipe.runtime.devices import has_tf32
 from vsodpipe.train import optimisers
 from vsodpipe.train.checkpointing import CheckpointedBlocks
 from vsodpipe.train.distributed import Distributed
@@ -59,6 +60,11 @@ class TrainState:
     def is_mixed_precision(self) -> bool:
         """Whether the network runs in bf16 or fp16."""
         return not isinstance(self.autocast, nullcontext)
+
+    @property
+    def allows_tf32(self) -> bool:
+        """Whether convolutions in float32 may use TF32; the precision `fp32` is exact."""
+        return self.is_mixed_precision or self.stage.precision == "tf32"
 
     @property
     def can_start_checkpointing(self) -> bool:
@@ -200,6 +206,11 @@ def _set_up_precision(
             kind = "bf16" if torch.cuda.is_bf16_supported(including_emulation=False) else "fp16"
     if kind == "fp16" and device.type != "cuda":
         raise UsageError("precision fp16 needs CUDA. Use --set precision=bf16 or fp32.")
+    if kind == "tf32" and not has_tf32(device):
+        raise UsageError(
+            f"precision tf32 needs an NVIDIA GPU since Ampere, got {device}. "
+            "Use --set precision=fp32."
+        )
     dtype = {"bf16": torch.bfloat16, "fp16": torch.float16}.get(kind)
     # With its cache, torch 2.9 gives no gradient to a weight that was first used under no_grad.
     autocast = torch.autocast(device.type, dtype, cache_enabled=False) if dtype else nullcontext()

@@ -51,3 +51,21 @@ def test_the_weights_of_a_deeper_model_are_refused(tmp_path):
     save_file(timm.create_model("test_resnet", layers=(2, 1, 1, 1)).state_dict(), file)
     with pytest.raises(WeightsError, match="unexpected"):
         models.create("dbsnet", backbone="test_resnet", backbone_weights=str(file))
+
+
+@pytest.mark.slow
+def test_weights_pass_the_filter_of_their_family(tmp_path):
+    """The published file of Swin has buffers that the model no longer saves."""
+    name = "swin_tiny_patch4_window7_224"
+    classifier = timm.create_model(name)
+    buffers = {key: value.clone() for key, value in classifier.named_buffers()}
+    published = {**classifier.state_dict(), **buffers}
+    file = tmp_path / "a.safetensors"
+    save_file(published, file)
+    encoder = _timm.build_encoder(name)
+    _timm.load_weights([encoder], name, str(file))
+    assert encoder.patch_embed.proj.weight.equal(classifier.patch_embed.proj.weight)
+    del published["patch_embed.proj.bias"]
+    save_file(published, file)
+    with pytest.raises(WeightsError, match="missing"):
+        _timm.load_weights([encoder], name, str(file))

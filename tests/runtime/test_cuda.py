@@ -25,6 +25,7 @@ def find(name):
     ("function", "message", "capability", "remedy"),
     [
         ("torch.cuda.init", OLD_DRIVER.format(12040), (8, 6), "whl/cu126"),
+        ("torch.cuda.init", OLD_DRIVER.format(12080), (12, 0), "Blackwell cards need cu128"),
         ("torch.cuda.init", OLD_DRIVER.format(11080), (8, 6), "whl/cu118"),
         ("torch.ones", NO_KERNEL, (7, 0), "whl/cu126"),
         ("torch.ones", NO_KERNEL, (12, 0), "pytorch.org/get-started"),
