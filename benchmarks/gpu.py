@@ -7,6 +7,9 @@ Flow, masks and logits are compared with those of the CPU first, at the precisio
 use; if they differ, their row says so and the exit code is 1. "Idle" is the share of the time in
 which the device computed nothing, by torch's profiler. The clips are synthetic. Inference uses the
 weights that come with vsodpipe and the downloads of `objects`; all other weights are random.
+
+The engine is measured in each precision that the GPU has. torchvision's loop always runs under
+PyTorch's defaults, which since Ampere compute convolutions in TF32.
 """
 
 from __future__ import annotations
@@ -32,7 +35,7 @@ from timing import measure_variants
 from vsodpipe import flows, models, synthetic
 from vsodpipe.datasets import catalogue
 from vsodpipe.flows import job as flow_job
-from vsodpipe.flows.engines.raft.engine import ENGINES, has_tf32
+from vsodpipe.flows.engines.raft.engine import ENGINES
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.build import build_manifests, write_manifest
@@ -115,8 +118,7 @@ def synchronize_device(device: str) -> None:
 def print_flow_table(device: str, small: bool) -> None:
     sizes = {"tiny": (128, 136)} if small else {"480p": (480, 856), "1080p": (1080, 1920)}
     updates, rounds = (2, 1) if small else (20, 5)
-    precisions = ("fp32", "tf32") if has_tf32(torch.device(device)) else ("fp32",)
-    print("| flow | engine, frames/s | idle | torchvision's loop, frames/s | x |")
+    print("| flow | engine, frames/s | idle | torchvision's loop, by default, frames/s | x |")
     print("| --- | ---: | ---: | ---: | ---: |")
     for name in ENGINES:
         network = build_untrained_raft(name)
@@ -132,6 +134,7 @@ def print_flow_table(device: str, small: bool) -> None:
             print(f"| {name} | differs from the CPU's flow | | | |", flush=True)
             continue
         network.to(device)
+        precisions = ("fp32", *exact.list_fast_precisions())
         for precision, (title, size) in product(precisions, sizes.items()):
             engine = flows.create(name, **options, precision=precision)
             clip = make_frames(2 if small else 17, *size)
@@ -143,9 +146,7 @@ def print_flow_table(device: str, small: bool) -> None:
             }
             row = f"| {name}, {title}, {precision} |"
             try:
-                # for torchvision's loop; the engine sets its own
-                with devices.convolution_precision(device, tf32=precision == "tf32"):
-                    seconds = measure_variants(variants, rounds)
+                seconds = measure_variants(variants, rounds)
                 waited = measure_idle_share(variants["engine"], device)
             except RuntimeError as error:
                 if not devices.is_out_of_memory(error):

@@ -1,24 +1,23 @@
 """Estimate files, bytes, memory and time of `vsodpipe flow`."""
 
-import itertools
 import math
-import time
-from collections.abc import Callable, Mapping, Sequence
+from collections import Counter
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from rich import filesize
 
-from vsodpipe import flows
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.errors import counted
-from vsodpipe.flows import Engine, record
-from vsodpipe.flows.engines.resized import unwrap_engine
+from vsodpipe.flows import Engine, record, trials
+from vsodpipe.flows.advice import Advice, advise, is_raft
 from vsodpipe.flows.flow_options import FlowOptions, name_format
+from vsodpipe.flows.trials import Workload
 from vsodpipe.flows.video import FlowTask, list_outputs, plan_tasks
 from vsodpipe.io import images
 from vsodpipe.io import video as video_files
-from vsodpipe.runtime import hints
 from vsodpipe.runtime.progress import format_duration
 
 PIXEL_BYTES = {
@@ -31,13 +30,6 @@ PIXEL_BYTES = {
 }
 """Bytes per pixel: measured at 480p; exact for flo, an upper limit for raw, which is compressed."""
 FLO_HEADER_BYTES = 12
-RAFT_ENGINES = ("raft_large", "raft_small")
-MIN_ANNOUNCED_BATCHES = 20
-"""Size of a job from which its duration is measured in advance, at a tenth of its time or less."""
-LONG_SECONDS = 600
-"""Duration of a job above which a faster setting is proposed."""
-CPU_RAFT_ITERATIONS = 9
-"""Mean iterations of `hints.CPU_RAFT` on DAVIS_train. Random weights would not stop early."""
 
 Sizes = Mapping[str, tuple[int, int]]
 """The name of each video -> height and width of its frames."""
@@ -74,6 +66,8 @@ class FlowEstimate:
     """Estimated time in one process, from a few timed pairs; None if nothing is to be computed."""
     measured: int
     """Pairs that were timed."""
+    advice: Advice | None
+    """The settings of RAFT that were tried; None for other engines."""
 
 
 def estimate_job(
@@ -81,7 +75,7 @@ def estimate_job(
 ) -> FlowEstimate:
     """Estimate `job.compute_dataset_flow`, with the same checks.
 
-    The time is measured on the first pairs of the first unfinished video.
+    The time is measured on the first pairs of a few unfinished videos.
     """
     _complete_weights_hash(engine.fingerprint, dataset, options)
     tasks = plan_tasks(dataset, engine, options, force=force)
@@ -90,7 +84,7 @@ def estimate_job(
     direction = _get_engine_direction(options)
     plans = [engine.plan(*size, direction, options.gap) for size in set(sizes.values())]
     largest = max(plans, key=lambda plan: plan.bytes, default=None)
-    seconds, measured = _estimate_seconds(todo, sizes, engine, options) if todo else (None, 0)
+    timed = advise(engine, describe_workload(tasks, options), is_dry_run=True) if todo else None
     return FlowEstimate(
         videos=len(tasks),
         frames=sum(task.entries for task in tasks),
@@ -100,79 +94,30 @@ def estimate_job(
         memory=largest.bytes if largest else None,
         batch=largest.batch if largest else None,
         volume=largest.volume if largest else None,
-        seconds=seconds,
-        measured=measured,
+        seconds=timed.seconds if timed else None,
+        measured=timed.measured if timed else 0,
+        advice=timed if timed and is_raft(engine) else None,
     )
 
 
-def announce_duration(
-    tasks: Sequence[FlowTask], engine: Engine, options: FlowOptions, say: Callable[[str], None]
-) -> None:
-    """Say how long the unfinished `tasks` take with RAFT on a CPU, and name faster ways if long.
-
-    This times two batches, so it leaves out jobs that are not much larger.
-    """
-    todo = [task for task in tasks if task.todo]
-    name = engine.fingerprint.get("engine")
-    if (
-        not todo
-        or name not in RAFT_ENGINES
-        or getattr(unwrap_engine(engine), "device", "") != "cpu"
-    ):
-        return
-    frames = sum(task.entries for task in todo)
-    size = _read_frame_size(todo[0].video)
-    batch = engine.plan(*size, _get_engine_direction(options), options.gap).batch
-    if frames < MIN_ANNOUNCED_BATCHES * batch:
-        return
+def describe_workload(tasks: Sequence[FlowTask], options: FlowOptions) -> Workload:
+    """Return what the `tasks` of a job have to compute; some must be unfinished."""
     sizes = {task.video.name: _read_frame_size(task.video) for task in tasks}
-    seconds, _ = _estimate_seconds(todo, sizes, engine, options)
-    if seconds is None:
-        return
-    text = f"{name} on this CPU will take about {format_duration(seconds)} for {frames} frames."
-    if seconds > LONG_SECONDS:
-        text += _describe_faster_engines(tasks, sizes, options, seconds)
-    say(text)
-
-
-def _describe_faster_engines(
-    tasks: Sequence[FlowTask], sizes: Sizes, options: FlowOptions, seconds: float
-) -> str:
-    """Return a sentence on each engine for a CPU that takes less than half of `seconds`.
-
-    They need all `tasks`, since a dataset cannot mix the flow of two engines.
-    """
-    force = "" if all(task.todo for task in tasks) else " --force"
-    small = flows.create(
-        "raft_small",
-        untrained=True,
-        device="cpu",
-        updates=CPU_RAFT_ITERATIONS,
-        max_side=hints.CPU_RAFT_SIDE,
+    missing: Counter[tuple[int, int]] = Counter()
+    finished: Counter[tuple[int, int]] = Counter()
+    for task in tasks:
+        (missing if task.todo else finished)[sizes[task.video.name]] += task.entries
+    ((size, _),) = missing.most_common(1)
+    videos = [task.video for task in tasks if task.todo and sizes[task.video.name] == size]
+    sampled = images.spaced(videos, trials.MAX_CLIPS)
+    return Workload(
+        frames=missing,
+        finished=finished,
+        size=size,
+        shots=[partial(video.images, video_files.ignore) for video in sampled],
+        direction=_get_engine_direction(options),
+        gap=options.gap,
     )
-    engines = {
-        f"{hints.CPU_RAFT}{force}": small,
-        f"--engine dis{force} needs no download, and": flows.create("dis"),
-    }
-    text = ""
-    for subject, engine in engines.items():
-        faster, _ = _estimate_seconds(tasks, sizes, engine, options)
-        if faster is not None and 2 * faster < seconds:
-            text += f" {subject} takes about {format_duration(faster)}."
-    return text
-
-
-def _estimate_seconds(
-    tasks: Sequence[FlowTask], sizes: Sizes, engine: Engine, options: FlowOptions
-) -> tuple[float | None, int]:
-    """Return the engine's time for `tasks`, and how many pairs of the first video were timed."""
-    first = tasks[0].video
-    batch = engine.plan(*sizes[first.name], _get_engine_direction(options), options.gap).batch
-    seconds_per_pair, measured = _time_pairs(first, engine, options, batch)
-    if not measured:
-        return None, 0
-    pixels = sum(task.entries * math.prod(sizes[task.video.name]) for task in tasks)
-    return seconds_per_pair * pixels / math.prod(sizes[first.name]), measured
 
 
 def _estimate_files(tasks: list[FlowTask], sizes: Sizes) -> dict[str, FormatEstimate]:
@@ -218,22 +163,6 @@ def _read_frame_size(video: VideoFiles) -> tuple[int, int]:
     return video_files.size(video.file) if video.file else images.image_size(video.frames[0].img)
 
 
-def _time_pairs(
-    video: VideoFiles, engine: Engine, options: FlowOptions, batch: int
-) -> tuple[float, int]:
-    """Return seconds per pair and the number of timed pairs, after a warm-up batch if possible."""
-    frames = list(itertools.islice(video.images(video_files.ignore), 2 * batch + options.gap))
-    started = time.perf_counter()
-    warm_up_pairs = 0
-    count = 0
-    for count, _ in enumerate(engine.clip(frames, _get_engine_direction(options), options.gap), 1):
-        if count == batch and len(frames) > batch + options.gap:
-            started = time.perf_counter()
-            warm_up_pairs = batch
-    timed = count - warm_up_pairs
-    return (time.perf_counter() - started) / max(timed, 1), timed
-
-
 def format_estimate(plan: FlowEstimate) -> list[str]:
     """Return the estimate as lines of text."""
     text = [
@@ -252,8 +181,8 @@ def format_estimate(plan: FlowEstimate) -> list[str]:
             f"working memory: about {filesize.decimal(plan.memory)} (batch {plan.batch}{volume})"
         )
     if plan.seconds is not None:
-        took = f"the first {plan.measured} pairs" if plan.measured > 1 else "one pair"
+        took = f"{plan.measured} pairs" if plan.measured > 1 else "one pair"
         text.append(
             f"flow: about {format_duration(plan.seconds)} in one process (measured on {took})"
         )
-    return text
+    return text + (plan.advice.format_lines() if plan.advice else [])

@@ -22,7 +22,7 @@ from vsodpipe.datasets import (
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.errors import counted, few, shell
-from vsodpipe.flows import Engine, estimate
+from vsodpipe.flows import Engine, advice, estimate
 from vsodpipe.flows import video as flow_video
 from vsodpipe.flows.compute_video import WrittenFlow, compute_video_flow
 from vsodpipe.flows.creation import create_engine
@@ -178,8 +178,10 @@ def compute_dataset_flow(
     missing = sum(task.entries for task in todo)
     write: Callable[..., WrittenFlow] = partial(compute_video_flow, engine, options, reporter.say)
     engine.say = reporter.say
-    if not reporter.quiet and (where is None or clusters.parse_local_workers(where)):
-        estimate.announce_duration(tasks, engine, options, reporter.say)
+    workers = 1 if where is None else clusters.parse_local_workers(where)
+    if todo and workers and advice.is_raft(engine) and not reporter.quiet:
+        work = estimate.describe_workload(tasks, options)
+        advice.announce_duration(engine, work, reporter.say, workers)
     if where is not None:
         assert spec is not None
         write = partial(_compute_on_worker, spec, dict(engine.fingerprint), options)

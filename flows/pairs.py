@@ -72,7 +72,7 @@ def compute_frame_flows(
     direction = "both" if len(ways) == 2 or with_reverse else ways[0]
     last_forward: _FlowAndReverse | None = None
     remaining = islice(ends.observe(images), first_pair, None)
-    results = _run_engine(engine, remaining, direction, gap, not is_live)
+    results = run_engine(engine, remaining, direction, gap, not is_live)
     for pair, (flow, reverse) in enumerate(results, first_pair):
         if "forward" in ways:
             last_forward = flow, reverse
@@ -94,7 +94,7 @@ def compute_frame_flows(
             # backward flow belongs to the later frame of each pair
             last = list(ends.last)
             order = last[gap:] + last[:gap] if way == "forward" else ends.first
-            fills = _run_engine(engine, order, "both" if with_reverse else "forward", gap)
+            fills = run_engine(engine, order, "both" if with_reverse else "forward", gap)
         elif tail == "repeat" and way == "forward" and last_forward is not None:
             fills = [last_forward] * tail_length
         elif tail in ("zero", "backward") and ends.last:  # a lone frame has no neighbour
@@ -179,10 +179,13 @@ class _VideoEnds:
             yield image
 
 
-def _run_engine(
+def run_engine(
     engine: Engine, frames: Iterable[Image], direction: str, gap: int, in_parallel: bool = False
 ) -> Iterator[_FlowAndReverse]:
-    """Yield the flow of each pair, with its reverse if `direction` is `both`."""
+    """Yield the flow of each pair, with its reverse if `direction` is `both`.
+
+    With `in_parallel`, an engine that has `parallel_pairs` computes a pair on each core.
+    """
     if in_parallel and getattr(unwrap_engine(engine), "parallel_pairs", False):
         results = _compute_pairs_in_threads(engine, frames, direction, gap)
     elif gap > 1:

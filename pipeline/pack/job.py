@@ -1,29 +1,32 @@
 """`vsodpipe pack`: from its options to the stores that it writes, and the command that follows."""
 
+from collections.abc import Sequence
 from contextlib import nullcontext
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from vsodpipe.datasets import next_step
-from vsodpipe.errors import UsageError, shell, use_slashes
+from vsodpipe.errors import DataError, UsageError, shell, use_slashes
+from vsodpipe.flows import advice
 from vsodpipe.io import archive
 from vsodpipe.manifest.progress import shorten_location
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import Stage
-from vsodpipe.pack import manifest, summary
+from vsodpipe.pack import manifest, summary, workload
 from vsodpipe.pack.estimate import estimate_pack
 from vsodpipe.pack.interrupted import open_after_finishing
+from vsodpipe.pack.layout import ShardLayout
 from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.plan import PackPlan
 from vsodpipe.pack.planner.choose import plan_packs
-from vsodpipe.pack.planner.flow_size import propose_max_side
 from vsodpipe.pack.settings import PackSettings
 from vsodpipe.pack.source import PackSource
 from vsodpipe.pack.sources.copied import open_listed_source
+from vsodpipe.pack.tasks import ShardTask
 from vsodpipe.pack.write import PackRequest, PackResult, pack_store
-from vsodpipe.runtime.cluster import Cluster, check_cluster
+from vsodpipe.runtime.cluster import Cluster, check_cluster, parse_local_workers
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 
@@ -57,14 +60,21 @@ def _pack_stores(options: PackOptions, reporter: Reporter) -> Outcome:
     packed = []
     for plan in plans:
         source = plan.open_sample() if options.dry_run and plan.open_sample else plan.open_source()
-        proposal = None
-        if plan.is_engine_new and (proposal := propose_max_side(source, is_timed=options.dry_run)):
+        proposal = _propose_max_side(source, options.dry_run) if plan.is_engine_new else None
+        if proposal is not None:
             reporter.say(proposal.format_line())
         if options.dry_run:
-            value, own_lines = summary.summarize_estimate(plan.url, estimate_pack(source))
+            value, own_lines = _summarize_dry_run(plan.url, source)
         else:
+            announce = partial(_announce_duration, source, options.cluster, reporter)
             request = PackRequest(
-                source, plan.url, options.force, plan.remove, plan.root, plan.is_disposable
+                source,
+                plan.url,
+                options.force,
+                plan.remove,
+                plan.root,
+                plan.is_disposable,
+                announce,
             )
             with Cluster(options.cluster, reporter.say) as cluster:
                 result = pack_store(request, cluster, reporter)
@@ -102,6 +112,47 @@ def pack(
     with Cluster(where, reporter.say) as cluster:
         request = PackRequest(source, str(target), force, is_disposable=True)
         return pack_store(request, cluster, reporter)
+
+
+def _propose_max_side(source: PackSource[Any], is_timed: bool) -> advice.SizeProposal | None:
+    """Return a `--max-side` that suits the store, if any. `is_timed` computes some flow."""
+    if (engine := workload.get_raft(source)) is None:
+        return None
+    try:
+        work = workload.describe_source(source)
+    except DataError:
+        return None  # packing reports the video, with its remedy
+    proposal = advice.propose_max_side(engine, work)
+    return advice.time_proposal(engine, work, proposal) if proposal and is_timed else proposal
+
+
+def _summarize_dry_run(url: str, source: PackSource[Any]) -> summary.Summary:
+    """Return the estimate for a store, with the settings of RAFT that were tried."""
+    timed = None
+    if (engine := workload.get_raft(source)) is not None:
+        timed = advice.advise(engine, workload.describe_source(source), is_dry_run=True)
+    estimate = estimate_pack(source)
+    if timed is None:
+        return summary.summarize_estimate(url, estimate)
+    if timed.seconds > advice.LONG_SECONDS:  # the other threads work meanwhile
+        estimate = replace(estimate, seconds=timed.seconds)
+    value, lines = summary.summarize_estimate(url, estimate)
+    return {**value, "advice": asdict(timed)}, [*lines, *timed.format_lines()]
+
+
+def _announce_duration(
+    source: PackSource[Any],
+    cluster: str | None,
+    reporter: Reporter,
+    tasks: Sequence[ShardTask],
+    layout: ShardLayout[Any],
+) -> None:
+    """Say how long RAFT takes for `tasks` on this machine, and what would be faster."""
+    engine = workload.get_raft(source)
+    workers = 1 if cluster is None else parse_local_workers(cluster)
+    if engine is not None and workers and not reporter.quiet:
+        if work := workload.describe_tasks(tasks, layout):
+            advice.announce_duration(engine, work, reporter.say, workers)
 
 
 def _report_plan(plan: PackPlan, reporter: Reporter) -> None:

@@ -1,7 +1,7 @@
 """Packing a store from any source: hold its place, plan, write the missing shards, commit."""
 
 import os
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -22,7 +22,7 @@ from vsodpipe.pack.shard_writer import ShardWriter
 from vsodpipe.pack.source import ListContext, Listing, PackSource, V
 from vsodpipe.pack.sources.settings import check_settings
 from vsodpipe.pack.stored import StoredState
-from vsodpipe.pack.tasks import TaskPlanner, split_tasks
+from vsodpipe.pack.tasks import ShardTask, TaskPlanner, split_tasks
 from vsodpipe.runtime.cluster import Cluster
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.zarr_format import COMMIT
@@ -46,6 +46,8 @@ class PackRequest(Generic[V]):
     """The data root. A video that its dataset there still has is not lost when it is dropped."""
     is_disposable: bool = False
     """Whether the store only speeds up a training, so that it may lose what its source lacks."""
+    announce: Callable[[Sequence[ShardTask], ShardLayout[V]], None] | None = None
+    """Called with the tasks of the missing shards before they start."""
 
 
 @dataclass(frozen=True)
@@ -322,6 +324,8 @@ class _StoreUpdate(Generic[V]):
         planner = TaskPlanner(self._source, layout, stored)
         missing = [shard for note, shard in notes.items() if note not in finished]
         tasks = [planner.plan_task(shard) for shard in missing]
+        if self._request.announce is not None:
+            self._request.announce(tasks, layout)
         has_workers = self._cluster.has_workers
         # Within a batch, a shard is encoded while the one before it is written and synced.
         batches = split_tasks(tasks, MAX_SHARDS_PER_TASK) if has_workers else [tasks]

@@ -21,8 +21,8 @@ from helpers.raft_clips import assert_same_flow, made_clip, network
 from helpers.slow import slow_except
 from vsodpipe import flows
 from vsodpipe.errors import UsageError, WeightsError
-from vsodpipe.flows.engines.raft import engine as raft_engine
 from vsodpipe.flows.engines.raft import stream, volume
+from vsodpipe.runtime import devices
 
 NAMES = ("raft_large", "raft_small")
 SIZES = ((128, 136), (131, 150), (40, 141), (203, 129))
@@ -284,7 +284,7 @@ def test_tf32_needs_a_gpu_that_has_it(
     monkeypatch.setattr(torch.version, "hip", None)
     for capability, known in (((7, 5), False), ((8, 0), True), ((9, 0), True)):
         monkeypatch.setattr(torch.cuda, "get_device_capability", lambda _, c=capability: c)
-        assert raft_engine.has_tf32(torch.device("cuda")) == known
+        assert devices.has_tf32(torch.device("cuda")) == known
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,7 @@
 """RAFT with a tolerance: each pair stops by itself; and what `flow` says about RAFT's work."""
 
 import json
+from dataclasses import replace
 from itertools import count
 
 import numpy as np
@@ -11,7 +12,7 @@ from helpers.raft_clips import assert_same_flow, made_clip, network
 from helpers.videos import write_file
 from vsodpipe import flows
 from vsodpipe.errors import UsageError
-from vsodpipe.flows import estimate
+from vsodpipe.flows import advice, trials
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows.engines.raft import refinement
 from vsodpipe.flows.engines.raft.refinement import PairBatch, Refinement
@@ -114,9 +115,14 @@ def test_a_tolerance_is_a_positive_number(tolerance):
 def test_flow_announces_its_duration_and_counts_iterations(state, tmp_path, monkeypatch, capsys):
     torch.save(state, tmp_path / "small.pth")
     write_file(tmp_path / "a.mp4", made_clip(0, 3, 48, 64))
-    monkeypatch.setattr(estimate, "MIN_ANNOUNCED_BATCHES", 1)
+    monkeypatch.setattr(advice, "MAX_COST", 1)
     seconds = count()
-    monkeypatch.setattr(estimate, "_time_pairs", lambda *_: (60 if next(seconds) else 2400, 1))
+    measure_engine = trials.measure_engine
+    monkeypatch.setattr(
+        trials,
+        "measure_engine",
+        lambda *given: replace(measure_engine(*given), pair_seconds=60 if next(seconds) else 2400),
+    )
     options = flow_job.JobOptions(
         names=[str(tmp_path / "a.mp4")],
         weights=str(tmp_path / "small.pth"),

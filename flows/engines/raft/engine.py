@@ -11,6 +11,8 @@ import gc
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import AbstractContextManager, closing
+from copy import copy
+from functools import partial
 from itertools import chain
 from math import inf
 from numbers import Real
@@ -24,8 +26,8 @@ from vsodpipe.flows.engines.raft.clip import PairProcessor, process_in_batches, 
 from vsodpipe.flows.engines.raft.memory import OutOfMemoryError
 from vsodpipe.flows.engines.raft.plan import MemoryPlanner
 from vsodpipe.flows.engines.raft.stream import SCALE, StreamingRaft
-from vsodpipe.flows.engines.raft.weights import Weights, build_network, load_weights
-from vsodpipe.runtime.devices import convolution_precision, free_cache
+from vsodpipe.flows.engines.raft.weights import RANDOM_SOURCE, Weights, build_network, load_weights
+from vsodpipe.runtime.devices import convolution_precision, free_cache, has_tf32
 
 ENGINES = ("raft_large", "raft_small")
 
@@ -79,20 +81,14 @@ class Raft:
         _check_tolerance(name, tolerance)
         _check_precision(precision, device)
         state, source, identity, digest = load_weights(name, weights, untrained)
-        dtype = PRECISIONS[precision]
-        # torch.compile cannot trace Winograd's convolutions
-        use_winograd = torch.device(device).type == "cpu" and dtype == torch.float32 and not compile
-        self._network = StreamingRaft(
-            build_network(name, state, source).to(device), dtype, use_winograd
-        )
-        if compile:
-            self._network.compile()
-        self._planner = MemoryPlanner(name, device, batch, memory, dtype.itemsize, use_winograd)
         self.device = device
+        self.is_trained = source != RANDOM_SOURCE
+        self._build_network = partial(build_network, name, state, source)
+        self._make_planner = partial(MemoryPlanner, name, device, batch, memory)
+        self._set_up_network(precision, compile)
         self._iterations = updates
         self._tolerance = None if tolerance is None else float(tolerance)
         self.tally = IterationTally()
-        self._precision = precision
         # Device, torch version and memory plan are left out: they only change rounding. (A float16
         # volume changes the flow by thousandths of a pixel, see `volume`.)
         self.fingerprint: dict[str, object] = {
@@ -104,6 +100,38 @@ class Raft:
         }
         if tolerance is not None:
             self.fingerprint["tolerance"] = self._tolerance
+
+    def _set_up_network(self, precision: str, compile: bool) -> None:
+        dtype = PRECISIONS[precision]
+        is_cpu = torch.device(self.device).type == "cpu"
+        # torch.compile cannot trace Winograd's convolutions
+        use_winograd = is_cpu and dtype == torch.float32 and not compile
+        self._network = StreamingRaft(self._build_network().to(self.device), dtype, use_winograd)
+        if compile:
+            self._network.compile()
+        self._planner = self._make_planner(dtype.itemsize, use_winograd)
+        self._precision = precision
+        self.is_compiled = compile
+
+    def vary(self, precision: str | None = None, tolerance: float | None = None) -> "Raft":
+        """Return an engine with the same weights that is not compiled; None keeps a setting."""
+        other = copy(self)
+        other.fingerprint = dict(self.fingerprint, precision=precision or self._precision)
+        other.tally = IterationTally()
+        other._set_up_network(precision or self._precision, compile=False)
+        if tolerance is not None:
+            other.fingerprint["tolerance"] = other._tolerance = tolerance
+        return other
+
+    def list_fast_precisions(self) -> list[str]:
+        """Return the precisions besides `fp32` for which the GPU has hardware; none for a CPU."""
+        device = torch.device(self.device)
+        if device.type != "cuda":
+            return {"xpu": ["bf16", "fp16"], "mps": ["fp16"]}.get(device.type, [])
+        has_bf16 = has_tf32(device) or torch.version.hip is not None
+        has_fp16 = torch.cuda.get_device_capability(device) >= (7, 0)
+        supported = {"tf32": has_tf32(device), "bf16": has_bf16, "fp16": has_fp16}
+        return [precision for precision, is_there in supported.items() if is_there]
 
     def plan(self, height: int, width: int, direction: str = "forward", gap: int = 1) -> MemoryPlan:
         """See `vsodpipe.flows.Engine.plan`. Depends on the free memory."""
@@ -214,10 +242,3 @@ def _check_precision(precision: str, device: str) -> None:
             "raft precision tf32: expected an NVIDIA GPU since Ampere (CUDA compute capability 8), "
             f"got {device}. Use --precision fp32."
         )
-
-
-def has_tf32(device: torch.device) -> bool:
-    """Return whether `device` supports TF32."""
-    if device.type != "cuda" or torch.version.hip is not None:
-        return False
-    return torch.cuda.get_device_capability(device) >= (8, 0)

@@ -25,6 +25,8 @@ from vsodpipe.runtime.downloads import DownloadError
 
 NETWORKS = {"raft_large": optical_flow.raft_large, "raft_small": optical_flow.raft_small}
 # not torchvision's DEFAULT, which may change
+RANDOM_SOURCE = "random numbers"
+"""The source of untrained weights."""
 DEFAULT_WEIGHTS = {
     "raft_large": optical_flow.Raft_Large_Weights.C_T_SKHT_V2,
     "raft_small": optical_flow.Raft_Small_Weights.C_T_V2,
@@ -105,7 +107,7 @@ def load_weights(
     if untrained and record is not None and not _get_cache_path(record).exists():
         return (
             NETWORKS[name]().state_dict(),
-            "random numbers",
+            RANDOM_SOURCE,
             record.name,
             _get_hash_prefix(record),
         )

@@ -107,7 +107,7 @@ def attach_engine(source: DecodedSource, options: PackOptions, reporter: Reporte
     """Return `source` with the engine's fingerprint, and a way for each worker to get it."""
     engine, spec = options.create_engine(reporter)
     fingerprint = dict(engine.fingerprint)
-    source = replace(source, settings=replace(source.settings, engine=fingerprint))
+    source = replace(source, settings=replace(source.settings, engine=fingerprint), engine=engine)
     if spec is None:
         return replace(source, get_engine=lambda: engine)
     return replace(source, get_engine=partial(workers.require_engine, spec, fingerprint))

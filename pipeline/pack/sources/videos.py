@@ -49,6 +49,8 @@ class DecodedSource:
     settings: DecodeSettings
     get_engine: Callable[[], Engine] | None = None
     """See `ReadContext`."""
+    engine: Engine | None = None
+    """The engine of this process, which on a cluster only stands in for those of the workers."""
     masks: MaskSettings = MaskSettings()
     keep_unlisted: bool = True
     """Whether to keep videos of the store that are not among the `videos`."""

@@ -1,0 +1,80 @@
+"""The flow that a pack computes, as `flows.advice` needs to know it."""
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
+from itertools import islice
+from typing import Any
+
+from vsodpipe.flows import Engine, Image, advice, trials
+from vsodpipe.flows.trials import Workload
+from vsodpipe.io.images import spaced
+from vsodpipe.pack.layout import ShardLayout
+from vsodpipe.pack.settings import PackSettings, Size
+from vsodpipe.pack.source import PackSource
+from vsodpipe.pack.sources.decode import DecodedRows
+from vsodpipe.pack.sources.videos import DecodedSource
+from vsodpipe.pack.tasks import ShardTask
+
+SAMPLED_FRAMES = 64
+"""Frames of a video from which a dry run may take its clips."""
+
+
+def get_raft(source: PackSource[Any]) -> Engine | None:
+    """Return the engine of `source` in this process, if it is RAFT."""
+    engine = source.engine if isinstance(source, DecodedSource) else None
+    return engine if engine is not None and advice.is_raft(engine) else None
+
+
+def describe_source(source: PackSource[Any]) -> Workload:
+    """Return the flow of all of `source`, from the headers of a few videos. Raises DataError."""
+    sample = source.take_sample(SAMPLED_FRAMES)
+    shots = [reader.decode_frames for reader in sample.readers]
+    return _make_workload(source.context.settings, sample.frames, {}, sample.size, shots)
+
+
+def describe_tasks(tasks: Sequence[ShardTask], layout: ShardLayout[Any]) -> Workload | None:
+    """Return the flow that `tasks`, the missing shards of `layout`, compute; None if none."""
+    readers = [
+        (segment.native, reader)
+        for task in tasks
+        for segment in task.segments
+        for reader in segment.readers
+        if isinstance(reader, DecodedRows) and reader.arrays != ("img",)
+    ]
+    if not readers:
+        return None
+    missing: Counter[Size] = Counter()
+    for size, reader in readers:
+        missing[size] += sum(part.count for part in reader.parts)
+    total: Counter[Size] = Counter()
+    for video in layout.videos:
+        total[video.size] += video.count
+    ((usual_size, _),) = missing.most_common(1)
+    sampled = spaced([reader for size, reader in readers if size == usual_size], trials.MAX_CLIPS)
+    shots = [partial(_read_longest_shot, reader) for reader in sampled]
+    return _make_workload(layout.settings, missing, total - missing, usual_size, shots)
+
+
+def _read_longest_shot(reader: DecodedRows) -> Iterator[Image]:
+    lengths = [part.has_previous + part.count + part.has_next for part in reader.parts]
+    start = sum(lengths[: lengths.index(max(lengths))])
+    return islice(reader.decode_frames(), start, start + max(lengths))
+
+
+def _make_workload(
+    settings: PackSettings,
+    frames: Mapping[Size, float],
+    finished: Mapping[Size, float],
+    size: Size,
+    shots: Sequence[Callable[[], Iterator[Image]]],
+) -> Workload:
+    has_reverse = {"occlusion", "flow_backward"} & set(settings.computed_arrays)
+    return Workload(
+        frames=frames,
+        finished=finished,
+        size=size,
+        shots=shots,
+        direction="both" if has_reverse else "forward",
+        stored_side=max(max(settings.choose_size(native)) for native in frames),
+    )
