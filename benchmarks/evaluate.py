@@ -1,15 +1,13 @@
-"""Compare the speed of evaluation with PySODMetrics and vos-benchmark, and time a whole dataset.
+"""Compare the speed of the metrics with PySODMetrics and vos-benchmark, in memory.
 
     pip install --no-deps pysodmetrics==1.6.2 vos-benchmark==0.1.0
     pip install scipy scikit-image scikit-learn tqdm        # their dependencies
-    python benchmarks/evaluate.py MASKS [--frames 9] [--rounds 5] [--set 1376]
+    python benchmarks/evaluate.py MASKS [--frames 9] [--rounds 5]
 
 MASKS is a folder of videos with masks (DAVIS: Annotations/480p), from which soft predictions are
 made. The script first checks that the metrics are equal (1e-6). The variants then take turns in
 random order, with one thread and arrays in memory. A ratio above 1 means that vsodpipe is faster.
-
---set N also times `vsodpipe eval` with one and with two processes, on a DAVIS_test of N frames (the
-same few, repeated). On a shared machine, compare the CPU time.
+eval_command.py times the whole command.
 """
 
 import argparse
@@ -17,32 +15,22 @@ import os
 import platform
 import shlex
 import sys
-import tempfile
-import time
 from collections.abc import Iterator
 from importlib.metadata import version
-from multiprocessing import active_children
 from pathlib import Path
 
 import cv2
 import numpy as np
 
 from timing import measure_variants
-from vsodpipe.datasets import card, masks
+from vsodpipe.datasets import masks
 from vsodpipe.datasets.masks import WHITE_ON_BLACK
-from vsodpipe.io import images
-from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest import schema as manifest_schema
-from vsodpipe.manifest.schema import Manifest, Split, Video, read_manifest
-from vsodpipe.runtime.progress import Reporter
-from vsodpipe.score import evaluate, match_maps
 from vsodpipe.score.metrics.boundary import CUT
 from vsodpipe.score.metrics.frame import frame_scores
 
 try:
-    if __name__ == "__main__":  # worker processes import this file too
-        import py_sod_metrics
-        from vos_benchmark.evaluator import Evaluator
+    import py_sod_metrics
+    from vos_benchmark.evaluator import Evaluator
 except ImportError as error:
     sys.exit(f"{error}: install the packages listed at the top of this file")
 
@@ -61,7 +49,6 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("masks", type=Path)
     parser.add_argument("--frames", type=int, default=9)
     parser.add_argument("--rounds", type=int, default=5, help="measured rounds, after a warm-up")
-    parser.add_argument("--set", type=int, default=0, metavar="FRAMES")
     return parser.parse_args()
 
 
@@ -140,58 +127,6 @@ def check_equal_metrics(ours: dict[str, float], theirs: dict[str, float]) -> Non
     print(f"{', '.join(theirs)}: equal, largest difference {largest:.1g}")
 
 
-def measure_dataset(frames: list[Frame], count: int) -> None:
-    """Time `vsodpipe eval` for `count` frames of DAVIS_test, with one and with two processes."""
-    with tempfile.TemporaryDirectory() as place:
-        folders = write_dataset(Path(place), frames, count)
-        cost = {}
-        for processes in (2, 1):
-            options = evaluate.EvalOptions(workers=processes)
-            before = os.times()
-            start = time.perf_counter()
-            evaluate.evaluate(folders, options, Reporter(quiet=True))
-            cost[processes] = time.perf_counter() - start
-            for child in active_children():
-                child.join()  # its CPU time is counted only after it ended
-            after = os.times()
-            cpu = sum(after[:4]) - sum(
-                before[:4]
-            )  # user and system time, including child processes
-            print(
-                f"{count} frames, all metrics, {processes} processes: {cost[processes]:.1f} s, "
-                f"{cpu:.1f} s of CPU time, load {os.getloadavg()[0]:.1f}"
-            )
-        print(f"two processes                            x {cost[1] / cost[2]:.2f}")
-
-
-def write_dataset(root: Path, frames: list[Frame], count: int) -> list[match_maps.Folder]:
-    """Return maps for `count` frames of DAVIS_test, whose videos repeat the given `frames`."""
-    for number, (prediction, gt) in enumerate(frames):
-        write_bytes(root / f"{number}_map.png", images.encode_png(prediction))
-        write_bytes(root / f"{number}_gt.png", images.encode_png(gt.view(np.uint8) * 255))
-    videos = []
-    left = count
-    for name, length in dict(card.load_cards()["davis"].splits["test"].videos).items():
-        made = []
-        for t in range(min(length, left)):
-            # each video alternates between two frames
-            number = (len(videos) * 2 + t % 2) % len(frames)
-            gt = f"gt/{name}/{t:05d}.png"
-            file = root / "maps" / "DAVIS" / name / f"{t:05d}.png"
-            for link, target in ((root / gt, "gt"), (file, "map")):
-                link.parent.mkdir(parents=True, exist_ok=True)
-                link.symlink_to(root / f"{number}_{target}.png")
-            made.append(manifest_schema.Frame(name=f"{t:05d}", img=gt, gt=gt))
-        left -= len(made)
-        if made:
-            size = frames[0][1].shape
-            videos.append(Video(name=name, size=size, frames=tuple(made)))
-    split = Split(dataset="DAVIS_test", videos=tuple(videos))
-    text = Manifest(name="set", root=".", datasets=(split,)).model_dump_json(exclude_none=True)
-    write_bytes(root / "set.json", text.encode())
-    return match_maps.find_folders([root / "maps"], [read_manifest(root / "set.json")])
-
-
 def main() -> None:
     chosen = parse_arguments()
     cv2.setNumThreads(1)
@@ -215,8 +150,6 @@ def main() -> None:
             f"{title:28}{each['theirs']:8.2f} ms per frame, ours {each['ours']:.2f} ms   "
             f"x {each['theirs'] / each['ours']:.2f}"
         )
-    if chosen.set:
-        measure_dataset(frames, chosen.set)
 
 
 if __name__ == "__main__":

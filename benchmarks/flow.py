@@ -5,7 +5,8 @@
 All variants use the same random weights, clip and number of updates. The script first checks that
 the flow is equal (1e-3 px + 1e-5 of the largest motion). The variants then take turns in random
 order. Ratios are per flow field, relative to `plain`; above 1 is faster. A clip of N frames has
-N - 1 flow fields per direction.
+N - 1 flow fields per direction. One thread is measured by its CPU time; several by the clock, which
+needs a quiet machine.
 
 --openvino adds torchvision's network in OpenVINO, in float32. It needs `pip install onnx openvino`.
 """
@@ -16,6 +17,7 @@ import platform
 import shlex
 import sys
 import tempfile
+import time
 from collections.abc import Callable
 from itertools import pairwise
 from typing import Any, TextIO
@@ -100,7 +102,11 @@ def compile_openvino(network: LastFlow, clip: list[np.ndarray]) -> Callable[[], 
     import openvino
 
     images = [torch.from_numpy(f).permute(2, 0, 1)[None].contiguous() / 255 * 2 - 1 for f in clip]
-    settings = {"INFERENCE_NUM_THREADS": torch.get_num_threads(), "INFERENCE_PRECISION_HINT": "f32"}
+    settings = {
+        "INFERENCE_NUM_THREADS": torch.get_num_threads(),
+        "INFERENCE_PRECISION_HINT": "f32",
+        "ENABLE_CPU_PINNING": False,  # a pinned thread cannot leave a core that others use
+    }
     with tempfile.TemporaryDirectory() as folder, torch.no_grad():
         file = f"{folder}/raft.onnx"
         torch.onnx.export(network.eval(), tuple(images[:2]), file, opset_version=17, dynamo=False)
@@ -150,7 +156,8 @@ def main() -> None:
     }
     if chosen.openvino:
         variants["OpenVINO"] = compile_openvino(LastFlow(network, chosen.updates), clip)
-    medians = measure_variants(variants, chosen.rounds, check)
+    clock = time.process_time if chosen.threads == 1 else time.perf_counter
+    medians = measure_variants(variants, chosen.rounds, check, clock)
     for name, seconds in medians.items():
         count = (chosen.frames - 1) * (2 if name.endswith("backward") else 1)
         ratio = medians["plain"] / (chosen.frames - 1) / (seconds / count)
