@@ -28,7 +28,7 @@ from vos_benchmark.benchmark import benchmark
 
 truth, workers = sys.argv[1:]
 _, j, f, _ = benchmark([truth], ["theirs"], False, int(workers), verbose=False)
-print(json.dumps({"j": j[0] / 100, "f": f[0] / 100}))
+print(json.dumps({"j_mean": j[0] / 100, "f_mean": f[0] / 100}))
 """
 
 

@@ -207,8 +207,9 @@ def propose_max_side(engine: Engine, work: Workload) -> SizeProposal | None:
     frames = work.frames.items()
     native = sum(count * math.prod(size) for size, count in frames)
     reduced = sum(count * math.prod(fit_size(*size, max_side)) for size, count in frames)
-    saving = 1 - reduced / native
-    return SizeProposal(max_side, saving) if saving > MIN_SAVING else None
+    if reduced >= (1 - MIN_SAVING) * native:
+        return None
+    return SizeProposal(max_side, 1 - reduced / native)
 
 
 def time_proposal(engine: Engine, work: Workload, proposal: SizeProposal) -> SizeProposal:

@@ -200,10 +200,10 @@ def _fill_outputs(
             # before a further pair only, as tail `repeat` needs the flow of the last one
             if has_checkpoints and pairs_done is not None:
                 _save_checkpoints(opened, pairs_done)
-            first = next(section)
-            pixels = math.prod(first.flow.shape[:2])
+            head = next(section)
+            pixels = math.prod(head.flow.shape[:2])
             with _start_writers(pixels) as run:
-                for result in chain([first], section):  # noqa: B031
+                for result in chain([head], section):  # noqa: B031
                     run(partial(write_entry, result))
                     if result.way == ways[0]:
                         advance()

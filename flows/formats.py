@@ -1,11 +1,12 @@
 """The file formats of flow, and the interface of their writers."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
 from vsodpipe.flows import Flow
+from vsodpipe.runtime.background import Submit
 
 JPEG_QUALITY = 95
 
@@ -67,7 +68,7 @@ class FlowWriter(ABC):
     def put(self, entry: Entry) -> None:
         """Write an entry, or keep it for `finish`."""
 
-    def finish(self, run: Callable[[Callable[[], None]], None]) -> None:  # noqa: B027
+    def finish(self, run: Submit) -> None:  # noqa: B027
         """Write the rest, in tasks that `run` may execute later in other threads."""
 
     @abstractmethod

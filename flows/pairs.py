@@ -65,8 +65,8 @@ def compute_frame_flows(
 
     Copies of the first backward flow (tail `repeat`) come with the first pair. `images` are those
     of the whole video, read as needed; at most 2 * gap at either end are kept. `check` is called
-    with their number before the tail rule is applied, and raises for too few. If
-    `is_live`, pairs are not computed in parallel, which would delay their flow.
+    with their number before the tail rule is applied, and raises for too few. If `is_live`, pairs
+    are not computed in parallel, which would delay their flow.
     """
     ends = _VideoEnds(2 * gap)
     direction = "both" if len(ways) == 2 or with_reverse else ways[0]

@@ -9,7 +9,7 @@ One frame is one inner chunk. Both arrays end with the last entry.
 import json
 import math
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -24,6 +24,7 @@ from vsodpipe.flows.files import STEPS, to_steps
 from vsodpipe.flows.formats import Entry, FlowWriter
 from vsodpipe.flows.journal import Journal
 from vsodpipe.io.images import MAX_PIXELS
+from vsodpipe.runtime.background import Submit
 
 STORE = "flow.zarr"
 SHARD_BYTES = 64 * 2**20
@@ -88,7 +89,7 @@ class RawFlowWriter(FlowWriter):
         if is_full:  # the thread that completes a shard writes it
             self._write_shard(number, shard.data)
 
-    def finish(self, run: Callable[[Callable[[], None]], None]) -> None:
+    def finish(self, run: Submit) -> None:
         """Write the partial shards and the names."""
         if self._array is None:
             return

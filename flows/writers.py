@@ -1,6 +1,6 @@
 """Create the writer of a flow format. Those with one file per frame are here; see also `raw`."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -14,6 +14,7 @@ from vsodpipe.flows.formats import JPEG_QUALITY, OCCLUSION, OUTPUT_FORMATS, Entr
 from vsodpipe.flows.journal import Journal
 from vsodpipe.flows.occlusion import find_occlusion
 from vsodpipe.io import images
+from vsodpipe.runtime.background import Submit
 
 
 def create_writer(
@@ -95,7 +96,7 @@ class _SpoolingWriter(_FrameFileWriter):
     def load_state(self, state: Mapping[str, Any]) -> None:
         self._magnitudes = [state["longest"]]
 
-    def finish(self, run: Callable[[Callable[[], None]], None]) -> None:
+    def finish(self, run: Submit) -> None:
         # without motion, any radius gives white
         self._radius = max(self._magnitudes) or 1.0
         for file in sorted(self._folder.glob("*.npy")):

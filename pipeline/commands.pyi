@@ -205,7 +205,7 @@ def train(
         resume: Run folder to resume, with its saved recipe.
         log: Additional logger; or a list.
         compile: Use torch.compile.
-        workers: Data loading threads (default: 4 on CUDA, else 0).
+        workers: Data loading threads (default: on a GPU, one per core up to 8; else 0).
         cache_dir: Local cache for a remote store (default: none).
         cache_size: Maximum size of the cache.
         device: auto, cpu, cuda, cuda:1, xpu or mps.

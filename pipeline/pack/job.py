@@ -14,12 +14,13 @@ from vsodpipe.io import archive
 from vsodpipe.manifest.progress import shorten_location
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import Stage
-from vsodpipe.pack import manifest, summary, workload
+from vsodpipe.pack import manifest, summary
 from vsodpipe.pack.estimate import estimate_pack
 from vsodpipe.pack.interrupted import open_after_finishing
 from vsodpipe.pack.layout import ShardLayout
 from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.plan import PackPlan
+from vsodpipe.pack.planner import workload
 from vsodpipe.pack.planner.choose import plan_packs
 from vsodpipe.pack.settings import PackSettings
 from vsodpipe.pack.source import PackSource

@@ -42,6 +42,7 @@ class ShardWriter:
             with run_behind(writers, writers) as upload:
                 for task in tasks:
                     pending = encoder.submit_segments(task.segments, task.group.size, advance)
+                    # in this context, so that its warnings reach the client of a cluster
                     upload(partial(copy_context().run, self._finish_shard, task, pending))
 
     def _finish_shard(self, task: ShardTask, pending: PendingRows) -> None:

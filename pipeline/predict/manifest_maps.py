@@ -42,7 +42,7 @@ from vsodpipe.predict.predictor import Predictor
 from vsodpipe.redaction import redact
 from vsodpipe.runtime import devices, locks
 from vsodpipe.runtime.background import check_cancelled, map_in_threads, run_behind
-from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
+from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads, use_cores
 from vsodpipe.runtime.progress import Counter, Reporter
 from vsodpipe.stream import loader
 from vsodpipe.stream.readers import FileReader
@@ -348,7 +348,8 @@ def _predict_dataset(
     if len(predictors) == 1:
         work(predictors[0])
         return
-    with ThreadPoolExecutor(len(predictors), "device") as pool:
+    share = max(1, choose_threads() // len(predictors))
+    with use_cores(share), ThreadPoolExecutor(len(predictors), "device") as pool:
         running = [pool.submit(work, predictor) for predictor in predictors]
         try:
             wait(running, return_when=FIRST_EXCEPTION)

@@ -24,9 +24,9 @@ from vsodpipe.runtime import downloads
 from vsodpipe.runtime.downloads import DownloadError
 
 NETWORKS = {"raft_large": optical_flow.raft_large, "raft_small": optical_flow.raft_small}
-# not torchvision's DEFAULT, which may change
 RANDOM_SOURCE = "random numbers"
 """The source of untrained weights."""
+# not torchvision's DEFAULT, which may change
 DEFAULT_WEIGHTS = {
     "raft_large": optical_flow.Raft_Large_Weights.C_T_SKHT_V2,
     "raft_small": optical_flow.Raft_Small_Weights.C_T_V2,
