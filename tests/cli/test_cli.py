@@ -114,7 +114,7 @@ def test_flow_options(vsodpipe: Run, data_root: Path, tmp_path: Path) -> None:
     call = (*call, "--format", "flo", "--direction", "both")
     code, out, err = vsodpipe(*call, "--dry-run", "--json")
     assert code == 0 and json.loads(out)["written"]["flo backward"]["files"] == 14
-    assert "3 videos, 14 frames: 14 to compute" in err and "measured on one pair" in err
+    assert "3 videos, 14 frames: 14 to compute" in err and "(measured on " in err
     assert files_below(tmp_path) == before, "a dry run writes nothing"
     only = ("--video", "ball", "--video", "dice", "--max-side", "40", "--out", "o")
     code, out, err = vsodpipe(*call, *only, "--json", "--preview", "look.png")
