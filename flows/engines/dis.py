@@ -32,8 +32,6 @@ _BYTES_PER_PIXEL = 60
 class Dis:
     """Flow between the grey values of two frames; `preset` is `ultrafast`, `fast` or `medium`."""
 
-    parallel_pairs = True
-
     def __init__(self, name: str, *, preset: str = "medium") -> None:
         if not isinstance(preset, str) or preset not in PRESETS:
             raise unknown("dis preset", str(preset), PRESETS)
@@ -45,6 +43,11 @@ class Dis:
             "opencv": cv2.__version__,
         }
         self.say: Callable[[str], None] = silent
+
+    @property
+    def parallel_pairs(self) -> bool:
+        """See `vsodpipe.flows.Engine`. A `clip` that replaces ours may need whole clips."""
+        return getattr(self.clip, "__func__", None) is Dis.clip
 
     def plan(self, height: int, width: int, direction: str = "forward", gap: int = 1) -> MemoryPlan:
         """See `vsodpipe.flows.Engine.plan`. Memory only depends on the frame size."""

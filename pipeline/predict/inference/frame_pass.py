@@ -94,7 +94,7 @@ def predict_frames(
         for task in tasks:
             reader = WindowReader(window, task.flow)
             maps = task.predictor.video(
-                reader, 0, task.step, window.reach, start, task.relay, readers=int(reads_ahead)
+                reader, 0, task.step, window.reach, start, task.relay, reads_ahead
             )
             streams.append(stack.enter_context(closing(maps)))
         yield from _join_maps(window, streams, overlay_flow)

@@ -215,7 +215,7 @@ class FramePredictor:
         reach: Reach | None = None,
         start: int = 0,
         relay: StateRelay | None = None,
-        readers: int | None = None,
+        reads_ahead: bool = True,
     ) -> Generator[tuple[int, Saliency]]:
         """Yield (frame, saliency map) for each frame of a video in order, for `finished`.
 
@@ -228,13 +228,14 @@ class FramePredictor:
             reach: Needed for a video of unknown length.
             start: First frame, a multiple of `span`.
             relay: The tracking states. A network that `follows` needs them restored at `start`.
-            readers: Threads that read `files`; 0 for none. With 1, frames are read in order, and
-                `reach` is called in that thread. None chooses by device and cores.
+            reads_ahead: Whether threads read `files`. With a `reach`, one reads them in order.
 
         Raises DataError for a frame that cannot be decoded, and Stopped.
         """
         assert relay or not (start and self.follows), "it would wait for the clip before forever"
+        readers = int(reads_ahead)
         if reach is None:
+            readers *= self._count_readers(files.size(video))
             reach = partial(min, len(files.frames(video)))
         parallel = self._count_parallel_batches()
         predict = partial(
@@ -245,8 +246,6 @@ class FramePredictor:
             parallel=parallel,
         )
         self._load_networks()  # the frozen ones together, and before several threads do
-        if readers is None:
-            readers = self._count_readers(files.size(video))
         reader = _run_loads(self._plan_loads(files, video, step, reach, start), readers, self.batch)
         collector = _MapCollector(keeps_first=self.stage.maps.twice == "first")
         running: deque[_RunningBatch] = deque()
