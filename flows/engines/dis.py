@@ -44,6 +44,11 @@ class Dis:
         }
         self.say: Callable[[str], None] = silent
 
+    @property
+    def parallel_pairs(self) -> bool:
+        """See `vsodpipe.flows.Engine`. A `clip` that replaces ours may need whole clips."""
+        return getattr(self.clip, "__func__", None) is Dis.clip
+
     def plan(self, height: int, width: int, direction: str = "forward", gap: int = 1) -> MemoryPlan:
         """See `vsodpipe.flows.Engine.plan`. Memory only depends on the frame size."""
         check_clip(direction, gap)

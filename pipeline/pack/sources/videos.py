@@ -30,6 +30,7 @@ from vsodpipe.pack.sources.settings import DecodeSettings
 from vsodpipe.pack.stored import SOURCES
 from vsodpipe.pack.tasks import split_tasks
 from vsodpipe.redaction import redact
+from vsodpipe.runtime.cores import choose_threads
 from vsodpipe.runtime.progress import Reporter
 
 MAX_VIDEOS_PER_TASK = 64
@@ -48,6 +49,8 @@ class DecodedSource:
     settings: DecodeSettings
     get_engine: Callable[[], Engine] | None = None
     """See `ReadContext`."""
+    engine: Engine | None = None
+    """The engine of this process, which on a cluster only stands in for those of the workers."""
     masks: MaskSettings = MaskSettings()
     keep_unlisted: bool = True
     """Whether to keep videos of the store that are not among the `videos`."""
@@ -151,7 +154,11 @@ class DecodedSource:
             context.reporter.task(title, len(listed), "video", len(results)) as counter,
             closing(
                 context.cluster.map_unordered(
-                    scanner, batches, advance=counter.advance, list_files=scan.list_files
+                    scanner,
+                    batches,
+                    advance=counter.advance,
+                    list_files=scan.list_files,
+                    threads=choose_threads(scan.THREAD_BYTES),
                 )
             ) as scanned,
         ):
