@@ -1,7 +1,7 @@
 """The augmentations of a training, written with torchvision's functionals, for `stream.py`.
 
-This is how a training script would do them, and what `vsodpipe.stream.augmentation` must equal up
-to rounding and interpolation.
+This is how a training script would do them, and what `stream/transforms/augmentation.py` must
+equal up to rounding and interpolation.
 """
 
 from collections.abc import Callable
@@ -14,8 +14,8 @@ from torchvision.transforms.v2 import InterpolationMode
 from torchvision.transforms.v2 import functional as F
 
 from vsodpipe.flows.colour import turned
-from vsodpipe.stream.tensor_types import Flow
-from vsodpipe.stream.transforms import Change, ClipTensors, is_vectors
+from vsodpipe.stream.transforms.clip_tensors import Change, ClipTensors, is_vectors
+from vsodpipe.stream.transforms.tensor_types import Flow
 
 
 def augment(

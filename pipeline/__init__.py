@@ -23,7 +23,7 @@ if TYPE_CHECKING:  # for editors and type checkers; keep it in step with _MODULE
     from vsodpipe.predict.predictor import Predictor as Predictor
     from vsodpipe.score.memory import Scores as Scores
     from vsodpipe.stream.dataset import VideoDataset as VideoDataset
-    from vsodpipe.stream.tensor_types import Flow as Flow
+    from vsodpipe.stream.transforms.tensor_types import Flow as Flow
     from vsodpipe.stream.video_loader import VideoLoader as VideoLoader
     from vsodpipe.stream.warping import warp as warp
     from vsodpipe.train.own import fit as fit
@@ -33,7 +33,7 @@ if TYPE_CHECKING:  # for editors and type checkers; keep it in step with _MODULE
 os.environ.setdefault("PYTORCH_ENABLE_MPS_FALLBACK", "1")
 
 _MODULES = {
-    "Flow": "vsodpipe.stream.tensor_types",
+    "Flow": "vsodpipe.stream.transforms.tensor_types",
     "Predictor": "vsodpipe.predict.predictor",
     "Scores": "vsodpipe.score.memory",
     "VideoDataset": "vsodpipe.stream.dataset",

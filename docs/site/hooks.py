@@ -59,7 +59,7 @@ MOVED = {
 NAMES = {
     "pipeline/stream/dataset.py": "stream.dataset.VideoDataset",
     "pipeline/stream/video_loader.py": "stream.video_loader.VideoLoader",
-    "pipeline/stream/tensor_types.py": "stream.tensor_types.Flow",
+    "pipeline/stream/transforms/tensor_types.py": "stream.transforms.tensor_types.Flow",
     "pipeline/datasets/video_frames.py": "datasets.video_frames.read_frames",
     "flows/optical_flow.py": "flows.optical_flow.optical_flow",
     "pipeline/stream/warping.py": "stream.warping.warp",

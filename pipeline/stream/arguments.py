@@ -15,8 +15,8 @@ from vsodpipe.errors import UsageError, check_whole, names_of, unknown
 from vsodpipe.models.recipe import is_size
 from vsodpipe.pack import settings as pack_settings
 from vsodpipe.pack.settings import Size
-from vsodpipe.stream import selection
-from vsodpipe.stream.selection import FlowForm
+from vsodpipe.stream import sample_keys
+from vsodpipe.stream.sample_keys import FlowForm
 
 log = logging.getLogger(__name__)
 
@@ -123,11 +123,11 @@ def parse_tuple(as_tuple: object, keys: Sequence[str] | None) -> tuple[str, ...]
     names = names_of("as_tuple", as_tuple, example)
     if not names:
         raise UsageError(f"as_tuple: expected at least one name, such as {example}.")
-    known = (*selection.TENSOR_KEYS, *selection.DESCRIBING_KEYS)
+    known = (*sample_keys.TENSOR_KEYS, *sample_keys.DESCRIBING_KEYS)
     for name in names:
         if name not in known:
             raise unknown("name in as_tuple:", name, known)
-        if keys is not None and name in selection.KEYS:
+        if keys is not None and name in sample_keys.KEYS:
             if name not in names_of("keys", keys, example):
                 raise UsageError(f"as_tuple: {name} is not among keys. Add it, or remove keys.")
     return tuple(names)

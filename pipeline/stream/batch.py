@@ -11,9 +11,8 @@ import torch
 from numpy.typing import NDArray
 
 from vsodpipe.models.recipe import FLOW_KEYS, Augment, Data
-from vsodpipe.stream import transforms
-from vsodpipe.stream.augmentation import augment
 from vsodpipe.stream.buffers import Buffers
+from vsodpipe.stream.clip_frames import LazyGenerator
 from vsodpipe.stream.readers import (
     Allocator,
     Clip,
@@ -23,7 +22,8 @@ from vsodpipe.stream.readers import (
     is_zero_flow,
     to_tensors,
 )
-from vsodpipe.stream.sampling import LazyGenerator
+from vsodpipe.stream.transforms import clip_tensors
+from vsodpipe.stream.transforms.augmentation import augment
 
 NO_AUGMENTATION = Augment()
 
@@ -62,7 +62,7 @@ class _ClipPlan(NamedTuple):
     """Position in the batch."""
     video: _VideoInfo
     frames: tuple[int, ...]
-    changes: list[transforms.Change]
+    changes: list[clip_tensors.Change]
     """One for all frames, or one per frame."""
     step: int
     """Distance between the frames of a clip; 1 for references."""
@@ -99,7 +99,7 @@ class BatchBuilder:
         self._record_flips = record_flips
         self._composed_keys = FLOW_KEYS if compose_flow and data.flow == "vectors" else ()
         self._soft = data.masks == "soft"
-        self._is_augmented = transforms.has_augmentation(augment)
+        self._is_augmented = clip_tensors.has_augmentation(augment)
         self._zero_keys = [_find_zero_keys(reader, data) for reader in readers]
         self._videos = [_describe_videos(reader) for reader in readers]
         self._buffers = Buffers()
@@ -197,10 +197,10 @@ class BatchBuilder:
         changes = self._sample_changes(pick, len(pick.references))
         return _ClipPlan(place, self._videos[pick.reader][pick.video], pick.references, changes, 1)
 
-    def _sample_changes(self, pick: SampleFrames, count: int) -> list[transforms.Change]:
+    def _sample_changes(self, pick: SampleFrames, count: int) -> list[clip_tensors.Change]:
         if not self._is_augmented:
-            return [transforms.NO_CHANGE]
-        return [transforms.sample_change(self._augment, pick.rng()) for _ in range(count)]
+            return [clip_tensors.NO_CHANGE]
+        return [clip_tensors.sample_change(self._augment, pick.rng()) for _ in range(count)]
 
     def _read_clips(
         self,
@@ -242,7 +242,7 @@ class BatchBuilder:
                     array[plan.place] = clip[key]
 
     def _augment_into_batch(
-        self, plan: _ClipPlan, clip: transforms.ClipTensors, out: dict[str, NDArray[Any]]
+        self, plan: _ClipPlan, clip: clip_tensors.ClipTensors, out: dict[str, NDArray[Any]]
     ) -> None:
         """Augment and resize a clip, and write it to its place in the batch."""
         rule = self._data.resize
@@ -252,8 +252,8 @@ class BatchBuilder:
         if len(plan.changes) > 1:  # each frame has its own augmentation
             parts = [{k: v[t : t + 1] for k, v in clip.items()} for t in range(len(plan.frames))]
         if rule == "bicubic":  # before flipping, as that shifts resized masks by a pixel
-            parts = [transforms.resize(c, size, rule, soft=soft) for c in parts]
-        if any(change != transforms.NO_CHANGE for change in plan.changes):
+            parts = [clip_tensors.resize(c, size, rule, soft=soft) for c in parts]
+        if any(change != clip_tensors.NO_CHANGE for change in plan.changes):
             # a flip alone is resized exactly like a sample without augmentation
             exact = rule != "bilinear" or all(change.only_flips for change in plan.changes)
             enlarge_to = None if exact else (size[0], size[1])
@@ -261,7 +261,7 @@ class BatchBuilder:
                 augment(part, change, plan.video.native, soft=soft, enlarge_to=enlarge_to)
                 for part, change in zip(parts, plan.changes, strict=True)
             ]
-        parts = [transforms.resize(c, size, rule, soft=soft) for c in parts]
+        parts = [clip_tensors.resize(c, size, rule, soft=soft) for c in parts]
         for key, array in out.items():
             value = torch.cat([part[key] for part in parts]) if len(parts) > 1 else parts[0][key]
             is_image = value.dtype == torch.uint8
@@ -282,7 +282,7 @@ class BatchBuilder:
             floats = torch.from_numpy(self._buffers.take_output(array.shape, np.float32))
             # frame by frame, to stay in the CPU cache
             for image, out in zip(tensor.flatten(0, -4), floats.flatten(0, -4), strict=True):
-                transforms.write_floats(key, image, out, data)
+                clip_tensors.write_floats(key, image, out, data)
             tensor = floats
         return tensor.movedim(-1, -3)
 
@@ -294,12 +294,12 @@ class BatchBuilder:
         return (self._buffers.take_output if is_output else self._buffers.take)(shape, dtype)
 
 
-def _flip_frames(clip: dict[str, NDArray[Any]], changes: list[transforms.Change]) -> None:
+def _flip_frames(clip: dict[str, NDArray[Any]], changes: list[clip_tensors.Change]) -> None:
     """Flip the arrays of a clip in place; `changes` has one entry for all frames, or one each."""
     for frame, change in enumerate(changes):
         if change.flip:
             for array in clip.values():
-                transforms.flip_in_place(array[frame : frame + 1] if len(changes) > 1 else array)
+                clip_tensors.flip_in_place(array[frame : frame + 1] if len(changes) > 1 else array)
 
 
 def _find_zero_keys(reader: Reader, data: Data) -> set[str]:

@@ -128,7 +128,7 @@ def _flatten_fields(fields: Batch) -> tuple[list[Any], _Layout]:
     layout = [(key, type(value) is Tensor) for key, value in fields.items()]
     if "torchvision.transforms.v2" not in sys.modules:  # it takes seconds to import
         return list(fields.values()), layout
-    from vsodpipe.stream import loaded_types
+    from vsodpipe.stream.transforms import loaded_types
 
     return loaded_types.add_types(fields), layout
 

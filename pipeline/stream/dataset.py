@@ -25,17 +25,17 @@ from torch.utils.data import Dataset, get_worker_info
 from vsodpipe.errors import counted, few
 from vsodpipe.models.recipe import Data
 from vsodpipe.store.reader import Store
-from vsodpipe.stream import arguments, lanes, selection
+from vsodpipe.stream import arguments, lanes, sample_keys
 from vsodpipe.stream import order as stream_order
+from vsodpipe.stream.anchor_table import AnchorTable, Visit
 from vsodpipe.stream.batch import BatchBuilder
 from vsodpipe.stream.collate import Batch, Fields, TupleSample, collate_samples, split_batch
 from vsodpipe.stream.prefetch import create_shard_window
-from vsodpipe.stream.random_state import keep_random_state, seed_generators
 from vsodpipe.stream.readers import Allocator
-from vsodpipe.stream.sample_table import SampleTable, Visit
 from vsodpipe.stream.sources import Place
 from vsodpipe.stream.spec import DatasetSpec, specify_arguments, specify_recipe
-from vsodpipe.stream.user_transform import Transform, TransformRunner
+from vsodpipe.stream.transforms.random_state import keep_random_state, seed_generators
+from vsodpipe.stream.transforms.runner import Transform, TransformRunner
 
 
 class SampleIndex(int):
@@ -165,7 +165,7 @@ class VideoDataset(Dataset[Any]):
         """The keys of img, flow, gt, depth and thermal that samples have."""
         self.transform = transform
         self.dtype = torch.uint8 if data.uint8 else torch.float32
-        self._table = SampleTable(spec.readers, data, spec.held_out, spec.frame_step)
+        self._table = AnchorTable(spec.readers, data, spec.held_out, spec.frame_step)
         self.videos = self._table.videos
         """Names of the videos, as DATASET/VIDEO."""
         self.anchors: NDArray[np.int64] = self._table.anchors
@@ -415,7 +415,9 @@ class VideoDataset(Dataset[Any]):
         batch.pop("img", None)
         if self._spec.vector_keys:
             vectors = self._make_batch(visits, size, vectors=True)
-            tensors |= {key: vectors[selection.VECTOR_KEYS[key]] for key in self._spec.vector_keys}
+            tensors |= {
+                key: vectors[sample_keys.VECTOR_KEYS[key]] for key in self._spec.vector_keys
+            }
         sizes = batch.pop("size")
         return {
             **tensors,
@@ -434,7 +436,7 @@ class VideoDataset(Dataset[Any]):
             stage = self._spec.stage
             data = replace(stage.data, uint8=uint8)
             if vectors:
-                inputs = tuple(selection.VECTOR_KEYS[key] for key in self._spec.vector_keys)
+                inputs = tuple(sample_keys.VECTOR_KEYS[key] for key in self._spec.vector_keys)
                 data = replace(data, inputs=inputs, labels=False, flow="vectors")
             self._builders[uint8, vectors] = BatchBuilder(
                 self._spec.fastest_readers,

@@ -16,11 +16,11 @@ from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import Stage
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import buffers, sources
+from vsodpipe.stream.anchor_table import Visit
 from vsodpipe.stream.dataset import VideoDataset
+from vsodpipe.stream.epoch_sampler import EpochSampler
 from vsodpipe.stream.ranks import Ranks
 from vsodpipe.stream.readers import Reader, Sample, is_zero_flow, require_backward_flow
-from vsodpipe.stream.sample_table import Visit
-from vsodpipe.stream.sampler import Sampler
 from vsodpipe.stream.spec import specify_stage
 
 Item = tuple[int, int, int]
@@ -87,7 +87,7 @@ class Clips(VideoDataset):
                 f"{samples} samples are less than a batch of {stage.batch}, shared by {world} "
                 "ranks. Use a smaller batch, or a single rank."
             )
-        self.sampler = Sampler(
+        self.sampler = EpochSampler(
             self,
             stage.batch,
             ranks,

@@ -24,7 +24,7 @@ from vsodpipe.pack import fit, for_stage
 from vsodpipe.pack.sources import flow_at_cuts
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import readers as stats_readers
-from vsodpipe.stream import transforms
+from vsodpipe.stream.transforms import clip_tensors
 
 Sample = dict[str, Any]
 
@@ -78,7 +78,7 @@ class ClipReader(Protocol):
 
     def load_clip(
         self, video: int, frames: Sequence[int], keys: Sequence[str], flow: str = "picture"
-    ) -> transforms.ClipTensors:
+    ) -> clip_tensors.ClipTensors:
         """Return the frames of a clip as tensors (T, C, H, W)."""
 
 
@@ -160,7 +160,7 @@ class Reader(ClipReader, Protocol):
         flow: str = "picture",
         *,
         soft: bool = False,
-    ) -> transforms.ClipTensors:
+    ) -> clip_tensors.ClipTensors:
         shape = (len(frames), *self.stored_size(video))
         out = {key: np.empty(*describe_array(key, flow, shape)) for key in keys}
         self.read_clips([(video, frames)], out, flow, soft=soft)
@@ -329,10 +329,10 @@ def describe_array(
     """Return the shape and dtype for `frames`, (..., H, W), of images, masks or flow vectors."""
     if key in FLOW_KEYS and flow == "vectors":
         return (*frames[:-2], 2, *frames[-2:]), np.float32
-    return (*frames, 1 if key in transforms.MASKS else 3), np.uint8
+    return (*frames, 1 if key in clip_tensors.MASKS else 3), np.uint8
 
 
-def to_tensors(arrays: Mapping[str, NDArray[Any]]) -> transforms.ClipTensors:
+def to_tensors(arrays: Mapping[str, NDArray[Any]]) -> clip_tensors.ClipTensors:
     """Return arrays of `describe_array` as tensors that share their memory."""
     by_key = {key: torch.from_numpy(array) for key, array in arrays.items()}
     return {k: v.permute(0, 3, 1, 2) if v.dtype == torch.uint8 else v for k, v in by_key.items()}

@@ -9,7 +9,7 @@ from vsodpipe.errors import UsageError
 from vsodpipe.pack import fit
 from vsodpipe.resolve import names, stores
 from vsodpipe.store.reader import Store
-from vsodpipe.stream import packed, selection
+from vsodpipe.stream import packed, sample_keys
 from vsodpipe.stream.readers import FileReader, Reader
 from vsodpipe.stream.store_reader import StoreReader
 
@@ -55,14 +55,14 @@ def open_with_keys(
 ) -> tuple[list[Reader], tuple[str, ...]]:
     """Return readers that have `keys`, with flow in the form `flow`, and the keys to read.
 
-    Raises the errors of `open_readers`, `selection.choose_keys` and `Reader.check_current`.
+    Raises the errors of `open_readers`, `sample_keys.choose_keys` and `Reader.check_current`.
     """
     readers = open_readers(source, split)
-    if with_backward or selection.may_read_vectors(keys, flow):
+    if with_backward or sample_keys.may_read_vectors(keys, flow):
         for reader in readers:
             reader.check_current(with_flow=False)
         readers = [packed.choose_vectors(reader) for reader in readers]
-    chosen_keys = selection.choose_keys(readers, keys, flow, with_backward)
+    chosen_keys = sample_keys.choose_keys(readers, keys, flow, with_backward)
     for reader in readers:
         reader.check_current(with_flow="flow" in chosen_keys)
     return readers, chosen_keys

@@ -11,7 +11,7 @@ from vsodpipe.models.recipe import Data, Stage, override
 from vsodpipe.models.recipe_toml import list_assignments
 from vsodpipe.pack.settings import PackSettings
 from vsodpipe.store.reader import Store
-from vsodpipe.stream import arguments, packed, selection, sources
+from vsodpipe.stream import arguments, packed, sample_keys, sources
 from vsodpipe.stream.readers import Reader, is_zero_flow
 from vsodpipe.stream.sources import Place
 
@@ -34,7 +34,7 @@ class DatasetSpec:
     sizes: Sequence[Sequence[tuple[int, int]]] | None = None
     """The size of the samples of each video of each reader; None if they are as stored."""
     frame_step: int | None = None
-    """See `SampleTable`."""
+    """See `AnchorTable`."""
     compose_flow: bool = True
     vector_keys: tuple[str, ...] = ()
     """The keys of the flow vectors that samples have beside their flow images."""
@@ -80,12 +80,12 @@ def specify_recipe(
     if data.takes_backward_flow:
         readers = [packed.choose_vectors(reader) for reader in readers]
     for reader in readers:
-        needed = [key for key in selection.KEYS if key in data.inputs or key == "img"]
+        needed = [key for key in sample_keys.KEYS if key in data.inputs or key == "img"]
         needed = [key for key in needed if not is_zero_flow(key, reader, data)]
-        selection.choose_keys([reader], needed, data.flow)
+        sample_keys.choose_keys([reader], needed, data.flow)
         reader.check_current(with_flow=True)
     weights = [reader.weight for reader in readers]
-    return specify_stage(readers, recipe, weights, selection.exclude_videos(readers, videos))
+    return specify_stage(readers, recipe, weights, sample_keys.exclude_videos(readers, videos))
 
 
 def specify_arguments(
@@ -114,13 +114,13 @@ def specify_arguments(
     form, adds_vectors = arguments.parse_flow(flow)
     tuple_names = arguments.parse_tuple(as_tuple, keys)
     if keys is None and tuple_names is not None:
-        keys = selection.list_read_keys(tuple_names)
+        keys = sample_keys.list_read_keys(tuple_names)
     readers, chosen_keys = sources.open_with_keys(
         source, split, keys, "vectors" if adds_vectors else form, direction == "both"
     )
-    vector_keys = tuple(name for name, key in selection.VECTOR_KEYS.items() if key in chosen_keys)
+    vector_keys = tuple(name for name, key in sample_keys.VECTOR_KEYS.items() if key in chosen_keys)
     for name in tuple_names or ():
-        if name in selection.VECTOR_KEYS and not (adds_vectors and name in vector_keys):
+        if name in sample_keys.VECTOR_KEYS and not (adds_vectors and name in vector_keys):
             raise UsageError(f"as_tuple: {name} needs flow='both'. Add that.")
     data = _describe_sampling(readers, chosen_keys, frames_per_clip, step_between_clips)
     if data.takes_flow and form == "picture" and (frames_per_clip or 1) > 1:
@@ -132,7 +132,7 @@ def specify_arguments(
         stage=Stage(name="dataset", network=None, data=replace(data, flow=form, uint8=uint8)),
         keys=chosen_keys,
         weights=[reader.weight for reader in readers] if weighted and len(readers) > 1 else None,
-        held_out=selection.exclude_videos(readers, videos),
+        held_out=sample_keys.exclude_videos(readers, videos),
         fastest_readers=[packed.choose_fastest(reader, chosen_keys) for reader in readers],
         size=distinct_sizes.pop() if len(distinct_sizes) == 1 else None,
         sizes=sizes,

@@ -23,9 +23,9 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import readers as stats_readers
 from vsodpipe.store.reader import Store
 from vsodpipe.store.view import StoreView
-from vsodpipe.stream.flow_changes import compose_vectors
+from vsodpipe.stream.clip_frames import find_shot
 from vsodpipe.stream.readers import Allocator, Clip, Packing, Reader, Rows, get_weight
-from vsodpipe.stream.sampling import find_shot
+from vsodpipe.stream.transforms.flow_changes import compose_vectors
 
 log = logging.getLogger(__name__)
 

@@ -9,10 +9,10 @@ from typing import Any, Never, Self
 
 from vsodpipe.errors import UsageError, check_whole
 from vsodpipe.stream import arguments, buffers
+from vsodpipe.stream.anchor_table import Visit
 from vsodpipe.stream.dataset import VideoDataset
+from vsodpipe.stream.epoch_sampler import EpochSampler
 from vsodpipe.stream.ranks import Ranks, is_distributed
-from vsodpipe.stream.sample_table import Visit
-from vsodpipe.stream.sampler import Sampler
 from vsodpipe.stream.workers import Workers
 
 log = logging.getLogger(__name__)
@@ -23,7 +23,7 @@ HINT_SHARE = 0.25
 """The same as a share of the time of the caller's loop."""
 
 
-class VideoLoader(Sampler):
+class VideoLoader(EpochSampler):
     """Batches of a VideoDataset, prefetched by threads or by worker processes.
 
     Order and augmentation depend only on the seed, the epoch and the position, not on the number of

@@ -18,10 +18,10 @@ from torch.utils.data import DataLoader, Dataset
 
 from vsodpipe.errors import UsageError, VsodpipeError
 from vsodpipe.runtime import allocator
+from vsodpipe.stream.anchor_table import Visit
 from vsodpipe.stream.buffers import map_in_order
 from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.stream.handover import MAX_LENT, Packer, Parcel, Unpacker
-from vsodpipe.stream.sample_table import Visit
 
 BATCHES_AHEAD = 2
 """Batches that each worker prepares ahead."""

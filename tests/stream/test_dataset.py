@@ -19,7 +19,7 @@ from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.stream import loader
 from vsodpipe.stream.collate import BatchSample, Fields
 from vsodpipe.stream.dataset import VideoDataset
-from vsodpipe.stream.tensor_types import Flow
+from vsodpipe.stream.transforms.tensor_types import Flow
 from vsodpipe.stream.video_loader import VideoLoader
 
 Batch = dict[str, Any]

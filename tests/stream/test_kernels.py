@@ -9,8 +9,8 @@ from torchvision import tv_tensors
 from torchvision.transforms import v2
 from torchvision.transforms.v2 import functional as F
 
-from vsodpipe.stream import fast_types, kernels
 from vsodpipe.stream.dataset import VideoDataset
+from vsodpipe.stream.transforms import fast_types, kernels
 
 BILINEAR = v2.InterpolationMode.BILINEAR
 QUICK = settings(max_examples=30, deadline=None, derandomize=True)

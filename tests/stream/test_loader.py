@@ -17,9 +17,10 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.stream import augmentation, loader, transforms
 from vsodpipe.stream import buffers as stream_buffers
-from vsodpipe.stream.sample_table import Visit
+from vsodpipe.stream import loader
+from vsodpipe.stream.anchor_table import Visit
+from vsodpipe.stream.transforms import augmentation, clip_tensors
 from vsodpipe.train import data as train_data
 from vsodpipe.train.distributed import Distributed
 
@@ -101,10 +102,10 @@ def test_samples_equal_the_separate_steps() -> None:
             reader, video, _ = found.anchors[anchor]
             pick = found._table.pick_frames(Visit(anchor, (stage.seed, epoch, position)))
             clip = READERS[reader].load_clip(int(video), pick.frames, ("img", "flow", "gt"))
-            change = transforms.sample_change(stage.augment, pick.rng())
+            change = clip_tensors.sample_change(stage.augment, pick.rng())
             clip = augmentation.augment(clip, change, (12, 16))
-            want = transforms.to_float(transforms.resize(clip, (8, 10)), stage.data)
-            plain = transforms.resize(clip, (8, 10))["img"].float() / 255
+            want = clip_tensors.to_float(clip_tensors.resize(clip, (8, 10)), stage.data)
+            plain = clip_tensors.resize(clip, (8, 10))["img"].float() / 255
             plain = plain - torch.tensor(stage.data.mean).view(1, 3, 1, 1)
             plain = plain / torch.tensor(stage.data.std).view(1, 3, 1, 1)
             torch.testing.assert_close(want["img"], plain, rtol=0, atol=1e-6)
@@ -179,7 +180,7 @@ def test_references_are_normalised_like_frame_and_flow() -> None:
         found = loader.Clips([Made((1, 1))], replace(STAGE, data=changed, augment=Augment()))
         batch = next(loader.loader(found, 0, 0, 0))
         tensors = {k: v for k, v in batch.items() if torch.is_tensor(v) and k != "valid"}
-        done = transforms.to_float(tensors, changed)
+        done = clip_tensors.to_float(tensors, changed)
         for key in ("img", "flow"):
             assert torch.equal(done[f"ref_{key}"][:, 0], done[key])
         assert done["img"].min() < 0 and (done["flow"].min() < 0) == flow
@@ -304,10 +305,10 @@ def test_flow_vectors_move_with_the_picture() -> None:
     flow[:, 0] = 4.0
     flow[:, 1] = -2.0
     clip = {"img": torch.zeros((1, 3, 20, 40), dtype=torch.uint8), "flow": flow}
-    nothing = transforms.NO_CHANGE
+    nothing = clip_tensors.NO_CHANGE
     flipped = augmentation.augment(clip, nothing._replace(flip=True), (20, 40))["flow"]
     assert flipped[0, :, 3, 3].tolist() == [-4.0, -2.0]
-    halved = transforms.resize(clip, (10, 80))["flow"]
+    halved = clip_tensors.resize(clip, (10, 80))["flow"]
     assert halved.shape == (1, 2, 10, 80)
     torch.testing.assert_close(halved[0, :, 5, 40], torch.tensor([8.0, -1.0]))
     cropped = augmentation.augment(clip, nothing._replace(cut=(3, 5)), (20, 40))["flow"]
@@ -320,7 +321,7 @@ def test_vectors_turn_as_the_image_turns() -> None:
     image[..., 40, 60] = 255
     flow = torch.zeros((1, 2, 81, 81))
     flow[:, 0] = 20.0  # from the centre to the dot
-    change = transforms.NO_CHANGE._replace(angle=30.0, flip=True)
+    change = clip_tensors.NO_CHANGE._replace(angle=30.0, flip=True)
     turned = augmentation.augment({"img": image, "flow": flow}, change, (81, 81))
     y, x = divmod(int(turned["img"][0, 0].argmax()), 81)
     u, v = turned["flow"][0, :, 40, 40].tolist()

@@ -16,7 +16,8 @@ from vsodpipe.manifest.build import build_manifests, write_manifest
 from vsodpipe.manifest.schema import Source, read_manifest
 from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.stream import augmentation, loader, transforms
+from vsodpipe.stream import loader
+from vsodpipe.stream.transforms import augmentation, clip_tensors
 from vsodpipe.train import data as train_data
 from vsodpipe.train import run_folder
 
@@ -70,7 +71,7 @@ def test_soft_masks_and_frames_are_what_pillow_makes(grey: Source, size: tuple[i
     small = taken(grey, replace(stage, data=replace(stage.data, uint8=True)))
     assert small["gt"].dtype == torch.uint8
     tensors = {"gt": small["gt"], "img": small["img"]}
-    assert torch.equal(transforms.to_float(tensors, stage.data)["gt"], batch["gt"])
+    assert torch.equal(clip_tensors.to_float(tensors, stage.data)["gt"], batch["gt"])
     hard = taken(grey, replace(stage, data=replace(stage.data, masks="binary")))
     assert hard["gt"].unique().tolist() == [0, 1]
 
@@ -85,7 +86,7 @@ def test_soft_masks_turn_and_flip_with_the_frame(grey: Source) -> None:
     turn = Augment(rotate=15, rotate_probability=1)
     for soft, levels in ((True, 10), (False, 2)):
         rng = np.random.default_rng(1)
-        gt = augmentation.augment(clip, transforms.sample_change(turn, rng), (40, 40), soft=soft)[
+        gt = augmentation.augment(clip, clip_tensors.sample_change(turn, rng), (40, 40), soft=soft)[
             "gt"
         ]
         assert gt.unique().numel() >= levels and (levels > 2 or gt.unique().numel() == 2)

@@ -18,9 +18,10 @@ from vsodpipe.manifest.schema import Source, read_manifest
 from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
-from vsodpipe.stream import augmentation, loader, transforms
-from vsodpipe.stream.sample_table import Visit
+from vsodpipe.stream import loader
+from vsodpipe.stream.anchor_table import Visit
 from vsodpipe.stream.store_reader import StoreReader
+from vsodpipe.stream.transforms import augmentation, clip_tensors
 
 Size = tuple[int, int]
 STAGE = Stage(
@@ -93,10 +94,10 @@ def test_a_batch_equals_the_separate_steps(
                     *(((frame,), ("img", "flow")) for frame in pick.references),
                 )
             )
-            changes = [transforms.sample_change(augment, pick.rng()) for _ in range(4)]
+            changes = [clip_tensors.sample_change(augment, pick.rng()) for _ in range(4)]
             flips += sum(change.flip for change in changes)
             frames, *references = (
-                transforms.resize(
+                clip_tensors.resize(
                     augmentation.augment(part, change, (48, 64), enlarge_to=size), size
                 )
                 for part, change in zip((frames, *references), changes, strict=True)
@@ -115,11 +116,11 @@ def test_frames_are_flipped_in_place() -> None:
         for shape in ((2, 5, width, 3), (2, 5, width, 1)):
             images = rng.integers(0, 256, shape, np.uint8)
             want = images[:, :, ::-1].copy()
-            transforms.flip_in_place(images)
+            clip_tensors.flip_in_place(images)
             np.testing.assert_array_equal(images, want)
         vectors = rng.normal(size=(3, 2, 5, width)).astype(np.float32)
         want = vectors[..., ::-1] * np.array([-1, 1], np.float32)[:, None, None]
-        transforms.flip_in_place(vectors)
+        clip_tensors.flip_in_place(vectors)
         np.testing.assert_array_equal(vectors, want)
 
 

@@ -19,7 +19,8 @@ from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.pack import job as pack_job
 from vsodpipe.pack.settings import PackSettings
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.stream import augmentation, loader, readers, sampling, transforms
+from vsodpipe.stream import clip_frames, loader, readers
+from vsodpipe.stream.transforms import augmentation, clip_tensors
 
 AUGMENT = Augment(
     crop=8,
@@ -114,8 +115,8 @@ def test_a_store_of_other_files_is_refused(source: Source, tmp_path: Path, quiet
         open_reader(source, "TINY_train", "store")
 
 
-def sample_change(options: Augment, seed: int) -> transforms.Change:
-    return transforms.sample_change(options, np.random.default_rng(seed))
+def sample_change(options: Augment, seed: int) -> clip_tensors.Change:
+    return clip_tensors.sample_change(options, np.random.default_rng(seed))
 
 
 def test_the_crop_counts_native_pixels() -> None:
@@ -178,8 +179,8 @@ def test_training_clips_stay_inside(
 ) -> None:
     annotated = data.draw(st.lists(st.booleans(), min_size=count, max_size=count).filter(any))
     anchor = data.draw(st.sampled_from([i for i, a in enumerate(annotated) if a]))
-    clip = sampling.sample_training_clip(
-        annotated, anchor, length, steps, sampling.LazyGenerator(seed)
+    clip = clip_frames.sample_training_clip(
+        annotated, anchor, length, steps, clip_frames.LazyGenerator(seed)
     )
     assert len(clip.frames) == len(clip.valid) == length
     assert all(0 <= f < count for f in clip.frames)
@@ -198,7 +199,7 @@ def test_windows_cover_every_frame_once_or_overlap_at_the_end(
     count: int, length: int, step: int
 ) -> None:
     step = min(step, count)
-    found = sampling.split_into_windows(count, length, step)
+    found = clip_frames.split_into_windows(count, length, step)
     assert sorted({f for w in found for f in w}) == list(range(count))
     assert all(len(w) == min(length, count // step) and w.step == step for w in found)
     assert sum(map(len, found)) < count + length * step
@@ -224,16 +225,16 @@ def test_a_clip_is_augmented_as_a_whole() -> None:
 
 def test_no_augmentation_changes_nothing() -> None:
     clip = {"img": torch.randint(0, 256, (2, 3, 8, 9), dtype=torch.uint8)}
-    assert sample_change(Augment(), 0) == transforms.NO_CHANGE
-    out = augmentation.augment(clip, transforms.NO_CHANGE, (8, 9))
+    assert sample_change(Augment(), 0) == clip_tensors.NO_CHANGE
+    out = augmentation.augment(clip, clip_tensors.NO_CHANGE, (8, 9))
     assert torch.equal(out["img"], clip["img"])
-    assert transforms.resize(clip, (8, 9))["img"] is clip["img"]
+    assert clip_tensors.resize(clip, (8, 9))["img"] is clip["img"]
 
 
 def test_normalisation() -> None:
     clip = {"img": torch.full((1, 3, 2, 2), 255, dtype=torch.uint8)}
     data = Data(datasets=(), mean=(0.5, 0.25, 0.0), std=(0.5, 1.0, 2.0))
-    done = transforms.to_float(clip, data)["img"]
+    done = clip_tensors.to_float(clip, data)["img"]
     torch.testing.assert_close(done[0, :, 0, 0], torch.tensor([1.0, 0.75, 0.5]))
 
 

@@ -17,9 +17,10 @@ from helpers.stores import add_vectors, pack_train
 from vsodpipe import models
 from vsodpipe.errors import UsageError
 from vsodpipe.flows.colour import flow_to_picture, turned
-from vsodpipe.stream import augmentation, flow_changes, readers, tensor_types, transforms
+from vsodpipe.stream import readers
 from vsodpipe.stream.dataset import VideoDataset
-from vsodpipe.stream.tensor_types import Flow
+from vsodpipe.stream.transforms import augmentation, clip_tensors, flow_changes, tensor_types
+from vsodpipe.stream.transforms.tensor_types import Flow
 
 
 def train(source, **options):
@@ -167,7 +168,9 @@ def test_flow_fits_a_clip_that_skips_frames(source, tmp_path, size, caplog):
         ({"frames_per_clip": 2, "frame_step": 3, "compose_flow": False}, steps[[0, 3]]),
     ]
     for clip, fields in cases:
-        expected = transforms.resize({"flow": torch.from_numpy(np.stack(fields))}, size or (48, 64))
+        expected = clip_tensors.resize(
+            {"flow": torch.from_numpy(np.stack(fields))}, size or (48, 64)
+        )
         flow = VideoDataset(store, size=size, **options, **clip)[0]["flow"]
         torch.testing.assert_close(flow, expected["flow"])
     VideoDataset(store, frames_per_clip=2, frame_step=2, compose_flow=False)
@@ -197,11 +200,11 @@ def test_augmentations_equal_those_of_torchvision(source, size, soft):
     clip = files.load_clip(0, [0, 1], ("img", "flow", "gt"), soft=soft)
     options = models.stages("dbsnet")["finetune"].augment
     for seed in range(12):
-        change = transforms.sample_change(options, np.random.default_rng(seed))
+        change = clip_tensors.sample_change(options, np.random.default_rng(seed))
         native = (480, 640 if seed % 2 else 854)
         ours = augmentation.augment(clip, change, native, soft=soft, enlarge_to=size)
         theirs = reference(clip, change, native, soft=soft)
-        ours, theirs = (transforms.resize(part, size, soft=soft) for part in (ours, theirs))
+        ours, theirs = (clip_tensors.resize(part, size, soft=soft) for part in (ours, theirs))
         for key, limit in (("img", 1.5), ("flow", 1.5), ("gt", 1 if soft else 0.005)):
             errors = (ours[key].float() - theirs[key]).abs()
             assert errors[..., 6:-6, 6:-6].mean() <= limit, (key, change)
@@ -221,9 +224,9 @@ def test_rotating_a_stretched_frame_does_not_shear_it(stored, flip):
         "vectors": vectors,
     }
     clip = {key: value[None] for key, value in frame.items()}
-    change = transforms.NO_CHANGE._replace(angle=20.0, flip=flip, turn_flow=True)
-    from_files = transforms.resize(augmentation.augment(clip, change, native), stored)
-    from_store = augmentation.augment(transforms.resize(clip, stored), change, native)
+    change = clip_tensors.NO_CHANGE._replace(angle=20.0, flip=flip, turn_flow=True)
+    from_files = clip_tensors.resize(augmentation.augment(clip, change, native), stored)
+    from_store = augmentation.augment(clip_tensors.resize(clip, stored), change, native)
     for key, limit in (("img", 0.5), ("flow", 1), ("gt", 0.02), ("vectors", 0.01)):
         errors = (from_store[key].float() - from_files[key]).abs()
         assert F.center_crop(errors, [side // 2 for side in stored]).mean() < limit, key

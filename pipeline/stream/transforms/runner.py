@@ -17,10 +17,10 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.stream.arguments import ADD_NORMALIZE
 from vsodpipe.stream.buffers import Buffers
 from vsodpipe.stream.collate import Batch
-from vsodpipe.stream.random_state import RandomState, keep_random_state, seed_generators
 from vsodpipe.stream.readers import Allocator
-from vsodpipe.stream.selection import TENSOR_KEYS
-from vsodpipe.stream.transforms import MASKS
+from vsodpipe.stream.sample_keys import TENSOR_KEYS
+from vsodpipe.stream.transforms.clip_tensors import MASKS
+from vsodpipe.stream.transforms.random_state import RandomState, keep_random_state, seed_generators
 
 log = logging.getLogger(__name__)
 
@@ -120,7 +120,7 @@ class TransformRunner:
 
         Its key or type tells. If neither does, it is a mask if it has only 0 and 1, and is not RGB.
         """
-        from vsodpipe.stream import tensor_types
+        from vsodpipe.stream.transforms import tensor_types
 
         is_mask = tensor_types.is_mask(value)
         if key in MASKS or is_mask:
@@ -183,7 +183,7 @@ class TransformRunner:
 
     def _call_transform(self, transform: Transform, sample: dict[str, Tensor]) -> dict[str, Tensor]:
         """Call the transform on torchvision's tensor types, and warn of what it did not do."""
-        from vsodpipe.stream import tensor_types  # torchvision takes seconds to import
+        from vsodpipe.stream.transforms import tensor_types  # torchvision takes seconds to import
 
         types = tensor_types.get_tensor_types(clips=self._clips)
         with tensor_types.transform_context(

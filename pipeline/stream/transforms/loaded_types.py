@@ -13,8 +13,8 @@ from torchvision import tv_tensors
 from torchvision.transforms.v2 import functional as F
 
 from vsodpipe.errors import UsageError
-from vsodpipe.stream import fast_types, tensor_types
-from vsodpipe.stream.tensor_types import AuxiliaryImage, Flow
+from vsodpipe.stream.transforms import fast_types, tensor_types
+from vsodpipe.stream.transforms.tensor_types import AuxiliaryImage, Flow
 
 log = logging.getLogger(__name__)
 

@@ -10,15 +10,15 @@ from typing import Any
 
 from vsodpipe.errors import DataError, UsageError, check_whole
 from vsodpipe.stream import order
+from vsodpipe.stream.anchor_table import Visit
 from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.stream.ranks import Ranks
-from vsodpipe.stream.sample_table import Visit
 
 Load = Callable[[Iterable[list[Visit]]], Iterable[Any]]
 """Turns the visits of each step into its batch, in order; it may work ahead."""
 
 
-class Sampler:
+class EpochSampler:
     """Divides the epochs of a dataset into the steps of a rank, and keeps the position.
 
     An epoch has at most `max_steps` steps, and the epochs come again after `repeat_after` of them;

@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 
 from vsodpipe.errors import DataError, counted, few
 from vsodpipe.models.recipe import Data
-from vsodpipe.stream import sampling
+from vsodpipe.stream import clip_frames
 from vsodpipe.stream.batch import SampleFrames
 from vsodpipe.stream.readers import Reader
 
@@ -27,7 +27,7 @@ class Visit(NamedTuple):
     """One use of a sample in an epoch."""
 
     anchor: int
-    """Row of `SampleTable.anchors`."""
+    """Row of `AnchorTable.anchors`."""
     seed: tuple[int, ...]
     """Seed of its random numbers: (seed, epoch, position in the epoch)."""
     dataset_index: int = 0
@@ -40,7 +40,7 @@ class DistinctClips(NamedTuple):
     """The samples without those that repeat the last clip of a shot, by video."""
 
     anchors: NDArray[np.int64]
-    """Rows of `SampleTable.anchors`."""
+    """Rows of `AnchorTable.anchors`."""
     lengths: NDArray[np.int64]
     """Their number in each video that has any."""
     readers: NDArray[np.int64]
@@ -61,7 +61,7 @@ class _UsableFrames:
         return cast(Sequence[bool], flags)
 
 
-class SampleTable:
+class AnchorTable:
     """The samples of several datasets. Each is identified by one frame, its anchor.
 
     Args:
@@ -107,27 +107,27 @@ class SampleTable:
     def pick_frames(self, visit: Visit) -> SampleFrames:
         """Return the clip and the reference frames of a sample, all from the anchor's shot."""
         data = self._data
-        rng = sampling.LazyGenerator(*visit.seed)
+        rng = clip_frames.LazyGenerator(*visit.seed)
         number, video, frame = self.anchors[visit.anchor].tolist()
         valid = self._valid[number].select(video)
         shot = range(len(valid))
         if cuts := self._cuts[number][video]:  # a shot is sampled as if it were the whole video
-            shot = sampling.find_shot(cuts, frame, len(valid))
+            shot = clip_frames.find_shot(cuts, frame, len(valid))
             valid = valid[shot.start : shot.stop]
         anchor = frame - shot.start
         if self.frame_step is not None:
-            clip = sampling.select_clip(valid, anchor, data.clip, self.frame_step)
+            clip = clip_frames.select_clip(valid, anchor, data.clip, self.frame_step)
             frame = shot[clip.frames[0]]
         elif data.sample == "group":
-            clip = sampling.select_clip(valid, anchor, data.clip, 1)
+            clip = clip_frames.select_clip(valid, anchor, data.clip, 1)
         else:
             steps = data.frame_steps.get(self._readers[number].dataset, (1,))
-            clip = sampling.sample_training_clip(valid, anchor, data.clip, steps, rng)
+            clip = clip_frames.sample_training_clip(valid, anchor, data.clip, steps, rng)
         references: tuple[int, ...] = ()
         if data.references:
             # a separate generator, so that references do not affect the augmentation
             generator = np.random.default_rng([*visit.seed, 1])
-            references = sampling.sample_references(len(valid), data.references, generator)
+            references = clip_frames.sample_references(len(valid), data.references, generator)
         return SampleFrames(
             reader=number,
             video=video,
@@ -172,7 +172,10 @@ class SampleTable:
         for start, end in pairwise((0, *self._cuts[number][video], len(valid))):
             shot = valid[start:end]
             if self.frame_step or all(shot):  # else clips lie at random around their anchors
-                yield start + sampling.select_clip(shot, len(shot), data.clip, step).frames[0], end
+                yield (
+                    start + clip_frames.select_clip(shot, len(shot), data.clip, step).frames[0],
+                    end,
+                )
 
     def count_draws(self, clips_per_video: int) -> NDArray[np.int64]:
         """Return the samples per epoch of each video of `distinct_clips`; 1 of a still image."""
@@ -201,7 +204,7 @@ class SampleTable:
             frames = candidates.select(video)
             if data.sample == "group":
                 cuts = self._cuts[number][video]
-                starts = np.array(sampling.find_group_starts(frames, data.clip, cuts))
+                starts = np.array(clip_frames.find_group_starts(frames, data.clip, cuts))
             else:
                 starts = np.flatnonzero(frames)
             anchors[video] = starts[::stride].astype(np.int32)

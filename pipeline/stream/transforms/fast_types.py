@@ -17,7 +17,7 @@ from torch import Tensor
 from torchvision import tv_tensors
 from torchvision.transforms.v2 import functional as F
 
-from vsodpipe.stream import kernels
+from vsodpipe.stream.transforms import kernels
 
 Kernel = Callable[..., kernels.Image]
 """Takes an image, and `out` for its result."""

@@ -12,7 +12,7 @@ from typing import Any
 
 from torch import Tensor
 
-from vsodpipe.stream.transforms import is_vectors
+from vsodpipe.stream.transforms.clip_tensors import is_vectors
 
 _TURNS = ("fliplr", "flipud", "rot90", "grid_sample")
 _SWAPS = ("transpose", "swapaxes", "swapdims")

@@ -2,7 +2,7 @@
 
 All frames of a clip get the same change. Flow vectors are flipped and rotated with the frame. Flow
 colours are not adapted to flips and rotations, as in published training code, unless the recipe
-sets `turn_flow`. See `transforms` for the shapes.
+sets `turn_flow`. See `clip_tensors` for the shapes.
 """
 
 from collections.abc import Sequence
@@ -12,10 +12,10 @@ import numpy as np
 import torch
 
 from vsodpipe.models.recipe import FLOW_KEYS
-from vsodpipe.stream import kernels
-from vsodpipe.stream.flow_changes import rotate_colours, rotate_vectors
-from vsodpipe.stream.kernels import Image
-from vsodpipe.stream.transforms import Change, ClipTensors, is_binary, is_vectors
+from vsodpipe.stream.transforms import kernels
+from vsodpipe.stream.transforms.clip_tensors import Change, ClipTensors, is_binary, is_vectors
+from vsodpipe.stream.transforms.flow_changes import rotate_colours, rotate_vectors
+from vsodpipe.stream.transforms.kernels import Image
 
 _WHITE = (255, 255, 255)
 """No motion in a flow image."""
@@ -43,7 +43,7 @@ def augment(
     and stretched to another aspect ratio, which a plain rotation would turn into a shear.
     Masks are rotated with nearest-neighbour interpolation, `soft` ones bilinearly. Images that end
     up smaller than `enlarge_to` (H, W) are resized to it in the same way; shrinking needs the
-    antialiasing of `transforms.resize`.
+    antialiasing of `clip_tensors.resize`.
     """
     rows, columns = map(_crop_centre, clip["img"].shape[-2:], change.cut, native)
     stretch = clip["img"].shape[-1] * native[0] / (clip["img"].shape[-2] * native[1])

@@ -12,10 +12,11 @@ import torch
 from helpers.made_frames import Made
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.models.recipe import Augment, Data, Stage
-from vsodpipe.stream import loader, order, sampling, transforms
+from vsodpipe.stream import clip_frames, loader, order
 from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.stream.prefetch import ShardWindow
 from vsodpipe.stream.spec import specify_stage
+from vsodpipe.stream.transforms import clip_tensors
 from vsodpipe.stream.video_loader import VideoLoader
 
 STAGE = Stage(name="t", network=None, data=Data(size=(12, 16), clip=4), batch=4)
@@ -197,8 +198,10 @@ def test_indices_count_from_either_end():
 
 def test_a_training_clip_lies_anywhere_around_a_sparse_mask_and_takes_any_step():
     def sample(annotated):
-        generators = map(sampling.LazyGenerator, range(30))
-        return {sampling.sample_training_clip(annotated, 4, 3, (1, 3, 9), g)[0] for g in generators}
+        generators = map(clip_frames.LazyGenerator, range(30))
+        return {
+            clip_frames.sample_training_clip(annotated, 4, 3, (1, 3, 9), g)[0] for g in generators
+        }
 
     assert sample([True] * 12) == {(4, 5, 6), (4, 7, 10), (1, 6, 11)}
     assert sample([frame == 4 for frame in range(12)]) == {(2, 3, 4), (3, 4, 5), (4, 5, 6)}
@@ -207,7 +210,7 @@ def test_a_training_clip_lies_anywhere_around_a_sparse_mask_and_takes_any_step()
 def test_sampled_augmentations_cover_their_ranges():
     augment = Augment(crop=4, flip=0.5, rotate=30, rotate_probability=0.5, brightness=(0.5, 1.5))
     rng = np.random.default_rng(0)
-    changes = [transforms.sample_change(augment, rng) for _ in range(200)]
+    changes = [clip_tensors.sample_change(augment, rng) for _ in range(200)]
     assert {change.cut for change in changes} == set(np.ndindex(5, 5))
     angles = [change.angle for change in changes]
     assert np.quantile(angles, [0, 0.35, 0.65, 1]) == pytest.approx([-30, 0, 0, 30], abs=2)

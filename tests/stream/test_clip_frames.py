@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from vsodpipe.stream import sampling
+from vsodpipe.stream import clip_frames
 
 
 @pytest.mark.slow
@@ -15,8 +15,8 @@ from vsodpipe.stream import sampling
 def test_groups_cover_a_video_and_the_last_overlaps(count: int, length: int) -> None:
     annotated = [True] * count
     groups = [
-        sampling.select_clip(annotated, start, length, 1)
-        for start in sampling.find_group_starts(annotated, length)
+        clip_frames.select_clip(annotated, start, length, 1)
+        for start in clip_frames.find_group_starts(annotated, length)
     ]
     frames = [f for g in groups for f, ok in zip(g.frames, g.valid, strict=True) if ok]
     assert set(frames) == set(range(count))
@@ -29,18 +29,18 @@ def test_groups_cover_a_video_and_the_last_overlaps(count: int, length: int) -> 
 
 
 def test_a_group_of_seven_frames_in_fives() -> None:
-    assert sampling.find_group_starts([True] * 7, 5) == [0, 2], "the last group must move left"
-    assert sampling.find_group_starts([False] * 5 + [True] * 2, 5) == [2], (
+    assert clip_frames.find_group_starts([True] * 7, 5) == [0, 2], "the last group must move left"
+    assert clip_frames.find_group_starts([False] * 5 + [True] * 2, 5) == [2], (
         "groups without a mask must be left out"
     )
-    sparse = sampling.select_clip([False, True, False], 0, 5, 1)
+    sparse = clip_frames.select_clip([False, True, False], 0, 5, 1)
     assert sparse.frames == (0, 1, 2, 2, 2)
     assert sparse.valid == (False, True, False, False, False)
 
 
 @given(count=st.integers(1, 30), number=st.integers(1, 8), seed=st.integers(0, 99))
 def test_training_references_are_distinct_frames(count: int, number: int, seed: int) -> None:
-    found = sampling.sample_references(count, number, np.random.default_rng(seed))
+    found = clip_frames.sample_references(count, number, np.random.default_rng(seed))
     assert len(found) == number and all(0 <= f < count for f in found)
     often = Counter(found)
     assert len(often) == min(count, number)
@@ -51,7 +51,7 @@ def test_training_references_are_distinct_frames(count: int, number: int, seed: 
 
 def test_training_references_are_sampled_uniformly() -> None:
     rng = np.random.default_rng(0)
-    often = Counter(f for _ in range(3000) for f in sampling.sample_references(6, 2, rng))
+    often = Counter(f for _ in range(3000) for f in clip_frames.sample_references(6, 2, rng))
     assert all(abs(often[f] / 1000 - 1) < 0.1 for f in range(6))
 
 
@@ -62,12 +62,12 @@ def test_training_references_are_sampled_uniformly() -> None:
 def test_references_for_testing_as_in_the_release_of_dpa(
     count: int, expected: tuple[int, ...]
 ) -> None:
-    assert sampling.select_even_references(count, 4) == expected
+    assert clip_frames.select_even_references(count, 4) == expected
 
 
 def test_random_draws_depend_on_the_seed_only() -> None:
     """Samples without a choice draw no random numbers, which keeps earlier orders valid."""
-    draw = sampling.LazyGenerator(3, 1, 4)
+    draw = clip_frames.LazyGenerator(3, 1, 4)
     rng = np.random.default_rng([3, 1, 4])
     assert draw.sample_below(1) == 0 and draw() is draw()
     assert [draw.sample_below(9) for _ in range(5)] == [int(rng.integers(9)) for _ in range(5)]
