@@ -40,8 +40,8 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import match_maps
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import loader
+from vsodpipe.stream.anchor_table import Visit
 from vsodpipe.stream.readers import FileReader
-from vsodpipe.stream.sample_table import Visit
 
 SIZES: dict[str, list[tuple[int, int, int]]] = {
     "rows": [(100, 100, 0), (1000, 100, 0), (10_000, 100, 0)],

@@ -21,7 +21,8 @@ from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.predict.inference import frame_predictor as predictor
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.stream import loader, sampling, transforms
+from vsodpipe.stream import clip_frames as sampling
+from vsodpipe.stream import loader, transforms
 from vsodpipe.train import data as train_data
 from vsodpipe.train import initial_weights, optimisers, run_folder
 from vsodpipe.train import loop as train_loop

@@ -31,7 +31,7 @@ from vsodpipe.predict import crf, manifest_maps
 from vsodpipe.predict.inference import frame_predictor
 from vsodpipe.predict.inference.frame_predictor import FramePredictor
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.stream import sampling as stream_sampling
+from vsodpipe.stream import clip_frames as stream_sampling
 from vsodpipe.stream.readers import FileReader
 
 Run = Callable[..., tuple[int, str, str]]

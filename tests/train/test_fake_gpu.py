@@ -26,7 +26,7 @@ from vsodpipe.models.networks import _dinov2, a2s
 from vsodpipe.models.networks._objects import training_cache
 from vsodpipe.models.networks._objects.mask_corruption import EncodedImage, Example
 from vsodpipe.models.recipe import Stage
-from vsodpipe.stream import transforms
+from vsodpipe.stream.transforms import clip_tensors as transforms
 from vsodpipe.train import data as train_data
 from vsodpipe.train import loop
 from vsodpipe.train import state as train_state

@@ -18,7 +18,7 @@ from vsodpipe.predict.inputs.video_source import Frame, VideoSource
 from vsodpipe.runtime.background import read_ahead
 from vsodpipe.runtime.devices import is_thread_safe
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.stream import sampling
+from vsodpipe.stream import clip_frames as sampling
 
 PROBED_FRAMES = 120
 """Frames at the start of a video that are checked for slow motion."""

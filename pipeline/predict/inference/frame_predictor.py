@@ -48,7 +48,8 @@ from vsodpipe.runtime.devices import (
     quote_ambiguous_error,
     torch_thread_pool,
 )
-from vsodpipe.stream import sampling, transforms
+from vsodpipe.stream import clip_frames as sampling
+from vsodpipe.stream import transforms
 from vsodpipe.stream.readers import ClipReader
 
 Saliency = NDArray[np.float32]
