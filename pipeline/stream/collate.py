@@ -76,9 +76,14 @@ class TupleSample(tuple[Any, ...]):
         return tuple, (tuple(self),)
 
 
-def split_batch(batch: Batch) -> list[BatchSample]:
-    """Return the samples of a batch, as views."""
-    return [BatchSample(batch, place) for place in range(len(batch["video"]))]
+def split_batches(batches: Iterable[Batch], tuple_names: Sequence[str] | None) -> list[Any]:
+    """Return the samples of `batches` as views: dicts, or tuples of the keys `tuple_names`."""
+    samples = [
+        BatchSample(batch, place) for batch in batches for place in range(len(batch["video"]))
+    ]
+    if tuple_names is None:
+        return samples
+    return [TupleSample.pick(sample, tuple_names) for sample in samples]
 
 
 def collate(samples: Sequence[Fields], *, collate_fn_map: Any = None) -> Batch:

@@ -9,48 +9,28 @@
 Shapes: B samples of a batch, T frames of a clip, H W rows and columns.
 """
 
-import operator
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import nullcontext
-from dataclasses import replace
-from functools import partial
 from typing import Any, Literal, Self
 
-import cv2
 import numpy as np
 import torch
 from numpy.typing import NDArray
-from torch.utils.data import Dataset, get_worker_info
+from torch.utils.data import Dataset
 
 from vsodpipe.errors import counted, few
 from vsodpipe.models.recipe import Data
 from vsodpipe.store.reader import Store
-from vsodpipe.stream import arguments, lanes, sample_keys
-from vsodpipe.stream import order as stream_order
+from vsodpipe.stream import arguments, batch_steps
 from vsodpipe.stream.anchor_table import AnchorTable, Visit
-from vsodpipe.stream.batch import BatchBuilder
-from vsodpipe.stream.collate import Batch, Fields, TupleSample, collate_samples, split_batch
-from vsodpipe.stream.prefetch import create_shard_window
+from vsodpipe.stream.batch_steps import SampleIndex
+from vsodpipe.stream.collate import Batch, Fields, split_batches
+from vsodpipe.stream.epoch_planner import EpochPlanner
+from vsodpipe.stream.order import EpochPlan
 from vsodpipe.stream.readers import Allocator
 from vsodpipe.stream.sources import Place
 from vsodpipe.stream.spec import DatasetSpec, specify_arguments, specify_recipe
-from vsodpipe.stream.transforms.random_state import keep_random_state, seed_generators
 from vsodpipe.stream.transforms.runner import Transform, TransformRunner
-
-
-class SampleIndex(int):
-    """An index from a VideoLoader. Being an int, it passes through a subclass's `__getitem__`."""
-
-    visit: Visit
-    read_ahead: list[Batch] | None = None
-    """The sample, if a thread has read it already."""
-
-    @classmethod
-    def of(cls, visit: Visit) -> Self:
-        """Return the index of a visit."""
-        index = cls(visit.dataset_index)
-        index.visit = visit
-        return index
+from vsodpipe.stream.visit_reader import VisitReader
 
 
 class VideoDataset(Dataset[Any]):
@@ -170,11 +150,10 @@ class VideoDataset(Dataset[Any]):
         """Names of the videos, as DATASET/VIDEO."""
         self.anchors: NDArray[np.int64] = self._table.anchors
         """(reader, video, frame) of each sample."""
-        self._weights = self._balance_weights(self._table.counts)
-        self._length = stream_order.count_samples(self._table.counts, self._weights)
-        self.shard_window = create_shard_window(spec.readers, self.anchors, data)
+        self._planner = EpochPlanner(spec, self._table)
+        self.shard_window = self._planner.shard_window
         """The shards that are shuffled together; None if all samples are."""
-        self._builders: dict[tuple[bool, bool], BatchBuilder] = {}
+        self._reader = VisitReader(spec, self._table)
         self._runner = TransformRunner(
             clips=data.sample != "frame", turn_flow=turn_flow, normalize_flow=normalize_flow
         )
@@ -223,7 +202,7 @@ class VideoDataset(Dataset[Any]):
 
     def __len__(self) -> int:
         """Return the number of samples per epoch."""
-        return self._length
+        return self._planner.length
 
     def __getitem__(self, index: int) -> Any:
         if isinstance(index, SampleIndex) and index.read_ahead is not None:
@@ -241,112 +220,49 @@ class VideoDataset(Dataset[Any]):
         samples = [self[index] for index in indices]
         return [Fields(sample) if type(sample) is dict else sample for sample in samples]
 
-    def describe_samples(self) -> tuple[Data, tuple[int, int] | None]:
-        """Return how its samples are taken, in the terms of a recipe, and their size, if set."""
-        data = self._spec.stage.data
-        if step := self._table.frame_step:
-            data = replace(data, frame_steps={reader.dataset: (step,) for reader in self.readers})
-        return data, self._spec.size
+    # Released names without work of their own. Loaders call them, as subclasses may override them.
 
     def overrides(self, method: str) -> bool:
         """Return whether a subclass has its own version of `method`."""
         return getattr(type(self), method) is not getattr(VideoDataset, method)
 
-    def read(self, indices: Sequence[int]) -> list[Batch]:
-        """Return the samples at `indices` before the transform.
+    def describe_samples(self) -> tuple[Data, tuple[int, int] | None]:
+        """Return `DatasetSpec.describe_sampling`, and the size of all samples, if that is set."""
+        return self._spec.describe_sampling(), self._spec.size
 
-        They are one batch, or one batch each if their sizes differ. This method is thread-safe.
-        """
-        if get_worker_info() is not None:
-            cv2.setNumThreads(0)  # with 1, it would wait for threads that a fork has left behind
-        visits = [self._resolve_index(index) for index in indices]
-        sizes = [self._spec.size or self._choose_size(visit.anchor) for visit in visits]
-        if len(set(sizes)) == 1:
-            return [self._read_batch(visits, sizes[0])]
-        return [self._read_batch([visit], size) for visit, size in zip(visits, sizes, strict=True)]
+    def read(self, indices: Sequence[int]) -> list[Batch]:
+        """Return the samples at `indices` before the transform; see `VisitReader.read_batches`."""
+        visits = [
+            index.visit if isinstance(index, SampleIndex) else self._planner.visit_index(index)
+            for index in indices
+        ]
+        uint8 = self.transform is not None or self.dtype == torch.uint8
+        return self._reader.read_batches(visits, uint8=uint8)
 
     def finish(
         self, batches: Sequence[Batch], seeds: Iterable[Sequence[int]] | None = None
     ) -> list[Any]:
-        """Apply the transform to `batches`, the result of `read`, and return the samples.
-
-        `seeds` has one seed per sample for the global generators of torch, numpy and Python. This
-        makes random transforms reproducible.
-        """
+        """Return the transformed samples of a `read`; see `TransformRunner.run_all`."""
         if self.transform is not None:
-            remaining = None if seeds is None else iter(seeds)
-            with nullcontext() if seeds is None else keep_random_state():
-                run = self._runner.run
-                batches = [run(self.transform, batch, self.dtype, remaining) for batch in batches]
-        samples = [sample for batch in batches for sample in split_batch(batch)]
-        if self._spec.tuple_names is None:
-            return samples
-        return [TupleSample.pick(sample, self._spec.tuple_names) for sample in samples]
+            batches = self._runner.run_all(self.transform, batches, self.dtype, seeds)
+        return split_batches(batches, self._spec.tuple_names)
 
     def begin_batch(self, visits: Sequence[Visit]) -> Callable[[], Any]:
-        """Read the samples of `visits`; return a function that transforms them into their batch.
-
-        Reading is thread-safe. The function is not, as it seeds the global random generators.
-        """
-        if self.overrides("__len__"):  # the subclass knows what its indices mean
-            load = partial(self._call_subclass, [visit.dataset_index for visit in visits])
-        elif self.overrides("__getitems__"):
-            load = partial(self._call_subclass, [*map(SampleIndex.of, visits)])
-        elif self.overrides("__getitem__"):
-            indices = [*map(SampleIndex.of, visits)]
-            for index in indices:
-                index.read_ahead = self.read([index])
-            load = partial(self._call_subclass, indices)
-        else:
-            load = partial(self.finish, self.read([*map(SampleIndex.of, visits)]))
-        return lambda: _collate_visits(load([visit.seed for visit in visits]), visits)
+        """See `batch_steps.begin_batch`."""
+        return batch_steps.begin_batch(self, visits)
 
     def write_results_to(self, take: Allocator) -> None:
         """Let the transform write into memory of `take`, which lasts until the next batch."""
         if not any(map(self.overrides, ("__getitem__", "__getitems__", "finish"))):  # may keep it
             self._runner.take = take
 
-    def _call_subclass(self, indices: Sequence[int], seeds: Sequence[Sequence[int]]) -> list[Any]:
-        """Return the samples from the methods of a subclass, with seeded global generators."""
-        with keep_random_state():
-            if self.overrides("__getitems__"):
-                seed_generators(seeds[0])
-                return self.__getitems__(indices)
-            samples = []
-            for index, seed in zip(indices, seeds, strict=True):
-                seed_generators(seed)
-                samples += self.__getitems__([index])
-            return samples
-
     def digest(self) -> str:
-        """Return a hash of the frames in all samples, and of what else decides their order."""
-        data = self._spec.stage.data
-        description: tuple[Any, ...] = (
-            self.videos,
-            None if data.sample == "frame" else data.clip,
-            self._table.frame_step,
-        )
-        if self.shard_window is not None or any(weight != 1 for weight in self._weights):
-            description += (self._weights, self.shard_window and self.shard_window.size)
-        return self._table.hash_anchors(description)
+        """See `EpochPlanner.hash_order`."""
+        return self._planner.hash_order()
 
     def count_samples(self, clips_per_video: int = 0) -> int:
         """Return the samples per epoch with so many clips of each video; 0 takes all."""
-        if not clips_per_video:
-            return len(self)
-        counts = self._count_draws(clips_per_video)
-        return stream_order.count_samples(counts, self._balance_weights(counts))
-
-    def _count_draws(self, clips_per_video: int) -> list[int]:
-        """Return the samples of each dataset with so many clips of each video."""
-        draws = self._table.count_draws(clips_per_video)
-        counts = np.bincount(self._table.distinct_clips.readers, draws, len(self.readers))
-        return [int(count) for count in counts]
-
-    def _balance_weights(self, counts: Sequence[int]) -> list[float]:
-        names = [reader.dataset for reader in self.readers]
-        weights = self._spec.weights or [1.0] * len(names)
-        return stream_order.balance_weights(names, counts, weights, self._spec.stage.data.balanced)
+        return self._planner.count_samples(clips_per_video) if clips_per_video else len(self)
 
     def plan_epoch(
         self,
@@ -356,103 +272,8 @@ class VideoDataset(Dataset[Any]):
         shuffle: bool = True,
         batch: int = 0,
         clips_per_video: int = 0,
-    ) -> stream_order.EpochPlan:
-        """Return the indices of `epoch` in the order that `seed` gives, and their `anchors`.
-
-        With the size of a `batch` over all ranks, each part of a batch has shards of its own.
-        `clips_per_video` is that of `VideoLoader`; 0 takes all samples.
-        """
-        data = self._spec.stage.data
-        window = self.shard_window
-        plan = partial(
-            stream_order.plan_epoch,
-            seed=seed,
-            epoch=epoch,
-            shuffle=shuffle,
-            window=0 if window is None else window.size,
-            batch=batch,
-            run=lanes.CLIP_RUN if data.clip > 1 or data.references else 1,
+    ) -> EpochPlan:
+        """See `EpochPlanner.plan_epoch`."""
+        return self._planner.plan_epoch(
+            seed, epoch, shuffle=shuffle, batch=batch, clips_per_video=clips_per_video
         )
-        table = self._table
-        if not clips_per_video:
-            return plan(table.counts, self._weights, blocks=window.blocks if window else None)
-        clips = table.distinct_clips
-        # a child, whose numbers are independent of those of the order and of the visits
-        rng = np.random.default_rng([seed, epoch]).spawn(1)[0] if shuffle else None
-        draws = table.count_draws(clips_per_video)
-        drawn = stream_order.draw_per_video(clips.anchors, clips.lengths, draws, rng)
-        counts = self._count_draws(clips_per_video)
-        blocks = window.blocks[drawn] if window else None
-        samples = drawn[plan(counts, self._balance_weights(counts), blocks=blocks).samples]
-        indices = stream_order.find_indices(table.counts, self._weights, samples)
-        return stream_order.EpochPlan(indices, samples)
-
-    def _resolve_index(self, index: int) -> Visit:
-        """Return the sample of an index. A plain index is seeded from torch's global generator."""
-        if isinstance(index, SampleIndex):
-            return index.visit
-        index = operator.index(index)
-        if not -self._length <= index < self._length:
-            raise IndexError(f"sample {index} of {self._length}")
-        anchor = stream_order.find_sample(
-            self._table.counts, self._weights, index % self._length, lambda: float(torch.rand(()))
-        )
-        is_random = self._table.frame_step is None
-        return Visit(anchor, (int(torch.randint(2**62, ())) if is_random else 0,))
-
-    def _choose_size(self, anchor: int) -> tuple[int, int]:
-        """Return the size of a sample where it depends on its video."""
-        if self._spec.sizes is None:
-            return self._table.read_size(anchor)
-        number, video, _ = self.anchors[anchor]
-        return self._spec.sizes[int(number)][int(video)]
-
-    def _read_batch(self, visits: Sequence[Visit], size: tuple[int, int]) -> Batch:
-        batch = self._make_batch(visits, size)
-        names = batch.pop("key")
-        # img is read even if it is not asked for
-        tensors = {key: batch.pop(key) for key in self.keys}
-        batch.pop("img", None)
-        if self._spec.vector_keys:
-            vectors = self._make_batch(visits, size, vectors=True)
-            tensors |= {
-                key: vectors[sample_keys.VECTOR_KEYS[key]] for key in self._spec.vector_keys
-            }
-        sizes = batch.pop("size")
-        return {
-            **tensors,
-            **batch,
-            "video": [f"{dataset}/{video}" for dataset, video, _ in names],
-            "frame": [frame for _, _, frame in names],
-            "size": sizes,
-        }
-
-    def _make_batch(
-        self, visits: Sequence[Visit], size: tuple[int, int] | None = None, *, vectors: bool = False
-    ) -> Batch:
-        """Return the samples as one batch, or only their `vectors`; see `BatchBuilder.build`."""
-        uint8 = vectors or self.transform is not None or self.dtype == torch.uint8
-        if (uint8, vectors) not in self._builders:
-            stage = self._spec.stage
-            data = replace(stage.data, uint8=uint8)
-            if vectors:
-                inputs = tuple(sample_keys.VECTOR_KEYS[key] for key in self._spec.vector_keys)
-                data = replace(data, inputs=inputs, labels=False, flow="vectors")
-            self._builders[uint8, vectors] = BatchBuilder(
-                self._spec.fastest_readers,
-                data,
-                stage.augment,
-                record_flips=stage.relabel_from is not None,
-                compose_flow=self._spec.compose_flow,
-            )
-        picks = [self._table.pick_frames(visit) for visit in visits]
-        return self._builders[uint8, vectors].build(picks, size)
-
-
-def _collate_visits(samples: list[Any], visits: Sequence[Visit]) -> Any:
-    """Return the samples as a batch; those that only pad it are marked as not valid."""
-    for visit, sample in zip(visits, samples, strict=False):
-        fields = sample.fields if isinstance(sample, TupleSample) else sample
-        if visit.is_padding and isinstance(fields, Fields) and "valid" in fields:
-            fields["valid"] = torch.zeros_like(fields["valid"])
-    return collate_samples(samples)

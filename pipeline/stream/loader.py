@@ -142,7 +142,8 @@ class Clips(VideoDataset):
             return None
         names = [(r.dataset, r.videos) for r in self.readers]
         window = 0 if self.shard_window is None else self.shard_window.size
-        return self._table.hash_anchors((names, self._weights, window, self.sampler.batch_size))
+        weights = self._planner.weights
+        return self._table.hash_anchors((names, weights, window, self.sampler.batch_size))
 
     def sample(self, item: Item) -> Sample:
         """Return the sample of `item`. Raises DataError for a file that does not decode."""
@@ -152,7 +153,7 @@ class Clips(VideoDataset):
         """Return the samples of `items` as one batch; see `BatchBuilder.build`."""
         seed = self.sampler.seed
         visits = [Visit(anchor, (seed, epoch, position)) for epoch, position, anchor in items]
-        return self._make_batch(visits)
+        return self._reader.build_batch(visits, uint8=self.dtype == torch.uint8)
 
 
 def fed(model: str, sample: Sample) -> Sample:

@@ -41,6 +41,13 @@ class DatasetSpec:
     tuple_names: tuple[str, ...] | None = None
     warns_of_unused_videos: bool = True
 
+    def describe_sampling(self) -> Data:
+        """Return how the samples are taken, in the terms of a recipe."""
+        if not self.frame_step:
+            return self.stage.data
+        steps: dict[str, tuple[int, ...]] = {r.dataset: (self.frame_step,) for r in self.readers}
+        return replace(self.stage.data, frame_steps=steps)
+
 
 def specify_stage(
     readers: Sequence[Reader],

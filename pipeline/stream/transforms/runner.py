@@ -5,7 +5,8 @@ Shapes: T frames of a clip, H W rows and columns.
 
 import ctypes
 import logging
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import nullcontext
 from multiprocessing import context, sharedctypes
 from typing import Any
 
@@ -79,6 +80,22 @@ class TransformRunner:
             "transform: changes the number of frames, but flow vectors still lead to the next "
             "frame of the original clip. With VideoDataset(frame_step=N) they fit the clip."
         )
+
+    def run_all(
+        self,
+        transform: Transform,
+        batches: Sequence[Batch],
+        dtype: torch.dtype,
+        seeds: Iterable[Sequence[int]] | None,
+    ) -> list[Batch]:
+        """Return the `batches` with `transform` applied.
+
+        `seeds` has one seed per sample for the global generators of torch, numpy and Python. This
+        makes random transforms reproducible.
+        """
+        remaining = None if seeds is None else iter(seeds)
+        with nullcontext() if seeds is None else keep_random_state():
+            return [self.run(transform, batch, dtype, remaining) for batch in batches]
 
     def run(
         self,
