@@ -33,7 +33,7 @@ _SAMPLING = (
     "Use shuffle, clips_per_video or the weights of a manifest; ranks get their share by "
     "themselves. For another order, use torch's DataLoader."
 )
-_PINNING = "Remove it: with a GPU, images are always in pinned memory."
+_PINNING = "Remove it: images are in pinned memory as soon as the process uses CUDA."
 _INSTEAD_OF = {
     "sampler": _SAMPLING,
     "batch_sampler": _SAMPLING,

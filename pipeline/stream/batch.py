@@ -11,7 +11,7 @@ import torch
 from numpy.typing import NDArray
 
 from vsodpipe.models.recipe import FLOW_KEYS, Augment, Data
-from vsodpipe.stream.buffers import Buffers
+from vsodpipe.stream.buffers import Buffers, view_as_tensor
 from vsodpipe.stream.clip_frames import LazyGenerator
 from vsodpipe.stream.readers import (
     Allocator,
@@ -82,6 +82,7 @@ class BatchBuilder:
         augment: The recipe's augmentation.
         record_flips: Add `flipped`, bool (B, T), to each batch, for labels that are refined later.
         compose_flow: Make the flow vectors of a clip that skips frames lead to its next frame.
+        may_pin: False if the batches never go to a GPU.
     """
 
     def __init__(
@@ -92,6 +93,7 @@ class BatchBuilder:
         *,
         record_flips: bool = False,
         compose_flow: bool = True,
+        may_pin: bool = True,
     ) -> None:
         self._readers = list(readers)
         self._data = data
@@ -102,7 +104,7 @@ class BatchBuilder:
         self._is_augmented = clip_tensors.has_augmentation(augment)
         self._zero_keys = [_find_zero_keys(reader, data) for reader in readers]
         self._videos = [_describe_videos(reader) for reader in readers]
-        self._buffers = Buffers()
+        self._buffers = Buffers(may_pin)
 
     def build(self, picks: list[SampleFrames], size: tuple[int, int] | None = None) -> Sample:
         """Return the samples as one batch: tensors (B, ...), and lists of keys and sizes.
@@ -275,11 +277,11 @@ class BatchBuilder:
         data = self._data
         if data.sample == "frame" and not key.startswith("ref_"):
             array = array[:, 0]
-        tensor = torch.from_numpy(array)
+        tensor = view_as_tensor(array)
         if array.dtype != np.uint8:
             return tensor
         if not data.uint8:
-            floats = torch.from_numpy(self._buffers.take_output(array.shape, np.float32))
+            floats = view_as_tensor(self._buffers.take_output(array.shape, np.float32))
             # frame by frame, to stay in the CPU cache
             for image, out in zip(tensor.flatten(0, -4), floats.flatten(0, -4), strict=True):
                 clip_tensors.write_floats(key, image, out, data)

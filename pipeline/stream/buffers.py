@@ -7,12 +7,12 @@ import sys
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from functools import cached_property
 from typing import Any, Self, TypeVar
 
 import numpy as np
 import torch
 from numpy.typing import NDArray
+from torch import Tensor
 from torch.utils.data import get_worker_info
 
 from vsodpipe.runtime.background import map_ahead
@@ -32,12 +32,16 @@ _HUGE_PAGE_BYTES = 2 * 2**20
 class Buffers:
     """Arrays for batches, reused when nothing else refers to them.
 
-    New memory causes page faults, which take up to half of the time to fill a batch. `pinned`
-    memory comes from torch's own cache, which knows about pending copies to the GPU. Only the
+    New memory causes page faults, which take up to half of the time to fill a batch. Only the
     most recently used shapes are remembered, so samples of many sizes do not fill the memory.
+    Pinned memory comes from torch's own cache; hand it out with `view_as_tensor`.
+
+    Args:
+        may_pin: False if the batches never go to a GPU.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, may_pin: bool = True) -> None:
+        self._may_pin = may_pin
         self._reset()
 
     def _reset(self) -> None:
@@ -45,17 +49,20 @@ class Buffers:
         self._lock = threading.Lock()
         self._held: dict[tuple[tuple[int, ...], np.dtype[Any]], list[NDArray[Any]]] = {}
 
-    def __reduce__(self) -> tuple[type[Self], tuple[()]]:
-        return type(self), ()
+    def __reduce__(self) -> tuple[type[Self], tuple[bool]]:
+        return type(self), (self._may_pin,)
 
-    @cached_property
-    def has_gpu(self) -> bool:
-        """Whether batches may go to a GPU."""
-        return torch.cuda.is_available()  # a slow call
+    @property
+    def pins_output(self) -> bool:
+        """Whether batches are pinned: once this process uses CUDA, and never in a worker.
+
+        Pinning earlier would initialise CUDA, and even `is_available` bars later forks from it.
+        """
+        return self._may_pin and torch.cuda.is_initialized() and get_worker_info() is None
 
     def take_output(self, shape: tuple[int, ...], kind: Any) -> NDArray[Any]:
-        """Return an array that goes to the network: pinned with a GPU, except in a worker."""
-        return self.take(shape, kind, get_worker_info() is None and self.has_gpu)
+        """Return an array that goes to the network."""
+        return self.take(shape, kind, self.pins_output)
 
     def take(self, shape: tuple[int, ...], kind: Any, pinned: bool = False) -> NDArray[Any]:
         """Return an uninitialised array of `shape` and dtype `kind`, page-locked if `pinned`."""
@@ -76,6 +83,23 @@ class Buffers:
                 del arrays[0]
             arrays.append(_allocate(shape, dtype, pinned))
             return arrays[-1]
+
+
+def view_as_tensor(array: NDArray[Any]) -> Tensor:
+    """Return `array` as a tensor; if torch allocated its memory, as a view of that storage.
+
+    torch keeps pinned memory from reuse during a copy to the GPU only if it recognises the source,
+    by its storage or its first address. A slice of `torch.from_numpy(array)` has neither.
+    """
+    tensor = torch.from_numpy(array)
+    owner: object = array
+    while isinstance(owner, np.ndarray):
+        owner = owner.base
+    if not isinstance(owner, Tensor):
+        return tensor
+    storage = owner.untyped_storage()
+    offset = (tensor.data_ptr() - storage.data_ptr()) // array.itemsize
+    return tensor.new_empty(0).set_(storage, offset, tensor.shape, tensor.stride())
 
 
 def _allocate(shape: tuple[int, ...], dtype: np.dtype[Any], pinned: bool) -> NDArray[Any]:

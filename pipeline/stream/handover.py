@@ -18,7 +18,7 @@ import torch
 from numpy.typing import NDArray
 from torch import Tensor
 
-from vsodpipe.stream.buffers import Buffers
+from vsodpipe.stream.buffers import Buffers, view_as_tensor
 
 MAX_LENT = 4
 """Batches that stay in shared memory. If the caller keeps more, it gets copies."""
@@ -143,13 +143,16 @@ class _Unpickler(pickle.Unpickler):
         self._buffers = buffers
 
     def persistent_load(self, layout: _Layout) -> Tensor:
-        array = shared = self._memory[layout.start : layout.start + layout.size]
+        shared = self._memory[layout.start : layout.start + layout.size]
         if layout.size < PAGE_BYTES:
-            array = shared.copy()
-        elif self._buffers is not None:
+            tensor = torch.from_numpy(shared.copy())
+        elif self._buffers is None:
+            tensor = torch.from_numpy(shared)  # it keeps the parcel's `memory` in use
+        else:
             array = self._buffers.take_output(shared.shape, np.uint8)
             array[:] = shared
-        return torch.from_numpy(array).view(layout.dtype).as_strided(layout.shape, layout.strides)
+            tensor = view_as_tensor(array)
+        return tensor.view(layout.dtype).as_strided(layout.shape, layout.strides)
 
 
 class Unpacker:
@@ -169,7 +172,7 @@ class Unpacker:
         if len(self._mapped) > self._max_mapped:
             del self._mapped[next(iter(self._mapped))]
         self._lent = [memory for memory in self._lent if memory() is not None]
-        if self._buffers.has_gpu or len(self._lent) >= MAX_LENT:
+        if self._buffers.pins_output or len(self._lent) >= MAX_LENT:
             return _Unpickler(parcel, self._buffers).load()
         self._lent.append(weakref.ref(parcel.memory))
         return _Unpickler(parcel, None).load()

@@ -51,6 +51,7 @@ class Clips(VideoDataset):
         world: The world size.
         held_out: (dataset, video) of the videos that give no samples.
         has_lanes: False gives the order of a run that began without lanes; see `lanes`.
+        may_pin: False keeps batches out of pinned memory, also in a process that uses CUDA.
     """
 
     def __init__(
@@ -63,6 +64,7 @@ class Clips(VideoDataset):
         world: int = 1,
         held_out: Container[tuple[str, str]] = (),
         has_lanes: bool = True,
+        may_pin: bool = True,
     ) -> None:
         opened = [sources.wrap_store(reader) for reader in readers]
         if stage.data.takes_backward_flow:
@@ -76,7 +78,7 @@ class Clips(VideoDataset):
                 "Use --set data.source=store, or --set data.flow=picture."
             )
         spec = specify_stage(opened, stage, weights, held_out)
-        super().__init__(replace(spec, warns_of_unused_videos=False))
+        super().__init__(replace(spec, warns_of_unused_videos=False, may_pin=may_pin))
         ranks = Ranks(rank, world, "recipe key batch", "Use --set batch={batch}.")
         ranks.check_batch(stage.batch)
         samples = self.count_samples(stage.data.clips_per_video)

@@ -40,6 +40,8 @@ class DatasetSpec:
     """The keys of the flow vectors that samples have beside their flow images."""
     tuple_names: tuple[str, ...] | None = None
     warns_of_unused_videos: bool = True
+    may_pin: bool = True
+    """False if the batches never go to a GPU."""
 
     def describe_sampling(self) -> Data:
         """Return how the samples are taken, in the terms of a recipe."""

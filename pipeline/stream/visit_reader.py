@@ -57,6 +57,7 @@ class VisitReader:
             stage.augment,
             record_flips=stage.relabel_from is not None,
             compose_flow=self._spec.compose_flow,
+            may_pin=self._spec.may_pin,
         )
 
     def _choose_size(self, anchor: int) -> tuple[int, int]:

@@ -239,6 +239,7 @@ def open_clips(
         world=ranks.world,
         held_out=data.held_out,
         has_lanes=has_lanes,
+        may_pin=torch.device(job.device).type == "cuda",
     )
 
 

@@ -128,7 +128,7 @@ def choose_previews(run: StageRun) -> list[tuple[str, Sample]]:
     stage = run.stage
     data = replace(stage.data, features=False)
     unaugmented = replace(stage, augment=Augment(), data=data, batch=1, accumulate=1)
-    clips = Clips(run.clips.readers, unaugmented, held_out=run.data.held_out)
+    clips = Clips(run.clips.readers, unaugmented, held_out=run.data.held_out, may_pin=False)
     videos = clips.anchors[:, :2]
     firsts = [0, *(np.flatnonzero((videos[1:] != videos[:-1]).any(axis=1)) + 1).tolist()]
     samples = [clips.batch([(0, 0, number)]) for number in firsts[:PREVIEWS]]

@@ -10,7 +10,6 @@ from torch.utils.data import default_collate
 from helpers.stores import open_reader, pack_train
 from vsodpipe.errors import UsageError
 from vsodpipe.models.recipe import Data
-from vsodpipe.stream.buffers import Buffers
 from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.stream.prefetch import ShardWindow
 
@@ -47,16 +46,6 @@ def test_changed_samples_are_collated_anew(one_store, change):
     batch = default_collate(samples)
     assert batch.keys() == samples[0].keys()
     assert batch["img"].equal(torch.stack([sample["img"] for sample in samples]))
-
-
-def test_output_for_a_gpu_is_allocated_in_pinned_memory(monkeypatch):
-    def mark_pinned(shape, dtype, pin_memory):
-        return torch.full(shape, 7 * pin_memory, dtype=dtype)
-
-    monkeypatch.setattr(torch.cuda, "is_available", lambda: True)
-    monkeypatch.setattr(torch, "empty", mark_pinned)
-    array = Buffers().take_output((2,), np.uint8)
-    assert array.tolist() == [7, 7] and array.dtype == np.uint8
 
 
 @pytest.mark.parametrize("labels, arrays", [(True, ["gt", "img"]), (False, ["img"])])

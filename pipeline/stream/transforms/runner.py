@@ -16,7 +16,7 @@ from torch import Tensor
 
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.stream.arguments import ADD_NORMALIZE
-from vsodpipe.stream.buffers import Buffers
+from vsodpipe.stream.buffers import Buffers, view_as_tensor
 from vsodpipe.stream.collate import Batch
 from vsodpipe.stream.readers import Allocator
 from vsodpipe.stream.sample_keys import TENSOR_KEYS
@@ -232,7 +232,7 @@ class TransformRunner:
         *first, channels, height, width = like.shape
         kind = np.float32 if dtype == torch.float32 else np.uint8
         array = self.take((count, *first, height, width, channels), kind)
-        return torch.from_numpy(array).movedim(-1, -3)
+        return view_as_tensor(array).movedim(-1, -3)
 
 
 def _count_frames(result: dict[str, Tensor], channels: dict[str, int]) -> int | None:
