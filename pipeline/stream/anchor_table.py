@@ -54,11 +54,18 @@ class _UsableFrames:
         self._offsets, is_annotated = reader.flag_annotated()
         self.flags = np.array(is_annotated) if labels else np.ones(len(is_annotated), bool)
         """One for each frame of all videos."""
+        self._dense_shots: dict[tuple[int, int], bool] = {}
 
     def select(self, video: int) -> Sequence[bool]:
         """Return the flags of a video, without copying them."""
         flags = self.flags.data[self._offsets[video] : self._offsets[video + 1]]
         return cast(Sequence[bool], flags)
+
+    def is_dense(self, video: int, shot: range) -> bool:
+        """Return whether all frames of a shot can be used; they are looked at once."""
+        if (video, shot.start) not in self._dense_shots:
+            self._dense_shots[video, shot.start] = all(self.select(video)[shot.start : shot.stop])
+        return self._dense_shots[video, shot.start]
 
 
 class AnchorTable:
@@ -122,7 +129,10 @@ class AnchorTable:
             clip = clip_frames.select_clip(valid, anchor, data.clip, 1)
         else:
             steps = data.frame_steps.get(self._readers[number].dataset, (1,))
-            clip = clip_frames.sample_training_clip(valid, anchor, data.clip, steps, rng)
+            is_dense = self._valid[number].is_dense(video, shot)
+            clip = clip_frames.sample_training_clip(
+                valid, anchor, data.clip, steps, rng, is_dense=is_dense
+            )
         references: tuple[int, ...] = ()
         if data.references:
             # a separate generator, so that references do not affect the augmentation

@@ -39,15 +39,21 @@ def find_shot(cuts: Sequence[int], frame: int, count: int) -> range:
 
 
 def sample_training_clip(
-    annotated: Sequence[bool], anchor: int, length: int, steps: Sequence[int], rng: LazyGenerator
+    annotated: Sequence[bool],
+    anchor: int,
+    length: int,
+    steps: Sequence[int],
+    rng: LazyGenerator,
+    *,
+    is_dense: bool,
 ) -> ClipFrames:
     """Return `length` frames around `anchor`.
 
-    In a fully annotated video, the clip starts at the anchor, with a step sampled from `steps`.
-    Otherwise it has consecutive frames, with the anchor at a random position. At the end of a
-    video, it is shifted back to fit.
+    If the video `is_dense`, which means fully annotated, the clip starts at the anchor, with a step
+    sampled from `steps`. Otherwise it has consecutive frames, with the anchor at a random position.
+    At the end of a video, it is shifted back to fit.
     """
-    if all(annotated):
+    if is_dense:
         return select_clip(annotated, anchor, length, steps[rng.sample_below(len(steps))])
     return select_clip(annotated, anchor - rng.sample_below(length), length, 1)
 

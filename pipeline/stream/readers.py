@@ -107,6 +107,10 @@ class Reader(ClipReader, Protocol):
     def annotated(self, video: int) -> list[bool]:
         """Return whether each frame of a video has ground truth."""
 
+    def has_mask(self, video: int, frame: int) -> bool:
+        """Return whether a frame has ground truth."""
+        return self.annotated(video)[frame]
+
     def flag_annotated(self) -> tuple[Rows, NDArray[np.bool_]]:
         """Return where each video starts and the last one ends, and `annotated` of all in a row."""
         by_video = [self.annotated(video) for video in range(len(self.videos))]
@@ -143,11 +147,10 @@ class Reader(ClipReader, Protocol):
         if flow == "vectors" and "flow" in out:
             remedy = fit.propose_vectors(*self.describe_source())
             raise DataError(f"{self.dataset}: flow vectors need a store. {remedy}")
-        annotated = {video: self.annotated(video) for video, _ in clips if "gt" in out}
         places = [(video, frame) for video, frames in clips for frame in frames]
         for key, array in out.items():
             for (video, frame), image in zip(places, array, strict=True):
-                if key == "gt" and not annotated[video][frame]:
+                if key == "gt" and not self.has_mask(video, frame):
                     image[...] = 0
                 else:
                     image[...] = np.atleast_3d(self.read(video, frame, key, soft=soft))
@@ -240,6 +243,9 @@ class FileReader(Reader):
 
     def annotated(self, video: int) -> list[bool]:
         return self.split.videos[video].list_present("gt").tolist()
+
+    def has_mask(self, video: int, frame: int) -> bool:
+        return self.split.videos[video].frames[frame].gt is not None
 
     def size(self, video: int) -> tuple[int, int]:
         return self.split.videos[video].size

@@ -200,7 +200,10 @@ def test_a_training_clip_lies_anywhere_around_a_sparse_mask_and_takes_any_step()
     def sample(annotated):
         generators = map(clip_frames.LazyGenerator, range(30))
         return {
-            clip_frames.sample_training_clip(annotated, 4, 3, (1, 3, 9), g)[0] for g in generators
+            clip_frames.sample_training_clip(
+                annotated, 4, 3, (1, 3, 9), g, is_dense=all(annotated)
+            )[0]
+            for g in generators
         }
 
     assert sample([True] * 12) == {(4, 5, 6), (4, 7, 10), (1, 6, 11)}

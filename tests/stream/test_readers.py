@@ -12,6 +12,7 @@ from vsodpipe.errors import UsageError
 from vsodpipe.models.recipe import Data
 from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.stream.prefetch import ShardWindow
+from vsodpipe.stream.readers import FileReader
 
 
 @pytest.mark.parametrize("soft", [False, True])
@@ -56,3 +57,11 @@ def test_only_the_arrays_in_use_are_downloaded_ahead(one_store, labels, arrays):
     data = Data(inputs=("img",), aux_inputs=("depth",), labels=labels)
     ShardWindow(dataset.readers, dataset.anchors, data, 1)._download(7)
     store.prefetch.assert_called_once_with([7], arrays)
+
+
+def test_a_sample_does_not_walk_through_its_video(source, monkeypatch):
+    data = VideoDataset(source.file, "train", frames_per_clip=2)
+    expected = data[0]["gt"].clone()
+    for method in ("annotated", "frames"):
+        monkeypatch.setattr(FileReader, method, lambda *_: pytest.fail("lists all frames"))
+    assert data[0]["gt"].equal(expected) and expected.any()

@@ -180,7 +180,7 @@ def test_training_clips_stay_inside(
     annotated = data.draw(st.lists(st.booleans(), min_size=count, max_size=count).filter(any))
     anchor = data.draw(st.sampled_from([i for i, a in enumerate(annotated) if a]))
     clip = clip_frames.sample_training_clip(
-        annotated, anchor, length, steps, clip_frames.LazyGenerator(seed)
+        annotated, anchor, length, steps, clip_frames.LazyGenerator(seed), is_dense=all(annotated)
     )
     assert len(clip.frames) == len(clip.valid) == length
     assert all(0 <= f < count for f in clip.frames)
