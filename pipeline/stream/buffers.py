@@ -5,7 +5,7 @@ import mmap
 import os
 import sys
 import threading
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable
 from contextlib import suppress
 from typing import Any, Self, TypeVar
 
@@ -131,7 +131,7 @@ _UNUSED_REFCOUNT = _count_references([np.empty(0)], 0)
 
 def map_in_order(
     make: Callable[[T], R], items: Iterable[T], threads: int, depth: int
-) -> Iterator[R]:
+) -> Generator[R, None, None]:
     """Yield `make(item)` in the order of `items`, computed by `threads` up to `depth` ahead.
 
     The threads end with the iterator. With 0 threads, each result is computed on demand.

@@ -6,6 +6,7 @@ them, and the state is only a position.
 
 from collections.abc import Callable, Generator, Iterable, Mapping
 from contextlib import closing
+from dataclasses import dataclass
 from typing import Any
 
 from vsodpipe.errors import DataError, UsageError, check_whole
@@ -16,6 +17,17 @@ from vsodpipe.stream.ranks import Ranks
 
 Load = Callable[[Iterable[list[Visit]]], Iterable[Any]]
 """Turns the visits of each step into its batch, in order; it may work ahead."""
+
+
+@dataclass
+class _Loop:
+    """A loop over an epoch. Several can be open, as when one fetches a batch for its log."""
+
+    epoch: int
+    step: int
+    """Batches of the epoch that it has yielded."""
+    inner_loops: int = 0
+    """Loops that have started during this one; each takes another epoch."""
 
 
 class EpochSampler:
@@ -58,6 +70,8 @@ class EpochSampler:
         """Whether the position comes from a state, and no loop has started since."""
         self._is_epoch_set = False
         """Whether `set_epoch` has named the epoch of the next loop."""
+        self._loop: _Loop | None = None
+        """The open loop that the position belongs to."""
 
     def __len__(self) -> int:
         """Return the number of batches per epoch, which is the same on every rank."""
@@ -124,25 +138,50 @@ class EpochSampler:
             self._is_restored = False
         self._has_started = False
         self._is_epoch_set = True
+        self._loop = None
 
     def run_epoch(self, load: Load) -> Generator[Any, None, None]:
-        """Yield what `load` makes of the next epoch's visits, and advance the position with it."""
+        """Yield what `load` makes of the next epoch's visits, and advance the position with it.
+
+        While another loop is open, the first batch is only a look, and leaves the position alone.
+        """
         self.ranks.check_batch(self.batch_size)
         self.ranks.warn_of_assumptions(self.batch_size)
-        if self._has_started or (self._step >= len(self) > 0 and not self._is_epoch_set):
-            self._epoch += 1
-            self._step = 0
+        is_inner = self._loop is not None
+        loop = self._start_loop()
+        try:
+            with closing(self.list_visits(loop.epoch, loop.step)) as visits:
+                for batch in load(visits):
+                    loop.step += 1
+                    if not is_inner or loop.step > 1:
+                        self._move_to(loop)
+                    yield batch
+        finally:
+            if self._loop is loop:
+                self._loop = None
+        self._epoch = loop.epoch + 1
+        self._step = 0
+        self._has_started = False
+        self._loop = None
+
+    def _start_loop(self) -> _Loop:
+        """Return the next loop, which gets the position unless another one is open."""
+        if outer := self._loop:
+            outer.inner_loops += 1
+            return _Loop(outer.epoch + outer.inner_loops, 0)
+        is_over = self._has_started or (self._step >= len(self) > 0 and not self._is_epoch_set)
+        loop = _Loop(self._epoch + 1, 0) if is_over else _Loop(self._epoch, self._step)
+        self._move_to(loop)
+        return loop
+
+    def _move_to(self, loop: _Loop) -> None:
+        """Make the position that of `loop`."""
+        self._loop = loop
+        self._epoch = loop.epoch
+        self._step = loop.step
         self._has_started = True
         self._is_restored = False
         self._is_epoch_set = False
-        epoch = self._epoch
-        with closing(self.list_visits(epoch, self._step)) as visits:
-            for batch in load(visits):
-                self._step += 1
-                yield batch
-        self._epoch = epoch + 1
-        self._step = 0
-        self._has_started = False
 
     def state_dict(self) -> dict[str, Any]:
         """Return the position of the next batch as plain values, the same on every rank.
@@ -179,6 +218,7 @@ class EpochSampler:
             self._step = len(self)
         self._has_started = False
         self._is_restored = True
+        self._loop = None
         self._is_epoch_set = False
 
     def describe_order(self) -> dict[str, Any]:

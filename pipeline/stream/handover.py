@@ -5,10 +5,12 @@ transforming a frame. Here a worker writes a batch into a block, and sets its fi
 process clears that byte when nothing refers to the batch any more.
 """
 
+import errno
 import io
 import math
 import os
 import pickle
+import shutil
 import weakref
 from collections.abc import Callable
 from typing import Any, NamedTuple
@@ -24,6 +26,16 @@ MAX_LENT = 4
 """Batches that stay in shared memory. If the caller keeps more, it gets copies."""
 PAGE_BYTES = 4096
 """Tensors begin at multiples of this. Smaller ones are copied, so that they hold no block."""
+SHARED_FOLDER = "/dev/shm"
+"""Where Linux keeps shared memory."""
+
+
+class SharedMemoryFull(Exception):
+    """There is no room for another block of `size` bytes."""
+
+    def __init__(self, size: int) -> None:
+        super().__init__(size)
+        self.size = size
 
 
 class _Layout(NamedTuple):
@@ -65,8 +77,23 @@ def _release(memory: NDArray[np.uint8], process: int) -> None:
         memory[0] = 0
 
 
+def _allocate_block(size: int) -> Tensor:
+    """Return zeros in shared memory. Raises SharedMemoryFull."""
+    # older versions of torch do not notice, and the process is killed when it writes
+    if os.path.isdir(SHARED_FOLDER):
+        total, _, free = shutil.disk_usage(SHARED_FOLDER)
+        if total and free < size:  # a total of 0 means no limit
+            raise SharedMemoryFull(size)
+    try:
+        return torch.zeros(size, dtype=torch.uint8).share_memory_()
+    except RuntimeError as error:
+        if os.strerror(errno.ENOSPC) in str(error):
+            raise SharedMemoryFull(size) from None
+        raise
+
+
 class Packer:
-    """Packs the batches of a worker, one after another."""
+    """Packs the batches of a worker, one after another. Raises SharedMemoryFull."""
 
     def __init__(self) -> None:
         self._blocks: list[Tensor] = []
@@ -79,7 +106,7 @@ class Packer:
         self._blocks = [block for block in self._blocks if len(block) == self._block_bytes]
         block = next((block for block in self._blocks if not block.numpy()[0]), None)
         if block is None:
-            block = torch.zeros(self._block_bytes, dtype=torch.uint8).share_memory_()
+            block = _allocate_block(self._block_bytes)
             self._blocks.append(block)
         self._block = block
         self._end = PAGE_BYTES

@@ -112,7 +112,7 @@ class VideoLoader(EpochSampler):
             self.ranks.check_batch(batch_size)
 
     def __getstate__(self) -> dict[str, Any]:
-        return {**vars(self), "_workers": None}
+        return {**vars(self), "_workers": None, "_loop": None}
 
     @property
     def world_size(self) -> int:

@@ -1,11 +1,14 @@
 """Turning visits into batches in the worker processes of torch's DataLoader."""
 
+import math
 import multiprocessing
 import pickle
 import signal
 import threading
 import warnings
+from collections import deque
 from collections.abc import Generator, Iterable, Iterator
+from contextlib import closing
 from functools import cache
 from multiprocessing import connection
 from multiprocessing.context import BaseContext
@@ -21,7 +24,14 @@ from vsodpipe.runtime import allocator
 from vsodpipe.stream.anchor_table import Visit
 from vsodpipe.stream.buffers import map_in_order
 from vsodpipe.stream.dataset import VideoDataset
-from vsodpipe.stream.handover import MAX_LENT, Packer, Parcel, Unpacker
+from vsodpipe.stream.handover import (
+    MAX_LENT,
+    SHARED_FOLDER,
+    Packer,
+    Parcel,
+    SharedMemoryFull,
+    Unpacker,
+)
 
 BATCHES_AHEAD = 2
 """Batches that each worker prepares ahead."""
@@ -34,19 +44,23 @@ _all_processes: WeakSet[BaseProcess] = WeakSet()
 """The workers of all loaders."""
 
 
-class _Batches(Dataset[Parcel | VsodpipeError]):
+_Result = Parcel | VsodpipeError | SharedMemoryFull
+"""What a worker sends. If it raised an error, torch would put a traceback into the message."""
+
+
+class _Batches(Dataset[_Result]):
     """What a worker runs: its index is the visits of a batch."""
 
     def __init__(self, dataset: VideoDataset) -> None:
         self._dataset = dataset
         self._packer = Packer()
 
-    def __getitem__(self, visits: list[Visit]) -> Parcel | VsodpipeError:
+    def __getitem__(self, visits: list[Visit]) -> _Result:
         self._dataset.write_results_to(self._packer.take)
-        self._packer.begin()
         try:
+            self._packer.begin()
             return self._packer.pack(self._dataset.begin_batch(visits)())
-        except VsodpipeError as error:  # torch would put a traceback into its message
+        except (VsodpipeError, SharedMemoryFull) as error:
             return error
 
 
@@ -60,6 +74,8 @@ class _Steps:
 
 
 def _prepare_worker(number: int) -> None:
+    # a terminal sends Ctrl-C to all processes, and the script may catch it and go on
+    signal.signal(signal.SIGINT, signal.SIG_IGN)
     allocator.reuse_memory()
 
 
@@ -70,7 +86,10 @@ class Workers:
         self, dataset: VideoDataset, count: int, context: str | BaseContext | None
     ) -> None:
         self._setup = (dataset, dataset.transform, count)
+        self._count = count
         self._unpacker = Unpacker(count * (BATCHES_AHEAD + 2) + MAX_LENT)
+        self._is_interrupted = False
+        """Whether Ctrl-C came during an exchange with the workers, which may be half done."""
         self._steps = _Steps()
         self._processes: list[BaseProcess] = []
         self._loader = DataLoader(
@@ -88,22 +107,41 @@ class Workers:
     def is_usable(self, dataset: VideoDataset, count: int) -> bool:
         """Return whether these are `count` living workers with this dataset and its transform."""
         is_alive = all(process.is_alive() for process in self._processes)
-        return is_alive and self._setup == (dataset, dataset.transform, count)
+        is_same = self._setup == (dataset, dataset.transform, count)
+        return is_alive and is_same and not self._is_interrupted
 
     def load_batches(self, visits: Iterable[list[Visit]]) -> Generator[Any, None, None]:
-        """Yield the batch of each list of `visits`. Raises VsodpipeError if a worker dies."""
-        if not self._processes:
-            self._start_processes()
-        self._steps.visits = visits
+        """Yield the batch of each list of `visits`. Raises VsodpipeError if a worker dies.
+
+        Another loop may use the workers in between; the batches that this drops are loaded again.
+        """
+        remaining = iter(visits)
+        pending: deque[list[Visit]] = deque()
+
+        def list_steps() -> Iterator[list[Visit]]:
+            yield from list(pending)
+            for step in remaining:
+                pending.append(step)
+                yield step
+
         try:
-            for batch in map_in_order(self._unpack, self._loader, 1, _UNPACKED_AHEAD):
-                yield batch
-                self._check_alive(0)
-                if self._steps.visits is not visits:
-                    raise UsageError(
-                        "VideoLoader: another loop has taken over its workers. Give each of two "
-                        "simultaneous loops its own loader."
-                    )
+            if not self._processes:
+                self._start_processes()
+            while True:
+                self._steps.visits = steps = list_steps()
+                batches = map_in_order(self._unpack, self._loader, 1, _UNPACKED_AHEAD)
+                with closing(batches):
+                    for batch in batches:
+                        pending.popleft()
+                        yield batch
+                        self._check_alive(0)
+                        if self._steps.visits is not steps:
+                            break
+                    else:
+                        return
+        except KeyboardInterrupt:
+            self._is_interrupted = True
+            raise
         except (RuntimeError, OSError, EOFError):
             self._check_alive(_EXIT_SECONDS)
             raise
@@ -126,7 +164,9 @@ class Workers:
         if hasattr(signal, "SIGCHLD") and threading.current_thread() is threading.main_thread():
             _defer_deaths()
 
-    def _unpack(self, parcel: Parcel | VsodpipeError) -> Any:
+    def _unpack(self, parcel: _Result) -> Any:
+        if isinstance(parcel, SharedMemoryFull):
+            raise _explain_full_memory(parcel.size, self._count)
         if isinstance(parcel, VsodpipeError):
             raise parcel
         return self._unpacker.unpack(parcel)
@@ -158,6 +198,17 @@ def _defer_deaths() -> None:
                 raise
 
     signal.signal(signal.SIGCHLD, handle_exit)
+
+
+def _explain_full_memory(batch_bytes: int, workers: int) -> VsodpipeError:
+    """Return the error for shared memory without room for the batches of so many workers."""
+    # a worker keeps its blocks, and the batches that the caller holds may all come from one
+    needed = math.ceil(workers * (BATCHES_AHEAD + 2 + MAX_LENT) * batch_bytes / 2**20)
+    return VsodpipeError(
+        f"VideoLoader: {SHARED_FOLDER} is full. With num_workers={workers}, batches of "
+        f"{batch_bytes / 2**20:.1f} MB need up to {needed} MB of it. Enlarge it, as with docker "
+        f"run --shm-size={needed}m for this loader alone, or use num_workers=0."
+    )
 
 
 def _explain_exit(code: int) -> VsodpipeError:

@@ -1,10 +1,12 @@
 """VideoLoader with worker processes: the same batches, resuming, downloads, and failures."""
 
 import copy
+import errno
 import itertools
 import multiprocessing
 import os
 import pickle
+import shutil
 import signal
 import time
 from collections import Counter
@@ -157,10 +159,69 @@ def test_misuse_of_workers_is_explained(source):
     with pytest.raises(UsageError, match="top level of a module"):
         list(load(train(source, transform=lambda sample: sample), 1, "spawn"))
     batches = load(train(source), 1)
-    with pytest.raises(UsageError, match="another loop"):
-        list(zip(batches, batches, strict=True))
+    next(iter(batches))
     batches.dataset.transform = v2.CenterCrop(5)
     assert next(iter(batches))["img"].shape[-1] == 5
+
+
+@pytest.mark.parametrize("workers", slow_except([0], [0, 2]))
+def test_a_look_at_one_batch_leaves_the_loop_and_its_position_alone(source, workers):
+    data = train(source)
+    expected = load(data, 0)
+    batches = load(data, workers)
+    looks = []
+    for batch, same in zip(batches, expected, strict=True):
+        kept = iter(batches)
+        looks += [next(kept)["frame"], next(iter(batches))["frame"]]
+        assert describe(batch) == describe(same)
+        assert batches.state_dict() == expected.state_dict()
+    assert len({*map(tuple, looks)}) > 2, "each look gives the same batch"
+    assert describe(list(batches)) == describe(list(expected))
+
+
+def test_a_forgotten_iterator_does_not_hold_the_position(source):
+    batches = load(train(source), 0)
+    forgotten = iter(batches)
+    next(forgotten)
+    for epoch in (1, 2):
+        list(itertools.islice(batches, 2))
+        assert (batches.state_dict()["epoch"], batches.state_dict()["step"]) == (epoch, 2)
+
+
+@pytest.mark.slow
+def test_workers_survive_ctrl_c(source):
+    batches = load(train(source, transform=lambda _: {"pid": os.getpid()}), 1)
+    (pid,) = {int(batch["pid"][0]) for batch in batches}
+    os.kill(pid, signal.SIGINT)
+    assert [int(batch["pid"][0]) for batch in batches] == [pid] * 5
+
+
+@pytest.mark.slow
+def test_workers_are_replaced_after_ctrl_c_during_an_exchange(source):
+    batches = load(train(source, transform=lambda _: {"pid": os.getpid()}), 1)
+    loop = batches._load_in_workers(batches.list_visits(0, 0))
+    pid = int(next(loop)["pid"][0])
+    with pytest.raises(KeyboardInterrupt):
+        loop.throw(KeyboardInterrupt)
+    pids = [int(batch["pid"][0]) for batch in batches]
+    assert len(pids) == 5 and pid not in pids
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_foreseen", [False, True])
+def test_a_full_dev_shm_gives_one_error_with_the_size(source, monkeypatch, tmp_path, is_foreseen):
+    def refuse(tensor):
+        if len(tensor) > handover.PAGE_BYTES:
+            raise RuntimeError(f"unable to allocate shared memory: {os.strerror(errno.ENOSPC)}")
+        return tensor
+
+    if is_foreseen:
+        monkeypatch.setattr(handover, "SHARED_FOLDER", tmp_path)
+        monkeypatch.setattr(shutil, "disk_usage", lambda _: (2**16, 0, 2**16))
+    else:
+        monkeypatch.setattr(torch.Tensor, "share_memory_", refuse)
+    with pytest.raises(VsodpipeError, match=r"^[^\n]*/dev/shm is full.*0.2 MB.*--shm-size=3m.*$"):
+        list(load(train(source), 2))
 
 
 def test_any_tensor_is_handed_over():
