@@ -21,7 +21,7 @@ from vsodpipe.models.recipe import Stage
 from vsodpipe.runtime import devices
 from vsodpipe.stream.loader import Sample
 from vsodpipe.train import data as train_data
-from vsodpipe.train import micro_batches, multiscale
+from vsodpipe.train import micro_batches, multiscale, strided_convolutions
 from vsodpipe.train.run_folder import Job, Position
 from vsodpipe.train.state import TrainState
 
@@ -74,6 +74,7 @@ def _compute_gradients(
         with (
             state.no_sync_unless_last(is_last=number == len(parts)),
             state.blocks.enable() if state.is_checkpointing else nullcontext(),
+            strided_convolutions.use_contiguous_layout(state.network, state.device),
             # fp32 means exact, not TF32
             devices.convolution_precision(state.device, tf32=state.is_mixed_precision),
         ):
