@@ -19,7 +19,7 @@ from vsodpipe.models.recipe import FLOW_KEYS
 from vsodpipe.stream.sample_keys import VECTOR_KEYS
 from vsodpipe.stream.transforms import fast_types, flow_changes
 from vsodpipe.stream.transforms.clip_tensors import is_vectors
-from vsodpipe.stream.transforms.flow_tracing import (
+from vsodpipe.stream.transforms.state import (
     TransformState,
     current_state,
     trace_operation,
