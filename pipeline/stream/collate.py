@@ -7,12 +7,14 @@ exactly these samples, it gets the original batch.
 import sys
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Any, Self
 
+import torch
 from torch import Tensor
 from torch.utils.data import default_collate
 
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, UsageError
 
 Batch = dict[str, Any]
 """Tensors (B, ...), and lists of B names or sizes."""
@@ -25,7 +27,20 @@ class MissingKey(DataError, KeyError):
 
 
 class Fields(dict[str, Any]):
-    """A dict that lists its keys if one is missing."""
+    """A sample or batch: a dict whose keys a v2 transform moves together, unlike a plain one's."""
+
+    def to(self, device: torch.device | str | int, non_blocking: bool = False) -> "Fields":
+        """Return a sample or batch with all tensors on `device`; see `Tensor.to`."""
+        if not isinstance(device, (torch.device, str, int)):
+            raise UsageError(
+                f"to: expected a device, such as 'cuda', got {device!r}. To change a dtype, "
+                "assign to the key, as in batch['img'] = batch['img'].half()."
+            )
+        return Fields({k: _move_tensors(v, device, non_blocking) for k, v in self.items()})
+
+    def copy(self) -> "Fields":
+        """Return a shallow copy; that of `dict` would be a plain one."""
+        return Fields(self)
 
     def __missing__(self, key: str) -> Any:
         remedy = "Choose what to read with VideoDataset(keys=...)."
@@ -34,6 +49,18 @@ class Fields(dict[str, Any]):
         if key == "flow_backward":
             remedy = "Read it with VideoDataset(direction='both')."
         raise MissingKey(f"no {key!r} among {', '.join(self)}. {remedy}")
+
+
+def _move_tensors(value: Any, device: torch.device | str | int, non_blocking: bool) -> Any:
+    """Return a value with its tensors on `device`; a subclass of the dataset may nest them."""
+    move = partial(_move_tensors, device=device, non_blocking=non_blocking)
+    if isinstance(value, (Tensor, Fields)):
+        return value.to(device, non_blocking=non_blocking)
+    if isinstance(value, dict):
+        return {key: move(part) for key, part in value.items()}
+    if isinstance(value, tuple) and hasattr(value, "_fields"):
+        return type(value)(*map(move, value))
+    return type(value)(map(move, value)) if isinstance(value, (list, tuple)) else value
 
 
 class BatchSample(Fields):

@@ -29,7 +29,7 @@ from vsodpipe.stream.order import EpochPlan
 from vsodpipe.stream.readers import Allocator
 from vsodpipe.stream.sources import Place
 from vsodpipe.stream.spec import DatasetSpec, specify_arguments, specify_recipe
-from vsodpipe.stream.transforms.runner import Transform, TransformRunner
+from vsodpipe.stream.transforms.runner import Once, Transform, TransformRunner
 from vsodpipe.stream.visit_reader import VisitReader
 
 
@@ -81,6 +81,9 @@ class VideoDataset(Dataset[Any]):
             frames. By default they stay in 0..1, and a warning says so. Vectors never change.
         as_tuple: Give each sample as a tuple of these keys, such as ("img", "flow", "gt"), and not
             as a dict. Only these are read, unless `keys` names more.
+        check_transform: Whether to try a copy of `transform` on synthetic samples before the first
+            real one. A warning then names the keys that it does not move with the frames, and
+            flow that it does not adapt. Pass False if you move keys apart on purpose.
 
     A dataset of image files is read from the store beside it if the samples are exactly the same,
     as with `pack --size native`. If they are not, a warning says once how to read that store.
@@ -113,9 +116,11 @@ class VideoDataset(Dataset[Any]):
         weighted: bool = True,
         normalize_flow: bool | None = None,
         as_tuple: Sequence[str] | None = None,
+        check_transform: bool = True,
     ) -> None:
         arguments.check_output(transform, dtype)
         arguments.check_optional_flags(turn_flow=turn_flow, normalize_flow=normalize_flow)
+        arguments.check_flag("check_transform", check_transform)
         if isinstance(source, DatasetSpec):
             spec = source
         else:
@@ -143,6 +148,7 @@ class VideoDataset(Dataset[Any]):
         self.readers = tuple(spec.readers)
         self.keys = spec.keys
         """The keys of img, flow, gt, depth and thermal that samples have."""
+        self._checks_transform = check_transform
         self.transform = transform
         self.dtype = torch.uint8 if data.uint8 else torch.float32
         self._table = AnchorTable(spec.readers, data, spec.held_out, spec.frame_step)
@@ -186,6 +192,11 @@ class VideoDataset(Dataset[Any]):
             videos: As for the constructor.
         """
         return cls(specify_recipe(model, source, split, stage, settings, videos))
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        if name == "transform":  # each is checked once, by the first process that runs it
+            self._transform_check = Once()
+        super().__setattr__(name, value)
 
     def __repr__(self) -> str:
         data = self._spec.stage.data
@@ -244,6 +255,8 @@ class VideoDataset(Dataset[Any]):
     ) -> list[Any]:
         """Return the transformed samples of a `read`; see `TransformRunner.run_all`."""
         if self.transform is not None:
+            if self._checks_transform and self._transform_check.claim():
+                self._runner.check(self.transform, batches[0])
             batches = self._runner.run_all(self.transform, batches, self.dtype, seeds)
         return split_batches(batches, self._spec.tuple_names)
 

@@ -112,6 +112,7 @@ def test_the_transform_of_a_dataset_runs_on_the_kernels(source, monkeypatch, fra
         record(name)
     steps = [v2.RandomRotation((5, 9)), v2.ColorJitter(contrast=0.4)]
     steps += [v2.ToDtype(torch.float32, scale=True), v2.Normalize([0.5], [0.2])]
-    VideoDataset(source.file, "train", frames_per_clip=frames, transform=v2.Compose(steps))[0]
+    options = {"transform": v2.Compose(steps), "check_transform": False}
+    VideoDataset(source.file, "train", frames_per_clip=frames, **options)[0]
     expected = ["rotate"] * 3 + ["adjust_contrast", "convert_to_float", "normalize"]
     assert calls[:: frames or 1] == expected

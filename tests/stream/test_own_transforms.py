@@ -3,11 +3,10 @@
 import copy
 import pickle
 
-import numpy as np
 import pytest
 import torch
 from torch.utils.data import DataLoader
-from torchvision import tv_tensors
+from torchvision import transforms, tv_tensors
 from torchvision.transforms import functional as v1
 from torchvision.transforms import v2
 
@@ -80,8 +79,7 @@ def test_turn_flow_follows_plain_flips(flip, steps, caplog):
     for key in ("img", "gt", "flow", "flow_vectors"):
         assert type(batch[key]) is torch.Tensor and batch[key].equal(expected[key])
     assert not caplog.text
-    run(on_all(flip))
-    assert caplog.text.count("flow goes through flip") == 1
+    assert run(on_all(flip))["flow_vectors"][0].equal(flip(make_batch()["flow_vectors"][0]))
 
 
 @pytest.mark.parametrize("axis", [0, -4, 1, -3])
@@ -105,37 +103,13 @@ def flip_by_hand(sample):
     return sample
 
 
-def test_vectors_that_are_adapted_by_hand_stay_right(caplog):
+def test_vectors_that_are_adapted_by_hand_stay_right():
     expected = run(v2.RandomHorizontalFlip(1), turn_flow=False)["flow_vectors"]
     for turn_flow in (False, None):
         assert run(flip_by_hand, turn_flow=turn_flow)["flow_vectors"].equal(expected)
-    run(flip_by_hand, turn_flow=True)
-    assert "a negation, although" in caplog.text
 
 
-@pytest.mark.parametrize(
-    "change, operation",
-    [
-        (lambda value: value.permute(0, 2, 3, 1).numpy(), "NumPy"),
-        (lambda value: np.asarray(value)[..., ::-1].copy(), "NumPy"),
-        (lambda value: (value / 2).flip(-1), "flip"),
-        (lambda value: torch.stack([frame.flip(-1) for frame in value]), "flip"),
-        (lambda value: value.rot90(1, (2, 3)), "rot90"),
-        (lambda value: value.transpose(-1, -2), "transpose"),
-        (lambda value: v1.rotate(value, 10), "grid_sample"),
-        (lambda value: v1.resize(value, [4, 5]), "interpolate"),
-        (lambda value: value[[0, 2], :, 2:].float().transpose(0, 1) / 2, None),
-    ],
-)
-def test_flow_that_moves_unseen_gets_a_warning(change, operation, caplog):
-    run(on_all(change), turn_flow=False)
-    assert "goes through" not in caplog.text
-    run(on_all(change), turn_flow=True)
-    assert caplog.text.count("goes through") == bool(operation)
-    assert not operation or f"goes through {operation}" in caplog.text
-
-
-def test_traced_flow_behaves_like_a_plain_tensor():
+def test_typed_tensors_behave_like_plain_ones():
     def measure(sample):
         assert pickle.loads(pickle.dumps(sample))["img"].equal(copy.deepcopy(sample)["img"])
         return {"top": float(f"{copy.deepcopy(sample['flow_vectors'] + 1).max():.1f}")}
@@ -143,6 +117,125 @@ def test_traced_flow_behaves_like_a_plain_tensor():
     assert run(measure)["top"].tolist() == [9, 9]
     batch = run(lambda s: {"masked": s["gt"] * (s["flow_vectors"] + 1) * s["gt"]})
     assert batch["masked"].equal(make_batch()["gt"] * (make_batch()["flow_vectors"] + 1))
+    batch = run(lambda s: {"masked": s["img"] * s["gt"] * s["gt"]})
+    assert batch["masked"].equal(make_batch()["img"] * make_batch()["gt"] / 255)
+
+
+def change_key(key, function):
+    return lambda sample: {**sample, key: function(sample[key])}
+
+
+class Chain(v2.Compose):
+    """A subclass without code of its own."""
+
+
+FLIP = v2.RandomHorizontalFlip(1)
+
+
+@pytest.mark.parametrize(
+    "join",
+    [
+        v2.Compose,
+        Chain,
+        transforms.Compose,
+        lambda steps: v2.RandomApply(steps, 1),
+        lambda steps: v2.Compose([steps[0], v2.RandomChoice([v2.RandomOrder(steps[1:])])]),
+        lambda steps: torch.nn.Sequential(v2.Compose(steps[:1]), *steps[1:]),
+    ],
+)
+@pytest.mark.parametrize("key", ["img", "gt", "flow", "flow_vectors"])
+def test_keys_get_their_types_back_between_steps(join, key):
+    steps = [change_key(key, lambda value: value + 0), FLIP]
+    transform = join(steps)
+    description = repr(transform)
+    batch, expected = (run(each, turn_flow=True) for each in (transform, FLIP))
+    assert all(batch[name].equal(expected[name]) for name in ("img", "gt", "flow", "flow_vectors"))
+    assert repr(transform) == description
+
+
+def test_renamed_added_and_reshaped_keys_keep_moving():
+    def rename(sample):
+        edge = tv_tensors.Mask(sample["gt"] * 2)
+        return {"img": sample["img"], "motion": sample["flow_vectors"], "edge": edge, **sample}
+
+    def reshape(sample):
+        speed = sample["flow_vectors"].norm(dim=1, keepdim=True)
+        return {**sample, "flow_vectors": speed, "gt": sample["gt"][0, 0], "flow": torch.eye(4)}
+
+    steps = [rename, on_all(lambda value: value + 0), reshape]
+    batch, unflipped = (run(v2.Compose(each)) for each in ([*steps, FLIP], steps))
+    assert batch["motion"].equal(run(FLIP)["flow_vectors"])
+    assert batch["edge"].equal(2.0 * make_batch()["gt"].flip(-1))
+    assert all(batch[key].equal(unflipped[key].flip(-1)) for key in ("gt", "flow_vectors"))
+    assert batch["flow"].equal(unflipped["flow"]), "a table was taken for an image"
+
+
+@pytest.mark.parametrize("dtype", [torch.bool, torch.uint8, torch.int32, torch.float32])
+@pytest.mark.parametrize("channels", [1, 2, 5])
+def test_any_key_of_a_sample_moves_and_keeps_its_values(dtype, channels):
+    own = torch.randint(4, (2, 3, channels, 8, 10), generator=torch.Generator()).to(dtype)
+    steps = [on_all(lambda value: value[..., 1:]), FLIP, v2.RandomInvert(1), v2.Pad(1)]
+    batch = TransformRunner(clips=True, turn_flow=False).run(
+        v2.Compose([*steps, on_all(lambda value: value[..., 1:-1, 1:-1])]),
+        {**make_batch(), "own": own},
+        torch.float32,
+        None,
+    )
+    assert batch["own"].float().equal(own[..., 1:].flip(-1).float())
+
+
+PADDINGS = [
+    v2.CenterCrop(12),
+    v2.CenterCrop((12, 4)),
+    v2.RandomCrop(12, pad_if_needed=True, padding=1),
+    on_all(lambda value: v2.functional.crop(value, -1, 2, 6, 6)),
+    on_all(lambda value: v2.functional.resized_crop(value, -4, 0, 8, 8, [16, 16])),
+]
+
+
+@pytest.mark.parametrize("pad", PADDINGS)
+@pytest.mark.parametrize("white", [255, 1.0, 3.0])
+def test_every_padding_of_a_flow_image_is_white(pad, white):
+    steps = {
+        255: [],
+        1.0: [change_key("flow", lambda flow: flow / 255)],
+        3.0: [v2.ToDtype(torch.float32, True), v2.Normalize([0.25], [0.25])],
+    }[white]
+    transform = v2.Compose([*steps, pad])
+    runner = TransformRunner(clips=True, normalize_flow=white == 3.0)
+    batch = {**make_batch(), "flow": make_batch()["img"]}
+    padded = runner.run(transform, batch, torch.uint8, None)
+    assert padded["flow"][..., 0, :].float().allclose(torch.tensor(float(white)))
+    assert not padded["flow_vectors"][..., 0, :].any()
+
+
+def test_a_crop_beyond_a_flow_image_keeps_its_pixels():
+    padded = run(v2.CenterCrop(12))["flow"]
+    assert padded[..., 2:-2, 1:-1].equal(make_batch()["flow"] / 255)
+
+
+def test_flow_images_of_an_unknown_range_are_not_changed_silently(caplog):
+    to_float = change_key("flow", lambda flow: flow.float())
+    with pytest.raises(UsageError, match="neither uint8 nor in 0..1"):
+        run(v2.Compose([to_float, FLIP]), turn_flow=True)
+    assert run(v2.Compose([to_float, v2.Pad(1)]))["flow"][..., 0].min() > 240
+    assert caplog.text.count("has to guess their white") == 1
+    loaded_types._warn_once.cache_clear()
+    v2.CenterCrop(12)(Fields(to_float(make_batch())))
+    assert caplog.text.count("a guess of white") == 1
+
+
+def test_a_batch_on_a_device_still_moves_together():
+    batch = make_batch()
+    batch["size"] = [(8, 10)] * 2
+    for same in (batch.to("cpu", non_blocking=True), batch.copy()):
+        assert same is not batch and same["size"] == batch["size"]
+        assert FLIP(same)["gt"].equal(batch["gt"].flip(-1))
+    batch["nested"] = {"masks": [batch["gt"]]}
+    moved = batch.to(torch.device("meta"))
+    assert moved["img"].is_meta and moved["nested"]["masks"][0].is_meta and batch["img"].is_cpu
+    with pytest.raises(UsageError, match="expected a device"):
+        batch.to(torch.float16)
 
 
 def test_a_transform_after_loading_moves_all_keys(caplog):

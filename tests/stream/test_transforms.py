@@ -19,7 +19,8 @@ from vsodpipe.errors import UsageError
 from vsodpipe.flows.colour import flow_to_picture, turned
 from vsodpipe.stream import readers
 from vsodpipe.stream.dataset import VideoDataset
-from vsodpipe.stream.transforms import augmentation, clip_tensors, flow_changes, tensor_types
+from vsodpipe.stream.transforms import augmentation, clip_tensors, flow_changes
+from vsodpipe.stream.transforms.state import TransformState, use_state
 from vsodpipe.stream.transforms.tensor_types import Flow
 
 
@@ -105,7 +106,7 @@ def render(vectors):
 def test_turned_colours_are_those_of_the_turned_vectors(transform, dtype):
     vectors = torch.tensor([3.0, 4.0]).view(2, 1, 1).repeat(1, 12, 12)
     scale = 1 if dtype == torch.uint8 else 255
-    with tensor_types.transform_context(turn_colours=True):
+    with use_state(TransformState(turn_colours=True)):
         image = transform(Flow(render(vectors).div(scale).to(dtype)))
     expected = render(transform(Flow(vectors)).as_subclass(torch.Tensor))
     assert image.dtype == dtype and (image.float() * scale - expected).abs().max() <= 4
@@ -113,7 +114,7 @@ def test_turned_colours_are_those_of_the_turned_vectors(transform, dtype):
 
 def test_affine_turns_colours_and_reflection_mirrors_vectors():
     vectors = torch.tensor([3.0, 4.0]).view(2, 1, 1).repeat(1, 8, 8)
-    with tensor_types.transform_context(turn_colours=True):
+    with use_state(TransformState(turn_colours=True)):
         affine = F.affine(Flow(render(vectors)), 90.0, [0, 0], 1.0, [0.0])
         assert affine.equal(v2.RandomRotation((-90, -90))(Flow(render(vectors))))
     padded = v2.Pad(2, padding_mode="reflect")(Flow(vectors))

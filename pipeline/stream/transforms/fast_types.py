@@ -5,7 +5,7 @@ Other functionals, and inputs or arguments that a kernel does not cover, go to t
 Shapes: C channels, H W rows and columns.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from inspect import signature
 from typing import Any
@@ -50,6 +50,16 @@ class _StandIn(type(Tensor)):  # type: ignore[misc]
         return (cls.kernel_type, *cls.mro())
 
 
+class MixingTensor(tv_tensors.TVTensor):
+    """A type that can be an operand beside any other, as in `img * gt`; torchvision's cannot."""
+
+    @classmethod
+    def __torch_function__(
+        cls, func: Any, types: Any, args: Sequence[Any] = (), kwargs: Any = None
+    ) -> Any:
+        return super().__torch_function__(func, (), args, kwargs)
+
+
 class _FrameKernels(tv_tensors.TVTensor):
     """The type for which the kernels of frames and clips are registered."""
 
@@ -58,19 +68,19 @@ class _MaskKernels(tv_tensors.TVTensor):
     """The type for which the kernels of masks are registered."""
 
 
-class Image(tv_tensors.Image, metaclass=_StandIn):
+class Image(tv_tensors.Image, MixingTensor, metaclass=_StandIn):
     """A frame."""
 
     kernel_type = _FrameKernels
 
 
-class Video(tv_tensors.Video, metaclass=_StandIn):
+class Video(tv_tensors.Video, MixingTensor, metaclass=_StandIn):
     """The frames of a clip."""
 
     kernel_type = _FrameKernels
 
 
-class Mask(tv_tensors.Mask, metaclass=_StandIn):
+class Mask(tv_tensors.Mask, MixingTensor, metaclass=_StandIn):
     """The masks of a frame or clip."""
 
     kernel_type = _MaskKernels

@@ -14,6 +14,7 @@ from torchvision.transforms.v2 import functional as F
 
 from vsodpipe.errors import UsageError
 from vsodpipe.stream.transforms import fast_types, tensor_types
+from vsodpipe.stream.transforms.state import TransformState, use_state
 from vsodpipe.stream.transforms.tensor_types import AuxiliaryImage, Flow
 
 log = logging.getLogger(__name__)
@@ -29,14 +30,14 @@ class Description(tv_tensors.TVTensor):
 
 def add_types(fields: Mapping[str, Any]) -> list[Any]:
     """Return the values of a sample or batch, with a type for each plain tensor."""
-    types = tensor_types.get_tensor_types(clips=False)
     images = {k: v for k, v in fields.items() if isinstance(v, Tensor) and v.ndim >= 3}
     main_key = "img" if "img" in images else next(iter(images), None)
 
     def choose_type(key: str) -> type[Tensor]:
         if key not in images or main_key is None:
             return Description
-        if kind := types.get(str(key).removeprefix("ref_")):
+        kind = tensor_types.choose_type(str(key).removeprefix("ref_"), None, clips=False)
+        if kind is not Tensor:
             return LoadedFlow if kind is Flow else kind
         if images[key].shape[-2:] != images[main_key].shape[-2:]:
             return Description
@@ -59,12 +60,16 @@ def _register_warning(name: str) -> None:
     """Make a functional say what it does not do to flow images."""
 
     def kernel(value: LoadedFlow, *args: Any, **options: Any) -> Any:
-        with tensor_types.transform_context(turn_colours=False) as state:
+        with use_state(TransformState(turn_colours=False)) as state:
             result = getattr(F, name)(value.as_subclass(Flow), *args, **options)
         if state.kept_colours:
             _warn_once("the colours of flow images still show the old directions", "turn_flow")
         if state.kept_range:
             _warn_once("Normalize leaves flow images as they are", "normalize_flow")
+        if state.has_guessed_white:
+            _warn_once(
+                "flow images outside 0..1 are padded with a guess of white", "normalize_flow"
+            )
         return result.as_subclass(LoadedFlow)
 
     F.register_kernel(name, LoadedFlow)(kernel)
@@ -76,7 +81,7 @@ def _refuse_subsampling(value: Tensor, num_samples: int) -> Tensor:
     )
 
 
-for _name in ("horizontal_flip", "vertical_flip", "rotate", "affine", "normalize"):
+for _name in (*tensor_types.ADAPTERS, "normalize"):
     _register_warning(_name)
 for _kind in (Description, LoadedFlow):
     F.register_kernel(F.uniform_temporal_subsample, _kind)(_refuse_subsampling)

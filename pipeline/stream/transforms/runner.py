@@ -19,30 +19,41 @@ from vsodpipe.stream.arguments import ADD_NORMALIZE
 from vsodpipe.stream.buffers import Buffers, view_as_tensor
 from vsodpipe.stream.collate import Batch
 from vsodpipe.stream.readers import Allocator
-from vsodpipe.stream.sample_keys import TENSOR_KEYS
-from vsodpipe.stream.transforms.clip_tensors import MASKS
 from vsodpipe.stream.transforms.random_state import RandomState, keep_random_state, seed_generators
+from vsodpipe.stream.transforms.state import TransformState
 
 log = logging.getLogger(__name__)
 
 Transform = Callable[[dict[str, Any]], dict[str, Any]]
 
 
-class WarnOnce:
-    """A warning that is logged once, also if a DataLoader starts new workers in every epoch."""
+class Once:
+    """Something that happens once, also if a DataLoader starts new workers in every epoch."""
 
-    def __init__(self, message: str, logged: bool = False) -> None:
-        self._message = message
-        self._logged = sharedctypes.RawValue(ctypes.c_bool, logged)
+    def __init__(self, has_happened: bool = False) -> None:
+        self._has_happened = sharedctypes.RawValue(ctypes.c_bool, has_happened)
 
     def __reduce_ex__(self, protocol: Any) -> Any:
         if context.get_spawning_popen() is None:  # shared memory only goes to a new process
-            return type(self), (self._message, self._logged.value)
+            return type(self), (self._has_happened.value,)
         return super().__reduce_ex__(protocol)
 
+    def claim(self) -> bool:
+        """Return True to the first caller in any process."""
+        is_first = not self._has_happened.value
+        self._has_happened.value = True
+        return is_first
+
+
+class WarnOnce:
+    """A warning that is logged once."""
+
+    def __init__(self, message: str) -> None:
+        self._message = message
+        self._once = Once()
+
     def __call__(self, **details: str) -> None:
-        if not self._logged.value:
-            self._logged.value = True
+        if self._once.claim():
             log.warning(self._message.format(**details))
 
 
@@ -67,10 +78,9 @@ class TransformRunner:
             "directions, as in published training code. Pass VideoDataset(turn_flow=True) to adapt "
             "the colours, or turn_flow=False to keep them without this warning."
         )
-        self._warn_of_untracked = WarnOnce(
-            "transform: flow goes through {operation}, so it may no longer fit the motion of the "
-            "frames. Move it with torchvision.transforms.v2, or adapt it yourself and pass "
-            "VideoDataset(turn_flow=False)."
+        self._warn_of_white = WarnOnce(
+            "transform: pads flow images that are neither uint8 nor in 0..1, so it has to guess "
+            "their white. Pad them before you change their range, or use normalize_flow=True."
         )
         self._warn_of_levels = WarnOnce(
             "transform: {key} is uint8 without a type, and is divided by 255 like an image. Return "
@@ -80,6 +90,21 @@ class TransformRunner:
             "transform: changes the number of frames, but flow vectors still lead to the next "
             "frame of the original clip. With VideoDataset(frame_step=N) they fit the clip."
         )
+
+    def check(self, transform: Transform, batch: Batch) -> None:
+        """Warn if `transform` does not move the keys of samples like those of `batch` together."""
+        from vsodpipe.stream.transforms import probe, tensor_types
+
+        sample = {key: value[0] for key, value in _select_images(batch).items()}
+        findings = probe.probe_transform(
+            transform,
+            sample,
+            tensor_types.choose_types(sample, clips=self._clips),
+            self._create_state(),
+            checks_colours=self._turn_flow is None or bool(self._turn_flow),
+        )
+        if warning := findings.describe():
+            log.warning(warning)
 
     def run_all(
         self,
@@ -106,11 +131,12 @@ class TransformRunner:
     ) -> Batch:
         """Return the batch with `transform` applied to each sample; uint8 becomes `dtype`."""
         count = len(batch["video"])
-        out: Batch = {key: value for key, value in batch.items() if key not in TENSOR_KEYS}
+        images = _select_images(batch)
+        out: Batch = {key: value for key, value in batch.items() if key not in images}
         for place in range(count):
             if seeds is not None:
                 seed_generators(next(seeds))
-            sample = {key: value[place] for key, value in batch.items() if key in TENSOR_KEYS}
+            sample = {key: value[place] for key, value in images.items()}
             transformed = self._run_on_sample(transform, sample, batch["valid"][place])
             if place == 0:
                 keys = transformed.keys()
@@ -129,21 +155,22 @@ class TransformRunner:
                         f"{tuple(out[key].shape[1:])} in another. Add a Resize or crop to one size."
                     )
                 has_levels = tensor.dtype == torch.uint8 != dtype and tensor.ndim >= 3
-                _copy_into(tensor, out[key][place], scale=has_levels and self._is_image(key, value))
+                is_image = has_levels and self._is_image(key, value, sample.get(key))
+                _copy_into(tensor, out[key][place], scale=is_image)
         return out
 
-    def _is_image(self, key: str, value: Tensor) -> bool:
+    def _is_image(self, key: str, value: Tensor, original: Tensor | None) -> bool:
         """Return whether a uint8 result has levels of 0 to 255, and not the labels of a mask.
 
-        Its key or type tells. If neither does, it is a mask if it has only 0 and 1, and is not RGB.
+        Its type tells, or that of its key in the `original` sample. If neither does, it is a mask
+        if it has only 0 and 1, and is not RGB.
         """
         from vsodpipe.stream.transforms import tensor_types
 
-        is_mask = tensor_types.is_mask(value)
-        if key in MASKS or is_mask:
-            return False
-        if key in TENSOR_KEYS or is_mask is not None or not value.numel():
-            return True
+        kind = tensor_types.choose_type(key, original, clips=self._clips)
+        verdicts = {tensor_types.is_mask_type(kind), tensor_types.is_mask_type(type(value))}
+        if verdicts != {None} or not value.numel():
+            return True not in verdicts
         is_rgb = value.ndim == 3 + self._clips and value.shape[-3] == 3
         top = int(value.amax())
         is_doubtful = top == 1 if is_rgb else top > 1
@@ -200,29 +227,24 @@ class TransformRunner:
 
     def _call_transform(self, transform: Transform, sample: dict[str, Tensor]) -> dict[str, Tensor]:
         """Call the transform on torchvision's tensor types, and warn of what it did not do."""
-        from vsodpipe.stream.transforms import tensor_types  # torchvision takes seconds to import
+        # torchvision takes seconds to import
+        from vsodpipe.stream.transforms import tensor_types, typed_call
 
-        types = tensor_types.get_tensor_types(clips=self._clips)
-        with tensor_types.transform_context(
-            turn_colours=bool(self._turn_flow), normalize=bool(self._normalize_flow)
-        ) as notes:
-            result = transform(
-                {key: value.as_subclass(types[key]) for key, value in sample.items()}
-            )
-        if notes.kept_colours and self._turn_flow is None:
+        types = tensor_types.choose_types(sample, clips=self._clips)
+        state = self._create_state()
+        result = typed_call.call_with_types(transform, sample, types, state)
+        if state.kept_colours and self._turn_flow is None:
             self._warn_of_colours()
-        if notes.untracked and (self._turn_flow is None or self._turn_flow):
-            self._warn_of_untracked(operation=notes.untracked)
-        if notes.kept_range and self._normalize_flow is None:
+        if state.has_guessed_white:
+            self._warn_of_white()
+        if state.kept_range and self._normalize_flow is None:
             self._warn_of_range()
-        if self._normalize_flow and notes.mean_and_std is None:
+        if self._normalize_flow and state.mean_and_std is None:
             raise UsageError(f"normalize_flow: no Normalize got the flow images. {ADD_NORMALIZE}")
-        if not isinstance(result, dict):
-            raise UsageError(
-                f"transform: expected it to return a dict, got {type(result).__name__}. "
-                "Return the modified input; for tuples, pass VideoDataset(as_tuple=...)."
-            )
-        return {key: torch.as_tensor(value) for key, value in result.items()}
+        return result
+
+    def _create_state(self) -> TransformState:
+        return TransformState(bool(self._turn_flow), bool(self._normalize_flow))
 
     def _allocate(self, count: int, like: Tensor, dtype: torch.dtype) -> Tensor:
         """Return memory for `count` tensors, channels-last for images."""
@@ -233,6 +255,15 @@ class TransformRunner:
         kind = np.float32 if dtype == torch.float32 else np.uint8
         array = self.take((count, *first, height, width, channels), kind)
         return view_as_tensor(array).movedim(-1, -3)
+
+
+def _select_images(batch: Batch) -> dict[str, Tensor]:
+    """Return the keys that a transform gets: all (B, ..., C, H, W) but a recipe's references."""
+    return {
+        key: value
+        for key, value in batch.items()
+        if isinstance(value, Tensor) and value.ndim >= 4 and not key.startswith("ref_")
+    }
 
 
 def _count_frames(result: dict[str, Tensor], channels: dict[str, int]) -> int | None:

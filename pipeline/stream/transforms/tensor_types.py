@@ -3,8 +3,8 @@
 Geometric and temporal transforms apply to them as to the frame, colour transforms do not.
 """
 
-from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager, suppress
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from inspect import signature
 from typing import Any
 
@@ -18,17 +18,16 @@ from vsodpipe.errors import UsageError
 from vsodpipe.models.recipe import FLOW_KEYS
 from vsodpipe.stream.sample_keys import VECTOR_KEYS
 from vsodpipe.stream.transforms import fast_types, flow_changes
-from vsodpipe.stream.transforms.clip_tensors import is_vectors
-from vsodpipe.stream.transforms.state import (
-    TransformState,
-    current_state,
-    trace_operation,
-    use_state,
-)
+from vsodpipe.stream.transforms.clip_tensors import MASKS, is_vectors
+from vsodpipe.stream.transforms.state import current_state
+
+_COPIES = ("clone", "contiguous", "detach")
+_RANGE_MARGIN = 0.25
+"""By how much a float flow image may leave 0..1, as after bicubic resizing."""
 
 
-class AuxiliaryImage(tv_tensors.TVTensor):
-    """A depth or thermal image, uint8 (..., 3, H, W), transformed geometrically with its frame."""
+class AuxiliaryImage(fast_types.MixingTensor):
+    """An image (..., C, H, W), such as depth, that is transformed geometrically with its frame."""
 
 
 class Flow(AuxiliaryImage):
@@ -41,37 +40,70 @@ class Flow(AuxiliaryImage):
     one on images in a `VideoDataset` with `normalize_flow=True`.
     """
 
-    is_flow = True
-
     @classmethod
     def __torch_function__(
         cls, func: Any, types: Any, args: Sequence[Any] = (), kwargs: Any = None
     ) -> Any:
         result = super().__torch_function__(func, types, args, kwargs)
-        return trace_operation(func, args, kwargs or {}, result)
+        state = current_state.get()
+        if state is None or not state.turn_colours:
+            return result
+        return _follow_flips(getattr(func, "__name__", ""), args, kwargs or {}, result)
 
 
-def get_tensor_types(*, clips: bool) -> dict[str, type[tv_tensors.TVTensor]]:
-    """Return the type of each key of a sample."""
-    image_type = fast_types.Video if clips else fast_types.Image
-    sides = dict.fromkeys(("depth", "thermal"), AuxiliaryImage)
-    masks = dict.fromkeys(("gt", "occlusion"), fast_types.Mask)
-    flows = dict.fromkeys((*FLOW_KEYS, *VECTOR_KEYS), Flow)
-    return {"img": image_type, **flows, **masks, **sides}
+def _follow_flips(name: str, args: Sequence[Any], kwargs: Mapping[str, Any], result: Any) -> Any:
+    """Return the `result` of an operation as flow after a copy, a crop or an adapted flip."""
+    source = args[0] if args else kwargs.get("input")
+    if not isinstance(source, Flow) or type(result) is not Tensor or result.ndim < 3:
+        return result
+    options = [*args[1:], *(value for key, value in kwargs.items() if key != "input")]
+    if name == "flip":
+        for dim in options[0] if isinstance(options[0], Sequence) else options:
+            if dim % result.ndim == result.ndim - 1:
+                result = _rotate_flow(result, mirrored=True)
+            elif dim % result.ndim == result.ndim - 2:
+                result = _mirror_vertically(result)
+    elif name == "__getitem__":
+        index = options[0] if isinstance(options[0], tuple) else options
+        is_crop = all(part is Ellipsis or isinstance(part, slice) for part in index)
+        if not is_crop or result.shape[-3] != source.shape[-3]:
+            return result
+    elif name not in _COPIES:
+        return result
+    return result.as_subclass(Flow)
 
 
-def is_mask(value: object) -> bool | None:
-    """Return whether the type of a tensor is that of a mask; None if it is not an image either."""
-    if isinstance(value, (tv_tensors.Image, tv_tensors.Video, AuxiliaryImage)):
+_NAMED_TYPES: dict[str, type[Tensor]] = {
+    **dict.fromkeys((*FLOW_KEYS, *VECTOR_KEYS), Flow),
+    **dict.fromkeys(MASKS, fast_types.Mask),
+    **dict.fromkeys(("depth", "thermal"), AuxiliaryImage),
+}
+"""The keys besides `img` whose name decides their type."""
+
+
+def choose_type(key: str, value: Tensor | None, *, clips: bool) -> type[Tensor]:
+    """Return the type of a key of a sample; `Tensor` for an unknown key without a `value`.
+
+    Unless the name decides, floats and uint8 RGB (..., C, H, W) are an image, and all else labels.
+    """
+    if key == "img":
+        return fast_types.Video if clips else fast_types.Image
+    if key in _NAMED_TYPES or value is None:
+        return _NAMED_TYPES.get(key, Tensor)
+    is_rgb = value.dtype == torch.uint8 and value.shape[-3] == 3
+    return AuxiliaryImage if is_rgb or value.is_floating_point() else fast_types.Mask
+
+
+def choose_types(sample: Mapping[str, Tensor], *, clips: bool) -> dict[str, type[Tensor]]:
+    """Return `choose_type` of each key."""
+    return {key: choose_type(key, value, clips=clips) for key, value in sample.items()}
+
+
+def is_mask_type(kind: type) -> bool | None:
+    """Return whether a type is that of masks; None if it is not that of images either."""
+    if issubclass(kind, (tv_tensors.Image, tv_tensors.Video, AuxiliaryImage)):
         return False
-    return True if isinstance(value, tv_tensors.Mask) else None
-
-
-def transform_context(
-    *, turn_colours: bool, normalize: bool = False
-) -> AbstractContextManager[TransformState]:
-    """Mark the block as the transform of a dataset's sample."""
-    return use_state(TransformState(turn_colours, normalize, _mirror if turn_colours else None))
+    return True if issubclass(kind, tv_tensors.Mask) else None
 
 
 Arguments = dict[str, Any]
@@ -89,6 +121,11 @@ def _rotate_flow(flow: Tensor, *, mirrored: bool = False, angle: float = 0.0) ->
     if not notes.turn_colours:
         notes.kept_colours = True
         return flow
+    if not _has_known_range(flow):
+        raise UsageError(
+            "turn_flow: a flow image is neither uint8 nor in 0..1, so its colours cannot be "
+            "adapted. Flip and rotate it before you change its range, or use normalize_flow=True."
+        )
     mean, std = _get_mean_and_std()
     is_levels = flow.dtype == torch.uint8
     levels = flow if is_levels else ((flow * std + mean) * 255).round().clamp(0, 255).byte()
@@ -104,6 +141,18 @@ def _get_mean_and_std() -> tuple[Tensor, Tensor]:
     """Return what the float flow images of this transform are normalised with at this point."""
     notes = current_state.get()
     return (notes and notes.mean_and_std) or (torch.zeros(3, 1, 1), torch.ones(3, 1, 1))
+
+
+def _has_known_range(flow: Tensor) -> bool:
+    """Return whether a flow image is uint8, or 0..1 before the normalisation that is known."""
+    if flow.dtype == torch.uint8 or not flow.numel():
+        return True
+    mean, std = _get_mean_and_std()
+    lowest = ((-_RANGE_MARGIN - mean) / std).min()
+    highest = ((1 + _RANGE_MARGIN - mean) / std).max()
+    return float(lowest) <= float(flow.detach().min()) and float(flow.detach().max()) <= float(
+        highest
+    )
 
 
 def _normalize_flow(
@@ -125,10 +174,6 @@ def _normalize_flow(
     return fast_types.run_functional("normalize", flow, {"mean": mean, "std": std}).as_subclass(
         Flow
     )
-
-
-def _mirror(flow: Tensor, axis: int) -> Tensor:
-    return _rotate_flow(flow, mirrored=True) if axis == -1 else _mirror_vertically(flow)
 
 
 def _mirror_vertically(flow: Tensor) -> Tensor:
@@ -172,7 +217,7 @@ def _keep_flow(before: Tensor, after: Tensor, arguments: Arguments) -> Tensor:
     return after
 
 
-_ADAPTERS: dict[str, Adapt] = {
+ADAPTERS: dict[str, Adapt] = {
     "horizontal_flip": lambda before, after, arguments: _rotate_flow(after, mirrored=True),
     "vertical_flip": lambda before, after, arguments: _mirror_vertically(after),
     "crop": _keep_flow,
@@ -187,7 +232,7 @@ _ADAPTERS: dict[str, Adapt] = {
     "elastic": _keep_flow,
 }
 """Functional of torchvision -> how to adapt flow."""
-_NOT_FOR_VECTORS = ("affine", "perspective", "elastic")
+_DISTORTIONS = ("affine", "perspective", "elastic")
 
 
 def _register_kernel(name: str, adapt: Adapt) -> None:
@@ -196,29 +241,58 @@ def _register_kernel(name: str, adapt: Adapt) -> None:
 
     def kernel(value: AuxiliaryImage, *args: Any, **options: Any) -> AuxiliaryImage:
         original = value.as_subclass(Tensor)
-        if is_vectors(original) and name in _NOT_FOR_VECTORS:
-            raise UsageError(f"transform {name}: cannot change flow vectors. Use flow='images'.")
         arguments = {**dict(zip(parameters, args, strict=False)), **options}
+        is_flow = isinstance(value, Flow)
+        if is_flow and name in _DISTORTIONS:
+            _note_distortion(name, original)
         if "fill" in parameters:
             is_constant = arguments.get("padding_mode", "constant") == "constant"
-            arguments["fill"] = _choose_fill(value) if is_constant else None
-        after = fast_types.run_functional(name, original, arguments)
-        if isinstance(value, Flow):
-            after = adapt(original, after, arguments)
-        return tv_tensors.wrap(after, like=value)
+            arguments["fill"] = _choose_fill(original, is_flow) if is_constant else None
+        if is_flow and not is_vectors(original) and _crops_outside(name, original, arguments):
+            # crops pad with zeros, which are white in the negative
+            white = original.new_tensor(_choose_fill(original, is_flow)).view(3, 1, 1)
+            after = white - fast_types.run_functional(name, white - original, arguments)
+        else:
+            after = fast_types.run_functional(name, original, arguments)
+        return tv_tensors.wrap(adapt(original, after, arguments) if is_flow else after, like=value)
 
     F.register_kernel(name, AuxiliaryImage)(kernel)
 
 
-def _choose_fill(value: AuxiliaryImage) -> list[float] | None:
+def _note_distortion(name: str, flow: Tensor) -> None:
+    """Note that a flow image is warped. Raises UsageError for vectors."""
+    if is_vectors(flow):
+        raise UsageError(f"transform {name}: cannot change flow vectors. Use flow='images'.")
+    if state := current_state.get():
+        state.is_distorted = True
+
+
+def _crops_outside(name: str, image: Tensor, arguments: Arguments) -> bool:
+    """Return whether a functional is a crop that reaches beyond the image."""
+    height, width = image.shape[-2:]
+    if name == "center_crop":
+        return bool((np.asarray(arguments["output_size"]) > (height, width)).any())
+    if name not in ("crop", "resized_crop"):
+        return False
+    top, left = arguments["top"], arguments["left"]
+    return bool(
+        min(top, left, height - top - arguments["height"], width - left - arguments["width"]) < 0
+    )
+
+
+def _choose_fill(image: Tensor, is_flow: bool) -> list[float] | None:
     """Return the fill value outside the image: no flow (white in a colour image), else black."""
-    channels = value.shape[-3]
+    channels = image.shape[-3]
     if channels == 2:
         return None  # zeros, which torchvision would blend twice at the border if they were given
-    if not isinstance(value, Flow):
+    if not is_flow:
         return [0.0] * channels
-    if value.dtype == torch.uint8:
+    if image.dtype == torch.uint8:
         return [255.0] * channels
+    if not _has_known_range(image):
+        if state := current_state.get():
+            state.has_guessed_white = True
+        return image.movedim(-3, 0).flatten(1).amax(1).tolist()
     mean, std = _get_mean_and_std()
     return ((1 - mean) / std).flatten().tolist()
 
@@ -231,7 +305,7 @@ def _subsample_frames(value: tv_tensors.TVTensor, num_samples: int) -> Tensor:
     return tv_tensors.wrap(frames, like=value)
 
 
-for _name, _adapt in _ADAPTERS.items():
+for _name, _adapt in ADAPTERS.items():
     _register_kernel(_name, _adapt)
 F.register_kernel(F.normalize, Flow)(_normalize_flow)
 F.register_kernel(F.uniform_temporal_subsample, AuxiliaryImage)(_subsample_frames)

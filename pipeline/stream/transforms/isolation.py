@@ -1,0 +1,219 @@
+"""Running a transform on trial: with chosen random numbers, and without leaving a trace."""
+
+import gc
+import io
+import logging
+import pickle
+import random
+import sys
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager
+from types import BuiltinFunctionType, CellType, CodeType, FunctionType, ModuleType
+from typing import Any, NamedTuple, TypeVar
+
+import numpy as np
+import torch
+
+from vsodpipe.stream.transforms.random_state import keep_random_state, seed_generators
+
+T = TypeVar("T")
+
+MAX_OBJECTS = 500_000
+"""Objects that a transform may refer to; with more, it takes too long to copy."""
+MAX_COPIED_BYTES = 2**20
+"""Size of the largest array that is copied. Larger ones are data or weights, and are shared."""
+_GENERATORS = (random.Random, np.random.RandomState, np.random.Generator, torch.Generator)
+_WITHOUT_PARTS = (str, bytes, int, float, np.ndarray, torch.Tensor, ModuleType, logging.Logger)
+
+
+@contextmanager
+def isolate(transform: T) -> Iterator[tuple[T, Callable[[int], None]]]:
+    """Yield a copy of `transform`, and a function that seeds all of its random generators.
+
+    Afterwards, the global generators and any that the copy shares with the original are restored.
+    Raises the errors of `pickle` for state that cannot be copied, such as an open file.
+    """
+    with ExitStack() as stack:
+        stack.enter_context(keep_random_state())
+        if torch.cuda.is_initialized():
+            stack.enter_context(torch.random.fork_rng([torch.cuda.current_device()]))
+        duplicate = _copy_transform(transform)
+        generators = _find_generators(duplicate)
+        for generator in generators:
+            stack.callback(_capture_generator(generator))
+
+        def seed_all(seed: int) -> None:
+            for number, generator in enumerate(generators, 1):
+                _seed_generator(generator, seed * len(generators) + number)
+            seed_generators([seed])
+
+        yield duplicate, seed_all
+
+
+def _capture_generator(generator: Any) -> Callable[[], object]:
+    """Return a function that gives a generator its present state again."""
+    if isinstance(generator, np.random.Generator):
+        bits = generator.bit_generator
+        state: Any = bits.state
+        return lambda: setattr(bits, "state", state)
+    if isinstance(generator, random.Random):
+        state = generator.getstate()
+        return lambda: generator.setstate(state)
+    state = generator.get_state()
+    return lambda: generator.set_state(state)
+
+
+def _seed_generator(generator: Any, seed: int) -> None:
+    if isinstance(generator, np.random.Generator):
+        generator.bit_generator.state = type(generator.bit_generator)(seed).state
+    elif isinstance(generator, torch.Generator):
+        generator.manual_seed(seed)
+    else:
+        generator.seed(seed)
+
+
+def _find_generators(transform: object) -> list[Any]:
+    """Return the random generators that a transform refers to, as albumentations has its own."""
+    seen: dict[int, object] = {}
+    waiting = [transform]
+    while waiting:
+        item = waiting.pop()
+        if id(item) not in seen and not isinstance(item, _WITHOUT_PARTS):
+            seen[id(item)] = item
+            _check_count(len(seen))
+            waiting += _list_parts(item)
+    return [item for item in seen.values() if isinstance(item, _GENERATORS)]
+
+
+def _list_parts(item: object) -> list[object]:
+    """Return what an object refers to, without the globals and classes of libraries."""
+    if isinstance(item, FunctionType):
+        state = _FunctionState.read(item)
+        modules = [vars(m) for m in state.variables.values() if isinstance(m, ModuleType)]
+        names = _list_names(item.__code__)
+        own = (module.get(name) for module in modules if _is_users(module) for name in names)
+        return [*state, *own]
+    if isinstance(item, type):
+        module = sys.modules.get(item.__module__)
+        is_users = module is None or _is_users(vars(module))
+        return [*vars(item).values(), *item.__bases__] if is_users else []
+    return [] if isinstance(item, _GENERATORS) else gc.get_referents(item)
+
+
+def _is_users(module: Mapping[str, Any]) -> bool:
+    """Return whether these globals are those of the user's own code, and not of a library."""
+    package = str(module.get("__name__")).partition(".")[0]
+    is_installed = any(
+        f"{kind}-packages" in str(module.get("__file__")) for kind in ("site", "dist")
+    )
+    return not (is_installed or package == "vsodpipe" or package in sys.stdlib_module_names)
+
+
+def _list_names(code: CodeType) -> list[str]:
+    """Return the globals and attributes that a function or its inner functions name."""
+    inner = (constant for constant in code.co_consts if isinstance(constant, CodeType))
+    return [*code.co_names, *(name for part in inner for name in _list_names(part))]
+
+
+def _check_count(count: int) -> None:
+    if count > MAX_OBJECTS:
+        raise pickle.PicklingError(f"it refers to more than {MAX_OBJECTS:,} objects")
+
+
+class _FunctionState(NamedTuple):
+    """What a function can remember between calls."""
+
+    variables: dict[str, Any]
+    """The globals that it names, if it is the user's."""
+    cells: list[Any]
+    defaults: tuple[Any, ...] | None
+    keyword_defaults: dict[str, Any] | None
+    attributes: dict[str, Any]
+
+    @classmethod
+    def read(cls, function: FunctionType) -> "_FunctionState":
+        module = function.__globals__
+        names = _list_names(function.__code__) if _is_users(module) else []
+        return cls(
+            {name: module[name] for name in names if name in module},
+            [cell.cell_contents for cell in function.__closure__ or ()],
+            function.__defaults__,
+            function.__kwdefaults__,
+            vars(function),
+        )
+
+
+class _Original(NamedTuple):
+    """A function that reaches the copy as it is."""
+
+    function: FunctionType
+
+
+def _create_function(source: _Original) -> FunctionType:
+    """Return a function with the code of another, and with globals and cells of its own."""
+    original = source.function
+    cells = tuple(CellType() for _ in original.__closure__ or ())
+    return FunctionType(original.__code__, dict(original.__globals__), closure=cells)
+
+
+def _fill_function(function: FunctionType, state: _FunctionState) -> None:
+    function.__globals__.update(state.variables)
+    for cell, value in zip(function.__closure__ or (), state.cells, strict=True):
+        cell.cell_contents = value
+    function.__defaults__ = state.defaults
+    function.__kwdefaults__ = state.keyword_defaults
+    vars(function).update(state.attributes)
+
+
+class _Pickler(pickle.Pickler):
+    """Pickles for this process: functions with their state, and shared objects as a number."""
+
+    def __init__(self, file: io.BytesIO) -> None:
+        super().__init__(file, pickle.HIGHEST_PROTOCOL)
+        self.shared: list[object] = []
+        self._count = 0
+
+    def persistent_id(self, item: object) -> int | None:
+        self._count += 1
+        _check_count(self._count)
+        if not _is_shared(item):
+            return None
+        self.shared.append(item)
+        return len(self.shared) - 1
+
+    def reducer_override(self, item: object) -> Any:
+        if not isinstance(item, FunctionType):
+            return NotImplemented
+        state = _FunctionState.read(item)
+        return _create_function, (_Original(item),), state, None, None, _fill_function
+
+
+def _is_shared(item: object) -> bool:
+    """Return whether the copy of a transform uses the same object as the original."""
+    if isinstance(item, FunctionType):
+        return not (item.__closure__ or _is_users(item.__globals__))
+    if isinstance(item, BuiltinFunctionType):  # but not a method, such as `calls.append`
+        return item.__self__ is None or isinstance(item.__self__, (type, ModuleType))
+    if isinstance(item, (np.ndarray, torch.Tensor)):
+        return item.nbytes > MAX_COPIED_BYTES
+    return isinstance(item, (type, ModuleType, logging.Logger, _Original))
+
+
+class _Unpickler(pickle.Unpickler):
+    """Loads what `_Pickler` has written."""
+
+    def __init__(self, content: bytes, shared: list[object]) -> None:
+        super().__init__(io.BytesIO(content))
+        self._shared = shared
+
+    def persistent_load(self, number: int) -> object:
+        return self._shared[number]
+
+
+def _copy_transform(transform: T) -> T:
+    """Return a deep copy that, unlike that of `copy`, has its own closures and globals."""
+    file = io.BytesIO()
+    pickler = _Pickler(file)
+    pickler.dump(transform)
+    duplicate: T = _Unpickler(file.getvalue(), pickler.shared).load()
+    return duplicate

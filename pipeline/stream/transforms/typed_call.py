@@ -1,0 +1,110 @@
+"""Calling a transform on torchvision's types, which keys get back between the steps of a `Compose`.
+
+Any ordinary operation makes a plain tensor of a typed one, and v2 transforms skip plain tensors.
+"""
+
+import copy
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Any
+
+import torch
+from torch import Tensor, nn
+from torchvision import transforms as v1
+from torchvision.transforms import v2
+
+from vsodpipe.errors import UsageError
+from vsodpipe.stream.transforms import fast_types, tensor_types
+from vsodpipe.stream.transforms.state import TransformState, use_state
+from vsodpipe.stream.transforms.tensor_types import AuxiliaryImage, Flow
+
+Step = Callable[[Any], Any]
+
+_CONTAINERS = (
+    *(v2.Compose, v2.RandomApply, v2.RandomChoice, v2.RandomOrder),
+    *(v1.Compose, v1.RandomApply, v1.RandomChoice, v1.RandomOrder),
+    nn.Sequential,
+)
+"""The transforms that only call other transforms."""
+
+
+def call_with_types(
+    transform: Step,
+    sample: Mapping[str, Tensor],
+    types: Mapping[str, type[Tensor]],
+    state: TransformState,
+) -> dict[str, Tensor]:
+    """Return what `transform` makes of a sample whose keys have these `types`.
+
+    The kernels follow `state`, and note in it what they have done.
+    """
+    typed = {key: value.as_subclass(types[key]) for key, value in sample.items()}
+    with use_state(state):
+        result = _wrap_steps(transform, _KeyTypes(types))(typed)
+    if not isinstance(result, dict):
+        raise UsageError(
+            f"transform: expected it to return a dict, got {type(result).__name__}. "
+            "Return the modified input; for tuples, pass VideoDataset(as_tuple=...)."
+        )
+    return {key: torch.as_tensor(value) for key, value in result.items()}
+
+
+class _KeyTypes:
+    """The type that each key last had, including the keys that a step has added or renamed."""
+
+    def __init__(self, types: Mapping[str, type[Tensor]]) -> None:
+        self._types = dict(types)
+        self._given = dict(types)
+        """The types that the last step got. They differ for a key that has another shape now."""
+
+    def call_step(self, step: Step, sample: Any) -> Any:
+        """Call `step` on the sample with its types restored."""
+        return step(self._restore_types(sample) if isinstance(sample, dict) else sample)
+
+    def _restore_types(self, sample: dict[str, Any]) -> dict[str, Any]:
+        restored = {}
+        for key, value in sample.items():
+            if type(value) is Tensor and key in self._types:
+                if kind := _fit_type(self._types[key], value, sample):
+                    restored[key] = value.as_subclass(kind)
+                    self._given[key] = kind
+            elif tensor_types.is_mask_type(type(value)) is not None:  # a mask or an image
+                if type(value) is not self._given.get(key):
+                    self._types[key] = self._given[key] = type(value)
+        return {**sample, **restored} if restored else sample
+
+
+def _fit_type(kind: type[Tensor], value: Tensor, sample: dict[str, Any]) -> type[Tensor] | None:
+    """Return the type for what a step has made of a tensor of `kind`; None if it is no image."""
+    if value.ndim < 3:  # a map without channels, or else a table such as boxes
+        images = (other for other in sample.values() if isinstance(other, Tensor))
+        is_map = any(image.ndim >= 3 and image.shape[-2:] == value.shape for image in images)
+        return fast_types.Mask if is_map else None
+    is_flow = value.shape[-3] == 3 or (value.shape[-3] == 2 and value.is_floating_point())
+    return AuxiliaryImage if kind is Flow and not is_flow else kind  # such as its magnitude
+
+
+def _wrap_steps(transform: Step, types: _KeyTypes) -> Step:
+    """Return a container as a copy whose steps get `types`, and any other transform as it is."""
+    if not _is_container(transform):
+        return transform
+
+    def wrap(step: Step) -> Step:
+        return partial(types.call_step, _wrap_steps(step, types))
+
+    container: Any = copy.copy(transform)
+    # through `vars`, as a module takes only modules for its children
+    if isinstance(container, nn.Sequential):
+        vars(container)["_modules"] = {str(n): wrap(step) for n, step in enumerate(container)}
+    else:
+        vars(container)["transforms"] = [*map(wrap, container.transforms)]
+    return container
+
+
+def _is_container(transform: Step) -> bool:
+    """Return whether a transform runs the code of a container; a subclass may have state."""
+    method = "forward" if isinstance(transform, nn.Module) else "__call__"
+    code = getattr(type(transform), method, None)
+    return any(
+        isinstance(transform, kind) and code is getattr(kind, method) for kind in _CONTAINERS
+    )
