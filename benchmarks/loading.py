@@ -1,13 +1,14 @@
 """Loading, with a user's transform and without: stores of each compression against image files.
 
-    pip install albumentations mosaicml-streaming
+    pip install albumentations
+    pip install mosaicml-streaming nvidia-dali-cuda120  # optional; DALI needs no GPU here
     python benchmarks/loading.py ~/Downloads/DAVIS
 
 Frames of four videos come with flow image and mask, at 384x384, as float32. The transform flips
 them, crops them to 352, jitters their colours and normalises them. A batch has eight frames: single
-ones, or clips of four. Stores and MosaicML's shards were resized when they were written; files are
-resized as they are read. Every process has one thread of torch and OpenCV. Throughput is by the
-clock, so the machine has to be quiet.
+ones, or clips of four. Stores, MosaicML's shards and DALI's arrays were resized when they were
+written; image files are resized as they are read. Every process has one thread of torch and OpenCV,
+and DALI has a thread for each worker. Throughput is by the clock, so the machine has to be quiet.
 """
 
 import argparse
@@ -18,6 +19,8 @@ import shutil
 import sys
 import tempfile
 import time
+from collections.abc import Iterator
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Literal
 
@@ -42,6 +45,8 @@ BATCH_FRAMES = 8
 TO_FLOAT = v2.ToDtype(torch.float32, scale=True)
 BASELINE = "`DataLoader`, image files, torchvision"
 COMPRESSIONS = ("raw", "lossless", "jpeg", "small", "video")
+HAS_MOSAIC = bool(find_spec("streaming"))
+HAS_DALI = bool(find_spec("nvidia") and find_spec("nvidia.dali"))
 Augmentation = Literal["random", "fixed", "none"]
 """The fixed one serves to compare the results of the datasets."""
 
@@ -157,6 +162,105 @@ class AlbumentationsFiles(Files):
         return {"img": img, "flow": flow / 255, "gt": gt / 255}
 
 
+class DaliLoader(Files):
+    """Batches from NVIDIA DALI's CPU operators, of image files or of resized .npy files."""
+
+    KINDS = ("RGB", "FLOW", "GT")
+
+    def __init__(
+        self,
+        folder: Path,
+        length: int,
+        augmentation: Augmentation,
+        threads: int,
+        *,
+        arrays: bool,
+        shuffle: bool,
+    ) -> None:
+        from nvidia.dali import Pipeline
+
+        super().__init__(folder, length)
+        self.length = length
+        self.augmentation = augmentation
+        self.arrays = arrays
+        self.shuffle = shuffle
+        self.batch_size = BATCH_FRAMES // length
+        self.pipeline = Pipeline(self.batch_size, threads, device_id=None)
+        with self.pipeline:
+            self.pipeline.set_outputs(*self.transform(*map(self.read_clips, self.KINDS)))
+
+    @classmethod
+    def write_arrays(cls, folder: Path) -> None:
+        files = TorchvisionFiles(folder, 1, "none")
+        for index in range(len(files)):
+            for kind in cls.KINDS:
+                array = files.read(index, kind)[0].permute(1, 2, 0).contiguous().numpy()
+                np.save(cls.name_array(files.list_paths(index, kind)[0]), array)
+
+    @staticmethod
+    def name_array(path: str) -> Path:
+        """Return the .npy file of an image, outside of the dataset's folder."""
+        image = Path(path)
+        return image.parents[3] / "arrays" / f"{'_'.join(image.parts[-3:])}.npy"
+
+    def read_clips(self, kind: str) -> Any:
+        """Return clips (T, H, W, C), with a reader for each of their frames, all in one order."""
+        from nvidia.dali import fn, types
+
+        frames = []
+        is_mask = kind == "GT"
+        for paths in zip(*(self.list_paths(n, kind) for n in range(len(self))), strict=True):
+            if self.arrays:
+                files = [str(self.name_array(path)) for path in paths]
+                array = fn.readers.numpy(files=files, shuffle_after_epoch=self.shuffle)
+                frames.append(fn.reinterpret(array, layout="HWC"))
+                continue
+            content, _ = fn.readers.file(files=list(paths), shuffle_after_epoch=self.shuffle)
+            image = fn.decoders.image(content, output_type=types.GRAY if is_mask else types.RGB)
+            rule = types.INTERP_NN if is_mask else types.INTERP_LINEAR
+            frames.append(fn.resize(image, size=SIZE, interp_type=rule, antialias=not is_mask))
+        return frames[0] if self.length == 1 else fn.stack(*frames, axis_name="F")
+
+    def transform(self, img: Any, flow: Any, gt: Any) -> list[Any]:
+        """Return the transformed keys, channels-last like those of a VideoLoader."""
+        from nvidia.dali import fn
+
+        finish: dict[str, Any] = {"output_layout": "HWC" if self.length == 1 else "FHWC"}
+        if self.augmentation == "none":
+            return [fn.crop_mirror_normalize(key, std=255, **finish) for key in (img, flow, gt)]
+        window: dict[str, Any] = {"crop": (CROP, CROP)}
+        finish["mirror"] = 1
+        jitter = {"brightness": 0.8}
+        if self.augmentation == "random":
+            window |= {f"crop_pos_{axis}": fn.random.uniform(range=(0, 1)) for axis in "xy"}
+            finish["mirror"] = fn.random.coin_flip()
+            ranges = zip(("brightness", "contrast", "saturation"), JITTER, strict=True)
+            jitter = {name: fn.random.uniform(range=(1 - by, 1 + by)) for name, by in ranges}
+        img = fn.color_twist(fn.crop(img, **window), **jitter)
+        mean, std = ([255 * value for value in values] for values in (MEAN, STD))
+        others = (fn.crop_mirror_normalize(key, std=255, **window, **finish) for key in (flow, gt))
+        return [fn.crop_mirror_normalize(img, mean=mean, std=std, **finish), *others]
+
+    def __iter__(self) -> Iterator[dict[str, torch.Tensor]]:
+        for _ in range(len(self) // self.batch_size):
+            arrays = (np.asarray(output.as_tensor()) for output in self.pipeline.run())
+            tensors = (torch.from_numpy(array).movedim(-1, -3) for array in arrays)
+            yield dict(zip(("img", "flow", "gt"), tensors, strict=True))
+
+
+def make_dali_loaders(
+    folder: Path, length: int, augmentation: Augmentation, threads: int, shuffle: bool = True
+) -> dict[str, DaliLoader]:
+    """Return DALI's loaders by name; none if it is not installed."""
+    sources = {"image files": False, "resized .npy files": True} if HAS_DALI else {}
+    return {
+        f"NVIDIA DALI, {name}": DaliLoader(
+            folder, length, augmentation, threads, arrays=arrays, shuffle=shuffle
+        )
+        for name, arrays in sources.items()
+    }
+
+
 def prepare_data(davis: Path, root: Path) -> Path:
     """Return the folder of a dataset with flow, beside its store."""
     folder = root / "D_train"
@@ -169,7 +273,11 @@ def prepare_data(davis: Path, root: Path) -> Path:
         flow = "vectors" if name == "video" else "images"
         out = str(root / name / f"{folder.name}.zarr")
         vp.commands.pack(folder.name, size=SIZE, compression=name, flow=flow, out=out, **options)
-    MosaicShards.write_shards(folder)
+    if HAS_MOSAIC:
+        MosaicShards.write_shards(folder)
+    if HAS_DALI:
+        (root / "arrays").mkdir()
+        DaliLoader.write_arrays(folder)
     return folder
 
 
@@ -178,8 +286,9 @@ def open_datasets(folder: Path, length: int, augmentation: Augmentation) -> dict
     datasets: dict[str, Any] = {
         "image files, torchvision": TorchvisionFiles(folder, length, augmentation),
         "image files, OpenCV and albumentations": AlbumentationsFiles(folder, length, augmentation),
-        "MosaicML Streaming, torchvision": MosaicShards(folder, length, augmentation),
     }
+    if HAS_MOSAIC:
+        datasets["MosaicML Streaming, torchvision"] = MosaicShards(folder, length, augmentation)
     for name in COMPRESSIONS:
         datasets[f"store, `{name}`"] = vp.VideoDataset(
             folder.parent / name / f"{folder.name}.zarr",
@@ -196,10 +305,13 @@ def check_samples(folder: Path, length: int, augmentation: Augmentation) -> None
     """Check that all datasets give the same samples, but for resizing filters and compression."""
     datasets = open_datasets(folder, length, augmentation)
     raw = datasets["store, `raw`"]
-    for name, dataset in datasets.items():
-        assert len(dataset) == len(raw)
+    assert all(len(dataset) == len(raw) for dataset in datasets.values())
+    pairs = {name: (dataset[-1], raw[-1]) for name, dataset in datasets.items()}
+    for name, loader in make_dali_loaders(folder, length, augmentation, 1, shuffle=False).items():
+        pairs[name] = ({key: value[0].clone() for key, value in next(iter(loader)).items()}, raw[0])
+    for name, (sample, expected) in pairs.items():
         for key, limit in (("img", 0.06), ("flow", 0.01), ("gt", 0.01)):
-            error = (dataset[-1][key] - raw[-1][key]).abs().mean()
+            error = (sample[key] - expected[key]).abs().mean()
             assert error < limit, (name, key, error)
 
 
@@ -260,6 +372,9 @@ def main() -> None:
     cv2.setNumThreads(0)
     print(*sys.argv, f"on {os.cpu_count()} cores of {platform.processor() or platform.machine()}")
     print(f"torch {torch.__version__}, OpenCV {cv2.__version__}, {options.workers} workers")
+    for peer, is_installed in (("MosaicML Streaming", HAS_MOSAIC), ("NVIDIA DALI", HAS_DALI)):
+        if not is_installed:
+            print(f"{peer} is not installed, and is left out.")
     with tempfile.TemporaryDirectory() as root:
         folder = prepare_data(options.davis, Path(root))
         results = []
@@ -268,6 +383,9 @@ def main() -> None:
             check_samples(folder, length, "fixed" if augmentation == "random" else "none")
             datasets = open_datasets(folder, length, augmentation)
             loaders = make_loaders(datasets, length, options.workers)
+            for loader in loaders.values():  # workers are forked before DALI starts its threads
+                next(iter(loader))
+            loaders |= make_dali_loaders(folder, length, augmentation, options.workers)
             results.append(measure_loaders(loaders, length, options.rounds))
         print_table(*results)
 
