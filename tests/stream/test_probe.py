@@ -28,11 +28,15 @@ GENERATOR = np.random.default_rng(0)
 CALLS = []
 
 
+@pytest.fixture(autouse=True)
+def short_probe(monkeypatch):
+    monkeypatch.setattr(probe, "SEEDS", 4)
+
+
 @pytest.fixture
-def check(caplog, monkeypatch):
+def check(caplog):
     """Return a function that gives what the check says of a transform, also if it cannot check."""
     caplog.set_level(logging.INFO, probe.log.name)
-    monkeypatch.setattr(probe, "SEEDS", 4)
 
     def run(transform, keys="img flow gt flow_vectors", frames=(), turn_flow=True, **tensors):
         for key in keys.split():
@@ -105,7 +109,7 @@ RIGHT = {
 
 
 @pytest.mark.parametrize("frames", slow_except([None], [None, 3]))
-@pytest.mark.parametrize("name", RIGHT)
+@pytest.mark.parametrize("name", slow_except(["geometry", "histogram", "renamed"], RIGHT))
 def test_a_right_transform_is_checked_without_a_word(check, name, frames):
     assert not check(RIGHT[name], frames=(frames,) if frames else ())
 
@@ -161,6 +165,7 @@ def test_warped_flow_images_only_have_to_follow_flips(check):
     assert "not adapt flow to" in check(v2.Compose([warp, on_keys(mirror)]), "img flow gt")
 
 
+@pytest.mark.slow
 def test_the_frames_of_a_clip_stay_together_and_in_order(check):
     def reverse(sample):
         sample = on_keys(lambda value: value.flip(0))(sample)

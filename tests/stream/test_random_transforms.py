@@ -20,6 +20,11 @@ MIN_SHARE = 0.5
 """Share of the objects' pixels that have to fit; the others are hidden, or at an edge."""
 
 
+@pytest.fixture
+def short_probe():
+    """Leave the check at its full length."""
+
+
 def make_batch():
     """Return a clip of two frames, in which bright discs move over a dark ground."""
     gt = np.zeros((2, *SIZE), np.uint8)

@@ -188,9 +188,9 @@ class _Pickler(pickle.Pickler):
         return _create_function, (_Original(item),), state, None, None, _fill_function
 
 
-def _is_shared(item: object) -> bool:
+def _is_shared(item: Any) -> bool:
     """Return whether the copy of a transform uses the same object as the original."""
-    if isinstance(item, FunctionType):
+    if type(item) is FunctionType:
         return not (item.__closure__ or _is_users(item.__globals__))
     if isinstance(item, BuiltinFunctionType):  # but not a method, such as `calls.append`
         return item.__self__ is None or isinstance(item.__self__, (type, ModuleType))
