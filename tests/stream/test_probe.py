@@ -174,7 +174,10 @@ def test_the_frames_of_a_clip_stay_together_and_in_order(check):
 
     options = {"keys": "img gt flow_vectors flow_backward_vectors", "frames": (4,)}
     assert not check(reverse, **options)
-    assert not check(v2.Compose([FLIP, on_keys(lambda value: value.transpose(0, 1))]), **options)
+    channels_first = on_keys(lambda value: value.transpose(0, 1))
+    assert not check(v2.Compose([FLIP, channels_first]), **options)
+    unadapted = v2.Compose([on_keys(mirror), channels_first])
+    assert "not adapt flow, flow_vectors" in check(unadapted, frames=(3,))
     assert not check(v2.Compose([FLIP, on_keys(lambda gt: gt[1], "gt")]), **options)
     assert "not move gt" in check(on_keys(lambda gt: gt.flip(0), "gt"), **options)
     backwards = on_keys(lambda value: value.flip(0))

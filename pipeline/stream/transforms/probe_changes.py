@@ -50,12 +50,14 @@ def find_change(before: Tensor, after: Tensor) -> "Change | None":
     if before.shape != after.shape:
         return None
     is_clip = before.ndim == 4
-    pairs = enumerate(zip(before, after, strict=True)) if is_clip else [(0, (before, after))]
-    planes = {
-        frame: (_to_planes(first), _to_planes(second))
-        for frame, (first, second) in pairs
-        if not first.equal(second)
-    }
+    pairs = _find_different_slices(before, after) if is_clip else {0: (before, after)}
+    if len(pairs) > 1 and before.shape[1] > 1:
+        # only one frame has patches, so this may be a clip (C, T, H, W)
+        transposed = _find_different_slices(before.transpose(0, 1), after.transpose(0, 1))
+        if len(transposed) == 1:
+            pairs = transposed
+            before = before.transpose(0, 1)
+    planes = {frame: [*map(_to_planes, pair)] for frame, pair in pairs.items()}
     differences = {frame: second - first for frame, (first, second) in planes.items()}
     strengths = {frame: np.abs(values).max(0) for frame, values in differences.items()}
     for strength in strengths.values():
@@ -71,6 +73,12 @@ def find_change(before: Tensor, after: Tensor) -> "Change | None":
         difference=differences[frames[0]],
         strength=reduce(np.maximum, (strengths[frame] for frame in frames)),
     )
+
+
+def _find_different_slices(before: Tensor, after: Tensor) -> dict[int, tuple[Tensor, Tensor]]:
+    """Return the slices along the first axis that differ, by their index."""
+    pairs = enumerate(zip(before, after, strict=True))
+    return {index: (first, second) for index, (first, second) in pairs if not first.equal(second)}
 
 
 def _to_planes(value: Tensor) -> Floats:
