@@ -151,7 +151,7 @@ class _Original(NamedTuple):
 
 def _create_function(source: _Original) -> FunctionType:
     """Return a function with the code of another, and with globals and cells of its own."""
-    original = source.function
+    (original,) = source
     cells = tuple(CellType() for _ in original.__closure__ or ())
     return FunctionType(original.__code__, dict(original.__globals__), closure=cells)
 
@@ -188,9 +188,9 @@ class _Pickler(pickle.Pickler):
         return _create_function, (_Original(item),), state, None, None, _fill_function
 
 
-def _is_shared(item: Any) -> bool:
+def _is_shared(item: object) -> bool:
     """Return whether the copy of a transform uses the same object as the original."""
-    if type(item) is FunctionType:
+    if isinstance(item, FunctionType):
         return not (item.__closure__ or _is_users(item.__globals__))
     if isinstance(item, BuiltinFunctionType):  # but not a method, such as `calls.append`
         return item.__self__ is None or isinstance(item.__self__, (type, ModuleType))
