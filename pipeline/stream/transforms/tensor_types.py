@@ -40,6 +40,8 @@ class Flow(AuxiliaryImage):
     one on images in a `VideoDataset` with `normalize_flow=True`.
     """
 
+    is_flow = True  # a released name
+
     @classmethod
     def __torch_function__(
         cls, func: Any, types: Any, args: Sequence[Any] = (), kwargs: Any = None
