@@ -16,11 +16,11 @@ from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import Stage
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import buffers, sources
+from vsodpipe.stream.anchor_table import Visit
 from vsodpipe.stream.dataset import VideoDataset
+from vsodpipe.stream.epoch_sampler import EpochSampler
 from vsodpipe.stream.ranks import Ranks
 from vsodpipe.stream.readers import Reader, Sample, is_zero_flow, require_backward_flow
-from vsodpipe.stream.sample_table import Visit
-from vsodpipe.stream.sampler import Sampler
 from vsodpipe.stream.spec import specify_stage
 
 Item = tuple[int, int, int]
@@ -51,6 +51,7 @@ class Clips(VideoDataset):
         world: The world size.
         held_out: (dataset, video) of the videos that give no samples.
         has_lanes: False gives the order of a run that began without lanes; see `lanes`.
+        may_pin: False keeps batches out of pinned memory, also in a process that uses CUDA.
     """
 
     def __init__(
@@ -63,6 +64,7 @@ class Clips(VideoDataset):
         world: int = 1,
         held_out: Container[tuple[str, str]] = (),
         has_lanes: bool = True,
+        may_pin: bool = True,
     ) -> None:
         opened = [sources.wrap_store(reader) for reader in readers]
         if stage.data.takes_backward_flow:
@@ -76,7 +78,7 @@ class Clips(VideoDataset):
                 "Use --set data.source=store, or --set data.flow=picture."
             )
         spec = specify_stage(opened, stage, weights, held_out)
-        super().__init__(replace(spec, warns_of_unused_videos=False))
+        super().__init__(replace(spec, warns_of_unused_videos=False, may_pin=may_pin))
         ranks = Ranks(rank, world, "recipe key batch", "Use --set batch={batch}.")
         ranks.check_batch(stage.batch)
         samples = self.count_samples(stage.data.clips_per_video)
@@ -87,7 +89,7 @@ class Clips(VideoDataset):
                 f"{samples} samples are less than a batch of {stage.batch}, shared by {world} "
                 "ranks. Use a smaller batch, or a single rank."
             )
-        self.sampler = Sampler(
+        self.sampler = EpochSampler(
             self,
             stage.batch,
             ranks,
@@ -142,7 +144,8 @@ class Clips(VideoDataset):
             return None
         names = [(r.dataset, r.videos) for r in self.readers]
         window = 0 if self.shard_window is None else self.shard_window.size
-        return self._table.hash_anchors((names, self._weights, window, self.sampler.batch_size))
+        weights = self._planner.weights
+        return self._table.hash_anchors((names, weights, window, self.sampler.batch_size))
 
     def sample(self, item: Item) -> Sample:
         """Return the sample of `item`. Raises DataError for a file that does not decode."""
@@ -152,7 +155,7 @@ class Clips(VideoDataset):
         """Return the samples of `items` as one batch; see `BatchBuilder.build`."""
         seed = self.sampler.seed
         visits = [Visit(anchor, (seed, epoch, position)) for epoch, position, anchor in items]
-        return self._make_batch(visits)
+        return self._reader.build_batch(visits, uint8=self.dtype == torch.uint8)
 
 
 def fed(model: str, sample: Sample) -> Sample:

@@ -24,7 +24,7 @@ from vsodpipe.pack import fit, for_stage
 from vsodpipe.pack.sources import flow_at_cuts
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import readers as stats_readers
-from vsodpipe.stream import transforms
+from vsodpipe.stream.transforms import clip_tensors
 
 Sample = dict[str, Any]
 
@@ -78,7 +78,7 @@ class ClipReader(Protocol):
 
     def load_clip(
         self, video: int, frames: Sequence[int], keys: Sequence[str], flow: str = "picture"
-    ) -> transforms.ClipTensors:
+    ) -> clip_tensors.ClipTensors:
         """Return the frames of a clip as tensors (T, C, H, W)."""
 
 
@@ -106,6 +106,10 @@ class Reader(ClipReader, Protocol):
 
     def annotated(self, video: int) -> list[bool]:
         """Return whether each frame of a video has ground truth."""
+
+    def has_mask(self, video: int, frame: int) -> bool:
+        """Return whether a frame has ground truth."""
+        return self.annotated(video)[frame]
 
     def flag_annotated(self) -> tuple[Rows, NDArray[np.bool_]]:
         """Return where each video starts and the last one ends, and `annotated` of all in a row."""
@@ -143,11 +147,10 @@ class Reader(ClipReader, Protocol):
         if flow == "vectors" and "flow" in out:
             remedy = fit.propose_vectors(*self.describe_source())
             raise DataError(f"{self.dataset}: flow vectors need a store. {remedy}")
-        annotated = {video: self.annotated(video) for video, _ in clips if "gt" in out}
         places = [(video, frame) for video, frames in clips for frame in frames]
         for key, array in out.items():
             for (video, frame), image in zip(places, array, strict=True):
-                if key == "gt" and not annotated[video][frame]:
+                if key == "gt" and not self.has_mask(video, frame):
                     image[...] = 0
                 else:
                     image[...] = np.atleast_3d(self.read(video, frame, key, soft=soft))
@@ -160,7 +163,7 @@ class Reader(ClipReader, Protocol):
         flow: str = "picture",
         *,
         soft: bool = False,
-    ) -> transforms.ClipTensors:
+    ) -> clip_tensors.ClipTensors:
         shape = (len(frames), *self.stored_size(video))
         out = {key: np.empty(*describe_array(key, flow, shape)) for key in keys}
         self.read_clips([(video, frames)], out, flow, soft=soft)
@@ -240,6 +243,9 @@ class FileReader(Reader):
 
     def annotated(self, video: int) -> list[bool]:
         return self.split.videos[video].list_present("gt").tolist()
+
+    def has_mask(self, video: int, frame: int) -> bool:
+        return self.split.videos[video].frames[frame].gt is not None
 
     def size(self, video: int) -> tuple[int, int]:
         return self.split.videos[video].size
@@ -329,10 +335,10 @@ def describe_array(
     """Return the shape and dtype for `frames`, (..., H, W), of images, masks or flow vectors."""
     if key in FLOW_KEYS and flow == "vectors":
         return (*frames[:-2], 2, *frames[-2:]), np.float32
-    return (*frames, 1 if key in transforms.MASKS else 3), np.uint8
+    return (*frames, 1 if key in clip_tensors.MASKS else 3), np.uint8
 
 
-def to_tensors(arrays: Mapping[str, NDArray[Any]]) -> transforms.ClipTensors:
+def to_tensors(arrays: Mapping[str, NDArray[Any]]) -> clip_tensors.ClipTensors:
     """Return arrays of `describe_array` as tensors that share their memory."""
     by_key = {key: torch.from_numpy(array) for key, array in arrays.items()}
     return {k: v.permute(0, 3, 1, 2) if v.dtype == torch.uint8 else v for k, v in by_key.items()}

@@ -9,8 +9,8 @@ from torchvision import tv_tensors
 from torchvision.transforms import v2
 from torchvision.transforms.v2 import functional as F
 
-from vsodpipe.stream import fast_types, kernels
 from vsodpipe.stream.dataset import VideoDataset
+from vsodpipe.stream.transforms import fast_types, kernels
 
 BILINEAR = v2.InterpolationMode.BILINEAR
 QUICK = settings(max_examples=30, deadline=None, derandomize=True)
@@ -112,6 +112,7 @@ def test_the_transform_of_a_dataset_runs_on_the_kernels(source, monkeypatch, fra
         record(name)
     steps = [v2.RandomRotation((5, 9)), v2.ColorJitter(contrast=0.4)]
     steps += [v2.ToDtype(torch.float32, scale=True), v2.Normalize([0.5], [0.2])]
-    VideoDataset(source.file, "train", frames_per_clip=frames, transform=v2.Compose(steps))[0]
+    options = {"transform": v2.Compose(steps), "check_transform": False}
+    VideoDataset(source.file, "train", frames_per_clip=frames, **options)[0]
     expected = ["rotate"] * 3 + ["adjust_contrast", "convert_to_float", "normalize"]
     assert calls[:: frames or 1] == expected

@@ -10,9 +10,9 @@ from torch.utils.data import default_collate
 from helpers.stores import open_reader, pack_train
 from vsodpipe.errors import UsageError
 from vsodpipe.models.recipe import Data
-from vsodpipe.stream.buffers import Buffers
 from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.stream.prefetch import ShardWindow
+from vsodpipe.stream.readers import FileReader
 
 
 @pytest.mark.parametrize("soft", [False, True])
@@ -49,16 +49,6 @@ def test_changed_samples_are_collated_anew(one_store, change):
     assert batch["img"].equal(torch.stack([sample["img"] for sample in samples]))
 
 
-def test_output_for_a_gpu_is_allocated_in_pinned_memory(monkeypatch):
-    def mark_pinned(shape, dtype, pin_memory):
-        return torch.full(shape, 7 * pin_memory, dtype=dtype)
-
-    monkeypatch.setattr(torch.cuda, "is_available", lambda: True)
-    monkeypatch.setattr(torch, "empty", mark_pinned)
-    array = Buffers().take_output((2,), np.uint8)
-    assert array.tolist() == [7, 7] and array.dtype == np.uint8
-
-
 @pytest.mark.parametrize("labels, arrays", [(True, ["gt", "img"]), (False, ["img"])])
 def test_only_the_arrays_in_use_are_downloaded_ahead(one_store, labels, arrays):
     dataset = VideoDataset(one_store / "TINY_train.zarr")
@@ -67,3 +57,11 @@ def test_only_the_arrays_in_use_are_downloaded_ahead(one_store, labels, arrays):
     data = Data(inputs=("img",), aux_inputs=("depth",), labels=labels)
     ShardWindow(dataset.readers, dataset.anchors, data, 1)._download(7)
     store.prefetch.assert_called_once_with([7], arrays)
+
+
+def test_a_sample_does_not_walk_through_its_video(source, monkeypatch):
+    data = VideoDataset(source.file, "train", frames_per_clip=2)
+    expected = data[0]["gt"].clone()
+    for method in ("annotated", "frames"):
+        monkeypatch.setattr(FileReader, method, lambda *_: pytest.fail("lists all frames"))
+    assert data[0]["gt"].equal(expected) and expected.any()

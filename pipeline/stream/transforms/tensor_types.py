@@ -1,0 +1,321 @@
+"""Tensor types that let torchvision's v2 transforms handle flow, depth and thermal images.
+
+Geometric and temporal transforms apply to them as to the frame, colour transforms do not.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from inspect import signature
+from typing import Any
+
+import numpy as np
+import torch
+from torch import Tensor
+from torchvision import tv_tensors
+from torchvision.transforms.v2 import functional as F
+
+from vsodpipe.errors import UsageError
+from vsodpipe.models.recipe import FLOW_KEYS
+from vsodpipe.stream.sample_keys import VECTOR_KEYS
+from vsodpipe.stream.transforms import fast_types, flow_changes
+from vsodpipe.stream.transforms.clip_tensors import MASKS, is_vectors
+from vsodpipe.stream.transforms.state import current_state
+
+_COPIES = ("clone", "contiguous", "detach")
+_RANGE_MARGIN = 0.25
+"""By how much a float flow image may leave 0..1, as after bicubic resizing."""
+
+
+class AuxiliaryImage(fast_types.MixingTensor):
+    """An image (..., C, H, W), such as depth, that is transformed geometrically with its frame."""
+
+
+class Flow(AuxiliaryImage):
+    """Optical flow that is transformed with its frame by torchvision's v2 transforms.
+
+    Either a colour image, uint8 (..., 3, H, W), or vectors (u, v) in pixels, float32 (..., 2, H,
+    W). Flips, resizing, crops, rotations and reflected padding also adapt the vectors. The colours
+    of an image are adapted in a `VideoDataset` with `turn_flow=True`; otherwise they stay as they
+    are, as in published training code. Colour transforms have no effect, and `Normalize` only has
+    one on images in a `VideoDataset` with `normalize_flow=True`.
+    """
+
+    is_flow = True  # a released name
+
+    @classmethod
+    def __torch_function__(
+        cls, func: Any, types: Any, args: Sequence[Any] = (), kwargs: Any = None
+    ) -> Any:
+        result = super().__torch_function__(func, types, args, kwargs)
+        state = current_state.get()
+        if state is None or not state.turn_colours:
+            return result
+        return _follow_flips(getattr(func, "__name__", ""), args, kwargs or {}, result)
+
+
+def _follow_flips(name: str, args: Sequence[Any], kwargs: Mapping[str, Any], result: Any) -> Any:
+    """Return the `result` of an operation as flow after a copy, a crop or an adapted flip."""
+    source = args[0] if args else kwargs.get("input")
+    if not isinstance(source, Flow) or type(result) is not Tensor or result.ndim < 3:
+        return result
+    options = [*args[1:], *(value for key, value in kwargs.items() if key != "input")]
+    if name == "flip":
+        for dim in options[0] if isinstance(options[0], Sequence) else options:
+            if dim % result.ndim == result.ndim - 1:
+                result = _rotate_flow(result, mirrored=True)
+            elif dim % result.ndim == result.ndim - 2:
+                result = _mirror_vertically(result)
+    elif name == "__getitem__":
+        index = options[0] if isinstance(options[0], tuple) else options
+        is_crop = all(part is Ellipsis or isinstance(part, slice) for part in index)
+        if not is_crop or result.shape[-3] != source.shape[-3]:
+            return result
+    elif name not in _COPIES:
+        return result
+    return result.as_subclass(Flow)
+
+
+_NAMED_TYPES: dict[str, type[Tensor]] = {
+    **dict.fromkeys((*FLOW_KEYS, *VECTOR_KEYS), Flow),
+    **dict.fromkeys(MASKS, fast_types.Mask),
+    **dict.fromkeys(("depth", "thermal"), AuxiliaryImage),
+}
+"""The keys besides `img` whose name decides their type."""
+
+
+def choose_type(key: str, value: Tensor | None, *, clips: bool) -> type[Tensor]:
+    """Return the type of a key of a sample; `Tensor` for an unknown key without a `value`.
+
+    Unless the name decides, floats and uint8 RGB (..., C, H, W) are an image, and all else labels.
+    """
+    if key == "img":
+        return fast_types.Video if clips else fast_types.Image
+    if key in _NAMED_TYPES or value is None:
+        return _NAMED_TYPES.get(key, Tensor)
+    is_rgb = value.dtype == torch.uint8 and value.shape[-3] == 3
+    return AuxiliaryImage if is_rgb or value.is_floating_point() else fast_types.Mask
+
+
+def choose_types(sample: Mapping[str, Tensor], *, clips: bool) -> dict[str, type[Tensor]]:
+    """Return `choose_type` of each key."""
+    return {key: choose_type(key, value, clips=clips) for key, value in sample.items()}
+
+
+def is_mask_type(kind: type) -> bool | None:
+    """Return whether a type is that of masks; None if it is not that of images either."""
+    if issubclass(kind, (tv_tensors.Image, tv_tensors.Video, AuxiliaryImage)):
+        return False
+    return True if issubclass(kind, tv_tensors.Mask) else None
+
+
+Arguments = dict[str, Any]
+Adapt = Callable[[Tensor, Tensor, Arguments], Tensor]
+"""Adapts flow; called with the flow before and after a functional, and its arguments."""
+
+
+def _rotate_flow(flow: Tensor, *, mirrored: bool = False, angle: float = 0.0) -> Tensor:
+    """Change the directions of vectors or of a flow image; see `flow_changes.rotate_vectors`."""
+    if is_vectors(flow):
+        return flow_changes.rotate_vectors(flow, mirrored=mirrored, angle=angle)
+    notes = current_state.get()
+    if notes is None or not (mirrored or angle % 360) or not flow.numel():
+        return flow
+    if not notes.turn_colours:
+        notes.kept_colours = True
+        return flow
+    if not _has_known_range(flow):
+        raise UsageError(
+            "turn_flow: a flow image is neither uint8 nor in 0..1, so its colours cannot be "
+            "adapted. Flip and rotate it before you change its range, or use normalize_flow=True."
+        )
+    mean, std = _get_mean_and_std()
+    is_levels = flow.dtype == torch.uint8
+    levels = flow if is_levels else ((flow * std + mean) * 255).round().clamp(0, 255).byte()
+    images = levels.reshape(-1, *flow.shape[-3:]).permute(0, 2, 3, 1).contiguous().numpy()
+    colours = [
+        flow_changes.rotate_colours(image, mirrored=mirrored, angle=angle) for image in images
+    ]
+    result = torch.from_numpy(np.stack(colours)).permute(0, 3, 1, 2).reshape(flow.shape)
+    return result if is_levels else ((result.to(flow.dtype) / 255 - mean) / std).to(flow.dtype)
+
+
+def _get_mean_and_std() -> tuple[Tensor, Tensor]:
+    """Return what the float flow images of this transform are normalised with at this point."""
+    notes = current_state.get()
+    return (notes and notes.mean_and_std) or (torch.zeros(3, 1, 1), torch.ones(3, 1, 1))
+
+
+def _has_known_range(flow: Tensor) -> bool:
+    """Return whether a flow image is uint8, or 0..1 before the normalisation that is known."""
+    if flow.dtype == torch.uint8 or not flow.numel():
+        return True
+    mean, std = _get_mean_and_std()
+    lowest = ((-_RANGE_MARGIN - mean) / std).min()
+    highest = ((1 + _RANGE_MARGIN - mean) / std).max()
+    return float(lowest) <= float(flow.detach().min()) and float(flow.detach().max()) <= float(
+        highest
+    )
+
+
+def _normalize_flow(
+    value: Flow, mean: Sequence[float], std: Sequence[float], inplace: bool = False
+) -> Flow:
+    """Normalise a flow image like a frame in 0..1, if the dataset asks for that."""
+    notes = current_state.get()
+    flow = value.as_subclass(Tensor)
+    if notes is None or is_vectors(flow):
+        return value
+    if not notes.normalize:
+        notes.kept_range = True
+        return value
+    earlier_mean, earlier_std = _get_mean_and_std()
+    shift, scale = (torch.as_tensor(numbers).view(-1, 1, 1) for numbers in (mean, std))
+    notes.mean_and_std = (earlier_mean + earlier_std * shift, earlier_std * scale)
+    if flow.dtype == torch.uint8:  # ToDtype only converts frames
+        flow = fast_types.run_functional("to_dtype", flow, {"dtype": torch.float32, "scale": True})
+    return fast_types.run_functional("normalize", flow, {"mean": mean, "std": std}).as_subclass(
+        Flow
+    )
+
+
+def _mirror_vertically(flow: Tensor) -> Tensor:
+    return (
+        _scale_vectors(flow, 1, -1)
+        if is_vectors(flow)
+        else _rotate_flow(flow, mirrored=True, angle=180)
+    )
+
+
+def _scale_vectors(flow: Tensor, u: float, v: float) -> Tensor:
+    return flow * flow.new_tensor([u, v]).view(2, 1, 1) if is_vectors(flow) else flow
+
+
+def _adapt_to_resize(before: Tensor, after: Tensor, arguments: Arguments) -> Tensor:
+    height = arguments.get("height", before.shape[-2])  # of the crop, if there is one
+    width = arguments.get("width", before.shape[-1])
+    return _scale_vectors(after, after.shape[-1] / width, after.shape[-2] / height)
+
+
+def _adapt_to_padding(before: Tensor, after: Tensor, arguments: Arguments) -> Tensor:
+    """Mirror the motion where the padding mirrors the image."""
+    if arguments.get("padding_mode") not in ("reflect", "symmetric"):
+        return after
+    notes = current_state.get()
+    if not is_vectors(after) and not (notes and notes.turn_colours):
+        return after
+    padding = arguments["padding"]
+    sides = list(padding) if isinstance(padding, Sequence) else [padding]
+    left, top, right, bottom = (max(0, side) for side in (sides * 4)[:4])
+    height, width = after.shape[-2:]
+    after = after.clone()
+    for columns in (slice(left), slice(width - right, width)):
+        after[..., columns] = _rotate_flow(after[..., columns], mirrored=True)
+    for rows in (slice(top), slice(height - bottom, height)):
+        after[..., rows, :] = _mirror_vertically(after[..., rows, :])
+    return after
+
+
+def _keep_flow(before: Tensor, after: Tensor, arguments: Arguments) -> Tensor:
+    return after
+
+
+ADAPTERS: dict[str, Adapt] = {
+    "horizontal_flip": lambda before, after, arguments: _rotate_flow(after, mirrored=True),
+    "vertical_flip": lambda before, after, arguments: _mirror_vertically(after),
+    "crop": _keep_flow,
+    "center_crop": _keep_flow,
+    "pad": _adapt_to_padding,
+    "resize": _adapt_to_resize,
+    "resized_crop": _adapt_to_resize,
+    "rotate": lambda before, after, arguments: _rotate_flow(after, angle=arguments["angle"]),
+    # its angle is clockwise
+    "affine": lambda before, after, arguments: _rotate_flow(after, angle=-arguments["angle"]),
+    "perspective": _keep_flow,
+    "elastic": _keep_flow,
+}
+"""Functional of torchvision -> how to adapt flow."""
+_DISTORTIONS = ("affine", "perspective", "elastic")
+
+
+def _register_kernel(name: str, adapt: Adapt) -> None:
+    """Make a torchvision functional support flow, depth and thermal images."""
+    parameters = list(signature(getattr(F, f"{name}_image")).parameters)[1:]
+
+    def kernel(value: AuxiliaryImage, *args: Any, **options: Any) -> AuxiliaryImage:
+        original = value.as_subclass(Tensor)
+        arguments = {**dict(zip(parameters, args, strict=False)), **options}
+        is_flow = isinstance(value, Flow)
+        if is_flow and name in _DISTORTIONS:
+            _note_distortion(name, original)
+        if "fill" in parameters:
+            is_constant = arguments.get("padding_mode", "constant") == "constant"
+            arguments["fill"] = _choose_fill(original, is_flow) if is_constant else None
+        if is_flow and not is_vectors(original) and _crops_outside(name, original, arguments):
+            # crops pad with zeros, which are white in the negative
+            white = original.new_tensor(_choose_fill(original, is_flow)).view(3, 1, 1)
+            after = white - fast_types.run_functional(name, white - original, arguments)
+        else:
+            after = fast_types.run_functional(name, original, arguments)
+        return tv_tensors.wrap(adapt(original, after, arguments) if is_flow else after, like=value)
+
+    F.register_kernel(name, AuxiliaryImage)(kernel)
+
+
+def _note_distortion(name: str, flow: Tensor) -> None:
+    """Note that a flow image is warped. Raises UsageError for vectors."""
+    if is_vectors(flow):
+        raise UsageError(f"transform {name}: cannot change flow vectors. Use flow='images'.")
+    if state := current_state.get():
+        state.is_distorted = True
+
+
+def _crops_outside(name: str, image: Tensor, arguments: Arguments) -> bool:
+    """Return whether a functional is a crop that reaches beyond the image."""
+    height, width = image.shape[-2:]
+    if name == "center_crop":
+        return bool((np.asarray(arguments["output_size"]) > (height, width)).any())
+    if name not in ("crop", "resized_crop"):
+        return False
+    top, left = arguments["top"], arguments["left"]
+    return bool(
+        min(top, left, height - top - arguments["height"], width - left - arguments["width"]) < 0
+    )
+
+
+def _choose_fill(image: Tensor, is_flow: bool) -> list[float] | None:
+    """Return the fill value outside the image: no flow (white in a colour image), else black."""
+    channels = image.shape[-3]
+    if channels == 2:
+        return None  # zeros, which torchvision would blend twice at the border if they were given
+    if not is_flow:
+        return [0.0] * channels
+    if image.dtype == torch.uint8:
+        return [255.0] * channels
+    if not _has_known_range(image):
+        if state := current_state.get():
+            state.has_guessed_white = True
+        return image.movedim(-3, 0).flatten(1).amax(1).tolist()
+    mean, std = _get_mean_and_std()
+    return ((1 - mean) / std).flatten().tolist()
+
+
+def _subsample_frames(value: tv_tensors.TVTensor, num_samples: int) -> Tensor:
+    """Subsample a clip in time, with the frames that torchvision keeps of the video."""
+    if value.ndim < 4 or (isinstance(value, tv_tensors.Mask) and current_state.get() is None):
+        return value  # outside of a VideoDataset, masks behave as in torchvision
+    frames = F.uniform_temporal_subsample_video(value.as_subclass(Tensor), num_samples)
+    return tv_tensors.wrap(frames, like=value)
+
+
+for _name, _adapt in ADAPTERS.items():
+    _register_kernel(_name, _adapt)
+F.register_kernel(F.normalize, Flow)(_normalize_flow)
+F.register_kernel(F.uniform_temporal_subsample, AuxiliaryImage)(_subsample_frames)
+# The public function refuses torchvision's own types, which a transform may make. ValueError: it
+# has a kernel of its own. Without either, masks keep all frames, which `runner` refuses.
+with suppress(ImportError, TypeError, ValueError):
+    from torchvision.transforms.v2.functional._utils import _register_kernel_internal
+
+    _register_kernel_internal(
+        F.uniform_temporal_subsample, tv_tensors.Mask, tv_tensor_wrapper=False
+    )(_subsample_frames)
