@@ -75,8 +75,7 @@ def _compute_gradients(
             state.no_sync_unless_last(is_last=number == len(parts)),
             state.blocks.enable() if state.is_checkpointing else nullcontext(),
             strided_convolutions.use_contiguous_layout(state.network, state.device),
-            # fp32 means exact, not TF32
-            devices.convolution_precision(state.device, tf32=state.is_mixed_precision),
+            devices.convolution_precision(state.device, tf32=state.allows_tf32),
         ):
             loss = share * _compute_loss(job.model, state, sample, epoch)
             state.scaler.scale(loss).backward()
