@@ -144,7 +144,7 @@ def _create_filesystem(url: str) -> tuple[Any, str]:
     except ImportError as error:
         remedy = " ".join(str(error).split()).rstrip(".")
         if is_web_url(url) or url.startswith("s3://"):
-            remedy = "its packages are missing. Run: pip install '.[remote]'"
+            remedy = "its packages are missing. Run: pip install 'vsodpipe[remote]'"
         raise DataError(f"{url}: cannot be reached: {remedy}") from error
     except ValueError as error:
         raise DataError(f"{url}: cannot be reached: {error}.") from error

@@ -206,7 +206,7 @@ def test_a_missing_package_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
         raise ImportError("HTTPFileSystem requires aiohttp")
 
     monkeypatch.setattr("fsspec.core.url_to_fs", fail)
-    with pytest.raises(DataError, match=r"pip install '\.\[remote\]'"):
+    with pytest.raises(DataError, match=r"pip install 'vsodpipe\[remote\]'"):
         reader.Store("https://example.org/t.zarr")
 
 
