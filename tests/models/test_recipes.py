@@ -21,8 +21,7 @@ from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.predict.inference import frame_predictor as predictor
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.stream import clip_frames as sampling
-from vsodpipe.stream import loader, transforms
+from vsodpipe.stream import clip_frames, loader, transforms
 from vsodpipe.train import data as train_data
 from vsodpipe.train import initial_weights, optimisers, run_folder
 from vsodpipe.train import loop as train_loop
@@ -180,12 +179,12 @@ def test_groups_of_smcf_cover_a_video(count: int, groups: int) -> None:
     data = models.stages("smcf")["finetune"].data
     assert data.sample == "group" and data.clip == data.predict_frames == 5
     annotated = [True] * count
-    starts = sampling.find_group_starts(annotated, data.clip)
-    made = [sampling.select_clip(annotated, start, data.clip, 1) for start in starts]
+    starts = clip_frames.find_group_starts(annotated, data.clip)
+    made = [clip_frames.select_clip(annotated, start, data.clip, 1) for start in starts]
     assert len(made) == groups and all(len(group.frames) == 5 for group in made)
     real = [f for g in made for f, valid in zip(g.frames, g.valid, strict=True) if valid]
     assert set(real) == set(range(count)) and len(real) == min(count, 5) * groups
-    predicted = sampling.split_into_windows(count, predictor.group_length(data))
+    predicted = clip_frames.split_into_windows(count, predictor.group_length(data))
     assert [list(g) for g in predicted] == [list(dict.fromkeys(g.frames)) for g in made]
 
 

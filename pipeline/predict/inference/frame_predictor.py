@@ -50,8 +50,7 @@ from vsodpipe.runtime.devices import (
     quote_ambiguous_error,
     torch_thread_pool,
 )
-from vsodpipe.stream import clip_frames as sampling
-from vsodpipe.stream import transforms
+from vsodpipe.stream import clip_frames, transforms
 from vsodpipe.stream.readers import ClipReader
 
 Saliency = NDArray[np.float32]
@@ -296,7 +295,7 @@ class FramePredictor:
         reference_keys = [key for key in data.inputs if key.startswith("ref_")]
         if not reference_keys:
             return lambda batch: network(*(batch[key] for key in frame_keys))
-        frames = sampling.select_even_references(len(files.frames(video)), data.references)
+        frames = clip_frames.select_even_references(len(files.frames(video)), data.references)
         sample = load_sample(files, video, frames, data)
         references = {
             key: sample[key.removeprefix("ref_")].to(self.device)[None] for key in reference_keys
