@@ -3,13 +3,17 @@
 Files with `build` define everything themselves, see `vsodpipe.models`. In others, these parts are
 used:
 
-    forward           its argument names select the inputs: img, flow, depth, thermal. A single
-                      argument with another name gets img
+    forward           its argument names select the inputs: img, flow, depth, thermal; without
+                      a default also object_ids, ignore, or a map of your own. A single argument
+                      with another name gets img
     frames_per_clip   class attribute for clips (B, T, 3, H, W) instead of frames (B, 3, H, W)
     frozen_encoder    class attribute that names a submodule whose features training caches; see
                       `vsodpipe.models.frozen`
     __init__          arguments with a default are the options `network.*` of the recipe
-    loss              function loss(logits, gt) -> scalar in the same file
+    loss              function loss(logits, gt) -> scalar in the same file. Further arguments
+                      without a default get the keys of the batch by name, such as a map
+    objective         function objective(network, sample, stage, epoch) -> scalar in the same file,
+                      which replaces the call of forward and loss; with further arguments alike
 
 Legend: B batch size, T frames per clip, N annotated frames in a batch, H W height and width.
 """
@@ -26,22 +30,23 @@ from types import ModuleType, UnionType
 from typing import TYPE_CHECKING, Any, cast
 
 from torch import Tensor, nn, stack
-from torch.nn.functional import interpolate
+from torch.nn.functional import binary_cross_entropy_with_logits, interpolate
 
+from vsodpipe import arrays
 from vsodpipe.errors import UsageError, unknown
 from vsodpipe.models import outputs
 from vsodpipe.models.networks._losses import average_over_annotated, bce
-from vsodpipe.models.recipe import Data, Stage
+from vsodpipe.models.recipe import FLOW_KEYS, Data, Stage
 
 if TYPE_CHECKING:
     from vsodpipe.models import Model, Sampling
 
-INPUT_KEYS = ("img", "flow", "flow_backward", "depth", "thermal")
-"""Possible inputs of a network."""
+INPUT_KEYS = ("img", *FLOW_KEYS, *arrays.USUAL_MAPS)
+"""Inputs of a network, besides sparse maps."""
 RECIPE_TYPES = (bool, int, float, str)
 """Types supported in recipes."""
 
-Loss = Callable[[Any, Tensor], Tensor]
+Loss = Callable[..., Tensor]
 
 
 class ModuleModel:
@@ -52,6 +57,7 @@ class ModuleModel:
 
     CHAIN = ("train",)
     LOSSES: tuple[str, ...] = ()
+    _objective_keys: tuple[str, ...] = ()
 
     def __init__(
         self, network: type[nn.Module], criterion: Loss | None = None, file: str | None = None
@@ -59,6 +65,24 @@ class ModuleModel:
         self.network = network
         self.criterion = criterion
         self.__file__ = file
+
+    def use_objective(self, objective: Callable[..., Tensor]) -> None:
+        """Train with the function `objective` of the network's file."""
+        names = self._objective_keys = _list_further_arguments(objective, 4)
+
+        def call(network: nn.Module, sample: Mapping[str, Any], stage: Stage, epoch: int) -> Tensor:
+            return objective(network, sample, stage, epoch, **_select_keys(sample, names))
+
+        self.objective = call
+
+    @property
+    def has_default_loss(self) -> bool:
+        """Whether it has neither a `loss` nor an `objective` of its own."""
+        return self.criterion is None and not hasattr(self, "objective")
+
+    @property
+    def _loss_keys(self) -> tuple[str, ...]:
+        return _list_further_arguments(self.criterion, 2) if self.criterion else ()
 
     @cached_property
     def SAMPLING(self) -> Sampling:
@@ -68,10 +92,13 @@ class ModuleModel:
     def Options(self) -> type[Any]:
         return _make_options_class(self.network)
 
-    @cached_property
+    @property
     def STAGES(self) -> tuple[Stage, ...]:
         inputs = _find_inputs(self.network)
         data = Data(inputs=inputs, sample=self.SAMPLING, clip=self._frames_per_clip or 1)  # type: ignore[arg-type]
+        named = (key.removeprefix("has_") for key in (*self._loss_keys, *self._objective_keys))
+        aux_inputs = dict.fromkeys(key for key in named if key not in (*inputs, "img", "gt"))
+        data = replace(data, aux_inputs=tuple(aux_inputs))
         if isinstance(getattr(self.network, "frozen_encoder", None), str):
             data = replace(data, features=True)
         return (Stage(name="train", network=self.Options(), data=data, epochs=10, batch=8),)
@@ -94,8 +121,8 @@ class ModuleModel:
         """Return the loss of the annotated frames.
 
         A `loss` function in the file gets the output of `forward`, resized to the masks: both are
-        (N, 1, H, W). The default is binary cross-entropy, summed over all maps. `probabilities` in
-        the sample says that the maps hold probabilities instead of logits.
+        (N, 1, H, W). The default is binary cross-entropy, summed over all maps, of the pixels that
+        are not `ignore`. `probabilities` in the sample says that the maps hold no logits.
         """
         name = self.network.__name__
         if "gt" not in sample:
@@ -111,8 +138,13 @@ class ModuleModel:
         if self.criterion is None:
             are_probabilities = bool(sample.get("probabilities"))
             maps = {key: outputs.as_logits(value, are_probabilities) for key, value in maps.items()}
+            criterion = bce
+            if "ignore" in sample:
+                criterion = partial(
+                    _compute_weighted_bce, weights=1 - sample["ignore"].flatten(0, -4)
+                )
             return average_over_annotated(
-                bce, maps, {"gt": gt, "valid": valid}, dict.fromkeys(maps, 1.0)
+                criterion, maps, {"gt": gt, "valid": valid}, dict.fromkeys(maps, 1.0)
             )
         # select annotated frames, because the user's function may not support `valid`
         annotated = sample["annotated"] if "annotated" in sample else valid.nonzero()[:, 0]
@@ -123,13 +155,39 @@ class ModuleModel:
         values: Any = tuple(maps.values())
         if isinstance(output, Tensor | Mapping):
             values = maps if isinstance(output, Mapping) else values[0]
-        loss = self.criterion(values, gt)
+        further = {
+            key: value.flatten(0, sample["valid"].ndim - 1).index_select(0, annotated)
+            for key, value in _select_keys(sample, self._loss_keys).items()
+        }
+        loss = self.criterion(values, gt, **further)
         if not isinstance(loss, Tensor) or loss.numel() != 1:
             got = tuple(loss.shape) if isinstance(loss, Tensor) else type(loss).__name__
             raise UsageError(
                 f"loss of {name}: expected a scalar tensor, got {got}. Return its mean()."
             )
         return loss
+
+
+def _compute_weighted_bce(logits: Tensor, mask: Tensor, weights: Tensor) -> Tensor:
+    """Return the mean binary cross-entropy of each frame, with `weights` for its pixels."""
+    losses = binary_cross_entropy_with_logits(logits.float(), mask.float(), reduction="none")
+    return (losses * weights).flatten(1).sum(1) / weights.flatten(1).sum(1).clamp_min(1)
+
+
+def _list_further_arguments(function: Callable[..., Any], usual: int) -> tuple[str, ...]:
+    """Return the arguments without a default that follow the first `usual` ones."""
+    try:
+        own = list(inspect.signature(getattr(function, "forward", function)).parameters.values())
+    except ValueError:  # a built-in function
+        return ()
+    named = (p for p in own[usual:] if p.kind in (p.POSITIONAL_OR_KEYWORD, p.KEYWORD_ONLY))
+    return tuple(p.name for p in named if p.default is p.empty)
+
+
+def _select_keys(sample: Mapping[str, Any], keys: Sequence[str]) -> dict[str, Tensor]:
+    for key in (key for key in keys if key not in sample):
+        raise UsageError(f"the loss takes {key}, which is not read. Add it to data.aux_inputs.")
+    return {key: sample[key] for key in keys}
 
 
 @cache
@@ -161,7 +219,12 @@ def wrap_class(
         module = sys.modules.get(network.__module__)
     own = getattr(module, "loss", None)
     loss = loss or (own if callable(own) else None)
-    return cast("Model", ModuleModel(network, loss, getattr(module, "__file__", None)))
+    model = ModuleModel(network, loss, getattr(module, "__file__", None))
+    objective = getattr(module, "objective", None)
+    # with fewer arguments it has another purpose, as in a search of hyperparameters
+    if inspect.isfunction(objective) and objective.__code__.co_argcount >= 4:
+        model.use_objective(objective)
+    return cast("Model", model)
 
 
 def find_networks(
@@ -208,11 +271,13 @@ def _find_inputs(network: type[nn.Module]) -> tuple[str, ...]:
     inputs = tuple(p.name for p in named if p.name in INPUT_KEYS)
     if len(needed) == 1 and not inputs:
         return ("img",)
+    maps = [name for name in needed if inputs and arrays.is_sparse_key(name)]
+    inputs = tuple(p.name for p in named if p.name in (*inputs, *maps))
     for name in needed:
-        if name not in INPUT_KEYS:
+        if name not in inputs:
             raise UsageError(
                 f"{network.__name__}.forward: unknown input {name!r}. Name the arguments after "
-                f"inputs: {', '.join(INPUT_KEYS)}; give others a default."
+                f"inputs: {', '.join(INPUT_KEYS)}, and maps; give others a default."
             )
     if not inputs or tuple(p.name for p in named[: len(inputs)]) != inputs:
         words = ", ".join(p.name for p in named) or "nothing"

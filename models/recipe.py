@@ -10,6 +10,7 @@ from numbers import Integral
 from pathlib import Path
 from typing import Any, Literal
 
+from vsodpipe import arrays
 from vsodpipe.errors import UsageError
 from vsodpipe.io.text import read_toml
 from vsodpipe.models.recipe_toml import from_dict as from_dict
@@ -18,7 +19,7 @@ from vsodpipe.models.recipe_toml import to_dict as to_dict
 from vsodpipe.models.recipe_toml import to_toml as to_toml
 from vsodpipe.models.recipe_toml import update as update
 
-FLOW_KEYS = ("flow", "flow_backward")
+FLOW_KEYS = arrays.VECTOR_ARRAYS
 """The keys of a sample with the flow to the next frame, and to the previous one."""
 
 
@@ -54,7 +55,8 @@ class Data:
     inputs: tuple[str, ...] = ("img", "flow")
     """Inputs of the network, in the order of its arguments; keys can be repeated."""
     aux_inputs: tuple[str, ...] = ()
-    """Auxiliary inputs of the loss (depth, flow, thermal); zeros for datasets without them."""
+    """Auxiliary inputs of the loss (flow, or maps such as depth); zeros for datasets without
+    them."""
     labels: bool = True
     """Load ground truth; false for unsupervised training."""
     masks: Literal["binary", "soft"] = "binary"
@@ -112,7 +114,7 @@ class Data:
     @property
     def takes_flow(self) -> bool:
         """Whether the network uses flow."""
-        return any(key.endswith(FLOW_KEYS) for key in self.inputs)
+        return any(key.removeprefix("ref_") in FLOW_KEYS for key in self.inputs)
 
     @property
     def takes_backward_flow(self) -> bool:
@@ -130,10 +132,13 @@ class Data:
             self, "references", "predict_frames", "window", "repeat_after", "clips_per_video"
         )
         for key in self.aux_inputs:
-            if key not in ("depth", "flow", "thermal") or key in self.inputs:
+            if (
+                not (key in ("flow", *arrays.MAP_KINDS) or arrays.is_own_key(key))
+                or key in self.inputs
+            ):
                 raise UsageError(
-                    "recipe key aux_inputs: expected depth, flow or thermal, and no network "
-                    f"input, got {key}."
+                    f"recipe key aux_inputs: expected flow, {', '.join(arrays.MAP_KINDS)} or a map "
+                    f"of your own, and no network input, got {key}."
                 )
         if not self.references and any(key.startswith("ref_") for key in self.inputs):
             raise UsageError(

@@ -28,6 +28,7 @@ def import_(
     own: bool = False,
     masks: str | Path | None = None,
     class_: str | Path | Iterable[str | Path] | None = None,
+    map: str | Path | Iterable[str | Path] | None = None,
     stride: int | None = None,
     damaged: bool = False,
     masks_as: Literal["white", "black", "objects", "alpha"] | None = None,
@@ -43,6 +44,8 @@ def import_(
         own: Import your own videos: folders of frames, video files, globs, archives.
         masks: With own: folder, archive or export of masks (default: found near the videos).
         class_: With own: only masks of this class; or a list.
+        map: Add maps of your own as the key NAME; or a list. NAME:ROLE sets the role: image, mask,
+            labels, scalar or float (default: detected).
         stride: Import every Nth frame (default: as the card says).
         damaged: With own: accept video files with corrupt frames.
         masks_as: What counts as foreground in the masks (default: detected).
@@ -251,7 +254,18 @@ def eval(
     *folders: str | Path | Iterable[str | Path],
     manifest: str | Path | Iterable[str | Path] | None = None,
     truth: str | Path | None = None,
-    protocol: Literal["davis16", "davsod", "pysod", "a2s", "fbms", "ytobj", "tmo"] | None = None,
+    protocol: Literal[
+        "davis16",
+        "davsod",
+        "pysod",
+        "a2s",
+        "fbms",
+        "ytobj",
+        "tmo",
+        "davis17",
+        "davis17-unsupervised",
+    ]
+    | None = None,
     frames: Literal["trim", "all", "non-empty"] | None = None,
     resize: bool = False,
     partial: bool = False,
@@ -289,7 +303,18 @@ def report(
     *places: str | Path | Iterable[str | Path],
     manifest: str | Path | Iterable[str | Path] | None = None,
     out: str | Path = "report.html",
-    protocol: Literal["davis16", "davsod", "pysod", "a2s", "fbms", "ytobj", "tmo"] | None = None,
+    protocol: Literal[
+        "davis16",
+        "davsod",
+        "pysod",
+        "a2s",
+        "fbms",
+        "ytobj",
+        "tmo",
+        "davis17",
+        "davis17-unsupervised",
+    ]
+    | None = None,
     frames: Literal["trim", "all", "non-empty"] | None = None,
     resize: bool = False,
     partial: bool = False,
@@ -349,6 +374,7 @@ def pack(
     occlusion: bool = False,
     masks: str | Path | None = None,
     masks_as: Literal["white", "black", "objects", "alpha"] | None = None,
+    map: str | Path | Iterable[str | Path] | None = None,
     stride: int | None = None,
     fps: float | None = None,
     skip_bad: bool = False,
@@ -392,6 +418,8 @@ def pack(
         occlusion: Also store occlusion masks (forward-backward consistency).
         masks: Folder, archive or URL with a folder of masks for each video.
         masks_as: What counts as foreground in the masks (default: detected).
+        map: Add maps of your own as the key NAME; or a list. NAME:ROLE sets the role: image, mask,
+            labels, scalar or float (default: detected).
         stride: Store every Nth frame of a video.
         fps: Store at most this many frames per second.
         skip_bad: List videos that cannot be read, and continue without them.

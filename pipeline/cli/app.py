@@ -171,6 +171,15 @@ MasksAsOption = Annotated[
     choices.MasksAs | None,
     Option("--masks-as", help="What counts as foreground in the masks (default: detected)."),
 ]
+MapOption = Annotated[
+    list[str] | None,
+    Option(
+        "--map",
+        metavar="NAME=FOLDER",
+        help="Add maps of your own as the key NAME; repeatable. NAME:ROLE sets the role: image, "
+        "mask, labels, scalar or float (default: detected).",
+    ),
+]
 ResizeOption = Annotated[
     bool, Option("--resize", help="Resize saliency maps to the size of the ground truth.")
 ]

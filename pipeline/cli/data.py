@@ -110,6 +110,7 @@ def import_(
         list[str] | None,
         Option("--class", help="With --own: only masks of this class; repeatable."),
     ] = None,
+    maps: app.MapOption = None,
     stride: Annotated[
         int | None, Option(min=1, help="Import every Nth frame (default: as the card says).")
     ] = None,

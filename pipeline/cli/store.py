@@ -182,6 +182,7 @@ def pack(
     occlusion: OcclusionOption = False,
     masks: MasksOption = None,
     masks_as: app.MasksAsOption = None,
+    maps: app.MapOption = None,
     stride: StrideOption = None,
     fps: FpsOption = None,
     skip_bad: SkipBadOption = False,

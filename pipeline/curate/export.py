@@ -217,8 +217,7 @@ def _choose_place(layout: str, split: Split, cards: Mapping[str, Card]) -> FileP
     for place in LAYOUTS[layout].places:
         fits = place.stills == are_stills and place.train in (None, is_train)
         is_listed = not place.only or split.dataset in place.folders
-        kinds = [kind for kind in ("depth", "thermal") if getattr(place, kind)]
-        if fits and is_listed and all(getattr(f, kind) for kind in kinds for f in frames):
+        if fits and is_listed and all(f.get_file(kind) for kind in place.maps for f in frames):
             return place
     content = "still images" if are_stills else "videos"
     kind = f"{'training' if is_train else 'test'} set of {content}"
@@ -343,7 +342,7 @@ class _DatasetPlanner:
             values["frame"] = stem
             row = []
             for kind, relative in frame.files().items():
-                if pattern := getattr(place, kind):
+                if pattern := place.patterns().get(kind):
                     row.append(self._add_file(kind, pattern, values, relative))
                 else:
                     self._note_change(f"{kind} images are skipped: the layout has none", frame.name)

@@ -14,9 +14,13 @@ from typing import Annotated, Any
 
 from pydantic import BeforeValidator, ConfigDict, TypeAdapter, ValidationError, with_config
 
-from vsodpipe.errors import DataError, unknown
+from vsodpipe import arrays
+from vsodpipe.datasets.own_maps import MapName
+from vsodpipe.errors import DataError, UsageError, unknown
 from vsodpipe.io.text import make_name_key, parse_toml, read_text, split_cells, split_rows
 
+LATER_CARDS = ("davis17", "davis17u")
+"""Built-in cards whose names were free in earlier versions, so that users' own may have them."""
 KINDS = ("video", "image")
 """Kinds of datasets: videos or still images."""
 MASK_RULES = ("objects", "soft", "half", "maximum", "union", "lossy", "fbms")
@@ -39,8 +43,9 @@ class DownloadLayout:
 
     img: str
     gt: Annotated[tuple[str, ...], BeforeValidator(lambda x: (x,) if type(x) is str else x)] = ()
-    depth: str | None = None
-    thermal: str | None = None
+    maps: Mapping[str, str] = field(default_factory=dict)
+    """The pattern of each map, by `KEY` or `KEY:ROLE` as in `--map`. Built-in ones, such as depth,
+    may also be fields of their own."""
     mask: str = "objects"
 
 
@@ -92,6 +97,8 @@ class Card:
     """Whether to leave out videos without any mask."""
     rename: Mapping[str, str] = field(default_factory=dict)
     """Regular expressions for the video names in re-packed copies -> official names."""
+    includes: tuple[str, ...] = ()
+    """Other cards that the same download may have, and that are imported with it."""
     file: Path | None = None
     """Path of a private card; None for a built-in one."""
 
@@ -112,9 +119,8 @@ class Card:
 
     @property
     def auxiliary(self) -> tuple[str, ...]:
-        """The inputs besides the images: depth, thermal."""
-        kinds = ("depth", "thermal")
-        return tuple(k for k in kinds if any(getattr(layout, k) for layout in self.layouts))
+        """The maps that it has besides images and masks, such as depth."""
+        return tuple(sorted({name for layout in self.layouts for name in layout.maps}))
 
 
 _CARD_ADAPTER = TypeAdapter(Card)
@@ -150,6 +156,8 @@ def parse_card(key: str, text: str, place: str, file: Path | None = None) -> Car
         splits = values.get("splits", {})
         if isinstance(splits, dict):
             values["splits"] = {name: _complete_split(split) for name, split in splits.items()}
+        if isinstance(values.get("layouts"), list):
+            values["layouts"] = list(map(_gather_maps, values["layouts"]))
         card = _CARD_ADAPTER.validate_python({**values, "key": key, "file": file})
     except ValidationError as error:
         raise DataError(
@@ -160,6 +168,14 @@ def parse_card(key: str, text: str, place: str, file: Path | None = None) -> Car
     if problem := _find_invalid_value(card):
         raise DataError(f"{place}: not a valid card: {problem}. Fix the file.")
     return card
+
+
+def _gather_maps(values: Any) -> Any:
+    """Return the TOML table of a layout with its built-in maps, such as depth, among `maps`."""
+    if not isinstance(values, dict) or not isinstance(values.get("maps", {}), dict):
+        return values
+    maps = {kind: values.pop(kind) for kind in arrays.MAP_KINDS if kind in values}
+    return {**values, "maps": maps | values.get("maps", {})}
 
 
 def _complete_split(values: Any) -> Any:
@@ -186,6 +202,7 @@ def _describe_validation_error(error: ValidationError) -> str:
         *above, name = first["loc"]
         kind = DownloadLayout if "layouts" in above else CardSplit if "splits" in above else Card
         names = {field.name for field in fields(kind)} - _RESERVED_FIELDS
+        names |= set(arrays.MAP_KINDS if kind is DownloadLayout else ())
         hint = str(unknown("field", str(name), names))
         return f"at {where}: {hint.rstrip('.')}"
     return f"at {where}: {first['msg']}"
@@ -204,6 +221,11 @@ def _find_invalid_value(card: Card) -> str | None:
     for layout in card.layouts:
         if layout.mask not in MASK_RULES:
             return f"mask {layout.mask!r}: expected one of {', '.join(MASK_RULES)}"
+        try:
+            for name in layout.maps:
+                MapName.parse(name)
+        except UsageError as error:
+            return str(error).rstrip(".")
     for split in card.splits:
         if any(mark in card.get_dataset_name(split) for mark in "/\\\0") or card.name.startswith(
             "."
@@ -249,8 +271,13 @@ def load_cards(root: Path | None = None) -> dict[str, Card]:
     by_key = {key: card for key, (card, _) in _load_built_in_cards().items()}
     for file in sorted(root.glob(f"{PRIVATE_FOLDER}/*.toml")) if root is not None else ():
         text = read_text(file)
-        if file.stem not in _load_built_in_cards():
-            by_key[file.stem] = parse_card(file.stem, text, str(file), file)
+        if file.stem in LATER_CARDS and not _differs_from_built_in(file.stem, text):
+            continue
+        if file.stem not in _load_built_in_cards() or file.stem in LATER_CARDS:
+            by_key[file.stem] = own = parse_card(file.stem, text, str(file), file)
+            for key in LATER_CARDS:
+                if key != file.stem and key in by_key and by_key[key].name == own.name:
+                    del by_key[key]
         elif _differs_from_built_in(file.stem, text):  # a checkout has them there too
             raise DataError(
                 f"{file}: {file.stem} is the name of a built-in card. Rename the file, or install "

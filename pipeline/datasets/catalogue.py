@@ -6,14 +6,14 @@ by video and frame number, never by their position in a sorted list.
 
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe import environment
+from vsodpipe import arrays, environment
 from vsodpipe.datasets import flat, folders, frame_names
 from vsodpipe.datasets.card import PRIVATE_FOLDER, Card, find_card, find_card_among, load_cards
 from vsodpipe.datasets.folders import NAMES, is_folder, list_entries, list_images
@@ -31,6 +31,9 @@ from vsodpipe.io import images as io_images
 from vsodpipe.io import video as video_files
 from vsodpipe.io.text import make_name_key
 
+_NO_MAPS: Mapping[str, Path] = {}
+"""Shared by millions of frames."""
+
 
 @dataclass(frozen=True, slots=True)
 class FrameFiles:
@@ -40,8 +43,20 @@ class FrameFiles:
     img: Path
     gt: Path | None = None
     flow: Path | None = None
-    depth: Path | None = None
-    thermal: Path | None = None
+    maps: Mapping[str, Path] = field(default_factory=lambda: _NO_MAPS, hash=False)
+    """Its other files by kind, such as depth."""
+
+    @classmethod
+    def from_files(cls, name: str, files: Mapping[str, Path]) -> "FrameFiles":
+        """Return the frame that has these `files`, by kind."""
+        maps = dict(files)
+        img, gt, flow = maps.pop("img"), maps.pop("gt", None), maps.pop("flow", None)
+        return cls(name, img, gt, flow, maps or _NO_MAPS)
+
+    def files(self) -> dict[str, Path]:
+        """Return its files by kind."""
+        own = {"img": self.img, "gt": self.gt, "flow": self.flow, **self.maps}
+        return {kind: file for kind, file in own.items() if file is not None}
 
 
 @dataclass(frozen=True, slots=True)
@@ -414,9 +429,8 @@ def _read_flat_videos(
             "for all, or move them away."
         )
     frames = flat.list_frames(frame_folder)
-    others = {
-        kind: flat.list_files(folder, kind, frames) for kind in ("gt", *folders.AUXILIARY_KINDS)
-    }
+    kinds = ["gt", *dict(folders.list_map_folders(folder))]
+    others = {kind: flat.list_files(folder, kind, frames) for kind in kinds}
     flow_base = flat.find_flow_folder(folder)
     flows = flat.group_by_video(list_images(flow_base))
 
@@ -446,7 +460,7 @@ def locate_in_layout(frames: Path) -> tuple[Path, VideoLayout, str] | None:
 def of_frames(folder: Path, frames: dict[str, Path], name: str) -> Dataset:
     """Return the video called `name` with these `frames` of `folder`."""
     flow = folders.name_flow_beside(folder)
-    files = _pair_frame_files(frames, folders.list_auxiliary_images(folder), _list_flow_files(flow))
+    files = _pair_frame_files(frames, folders.list_maps(folder), _list_flow_files(flow))
     return Dataset(name, folder, (VideoFiles(name, flow, frames=files),))
 
 
@@ -459,26 +473,24 @@ def is_of_pictures(folder: Path, name: str) -> bool:
 def pictures_of(folder: Path) -> tuple[VideoFiles, ...]:
     """Return each still image in `folder` as a video of one frame, with its own size and flow."""
     inputs: dict[str, dict[str, Path]] = {}
-    for kind in ("RGB", "GT", "DEPTH", "THERMAL"):
-        files = list_images(folder / kind)
+    for kind in ("img", "gt", *dict(folders.list_map_folders(folder))):
+        place = folder / arrays.get_file_array(kind).folder
+        files = list_images(place)
         names = {path.stem: path for path in files}
         if len(names) < len(files):
-            raise DataError(f"{folder / kind}: two images have the same name. Remove one.")
-        matches = frame_names.match_names(inputs.get("RGB", names), names, stills=True).frames
+            raise DataError(f"{place}: two images have the same name. Remove one.")
+        matches = frame_names.match_names(inputs.get("img", names), names, stills=True).frames
         inputs[kind] = {frame_name: names[name] for name, frame_name in matches.items()}
     with_flow = {path.name for path in list_entries(folder / "FLOW")}
     videos = []
-    for image_name in sorted(inputs["RGB"], key=io_images.natural_key):
+    for image_name in sorted(inputs["img"], key=io_images.natural_key):
         flow_folder = folder / "FLOW" / image_name
-        flow = next(iter(_list_flow_files(flow_folder)), None) if image_name in with_flow else None
-        frame = FrameFiles(
-            image_name,
-            img=inputs["RGB"][image_name],
-            gt=inputs["GT"].get(image_name),
-            flow=flow,
-            depth=inputs["DEPTH"].get(image_name),
-            thermal=inputs["THERMAL"].get(image_name),
-        )
+        own = {
+            kind: by_name[image_name] for kind, by_name in inputs.items() if image_name in by_name
+        }
+        if image_name in with_flow and (flows := _list_flow_files(flow_folder)):
+            own["flow"] = flows[0]
+        frame = FrameFiles.from_files(image_name, own)
         videos.append(VideoFiles(image_name, folder / "FLOW", image_name, (frame,)))
     return tuple(videos)
 
@@ -523,9 +535,7 @@ def read_video(folder: Path, layout: VideoLayout, name: str, matched: bool = Tru
         raise DataError(f"{img}: no frames found. Add them, or remove the folder.")
     top = layout.img.split("/")[0]
     auxiliary = (
-        folders.list_auxiliary_images(img)
-        if top == "{video}"
-        else folders.list_auxiliary_images(folder / top, name)
+        folders.list_maps(img) if top == "{video}" else folders.list_maps(folder / top, name)
     )
     mask_folder = layout.mask_folder(folder, name)
     masks = list_images(mask_folder) if mask_folder else []
@@ -540,16 +550,16 @@ def read_video(folder: Path, layout: VideoLayout, name: str, matched: bool = Tru
 def _pair_frame_files(
     frames: dict[str, Path], auxiliary: dict[str, list[Path]], flows: list[Path]
 ) -> tuple[FrameFiles, ...]:
-    """Pair the `frames` of a video with their masks, depth, thermal and flow images."""
-    kinds = {"gt": "mask", "depth": "depth image", "thermal": "thermal image"}
-    paired = {
-        kind: frame_names.pair_files(frames, files, kinds[kind])
-        for kind, files in auxiliary.items()
-    }
-    paired["flow"] = frame_names.pair_files(frames, flows, "flow image")
+    """Pair the `frames` of a video with their masks, maps and flow images."""
+    paired = {"img": frames}
+    for kind, files in (*auxiliary.items(), ("flow", flows)):
+        what = "mask" if kind == "gt" else f"{arrays.get_file_array(kind).key} image"
+        paired[kind] = frame_names.pair_files(frames, files, what)
     return tuple(
-        FrameFiles(name, img, **{kind: files.get(name) for kind, files in paired.items()})
-        for name, img in frames.items()
+        FrameFiles.from_files(
+            name, {kind: own[name] for kind, own in paired.items() if name in own}
+        )
+        for name in frames
     )
 
 

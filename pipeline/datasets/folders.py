@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Collection, Sequence
 from pathlib import Path, PurePath
 
+from vsodpipe import arrays
 from vsodpipe.datasets import frame_names
 from vsodpipe.io import images
 from vsodpipe.io.files import make_read_error
@@ -22,10 +23,8 @@ UNFINISHED = ".unfinished"
 """File in a dataset folder during its import, while videos may be missing."""
 NAMES = read_toml(Path(__file__).with_name("names.toml"))
 """Common names of the folders and files of datasets."""
-KIND_OF = {name: kind for kind, names in NAMES["folders"].items() for name in names}
+KIND_OF = {name: kind for kind, array in arrays.FILE_KINDS.items() for name in array.folder_names}
 """Usual names of folders, in lower case -> the kind of the images in them."""
-AUXILIARY_KINDS = ("depth", "thermal")
-"""The auxiliary modalities, whose images are aligned with the frames."""
 UNSUPPORTED_SUFFIXES: list[str] = NAMES["endings"]["unsupported"]
 """Suffixes of images and masks in formats that are not read."""
 DOCUMENT_SUFFIXES: list[str] = NAMES["endings"]["documents"]
@@ -55,8 +54,12 @@ def list_frames(folder: Path) -> dict[str, Path]:
 
 
 def guess_kind(path: PurePath) -> str | None:
-    """Return what the images in a folder are by its name, such as img or gt; None if unclear."""
-    return KIND_OF.get(path.name.lower())
+    """Return what the images in a folder are by its name, such as img or gt; None if unclear.
+
+    The folder of a user's own map is called like its kind, such as `edge.mask`.
+    """
+    is_own_map = "." in path.name and arrays.is_map_kind(path.name)
+    return path.name if is_own_map else KIND_OF.get(path.name.lower())
 
 
 def list_folders_of_kind(folder: Path, kind: str) -> list[Path]:
@@ -72,18 +75,27 @@ def find_frame_folder(folder: Path) -> Path | None:
     return named[0] if len(named) == 1 else None
 
 
-def list_auxiliary_images(frames: Path, video: str = "") -> dict[str, list[Path]]:
-    """Return the depth and thermal images in the folders beside `frames`, by kind.
+def list_map_folders(folder: Path) -> list[tuple[str, Path]]:
+    """Return kind and path of the folders inside `folder` that have maps, such as depth images."""
+    kinds = ((guess_kind(path), path) for path in sorted(list_entries(folder)))
+    return [(kind, path) for kind, path in kinds if kind and arrays.is_map_kind(kind)]
+
+
+def list_unknown_folders(frames: Path) -> list[Path]:
+    """Return the folders of images beside a folder of `frames`, such as RGB, that are not read."""
+    siblings = sorted(list_entries(frames.parent)) if guess_kind(frames) == "img" else []
+    unknown = (p for p in siblings if guess_kind(p) is None and not _FLOW_NAME.search(p.name))
+    return [path for path in unknown if list_images(path) and not has_record(path)]
+
+
+def list_maps(frames: Path, video: str = "") -> dict[str, list[Path]]:
+    """Return the maps, such as depth images, in the folders beside `frames`, by kind.
 
     If these have a folder for each video, `video` names the one to read.
     """
     if guess_kind(frames) != "img":
         return {}
-    folders = [
-        (kind, path)
-        for kind in AUXILIARY_KINDS
-        for path in list_folders_of_kind(frames.parent, kind)
-    ]
+    folders = list_map_folders(frames.parent)
     return {kind: files for kind, path in folders if (files := list_images(path / video))}
 
 

@@ -122,10 +122,7 @@ def describe_card(card: Card, root: Path, states: Iterable[DatasetState]) -> str
     lines.append(f"  import      {shell('vsodpipe', 'import', card.key, 'FOLDER_OR_ARCHIVE')}")
     lines.append("  expected files, relative to the folder or to that of a split:")
     for layout in card.layouts:
-        lines.append(
-            "    "
-            + "  ".join(p for p in (layout.img, *layout.gt, layout.depth, layout.thermal) if p)
-        )
+        lines.append("    " + "  ".join((layout.img, *layout.gt, *layout.maps.values())))
     lines.append(f"  in {root}:")
     for state in states:
         expected = describe_size(card.kind, state.expected_videos, state.expected_frames)

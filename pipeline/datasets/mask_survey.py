@@ -252,7 +252,8 @@ def _detect_map_encoding(stats: Sequence[MaskStats], by_alpha: bool) -> tuple[Ma
                 f"{coloured}: expected a grey map, got a colour image. Save maps in grey, with "
                 'matplotlib: imsave(..., cmap="gray", vmin=0, vmax=1).'
             )
-        return MaskEncoding("colour"), int((merged.codes != 0).sum())
+        encoding = MaskEncoding("colour", has_varying_palettes=_do_palettes_vary(stats))
+        return encoding, int((merged.codes != 0).sum())
     by: Literal["grey", "alpha"] = "alpha" if by_alpha else "grey"
     merged = merge_histograms([file.get_histogram(by) for file in stats])
     high = int(merged.codes[-1])
@@ -383,8 +384,8 @@ def _detect_colour_encoding(
     objects = set(merged.codes.tolist()) - {background}
     void = None
     if choice != "objects":
-        numbers = frozenset[int]().union(*(file.numbers for file in stats)) - {0, 255}
-        last = max(file.last for file in stats)
+        numbers = {number for file in stats for number in file.palette} - {0, 255}
+        last = max(file.palette.get(255, 0) for file in stats)
         void = last if last and numbers and max(numbers) <= MAX_OBJECT_ID else VOID
         void = void if objects - {void} and void != background else None
     objects -= {void}
@@ -393,7 +394,19 @@ def _detect_colour_encoding(
         key=lambda c: int(masks.compute_colour_distance(np.array(c), background)),
         default=None,
     )
-    return MaskEncoding("colour", background, nearest if is_mixed else None, void), len(objects)
+    if is_mixed:
+        return MaskEncoding("colour", background, nearest, void), len(objects)
+    return MaskEncoding("colour", background, None, void, _do_palettes_vary(stats)), len(objects)
+
+
+def _do_palettes_vary(stats: Sequence[MaskStats]) -> bool:
+    """Return whether files give a colour different palette entries, or only some have a palette.
+
+    Programs that make PNG files smaller give each file a palette of its own.
+    """
+    entries = {entry for file in stats for entry in file.palette.items()}
+    is_mixed = any(file.is_coloured and not file.palette for file in stats)
+    return bool(entries) and (is_mixed or len({colour for _, colour in entries}) < len(entries))
 
 
 def _make_natural_image_error(stats: Sequence[MaskStats]) -> DataError:

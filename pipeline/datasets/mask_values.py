@@ -69,10 +69,8 @@ class MaskStats:
     (black or void) and other values."""
     has_steps: bool
     """Whether levels above 1 are next to 0, as for object numbers, but not for dim maps."""
-    numbers: frozenset[int]
-    """Used entries of the palette."""
-    last: int
-    """Colour of palette entry 255, if used."""
+    palette: dict[int, int]
+    """The colour of each entry of the palette that is used."""
 
     def get_histogram(self, by: str) -> Histogram:
         """Return the histogram of the grey levels, alpha levels or colours, as `by` says."""
@@ -110,7 +108,10 @@ def compute_stats(file: str | Path) -> MaskStats:
         opaque = np.bincount(plane[opacity > masks.THRESHOLD], minlength=len(codes))
         opaque_background = opaque[np.isin(codes, (0, VOID))].sum()
         has_opaque_mask = len(table.codes) <= 256 and bool(0 < opaque_background < opaque.sum())
-    used = frozenset(np.unique(plane).tolist()) if pixels.index is not None else frozenset()
+    palette = {}
+    if pixels.index is not None:
+        colours = masks.extract_values(pixels, "colour")
+        palette = {number: int(colours[number]) for number in np.unique(plane).tolist()}
     return MaskStats(
         file=str(file),
         is_coloured=is_coloured,
@@ -119,8 +120,7 @@ def compute_stats(file: str | Path) -> MaskStats:
         alpha=alpha,
         has_opaque_mask=has_opaque_mask,
         has_steps=not is_coloured and _has_steps(plane, interior),
-        numbers=used,
-        last=int(masks.extract_values(pixels, "colour")[255]) if 255 in used else 0,
+        palette=palette,
     )
 
 

@@ -21,7 +21,7 @@ from numpy.typing import NDArray
 from PIL import Image
 
 from vsodpipe.errors import DataError
-from vsodpipe.io import images
+from vsodpipe.io import grey_png, images
 from vsodpipe.io.files import read_bytes
 
 THRESHOLD = 128
@@ -29,6 +29,7 @@ THRESHOLD = 128
 
 _ENCODING_TEXT = re.compile(
     r"(grey|alpha|colour) background=(\w{1,6})(?: foreground=(\w{1,6}))?(?: void=(\w{1,6}))?"
+    r"( palettes=vary)?"
 )
 
 
@@ -49,12 +50,15 @@ class MaskEncoding:
     None: all values except background and void."""
     void: int | None = None
     """Value of pixels to ignore, which count as background here."""
+    has_varying_palettes: bool = False
+    """Whether files give a colour different entries, so that only the colour names an object."""
 
     def __str__(self) -> str:
         """Return the text used in manifests."""
         form = "{:06x}" if self.by == "colour" else "{}"
         named = {"foreground": self.foreground, "void": self.void}
         rest = [f"{key}={form.format(v)}" for key, v in named.items() if v is not None]
+        rest += ["palettes=vary"] if self.has_varying_palettes else []
         return " ".join([self.by, f"background={form.format(self.background)}", *rest])
 
     @classmethod
@@ -63,7 +67,7 @@ class MaskEncoding:
         match = _ENCODING_TEXT.fullmatch(text)
         if match is None:
             raise ValueError("expected a mask encoding, such as: grey background=0 void=255")
-        by, *values = match.groups()
+        by, *values, varying = match.groups()
         base, limit = (16, 2**24) if by == "colour" else (10, 2**16)
         numbers = [None if value is None else int(value, base) for value in values]
         background, foreground, void = numbers
@@ -71,7 +75,7 @@ class MaskEncoding:
             raise ValueError(f"expected values below {limit}")
         if background in (foreground, void):
             raise ValueError("the background cannot be foreground or void")
-        return cls(cast(Kind, by), background, foreground, void)
+        return cls(cast(Kind, by), background, foreground, void, varying is not None)
 
 
 WHITE_ON_BLACK = MaskEncoding("grey", 0, 255)
@@ -121,6 +125,8 @@ def is_grey_png(path: Path) -> bool:
 
 def decode_pixels(path: str | Path, data: bytes) -> Pixels:
     """Decode `data`, the content of `path`. Raises DataError for floating point and CMYK images."""
+    if (levels := grey_png.decode_levels(data)) is not None:
+        return Pixels(levels)
     with images.opened(path, io.BytesIO(data)) as image:
         mode = image.mode
         if mode.startswith("I"):  # 16-bit grey

@@ -258,7 +258,7 @@ def _is_sidecar(path: Path) -> bool:
     if folders.is_mask_or_result(path) or path.suffix.lower() in folders.DOCUMENT_SUFFIXES:
         return True
     kind = folders.guess_kind(path)
-    return kind in ("flow", *folders.AUXILIARY_KINDS) and folders.is_folder(path)
+    return kind not in (None, "img") and folders.is_folder(path)
 
 
 def _load_clip(frames: Path, folder: Path, name: str) -> Dataset:

@@ -15,8 +15,9 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from vsodpipe import arrays
 from vsodpipe.datasets import card as dataset_card
-from vsodpipe.datasets import catalogue
+from vsodpipe.datasets import catalogue, own_maps
 from vsodpipe.datasets.catalogue import group_in as group_in
 from vsodpipe.datasets.importing import data_folder, own_masks
 from vsodpipe.errors import DataError, UsageError, shell, unwritable, use_slashes
@@ -266,14 +267,11 @@ def split_of(
     imported = data_folder.is_imported(dataset.root)
     files = DatasetFiles(dataset.name, flow=record, imported=imported)
     for video in flow.dataset.videos:
-        files.videos[video.name] = {
-            kind: {
-                frame.name: Path(os.path.abspath(file)).relative_to(base).as_posix()
-                for frame in video.frames
-                if (file := getattr(frame, kind)) is not None
-            }
-            for kind in schema.KINDS
-        }
+        own = files.videos[video.name] = {}
+        for frame in video.frames:
+            for kind, file in frame.files().items():
+                path = Path(os.path.abspath(file)).relative_to(base).as_posix()
+                own.setdefault(kind, {})[frame.name] = path
         # with --tail none the last frame has no flow
         end = -1 if record and record.get("tail") == "none" else None
         missing = [frame.name for frame in video.frames[:end] if frame.flow is None]
@@ -286,6 +284,8 @@ def split_of(
     if not files.paths("gt") and (unused := own_masks.find_mask_sources(frame_folder)):
         command = shell("vsodpipe", "import", "--own", "NAME", dataset.root)
         reporter.warn(f"{dataset.name} has no masks; {unused[0]} is not used. To use it: {command}")
+    importing = ("import", "--own", "NAME", dataset.root)
+    own_maps.note_unused_folders(frame_folder, dataset.root, (), importing, reporter)
     cuts = {make_name_key(v.name): flow_record.read_cuts(v) or () for v in dataset.videos}
     names_hash = current.hash_file_names(dataset)
     place = str(dataset.root)
@@ -406,9 +406,15 @@ def entry(
         masks=mask_reading.choose_encoding(videos, root, masks_as, card, imported=dataset.imported),
         videos=tuple(videos),
     )
+    keys = Counter(arrays.get_file_array(kind).key for kind in split.list_kinds())
+    if twice := [key for key, count in keys.items() if count > 1]:
+        raise DataError(
+            f"{dataset.name}: has folders of the map {twice[0]} with different roles. Import it "
+            f"again with one of them, as in --map {twice[0]}:scalar=FOLDER."
+        )
     return inheritance.apply_records(split, root)
 
 
 def _build_frame(name: str, files: Files) -> schema.Frame:
     paths = {kind: by_frame[name] for kind, by_frame in files.items() if name in by_frame}
-    return schema.Frame(name=name, **paths)
+    return schema.Frame.from_files(name, paths)

@@ -9,6 +9,7 @@ import os
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 
+from vsodpipe import arrays
 from vsodpipe.datasets import catalogue, manifest_commands, mask_survey, masks
 from vsodpipe.errors import DataError, shell
 from vsodpipe.flows import record as flow_record
@@ -16,7 +17,7 @@ from vsodpipe.io import images
 from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints
 from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest import mask_reading
-from vsodpipe.manifest.schema import KINDS, REWRITE, Manifest, Source, Split, Video
+from vsodpipe.manifest.schema import REWRITE, Manifest, Source, Split, Video
 from vsodpipe.runtime.progress import Reporter
 
 _COMPARED_MASKS = 4
@@ -26,20 +27,23 @@ _MAX_MASK_DIFFERENCE = 0.01
 
 
 def fingerprint_videos(
-    source: Source, split: Split, keys: Sequence[str] = KINDS
+    source: Source, split: Split, keys: Sequence[str] | None = None
 ) -> dict[str, dict[str, str]]:
     """Return fingerprints of the files of each video of `split`, by kind such as `img` and `gt`.
 
-    Kinds without files are left out. For files at a URL, the fingerprints come from the manifest,
-    or are based on file names if it has none.
+    `keys` are the wanted kinds; by default all. Kinds without files are left out. For files at a
+    URL, the fingerprints come from the manifest, or are based on file names if it has none.
     """
     source = source.of(split)
     pairs = [
-        (video, key) for video in split.videos for key in keys if video.list_present(key).any()
+        (video, key)
+        for video in split.videos
+        for key in (video.list_kinds() if keys is None else keys)
+        if video.list_present(key).any()
     ]
 
     def list_paths(video: Video, key: str, resolve: Callable[[str], str]) -> dict[str, str]:
-        paths = enumerate(getattr(frame, key) for frame in video.frames)
+        paths = enumerate(frame.get_file(key) for frame in video.frames)
         return {str(number): resolve(path) for number, path in paths if path}
 
     if "://" in source.root:
@@ -169,12 +173,14 @@ def _find_encoding_change(source: Source, split: Split) -> str | None:
 
 
 def hash_file_names(dataset: catalogue.Dataset) -> str:
-    """Return a hash of the file names of a dataset: frames, masks, depth and thermal images."""
+    """Return a hash of the file names of a dataset: frames, masks and maps."""
     rows = []
     for video in dataset.videos:
         for frame in video.frames:
-            files = (frame.img, frame.gt, frame.depth, frame.thermal)
+            files = [frame.img, frame.gt, *map(frame.maps.get, arrays.USUAL_MAPS)]
             names = " ".join(file.name if file else "-" for file in files)
+            for kind in sorted(frame.maps.keys() - arrays.USUAL_MAPS):
+                names += f" {kind}/{frame.maps[kind].name}"
             rows.append(f"{video.name}/{frame.name} {names}")
     return _hash_rows(rows)
 

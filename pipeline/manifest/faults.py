@@ -15,7 +15,8 @@ import cv2
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.datasets import frame_names, mask_survey, masks
+from vsodpipe import arrays
+from vsodpipe.datasets import array_files, frame_names, mask_survey, masks
 from vsodpipe.datasets.card import Card
 from vsodpipe.datasets.folders import FLOW_RECORD
 from vsodpipe.datasets.masks import MaskEncoding
@@ -24,7 +25,7 @@ from vsodpipe.flows import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.text import read_toml
-from vsodpipe.manifest.schema import KINDS, Frame, Source, Split, Video
+from vsodpipe.manifest.schema import Frame, Source, Split, Video
 
 _FAULT_KINDS = read_toml(Path(__file__).with_suffix(".toml"))
 PROBLEMS = _FAULT_KINDS["problems"]
@@ -117,8 +118,8 @@ class DatasetCheck:
         names = [frame.name for frame in video.frames]
         folder = f"/{video.name}/"
         beside = f"/{video.name}_FLOW"  # also VIDEO_FLOW_COLOUR
-        for kind in KINDS:
-            paths = {f.name: path for f in video.frames if (path := getattr(f, kind)) is not None}
+        for kind in video.list_kinds():
+            paths = {f.name: path for f in video.frames if (path := f.get_file(kind)) is not None}
             if kind == "flow" and len(names) > 1:  # with N - 1 flows, two frames share one
                 for end, neighbour in ((0, 1), (-1, -2)):
                     if paths.get(names[end]) == paths.get(names[neighbour]):
@@ -210,6 +211,8 @@ class DatasetCheck:
             elif kind == "gt":
                 levels = masks.pixels_to_levels(masks.decode_pixels(file, data), reading)
                 shape = levels.shape[0], levels.shape[1]
+            elif (array := arrays.get_file_array(kind)).channels == 1:
+                shape = array_files.decode_array(array, file, data).shape[:2]
             else:
                 height, width, _ = images.decode_image(file, data, luma=True).shape
                 shape = height, width

@@ -1,15 +1,16 @@
-"""Contact sheets of frames with their masks and flow."""
+"""Contact sheets of frames with their masks, flow and other maps."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
 import cv2
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.datasets import masks
+from vsodpipe.arrays import Array
+from vsodpipe.datasets import array_files, masks
 from vsodpipe.io import contact_sheet, images
-from vsodpipe.manifest import mask_reading
+from vsodpipe.manifest import maps, mask_reading
 from vsodpipe.manifest.schema import Frame, Source, Split, full_path
 
 CELL_HEIGHT = 120
@@ -19,19 +20,11 @@ MAX_LABEL_LENGTH = 24
 TINT = (255, 40, 40)
 """Colour of the mask overlay, RGB."""
 TINT_OPACITY = 0.4
-TITLES = (
-    "frame",
-    "mask",
-    "mask on the frame",
-    "flow",
-    "flow u, v",
-    "backward flow",
-    "occlusion",
-    "depth",
-    "thermal",
-)
+FIRST_TITLES = ("frame", "mask", "mask on the frame", "flow")
+"""The columns that come before those of other arrays."""
 
-Row = tuple[str, list[contact_sheet.Cell]]
+Row = tuple[str, Mapping[str, contact_sheet.Cell]]
+"""The label of a frame, and its images by title."""
 
 
 def write_preview(file: Path, source: Source, count: int) -> None:
@@ -45,7 +38,8 @@ def write_preview(file: Path, source: Source, count: int) -> None:
         root = source.of(split).root
         chosen = _select_frames(split, count)
         reading = mask_reading.get_mask_reading(split, root)
-        rows += [_read_row(split.dataset, video, frame, root, reading) for video, frame in chosen]
+        shown = maps.list_maps(split, reading).values()
+        rows += [_read_row(split.dataset, *place, root, reading, shown) for place in chosen]
     save_sheet(file, rows)
 
 
@@ -55,18 +49,19 @@ def make_row(
     mask: NDArray[np.bool_] | None,
     others: Mapping[str, contact_sheet.Cell],
 ) -> Row:
-    """Return the row of a frame; `others` are more images, by their TITLES."""
+    """Return the row of a frame; `others` are more images, by title."""
     overlay = None if mask is None else overlay_mask(image, mask)
     cells = {"frame": image, "mask": mask, "mask on the frame": overlay, **others}
     label = "\n".join(contact_sheet.shortened(name, MAX_LABEL_LENGTH) for name in names)
-    return label, [cells.get(title) for title in TITLES]
+    return label, {title: cell for title, cell in cells.items() if cell is not None}
 
 
 def save_sheet(file: Path, rows: Sequence[Row]) -> None:
     """Write the sheet as JPEG or PNG, depending on the extension; leaves out empty columns."""
-    columns = [i for i in range(len(TITLES)) if any(cells[i] is not None for _, cells in rows)]
-    filled = [(label, [cells[i] for i in columns]) for label, cells in rows]
-    contact_sheet.contact_sheet(filled, [TITLES[i] for i in columns], file, height=CELL_HEIGHT)
+    present = dict.fromkeys(title for _, cells in rows for title in cells)
+    titles = [title for title in dict.fromkeys((*FIRST_TITLES, *present)) if title in present]
+    filled = [(label, [cells.get(title) for title in titles]) for label, cells in rows]
+    contact_sheet.contact_sheet(filled, titles, file, height=CELL_HEIGHT)
 
 
 def _select_frames(split: Split, count: int) -> list[tuple[str, Frame]]:
@@ -79,7 +74,12 @@ def _select_frames(split: Split, count: int) -> list[tuple[str, Frame]]:
 
 
 def _read_row(
-    dataset: str, video: str, frame: Frame, root: str, reading: masks.MaskEncoding
+    dataset: str,
+    video: str,
+    frame: Frame,
+    root: str,
+    reading: masks.MaskEncoding,
+    shown: Iterable[Array],
 ) -> Row:
     image = images.read_image(full_path(root, frame.img))
     mask = None
@@ -88,7 +88,11 @@ def _read_row(
         mask = masks.read_mask(place, reading)
         images.check_size(place, mask.shape, image.shape[:2], "like its frame", "Resize the mask.")
     flow = images.read_image(full_path(root, frame.flow)) if frame.flow else None
-    return make_row((dataset, video, frame.name), image, mask, {"flow": flow})
+    others: dict[str, contact_sheet.Cell] = {"flow": flow}
+    for array in shown:
+        if (values := maps.read_map(frame, array, root, reading)) is not None:
+            others[array.title] = array_files.render_array(array, values)
+    return make_row((dataset, video, frame.name), image, mask, others)
 
 
 def overlay_mask(

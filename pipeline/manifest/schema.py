@@ -31,6 +31,7 @@ from pydantic import (
 )
 from pydantic.dataclasses import dataclass as pydantic_dataclass
 
+from vsodpipe import arrays
 from vsodpipe.datasets.masks import MaskEncoding
 from vsodpipe.errors import DataError, has_drive, unknown, use_slashes
 from vsodpipe.flows import record as flow_record
@@ -40,8 +41,8 @@ from vsodpipe.io.remote import STORE_SCHEME
 from vsodpipe.io.text import LIST_SUFFIXES, make_name_key, read_text, shown
 from vsodpipe.manifest import ranges
 
-KINDS = ("img", "gt", "flow", "depth", "thermal")
-"""The files that a frame can have."""
+_FIELDS = ("img", "gt", "flow", "depth", "thermal")
+"""The files that are fields of a frame in the format; all others are among its `maps`."""
 MANIFEST_SUFFIXES = (".json", *LIST_SUFFIXES)
 """Endings of the files that list frames."""
 MAX_BYTES = 2**29
@@ -121,6 +122,12 @@ def one_part(name: str) -> str:
     return name
 
 
+def _check_map_kind(kind: str) -> str:
+    if kind in _FIELDS or not arrays.is_map_kind(kind):
+        raise ValueError(f"{shown(kind)} is not the kind of a map, such as edge.mask")
+    return kind
+
+
 def _require_unique(key: str) -> AfterValidator:
     """Return a validator that refuses tuples with two items of the same `key`."""
 
@@ -136,6 +143,7 @@ def _require_unique(key: str) -> AfterValidator:
 Text = Annotated[str, AfterValidator(plain)]
 InsidePath = Annotated[Text, AfterValidator(inside)]
 Name = Annotated[Text, AfterValidator(one_part), AfterValidator(make_name_key)]
+MapKind = Annotated[str, AfterValidator(_check_map_kind)]
 Pixels = Annotated[int, Field(gt=0, le=images.MAX_PIXELS)]
 Fingerprint = Annotated[str, Field(pattern=r"^[0-9a-f]{16}$")]
 Positions = Annotated[str, Field(pattern=ranges.PATTERN)]
@@ -162,10 +170,30 @@ class Frame:
     flow: InsidePath | None = None
     depth: InsidePath | None = None
     thermal: InsidePath | None = None
+    maps: dict[MapKind, InsidePath] | None = field(default=None, hash=False)
+    """Its other files by kind: built-in ones, as `object_ids`, and a user's own: `edge.mask`."""
+
+    @classmethod
+    def from_files(cls, name: str, files: Mapping[str, str]) -> "Frame":
+        """Return the frame that has these `files`, by kind."""
+        return cls(**arrange_fields(name, files))
+
+    def get_file(self, kind: str) -> str | None:
+        """Return the path of its file of a kind; None if it has none."""
+        return getattr(self, kind) if kind in _FIELDS else (self.maps or {}).get(kind)
 
     def files(self) -> dict[str, str]:
         """Return the paths of its files by kind."""
-        return {kind: path for kind in KINDS if (path := getattr(self, kind)) is not None}
+        fields = {kind: path for kind in _FIELDS if (path := getattr(self, kind)) is not None}
+        return fields | self.maps if self.maps else fields
+
+
+def arrange_fields(name: str, files: Mapping[str, str]) -> dict[str, Any]:
+    """Return the fields of a frame that are not None, given its `files` by kind."""
+    row: dict[str, Any] = {"name": name}
+    for kind, path in files.items():
+        (row if kind in _FIELDS else row.setdefault("maps", {}))[kind] = path
+    return row
 
 
 class FrameColumns(Sequence[Frame]):
@@ -182,7 +210,11 @@ class FrameColumns(Sequence[Frame]):
         """See `Video.list_present`."""
 
     @abstractmethod
-    def list_rows(self) -> list[dict[str, str]]:
+    def list_kinds(self) -> tuple[str, ...]:
+        """See `Video.list_kinds`."""
+
+    @abstractmethod
+    def list_rows(self) -> list[dict[str, Any]]:
         """Return the fields of each frame that are not None."""
 
     @abstractmethod
@@ -219,7 +251,13 @@ class Video(_StrictModel):
         """Return whether each frame has a file of this kind."""
         if isinstance(self.frames, FrameColumns):
             return self.frames.list_present(kind)
-        return np.array([getattr(frame, kind, None) is not None for frame in self.frames], bool)
+        return np.array([frame.get_file(kind) is not None for frame in self.frames], bool)
+
+    def list_kinds(self) -> tuple[str, ...]:
+        """Return the kinds of files that some of its frames have."""
+        if isinstance(self.frames, FrameColumns):
+            return self.frames.list_kinds()
+        return arrays.sort_names(kind for frame in self.frames for kind in frame.files())
 
     def keep_frames(self, positions: Sequence[int]) -> Self:
         """Return it with only the frames at `positions`; the caller sets its cuts and ends."""
@@ -316,6 +354,10 @@ class Split(_SplitHead):
     def frames(self) -> int:
         """Number of frames of all videos."""
         return sum(len(video.frames) for video in self.videos)
+
+    def list_kinds(self) -> tuple[str, ...]:
+        """Return the kinds of files that some of its frames have."""
+        return arrays.sort_names(kind for video in self.videos for kind in video.list_kinds())
 
     def has_any(self, kind: str) -> bool:
         """Return whether a frame has a file of this kind."""

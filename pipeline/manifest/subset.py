@@ -200,7 +200,7 @@ def _prefix_split(split: Split, prefix: str) -> Split:
 
     def prefix_paths(frame: Frame) -> Frame:
         paths = {kind: f"{prefix}/{path}" for kind, path in frame.files().items()}
-        return Frame(name=frame.name, **paths)
+        return Frame.from_files(frame.name, paths)
 
     videos = [
         video.model_copy(update={"frames": tuple(prefix_paths(frame) for frame in video.frames)})

@@ -16,7 +16,7 @@ from vsodpipe.flows import vector_files
 from vsodpipe.flows.video import hash_all_sources
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.build import DatasetFiles, Files, entry, group_in, with_published_flow
-from vsodpipe.manifest.schema import KINDS, Manifest, valid
+from vsodpipe.manifest.schema import Manifest, valid
 from vsodpipe.runtime.progress import Reporter
 
 UNKNOWN_METADATA = {"engine": {"engine": "unknown"}, "fingerprint": "published-txt"}
@@ -112,11 +112,8 @@ def index_files(file: Path, video: VideoRows, base: str) -> Files:
                 f"files into {video.place.flow_folder}, where vsodpipe manifest converts them."
             )
     start = f"{base.rstrip('/')}/"
-    return {
-        kind: {
-            name: path.removeprefix(start)
-            for name, row in video.rows.items()
-            if (path := getattr(row, kind))
-        }
-        for kind in KINDS
-    }
+    files: Files = {}
+    for name, row in video.rows.items():
+        for kind, path in row.files().items():
+            files.setdefault(kind, {})[name] = path.removeprefix(start)
+    return files

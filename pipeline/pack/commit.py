@@ -13,6 +13,7 @@ from typing import Any
 
 import numpy as np
 
+from vsodpipe.arrays import find_array
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.io.files import is_leftover, move_into_place
 from vsodpipe.pack import metadata
@@ -147,13 +148,15 @@ def _is_own_file(name: str) -> bool:
     if ".." in name.split("/") or "\\" in name:  # a foreign journal may list any name
         return False
     folder, _, rest = name.partition("/")
-    is_array = folder in schema.KINDS or folder in schema.TABLES or folder.startswith(_OWN_FOLDERS)
+    is_array = (
+        bool(find_array(folder)) or folder in schema.TABLES or folder.startswith(_OWN_FOLDERS)
+    )
     return (is_array and bool(rest)) or is_leftover(name)
 
 
 def _is_shard_file(name: str) -> bool:
     array, has_chunks, _ = name.partition("/c/")
-    return bool(has_chunks) and _is_own_file(name) and array.rpartition("/")[2] in schema.KINDS
+    return bool(has_chunks and _is_own_file(name) and find_array(array.rpartition("/")[2]))
 
 
 def _collect_notes(

@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from vsodpipe.arrays import VECTOR_ARRAYS
 from vsodpipe.flows import Image
 from vsodpipe.flows.files import to_steps
 from vsodpipe.flows.motion_limit import MotionLimiter
@@ -28,7 +29,7 @@ from vsodpipe.pack.rows import (
 from vsodpipe.pack.settings import PackSettings, Size
 from vsodpipe.runtime.background import Submit, read_ahead, run_behind
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
-from vsodpipe.store import bounded_flow, h264, schema, shards
+from vsodpipe.store import bounded_flow, h264, shards
 
 DECODED_AHEAD = 8
 """Maximum decoded frames that wait for the engine."""
@@ -189,7 +190,7 @@ def _make_chunk(data: shards.Data, cell: Cell) -> Chunk:
 def _encode_pixels(
     pixels: NDArray[Any], array: str, settings: PackSettings, limiter: MotionLimiter
 ) -> shards.Data:
-    if array in schema.VECTOR_ARRAYS:
+    if array in VECTOR_ARRAYS:
         flow = limiter.limit(pixels)
         pixels = to_steps(flow, f"video {limiter.video}").transpose(2, 0, 1)  # also refuses NaN
         if settings.flow_error is not None:

@@ -12,7 +12,7 @@ from vsodpipe.io import derived
 from vsodpipe.io.files import shorten_path
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.manifest import current
-from vsodpipe.manifest.schema import KINDS, Source, Split
+from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.pack import parts
 from vsodpipe.pack.settings import PackSettings
 from vsodpipe.pack.sources import originals
@@ -113,10 +113,10 @@ def check_against_dataset(store: Store) -> None:
         if name in videos:
             by_name = {frame.name: frame for frame in videos[name].frames}
             frames = [by_name.get(frame) for frame in store.frames(number)]
-            for key in KINDS:
-                paths = {str(n): getattr(frame, key, None) for n, frame in enumerate(frames)}
-                groups[f"{name}/{key}"] = {n: path for n, path in paths.items() if path}
-    packed = {name: files for name, files in groups.items() if files and name in record.inputs}
+            for position, frame in enumerate(frames):
+                for kind, path in frame.files().items() if frame else ():
+                    groups.setdefault(f"{name}/{kind}", {})[str(position)] = path
+    packed = {name: files for name, files in groups.items() if name in record.inputs}
     current_contents = dict(zip(packed, compute_fingerprints(list(packed.values())), strict=True))
     packed_contents = {name: record.inputs[name] for name in packed}
     changed = derived.list_changed_keys(packed_contents, current_contents)

@@ -8,7 +8,9 @@ too, if they fit. Else it gets `NAME.MANIFEST.HEIGHTxWIDTH.zarr`.
 import os
 from pathlib import Path
 
+from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError
+from vsodpipe.manifest import maps
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Data
 from vsodpipe.pack import destination, fit, journal, parts
@@ -149,6 +151,11 @@ def _has_inputs(store: Store, split: Split, data: Data) -> bool:
         return False
     if data.takes_backward_flow and "flow_backward" not in store.arrays:
         return False
+    listed = maps.list_maps(
+        split, MaskEncoding.parse(split.masks) if split.masks else WHITE_ON_BLACK
+    )
+    if not all(map(store.holds, listed.keys() & {*data.inputs, *data.aux_inputs})):
+        return False  # older stores lack object IDs and ignored pixels
     may_have_flow = split.flow is not None or (data.flow == "vectors" and not split.is_still)
     needs_flow = may_have_flow and (data.takes_flow or "flow" in data.aux_inputs)
     array = store.name_source("flow" if data.flow == "vectors" else "flow_picture")

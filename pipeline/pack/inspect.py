@@ -7,6 +7,8 @@ from typing import Any
 
 import numpy as np
 
+from vsodpipe.arrays import sort_names
+from vsodpipe.datasets import array_files
 from vsodpipe.errors import DataError, counted
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.files import STEPS
@@ -120,9 +122,11 @@ def _select_preview_frames(store: Store) -> list[tuple[int, int]]:
 
 def _make_preview_row(store: Store, video: int, frame: int) -> manifest_preview.Row:
     index = int(store.offsets[video]) + frame
-    arrays = {k: store.read(video, frame, k) for k in schema.KINDS if store.has(k)[index]}
+    names = sort_names((*store.arrays, "flow_picture"))
+    arrays = {name: store.read(video, frame, name) for name in names if store.has(name)[index]}
     others = {"flow": arrays.get("flow_picture")}
-    others |= {key: arrays.get(key) for key in ("depth", "thermal")}
+    for array in (array for array in store.maps.values() if array.name in arrays):
+        others[array.title] = array_files.render_array(array, arrays[array.name])
     if "flow_backward" in arrays:
         others["backward flow"] = store.read(video, frame, schema.BACKWARD_IMAGES)
     if "occlusion" in arrays:
@@ -131,6 +135,6 @@ def _make_preview_row(store: Store, video: int, frame: int) -> manifest_preview.
         # int16 (2, H, W) -> pixels (H, W, 2)
         flow = np.moveaxis(arrays["flow"], 0, -1).astype(np.float32) / np.float32(STEPS)
         others["flow u, v"] = flow_to_picture(flow)
-    names = store.dataset, store.videos[video], store.frames(video)[frame]
+    label = store.dataset, store.videos[video], store.frames(video)[frame]
     mask = arrays["gt"] == 1 if "gt" in arrays else None
-    return manifest_preview.make_row(names, arrays["img"], mask, others)
+    return manifest_preview.make_row(label, arrays["img"], mask, others)

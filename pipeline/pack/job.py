@@ -7,7 +7,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from vsodpipe.datasets import next_step
+from vsodpipe.datasets import next_step, own_maps
 from vsodpipe.errors import DataError, UsageError, shell, use_slashes
 from vsodpipe.flows import advice
 from vsodpipe.io import archive
@@ -49,11 +49,14 @@ def run(options: PackOptions, reporter: Reporter) -> Outcome:
 
 def _pack_stores(options: PackOptions, reporter: Reporter) -> Outcome:
     check_cluster(options.cluster)
+    maps = own_maps.parse_options(options.maps)
     stage = _choose_stage(options)
     if stage is not None:
         reporter.say(f"packing for stage {stage.name} of {options.network}")
     make_plans = partial(plan_packs, options, stage, reporter)
     plans = make_plans() if options.dry_run else open_after_finishing(make_plans, reporter.say)
+    if maps:  # only the store has them, and no manifest of files
+        plans = [replace(plan, manifest=plan.manifest and plan.url) for plan in plans]
     for plan in plans:
         _report_plan(plan, reporter)
     lines = []
@@ -76,10 +79,11 @@ def _pack_stores(options: PackOptions, reporter: Reporter) -> Outcome:
                 plan.root,
                 plan.is_disposable,
                 announce,
+                maps,
             )
             with Cluster(options.cluster, reporter.say) as cluster:
                 result = pack_store(request, cluster, reporter)
-            value, own_lines = _report_result(plan, source, result, reporter)
+            value, own_lines = _report_result(plan, result, reporter)
             name = use_slashes(str(plan.manifest or value["manifest"] or result.path))
             packed.append(_Packed(plan, _describe_store(source.dataset, result), name))
         value["plan"] = plan.as_record()
@@ -163,11 +167,8 @@ def _report_plan(plan: PackPlan, reporter: Reporter) -> None:
         reporter.warn(warning)
 
 
-def _report_result(
-    plan: PackPlan, source: PackSource[Any], result: PackResult, reporter: Reporter
-) -> summary.Summary:
+def _report_result(plan: PackPlan, result: PackResult, reporter: Reporter) -> summary.Summary:
     """Return the summary of a store, and write its manifest if it has no other."""
-    source.report_videos(result.layout.videos, reporter)
     if plan.manifest is not None:
         return summary.summarize_result(result, None, reporter)
     file = None

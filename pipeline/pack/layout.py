@@ -8,6 +8,7 @@ from functools import cached_property
 from itertools import accumulate
 from typing import Generic, NamedTuple
 
+from vsodpipe.arrays import sort_names
 from vsodpipe.errors import UsageError
 from vsodpipe.pack.settings import MAX_STORE_FRAMES, PackSettings, Size
 from vsodpipe.pack.source import V
@@ -67,8 +68,7 @@ class ShardLayout(Generic[V]):
     @cached_property
     def arrays(self) -> tuple[str, ...]:
         """The pixel arrays, in the order of the schema."""
-        present = {array for video in self.videos for array in video.hash_arrays(self.settings)}
-        return tuple(array for array in schema.KINDS if array in present)
+        return sort_names(name for v in self.videos for name in v.hash_arrays(self.settings))
 
     @cached_property
     def offsets(self) -> list[int]:

@@ -7,6 +7,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Any
 
+from vsodpipe.arrays import find_array, get_array
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError, counted, few, shell, similar
 from vsodpipe.io.text import make_name_key
@@ -16,7 +17,6 @@ from vsodpipe.pack.sources.settings import has_computed_flow
 
 MAX_NAMED_VIDEOS = 5
 """Videos that a remedy names."""
-_LABELS = ("gt", "depth", "thermal")
 _FLOW = ("flow", "flow_picture")
 
 
@@ -100,11 +100,21 @@ def check_arrays(store: str, stored: ShardLayout[Any], layout: ShardLayout[Any])
     """Raise DataError if the videos that stay in a store would lose an array altogether."""
     names = {video.name for video in layout.videos}
     staying = ShardLayout([v for v in stored.videos if v.name in names], stored.settings)
-    if lost := [array for array in staying.arrays if array not in layout.arrays]:
+    if lost := _list_lost(staying.arrays, layout):
         raise DataError(
             f"{store}: would lose all its {' and '.join(lost)}, whose files are gone. Restore "
             "them, or use --force to pack it without."
         )
+
+
+def _list_lost(names: Iterable[str], layout: ShardLayout[Any]) -> list[str]:
+    """Return the arrays that `layout` lacks; it may have a map with another role.
+
+    Masks that now have one object, or no void, do not lose these.
+    """
+    kept = {array.key if array.is_map else array.name for array in map(get_array, layout.arrays)}
+    arrays = (a for a in map(get_array, names) if a.origin != "objects")
+    return [name for a in arrays if (name := a.key if a.is_map else a.name) not in kept]
 
 
 def find_lost_arrays(
@@ -122,7 +132,8 @@ def find_lost_arrays(
         has_all = names.issuperset(list_stored_names(attributes))
         listed = attributes.get("arrays")
         arrays = tuple(listed) if has_all and isinstance(listed, list) else ()
-    lost = [array for array in _LABELS if array in arrays and array not in layout.arrays]
+    found = filter(None, map(find_array, map(str, arrays)))
+    lost = _list_lost([a.name for a in found if a.origin not in ("frames", "engine")], layout)
     has_flow, gets_flow = (any(a in own for a in _FLOW) for own in (arrays, layout.arrays))
     loses_flow = has_flow and not gets_flow and not has_computed_flow(attributes)
     return lost + (["flow"] if loses_flow else [])

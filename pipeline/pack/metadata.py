@@ -68,7 +68,10 @@ def _list_attributes(
     flow_error = provenance.flow_error if "flow" in layout.arrays else None
     coloring = "before" if provenance.is_colored_first else "after"
     attributes: dict[str, Any] = {
-        "schema": {"name": schema.SCHEMA, "version": schema.choose_version(compression)},
+        "schema": {
+            "name": schema.SCHEMA,
+            "version": schema.choose_version(compression, layout.arrays),
+        },
         "dataset": provenance.dataset,
         "split": provenance.split,
         "compression": compression,

@@ -14,7 +14,7 @@ from vsodpipe.flows.workers import EngineSpec
 from vsodpipe.pack.settings import FLOW_WORDS, Container, Flow
 from vsodpipe.runtime.progress import Reporter
 
-_FLAGS = {"container": "--format", "network": "--for"}
+_FLAGS = {"container": "--format", "network": "--for", "maps": "--map"}
 """The options whose flags differ from their names."""
 
 
@@ -39,6 +39,7 @@ class PackOptions(EngineOptions):
     direction: str | None = None
     masks: str | None = None
     masks_as: str | None = None
+    maps: Sequence[str] = ()
     stride: int | None = None
     fps: float | None = None
     skip_bad: bool = False
@@ -90,7 +91,7 @@ class PackOptions(EngineOptions):
         for option in (option for option in fields(options) if option.name not in ("name", "more")):
             flag = _FLAGS.get(option.name, f"--{option.name.replace('_', '-')}")
             value = getattr(options, option.name)
-            if option.name == "remove":
+            if option.name in ("remove", "maps"):
                 words += [word for name in value for word in (flag, name)]
             elif value != option.default:
                 words += [flag] if value is True else [flag, value]

@@ -106,13 +106,13 @@ def _open_store(url: str, fingerprint: str) -> Store:
     return store
 
 
-def resize_frame(image: NDArray[Any], size: Size, is_mask: bool = False) -> NDArray[Any]:
-    """Return an image, a mask or flow (H, W, ...) at `size`; flow keeps its units."""
+def resize_frame(image: NDArray[Any], size: Size, is_discrete: bool = False) -> NDArray[Any]:
+    """Return an image, a map or flow (H, W, ...) at `size`; flow keeps its units."""
     if image.shape[:2] == size:
         return image
     smaller = size[0] <= image.shape[0] and size[1] <= image.shape[1]
     interpolation = cv2.INTER_AREA if smaller else cv2.INTER_LINEAR
-    if is_mask:
+    if is_discrete:
         interpolation = cv2.INTER_NEAREST_EXACT
     return cv2.resize(image, size[::-1], interpolation=interpolation)
 

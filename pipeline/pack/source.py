@@ -146,6 +146,12 @@ class PackSource(Protocol[V]):
     def list_videos(self, context: ListContext[V]) -> Listing[V]:
         """Return the videos that the store is to have. Raises DataError for a bad one."""
 
+    def list_whole_video(self, video: V) -> Sequence[str] | int | None:
+        """Return the names of all frames of a video, of which the store may have a part.
+
+        A video file has only their number. None if they are unknown.
+        """
+
     def plan_readers(
         self, video: V, start: int, stop: int, arrays: Collection[str]
     ) -> list[RowReader]:

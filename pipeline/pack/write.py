@@ -1,12 +1,13 @@
 """Packing a store from any source: hold its place, plan, write the missing shards, commit."""
 
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Generic
 
+from vsodpipe.datasets.own_maps import MapName
 from vsodpipe.errors import DataError, UsageError, VsodpipeError, counted, few, shell
 from vsodpipe.io import derived
 from vsodpipe.io.output import OutputFolder
@@ -20,6 +21,7 @@ from vsodpipe.pack.layout import ShardLayout
 from vsodpipe.pack.settings import format_size
 from vsodpipe.pack.shard_writer import ShardWriter
 from vsodpipe.pack.source import ListContext, Listing, PackSource, V
+from vsodpipe.pack.sources.added_maps import add_maps
 from vsodpipe.pack.sources.settings import check_settings
 from vsodpipe.pack.stored import StoredState
 from vsodpipe.pack.tasks import ShardTask, TaskPlanner, split_tasks
@@ -48,6 +50,8 @@ class PackRequest(Generic[V]):
     """Whether the store only speeds up a training, so that it may lose what its source lacks."""
     announce: Callable[[Sequence[ShardTask], ShardLayout[V]], None] | None = None
     """Called with the tasks of the missing shards before they start."""
+    maps: Mapping[MapName, Path] = field(default_factory=dict)
+    """The folders of `--map`."""
 
 
 @dataclass(frozen=True)
@@ -101,7 +105,6 @@ class _StoreUpdate(Generic[V]):
         self, request: PackRequest[V], place: Destination, cluster: Cluster, reporter: Reporter
     ) -> None:
         self._request = request
-        self._source = request.source
         self._settings = request.source.context.settings
         self._place = place
         self._cluster = cluster
@@ -114,6 +117,7 @@ class _StoreUpdate(Generic[V]):
         if request.is_disposable:  # for other stores, the plan has seen to that
             damage.restore_metadata(place.output, reporter.say)
         self._attributes = self._read_attributes()
+        self._source = add_maps(request.source, request.maps, self._attributes, reporter)
         self._removal = losses.Removal(request.remove)
 
     def run(self) -> PackResult:
@@ -127,7 +131,8 @@ class _StoreUpdate(Generic[V]):
         attributes = self._attributes
         # Listing all shards takes many requests at a URL, which adding videos does without.
         stored = self._find_damage(stored, listing.is_stored or self._place.output.is_local)
-        is_kept = listing.is_stored and not stored.damage.shards
+        has_all_arrays = layout.arrays == stored.layout.arrays  # older stores lack object IDs
+        is_kept = listing.is_stored and has_all_arrays and not stored.damage.shards
         if not is_kept:
             if self._request.remove:
                 self._report_rewrite(removed, stored, layout)
@@ -141,6 +146,7 @@ class _StoreUpdate(Generic[V]):
         after = {(v.name, v.hash_arrays(self._settings)["img"]) for v in layout.videos}
         computed = len(after - before)
         path = self._place.name
+        self._source.report_videos(layout.videos, self._reporter)
         return PackResult(path, attributes, layout, listing, computed, removed, is_kept)
 
     def _read_attributes(self) -> dict[str, Any]:

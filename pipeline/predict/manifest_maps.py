@@ -45,7 +45,7 @@ from vsodpipe.runtime.background import check_cancelled, map_in_threads, run_beh
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads, use_cores
 from vsodpipe.runtime.progress import Counter, Reporter
 from vsodpipe.stream import loader
-from vsodpipe.stream.readers import FileReader
+from vsodpipe.stream.readers import FileReader, find_sparse_maps
 
 MAX_NAMED_VIDEOS = 5
 """Maximum number of recreated videos that are reported by name."""
@@ -192,6 +192,8 @@ def _make_records(
     if saved.stage.data.needs_vectors:
         inputs -= set(FLOW_KEYS)
     frames = current.hash_frames(source, split)
+    for array in find_sparse_maps([files], sorted(inputs)).values():
+        inputs |= {array.kind, "gt"} if array.origin == "objects" else {array.kind}
     contents = current.fingerprint_videos(source, split, sorted(inputs))
     provenance = {"checkpoint_digest": compute_digests([saved.file])[0]}
     if flow:

@@ -136,7 +136,11 @@ def _list_store_options(source: Source, split: Split) -> list[str]:
         values["flow"] = FLOW_WORDS[settings.flow]
     if settings.has_vectors:
         values["flow_error"] = settings.flow_error
-    return [*flow_hints.format_settings({key: value for key, value in values.items() if value})]
+    maps = [
+        f"{array.key}:{array.role.name}=FOLDER" for array in store.maps.values() if array.is_own
+    ]
+    options = flow_hints.format_settings({key: value for key, value in values.items() if value})
+    return [*options, *(word for text in maps for word in ("--map", text))]
 
 
 def _build_import_commands(source: Source, splits: Mapping[str, Split]) -> Iterator[Row]:
@@ -157,6 +161,8 @@ def _build_import_commands(source: Source, splits: Mapping[str, Split]) -> Itera
 
 def _list_import_arguments(call: ImportCall) -> list[object]:
     words: list[object] = [shorten_path(Path(place)) for place in call.sources]
+    for key, _, folder in (text.partition("=") for text in call.maps):
+        words += ["--map", f"{key}={shorten_path(Path(folder))}"]
     words += [] if call.masks is None else ["--masks", shorten_path(Path(call.masks))]
     words += [word for name in call.classes for word in ("--class", name)]
     words += [] if call.masks_as is None else ["--masks-as", call.masks_as]

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import numpy as np
 
+from vsodpipe.arrays import FILE_KINDS, get_array, is_map_kind
 from vsodpipe.datasets import card, catalogue, folders, manifest_commands
 from vsodpipe.datasets.masks import WHITE_ON_BLACK
 from vsodpipe.errors import DataError
@@ -137,9 +138,10 @@ def describe_store(store: Store, data: Path | None = None) -> Source:
 
 def describe_videos(store: Store) -> Iterator[Video]:
     """Yield the videos of a store as its manifest lists them, with fingerprints of their pixels."""
-    arrays = {kind: kind for kind in schema.KINDS if kind in store.arrays}
-    if "flow_picture" in store.arrays:
-        arrays["flow"] = "flow_picture"
+    stored = {get_array(name).kind: name for name in store.arrays}  # flow images replace vectors
+    arrays = {
+        kind: name for kind, name in stored.items() if kind in FILE_KINDS or is_map_kind(kind)
+    }
     checksums = {kind: store.checksums(array) for kind, array in arrays.items()}
     ends = inheritance.read_part(store.attributes, store.url).ends
     present = {kind: store.has(array) for kind, array in arrays.items()}

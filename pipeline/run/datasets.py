@@ -146,7 +146,7 @@ def _list_videos(source: Source, split: Split) -> Dataset:
     videos = []
     for video in split.videos:
         frames = (
-            FrameFiles(frame.name, **{kind: Path(path) for kind, path in frame.files().items()})
+            FrameFiles.from_files(frame.name, {kind: Path(p) for kind, p in frame.files().items()})
             for frame in video.frames
         )
         videos.append(VideoFiles(video.name, Path(), frames=tuple(frames)))

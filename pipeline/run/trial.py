@@ -14,6 +14,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from vsodpipe.arrays import get_file_array
 from vsodpipe.datasets.card import PRIVATE_FOLDER, load_cards
 from vsodpipe.datasets.catalogue import Dataset, group_in
 from vsodpipe.errors import DataError, Interrupted, UsageError
@@ -32,8 +33,6 @@ STEPS = 4
 """Training steps of each stage. The first one warms up, and does not count."""
 FRAMES = 16
 """Frames of each dataset; training data has one batch more."""
-_FOLDERS = {"img": "RGB", "gt": "GT", "depth": "DEPTH", "thermal": "THERMAL"}
-"""The files of a frame that a trial needs, with their usual folders."""
 
 
 @dataclass(frozen=True)
@@ -121,9 +120,10 @@ def _link_frames(dataset: Dataset, member: Member, count: int, target: Path) -> 
     for video in dataset.videos:
         frames = whole_videos[video.name].frames[: max(count, FRAMES)]
         for frame in frames:
-            for kind, folder in _FOLDERS.items():
-                if (file := getattr(frame, kind)) is None:
+            for kind, file in frame.files().items():
+                if kind == "flow":
                     continue
+                folder = get_file_array(kind).folder
                 if source is not None:
                     copy = target / video.name / folder / f"{frame.name}{file.suffix}"
                     write_bytes(copy, read_bytes(source.path(file.as_posix())))

@@ -2,8 +2,9 @@
 
     vsodpipe-store://FINGERPRINT@QUOTED_URL/VIDEO/KIND/FRAME.png
 
-KIND is img, gt, flow, depth or thermal. With this, every command that reads the files of a manifest
-reads a store too. Training opens the store directly instead.
+KIND is as in a manifest, such as img, gt or flow; floats are a TIFF file under such a name. With
+this, every command that reads the files of a manifest reads a store too. Training opens the store
+directly instead.
 """
 
 import io
@@ -16,6 +17,8 @@ import numpy as np
 from fsspec import AbstractFileSystem
 from numpy.typing import NDArray
 
+from vsodpipe import arrays
+from vsodpipe.datasets import array_files
 from vsodpipe.errors import DataError
 from vsodpipe.io.remote import STORE_SCHEME
 from vsodpipe.store.reader import Store
@@ -47,7 +50,11 @@ class StoreFiles(AbstractFileSystem):
         self, path: str, start: int | None = None, end: int | None = None, **_: Any
     ) -> bytes:
         """Return a frame as PNG. Raises FileNotFoundError if the store does not have it."""
-        pixels = _read_frame(self._strip_protocol(path))
+        array, pixels = _read_frame(self._strip_protocol(path))
+        if pixels.dtype.kind == "f":
+            return array_files.encode_array(array, pixels)[1][start:end]
+        if array.role.name == "mask":
+            pixels = pixels * np.uint8(255)
         bgr = pixels[..., ::-1] if pixels.ndim == 3 else pixels
         data = cv2.imencode(".png", bgr, [cv2.IMWRITE_PNG_COMPRESSION, 0])[1]
         return data.tobytes()[start:end]
@@ -72,15 +79,14 @@ def _number_frames(store: Store, video: int) -> dict[str, int]:
     return {name: number for number, name in enumerate(store.frames(video))}
 
 
-def _read_frame(path: str) -> NDArray[np.uint8]:
+def _read_frame(path: str) -> tuple[arrays.Array, NDArray[Any]]:
     try:
         root, video_name, kind, file = path.split("/")
         fingerprint, _, url = root.partition("@")
         store = open_store(unquote(url), fingerprint)
         video = _number_videos(store)[video_name]
         frame = _number_frames(store, video)[file.removesuffix(".png")]
+        array = arrays.get_file_array(kind)
     except (ValueError, KeyError) as error:
         raise FileNotFoundError(path) from error
-    if kind == "gt":
-        return np.asarray(store.read(video, frame, kind) * np.uint8(255))
-    return store.read(video, frame, "flow_picture" if kind == "flow" else kind)
+    return array, store.read(video, frame, array.name)

@@ -18,6 +18,7 @@ from typing import Any
 
 import numpy as np
 
+from vsodpipe.arrays import get_array
 from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.io.files import summarise_error
 from vsodpipe.store import schema, shards
@@ -44,19 +45,19 @@ def assemble(target: Path, attributes: dict[str, Any], tables: schema.Tables, fo
             _label_dimensions(dataset, schema.table_kind(name)[1])
         for group in about.groups:
             for array in about.arrays:
-                kind = schema.KINDS[array]
+                role = get_array(array).role
                 codec = schema.codec(array, about.compression, "hdf5")
-                shape = kind.shape(group.size)
+                shape = role.shape(group.size)
                 dataset = file.create_dataset(
                     group.named(array),
                     shape=(group.frames, *shape),
-                    dtype=kind.dtype,
+                    dtype=role.dtype,
                     chunks=(1, *shape),
                     compression=1 if codec == "zlib" else None,
                     fillvalue=0,
                     track_times=False,
                 )
-                _label_dimensions(dataset, ("frame", *kind.dimensions))
+                _label_dimensions(dataset, ("frame", *role.dimensions))
                 array_attributes = schema.array_attributes(array, attributes["flow_vectors"])
                 for key, value in array_attributes.items():
                     dataset.attrs[key] = value
@@ -182,13 +183,13 @@ def _index_pixels(
     file: Any, array: str, about: schema.Attributes, group: schema.SizeGroup, files: Files
 ) -> schema.Pixels:
     """Check the layout of a pixel array, and return where each of its frames lies in the file."""
-    kind = schema.KINDS[array]
+    role = get_array(array).role
     codec = schema.codec(array, about.compression, "hdf5")
     dataset = _get_dataset(file, group.named(array), files.url)
-    shape = kind.shape(group.size)
+    shape = role.shape(group.size)
     if (
         dataset.shape != (group.frames, *shape)
-        or dataset.dtype != np.dtype(kind.dtype).newbyteorder("<")
+        or dataset.dtype != np.dtype(role.dtype).newbyteorder("<")
         or dataset.chunks != (1, *shape)
         or dataset.compression != ("gzip" if codec == "zlib" else None)
         or dataset.shuffle
@@ -200,7 +201,7 @@ def _index_pixels(
         index[chunk.chunk_offset[0]] = chunk.byte_offset, chunk.size
 
     dataset.id.chunk_iter(record_chunk)
-    return schema.Pixels(codec, kind.dtype, shape, group.frames, [""], [0], {0: index})
+    return schema.Pixels(codec, role.dtype, shape, group.frames, [""], [0], {0: index})
 
 
 if __name__ == "__main__":

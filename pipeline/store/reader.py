@@ -3,9 +3,8 @@
     store = Store("datasets/DAVIS_train.zarr")    # or .h5, .zip, s3://bucket/DAVIS_train.zarr
     store.read_into([5, 17, 18], "img", batch)    # batch: uint8 (3, H, W, 3)
 
-The arrays are img, gt, flow and flow_backward (int16 u, v), flow_picture (RGB), occlusion, depth
-and thermal. A store that has only flow vectors renders flow_picture from them;
-flow_backward_picture is always rendered.
+`vsodpipe.arrays` lists the arrays. A store that has only flow vectors (int16 u, v) renders
+flow_picture (RGB) from them; flow_backward_picture is always rendered.
 
 Missing, truncated or changed data raises an error: the checksum of each frame is verified on first
 read, for a remote store on every read, and a store that was packed anew since it was opened is
@@ -21,6 +20,7 @@ from typing import Any, NamedTuple, TypeVar
 import numpy as np
 from numpy.typing import NDArray
 
+from vsodpipe.arrays import find_array, get_array
 from vsodpipe.errors import DataError, counted, unknown
 from vsodpipe.flows import colour
 from vsodpipe.flows.flow_options import FlowOptions
@@ -138,8 +138,8 @@ class Store(StoreTables):
     def frame_shape(self, key: str, index: int = 0) -> tuple[tuple[int, ...], str]:
         """Return the shape and dtype of array `key` for a frame."""
         self._get_array(key, 0)
-        kind = schema.KINDS["flow_picture" if key == schema.BACKWARD_IMAGES else key]
-        return kind.shape(self.stored_size(index)), kind.dtype
+        role = get_array("flow_picture" if key == schema.BACKWARD_IMAGES else key).role
+        return role.shape(self.stored_size(index)), role.dtype
 
     def read(self, video: int, frame: int, key: str) -> NDArray[Any]:
         """Return one frame of a video, with the type and shape in the schema.
@@ -150,6 +150,7 @@ class Store(StoreTables):
 
     def read_clip(self, video: int, frames: Sequence[int], key: str) -> NDArray[Any]:
         """Return frames of a video, (T, ...). Errors as in `read`."""
+        key = self.maps[key].name if key in self.maps else key
         indices = self.rows(video, frames)
         start = int(self.offsets[video])
         self.require(indices, key)
@@ -383,7 +384,7 @@ class Store(StoreTables):
     def _get_array(self, key: str, group: int) -> schema.Pixels:
         key = self.name_source(key)
         if key not in self.arrays:
-            if key not in schema.KINDS:
+            if find_array(key) is None:
                 raise unknown(f"array of {self.url}:", key, self.arrays)
             remedy = "Re-pack it with flow." if "flow" in key else "Re-pack it."
             if key == "flow" and "flow_picture" in self.arrays:

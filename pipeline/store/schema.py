@@ -1,7 +1,7 @@
-"""The schema of a store; `arrays.toml` lists its arrays."""
+"""The schema of a store; `tables.toml` describes its layout."""
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
@@ -9,8 +9,9 @@ from typing import Annotated, Any
 
 import numpy as np
 from numpy.typing import NDArray
-from pydantic import BaseModel, ConfigDict, Field, TypeAdapter
+from pydantic import BaseModel, ConfigDict, Field
 
+from vsodpipe import arrays
 from vsodpipe.errors import DataError
 from vsodpipe.flows.files import STEPS
 from vsodpipe.io.images import MAX_PIXELS
@@ -30,48 +31,24 @@ REPACK = "Re-pack it with vsodpipe pack --force."
 """The remedy in errors about a damaged store."""
 
 
-@dataclass(frozen=True)
-class ArrayKind:
-    """A pixel array of the schema."""
-
-    dtype: str
-    dimensions: tuple[str, ...]
-    """Dimensions of one frame."""
-    codecs: dict[str, Codec]
-    """For each of COMPRESSIONS."""
-    folder: str
-    """Where `unpack` writes its files."""
-
-    def shape(self, size: tuple[int, int]) -> tuple[int, ...]:
-        """Return the shape of a frame stored at `size`, (height, width)."""
-        lengths = {"y": size[0], "x": size[1], "channel": 3, "component": 2}
-        return tuple(lengths[dimension] for dimension in self.dimensions)
-
-    def frame_bytes(self, size: tuple[int, int]) -> int:
-        """Return the size of a decoded frame in bytes."""
-        return math.prod(self.shape(size)) * (2 if self.dtype == "int16" else 1)
-
-
-_ARRAYS = read_toml(Path(__file__).with_name("arrays.toml"))
-KINDS = TypeAdapter(dict[str, ArrayKind]).validate_python(_ARRAYS["pixels"])
-"""The pixel arrays, in the order used by stores."""
-VECTOR_ARRAYS = ("flow", "flow_backward")
-"""Those that hold flow vectors."""
 BACKWARD_IMAGES = "flow_backward_picture"
 """The key that reads `flow_backward` as flow images, which are never stored."""
-TABLES: dict[str, tuple[str, list[str]]] = _ARRAYS["tables"]
+TABLES: dict[str, tuple[str, list[str]]] = read_toml(Path(__file__).with_name("tables.toml"))[
+    "tables"
+]
 """Type and dimensions of the tables, the arrays that do not hold pixels."""
 
 
 def codec(array: str, compression: str, container: str) -> Codec:
     """Return the codec of `array`; compressed arrays in HDF5 always use zlib."""
-    chosen = KINDS[array].codecs[compression]
+    chosen: Codec = arrays.get_array(array).codecs[compression]
     return "zlib" if container == "hdf5" and chosen != "raw" else chosen
 
 
-def choose_version(compression: str | None) -> int:
-    """Return the format version of a store with this compression."""
-    return VIDEO_VERSION if compression == "video" else VERSION
+def choose_version(compression: str | None, names: Iterable[str] = ()) -> int:
+    """Return the lowest format version that has this compression, and arrays with these `names`."""
+    versions = [array.version for array in map(arrays.find_array, names) if array is not None]
+    return max(VERSION, VIDEO_VERSION if compression == "video" else VERSION, *versions)
 
 
 def is_same_flow(images: Mapping[str, Any] | None, vectors: Mapping[str, Any] | None) -> bool:
@@ -81,9 +58,10 @@ def is_same_flow(images: Mapping[str, Any] | None, vectors: Mapping[str, Any] | 
     return all(images.get(key) == vectors.get(key) for key in ("engine", "direction", "gap"))
 
 
-def shard_frames(arrays: tuple[str, ...], size: tuple[int, int]) -> int:
+def shard_frames(names: tuple[str, ...], size: tuple[int, int]) -> int:
     """Return the frames per shard: the power of two nearest to 64 MB of the largest array."""
-    largest = max(KINDS[array].frame_bytes(size) for array in arrays)
+    roles = (arrays.get_array(name).role for name in names)
+    largest = max(math.prod(role.shape(size)) * np.dtype(role.dtype).itemsize for role in roles)
     return 2 ** max(0, round(math.log2(SHARD_BYTES / largest)))
 
 
@@ -172,14 +150,17 @@ def check_attributes(values: Any, where: str) -> Attributes:
     schema = values.get("schema") if isinstance(values, dict) else None
     if not isinstance(schema, dict) or schema.get("name") != SCHEMA:
         raise DataError(f"{where}: not a store. Make one with vsodpipe pack.")
-    version = choose_version(values.get("compression"))
+    names = values.get("arrays")
+    version = choose_version(
+        values.get("compression"), map(str, names) if isinstance(names, list) else ()
+    )
     if schema.get("version") != version:
         raise DataError(
             f"{where}: store format version {schema.get('version')}, expected {version}. {REPACK}"
         )
     with valid(f"{where}: corrupt store", REPACK):
         about = Attributes.model_validate(values)
-    unknown = set(about.arrays) - KINDS.keys()
+    unknown = not all(map(arrays.find_array, about.arrays))
     if unknown or about.compression not in COMPRESSIONS or "img" not in about.arrays:
         raise corrupt(
             where,
@@ -256,7 +237,7 @@ def table_names(about: Attributes) -> list[str]:
 
 def array_attributes(array: str, attributes: dict[str, Any]) -> dict[str, Any]:
     """Return the attributes of a pixel array, with the CF names that xarray uses for decoding."""
-    if array not in VECTOR_ARRAYS:
+    if array not in arrays.VECTOR_ARRAYS:
         return {}
     pairs = {key: attributes[key] for key in ("direction", "last_frame")}
     if array == "flow_backward":

@@ -49,7 +49,7 @@ _COMPRESSORS: dict[str, Any] = {
 
 
 def encode(frame: NDArray[Any], codec: Codec) -> bytes:
-    """Encode one frame, uint8 or int16; `h264` and `bounded-flow` have their own encoders."""
+    """Encode one frame; `h264` and `bounded-flow` have their own encoders."""
     frame = np.ascontiguousarray(frame)
     if codec == "raw":
         return frame.tobytes()

@@ -1,12 +1,12 @@
 """The frames of a stored video as a manifest lists them, without an object for each."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Self, overload
+from typing import Any, Self, overload
 
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.manifest.schema import Frame, FrameColumns
+from vsodpipe.manifest.schema import Frame, FrameColumns, arrange_fields
 from vsodpipe.store.frame_names import FrameNames
 
 
@@ -34,7 +34,7 @@ class StoredFrames(FrameColumns):
             return tuple(self[position] for position in range(len(self))[index])
         name = self.names[index]
         kinds = (kind for kind, flags in self._present.items() if flags[index])
-        return Frame(name=name, **{kind: f"{self._video}/{kind}/{name}.png" for kind in kinds})
+        return Frame.from_files(name, {kind: f"{self._video}/{kind}/{name}.png" for kind in kinds})
 
     def __iter__(self) -> Iterator[Frame]:
         return (Frame(**row) for row in self.list_rows())
@@ -63,13 +63,17 @@ class StoredFrames(FrameColumns):
         """See `FrameColumns`."""
         return self._present[kind] if kind in self._present else np.zeros(len(self), bool)
 
-    def list_rows(self) -> list[dict[str, str]]:
+    def list_kinds(self) -> tuple[str, ...]:
+        """See `FrameColumns`."""
+        return tuple(kind for kind, flags in self._present.items() if flags.any())
+
+    def list_rows(self) -> list[dict[str, Any]]:
         """See `FrameColumns`."""
         names = self.list_names()
-        rows = [{"name": name} for name in names]
+        rows: list[dict[str, str]] = [{} for _ in names]
         for kind, flags in self._present.items():
             folder = f"{self._video}/{kind}"
             for row, name, is_present in zip(rows, names, flags.tolist(), strict=True):
                 if is_present:
                     row[kind] = f"{folder}/{name}.png"
-        return rows
+        return list(map(arrange_fields, names, rows))

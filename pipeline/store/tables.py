@@ -8,6 +8,7 @@ from collections.abc import Sequence
 import numpy as np
 from numpy.typing import NDArray
 
+from vsodpipe.arrays import get_array
 from vsodpipe.store import schema
 from vsodpipe.store.frame_names import FrameNames
 
@@ -27,6 +28,8 @@ class StoreTables:
         """Hash of the content."""
         self.arrays = about.arrays
         """Names of the pixel arrays."""
+        self.maps = {array.key: array for array in map(get_array, self.arrays) if array.is_map}
+        """Those of them that are maps, such as depth or a user's own, by their key in a sample."""
         self._renders_flow = about.renders_flow_images
         self.flow_error = about.flow_vectors.max_error
         """With lossy flow: no vector is further from the computed one, in stored pixels."""
@@ -122,7 +125,7 @@ class StoreTables:
     def holds(self, key: str) -> bool:
         """Return whether `key` can be read; for `flow`, as vectors or as flow images."""
         has_flow_images = key == "flow" and "flow_picture" in self.arrays
-        return has_flow_images or self.name_source(key) in self.arrays
+        return has_flow_images or key in self.maps or self.name_source(key) in self.arrays
 
     def name_source(self, key: str) -> str:
         """Return the array that serves `key`: itself, or the vectors of rendered flow images."""

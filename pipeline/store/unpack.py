@@ -5,18 +5,18 @@ from pathlib import Path
 
 import numpy as np
 
-from vsodpipe.datasets import catalogue, folders
+from vsodpipe.arrays import TABLE, VECTOR_ARRAYS, get_array, sort_names
+from vsodpipe.datasets import array_files, catalogue, folders
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.files import STEPS, write_flo
 from vsodpipe.flows.formats import FLOW_FORMATS
 from vsodpipe.flows.record import FlowAtCuts
-from vsodpipe.io import derived, images
+from vsodpipe.io import derived
 from vsodpipe.manifest import inheritance
 from vsodpipe.runtime.background import map_in_threads
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
-from vsodpipe.store.schema import KINDS, VECTOR_ARRAYS
 from vsodpipe.store.shards import JPEG_SETTINGS
 
 RECORD = ".store.json"
@@ -34,8 +34,9 @@ def unpack(
 ) -> Path:
     """Write the files of `store` below `out`; return the folder of the dataset.
 
-    Images become PNG, or stay JPEG if stored so; flow vectors become `.flo`, and flow images if the
-    store has none. The folder appears complete or not at all, and is kept if it came from the same
+    Images become PNG, or stay JPEG if stored so; labels get a palette, and floats become TIFF.
+    Flow vectors become `.flo`, and flow images if the store has none.
+    The folder appears complete or not at all, and is kept if it came from the same
     store. Raises DataError if it holds anything else, unless that came from another store and
     `force` is set. The record of each video's flow gets its part of `at_cuts`.
     """
@@ -54,19 +55,24 @@ def unpack(
             return target
         owner = catalogue.find_card(store.dataset, catalogue.cards_root(str(out)))
         stills = owner is not None and owner[0].kind == "image"
+        rendered = ["flow_picture"] if store.name_source("flow_picture") == "flow" else []
         with_cuts = set(at_cuts.videos)
         with reporter.task(f"unpack {store.dataset}", len(store), "frame") as counter:
             for video, name in enumerate(store.videos):
                 own_cuts = FlowAtCuts(at_cuts.stops, (name,) if name in with_cuts else ())
-                for key in (key for key in KINDS if store.name_source(key) in store.arrays):
-                    inner = KINDS[key].folder
+                for key in sort_names((*store.arrays, *rendered)):
+                    inner = get_array(key).folder
                     place = folder / name / inner
                     if stills:  # all images in one folder, but a flow folder for each
-                        place = folder / inner / (name if key.startswith("flow") else "")
+                        place = folder / inner / (name if _is_flow(key) else "")
                     _write_frames(store, video, key, place, own_cuts)
                 counter.advance(len(store.frames(video)))
         _write_records(store, folder, stills)
     return target
+
+
+def _is_flow(key: str) -> bool:
+    return get_array(key).origin == "engine" and not get_array(key).role.is_discrete
 
 
 def _write_records(store: Store, folder: Path, stills: bool) -> None:
@@ -84,7 +90,7 @@ def _write_records(store: Store, folder: Path, stills: bool) -> None:
             ends=part.ends.get(name),
         )
         if text := record.dump():
-            (folder / name / KINDS["img"].folder / inheritance.FILE).write_bytes(text.encode())
+            (folder / name / TABLE["img"].folder / inheritance.FILE).write_bytes(text.encode())
 
 
 def _write_frames(store: Store, video: int, key: str, folder: Path, at_cuts: FlowAtCuts) -> None:
@@ -107,8 +113,8 @@ def _write_frames(store: Store, video: int, key: str, folder: Path, at_cuts: Flo
             flow = array.transpose(1, 2, 0) / np.float32(STEPS)
             write_flo(Path(f"{file}.flo"), flow.astype(np.float32))
         else:
-            image = array * np.uint8(255) if key in ("gt", "occlusion") else array
-            Path(f"{file}.png").write_bytes(images.encode_png(image))
+            suffix, data = array_files.encode_array(get_array(key), array)
+            Path(f"{file}{suffix}").write_bytes(data)
 
     threads = choose_threads(THREAD_BYTES_PER_PIXEL * math.prod(store.stored_size(start)))
     with map_in_threads(write_frame, frames, threads) as written:

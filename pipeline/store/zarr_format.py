@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 import numpy as np
 
+from vsodpipe.arrays import get_array
 from vsodpipe.errors import DataError, MissingFileError, RemoteError, shell
 from vsodpipe.io import remote
 from vsodpipe.io.files import summarise_error
@@ -67,7 +68,7 @@ def check_update_finished(url: str) -> None:
 
 def name_shard_file(array: str, number: int) -> str:
     """Return the file name of a shard; `array` includes the path of its group."""
-    inner = len(schema.KINDS[array.rsplit("/", 1)[-1]].dimensions)
+    inner = len(get_array(array.rsplit("/", 1)[-1]).role.dimensions)
     return f"{array}/c/{number}{'/0' * inner}"
 
 
@@ -88,16 +89,16 @@ def encode_metadata_files(
         if group.path:
             root.create_group(group.path)
         for array in about.arrays:
-            kind = schema.KINDS[array]
-            shape = kind.shape(group.size)
+            role = get_array(array).role
+            shape = role.shape(group.size)
             root.create_array(
                 group.named(array),
                 shape=(group.frames, *shape),
                 chunks=(1, *shape),
                 shards=(group.shard, *shape),
-                dtype=kind.dtype,
+                dtype=role.dtype,
                 **_choose_codecs(schema.codec(array, about.compression, "zarr"), about),
-                dimension_names=("frame", *kind.dimensions),
+                dimension_names=("frame", *role.dimensions),
                 attributes=schema.array_attributes(array, attributes["flow_vectors"]),
             )
     for name in schema.table_names(about):
@@ -179,11 +180,11 @@ def check_shard_sizes(files: Files, parts: schema.Parts) -> None:
 
 def _index_pixels(array: str, about: schema.Attributes, group: schema.SizeGroup) -> schema.Pixels:
     """Return the shards of a pixel array."""
-    kind = schema.KINDS[array]
+    role = get_array(array).role
     sizes = group.bytes[array]
     names = [name_shard_file(group.named(array), number) for number in range(group.shards)]
     codec = schema.codec(array, about.compression, "zarr")
-    return schema.Pixels(codec, kind.dtype, kind.shape(group.size), group.shard, names, sizes, {})
+    return schema.Pixels(codec, role.dtype, role.shape(group.size), group.shard, names, sizes, {})
 
 
 def _read_tables(files: Files, about: schema.Attributes) -> schema.Tables:

@@ -75,8 +75,8 @@ class AnchorTable:
         readers: The datasets.
         data: The recipe's settings for clips and references.
         held_out: (dataset, video) of the videos that give no samples.
-        frame_step: Distance between the frames of a clip, which then starts at its anchor. With
-            None, clips are sampled at random around their anchor, as in training.
+        frame_steps: Distances between the frames of a clip, which draws one and starts at its
+            anchor. With None, clips are sampled at random around their anchor, as in training.
 
     Raises DataError if there is no sample.
     """
@@ -86,9 +86,9 @@ class AnchorTable:
         readers: Sequence[Reader],
         data: Data,
         held_out: Container[tuple[str, str]],
-        frame_step: int | None,
+        frame_steps: tuple[int, ...] | None,
     ) -> None:
-        self.frame_step = frame_step
+        self.frame_steps = frame_steps
         self._readers = readers
         self._data = data
         self._held_out = held_out
@@ -122,8 +122,10 @@ class AnchorTable:
             shot = clip_frames.find_shot(cuts, frame, len(valid))
             valid = valid[shot.start : shot.stop]
         anchor = frame - shot.start
-        if self.frame_step is not None:
-            clip = clip_frames.select_clip(valid, anchor, data.clip, self.frame_step)
+        if self.frame_steps is not None:
+            steps = self.frame_steps
+            step = steps[rng().integers(len(steps))] if len(steps) > 1 else steps[0]
+            clip = clip_frames.select_clip(valid, anchor, data.clip, step)
             frame = shot[clip.frames[0]]
         elif data.sample == "group":
             clip = clip_frames.select_clip(valid, anchor, data.clip, 1)
@@ -178,10 +180,10 @@ class AnchorTable:
         if data.sample != "clip":
             return
         valid = self._valid[number].select(video)
-        step = self.frame_step or min(data.frame_steps.get(self._readers[number].dataset, (1,)))
+        step = min(self.frame_steps or data.frame_steps.get(self._readers[number].dataset, (1,)))
         for start, end in pairwise((0, *self._cuts[number][video], len(valid))):
             shot = valid[start:end]
-            if self.frame_step or all(shot):  # else clips lie at random around their anchors
+            if self.frame_steps or all(shot):  # else clips lie at random around their anchors
                 yield (
                     start + clip_frames.select_clip(shot, len(shot), data.clip, step).frames[0],
                     end,
@@ -195,7 +197,7 @@ class AnchorTable:
     def warn_of_unused_videos(self) -> None:
         """Warn if videos give no samples because they have no masks."""
         if unused := self._unused:
-            remedy = "" if self.frame_step is None else f" {_READ_WITHOUT_MASKS}"
+            remedy = "" if self.frame_steps is None else f" {_READ_WITHOUT_MASKS}"
             videos = f"{counted(len(unused), 'video')} without masks"
             log.warning(f"no samples from {videos}: {few(unused)}.{remedy}")
 
@@ -204,7 +206,7 @@ class AnchorTable:
         data = self._data
         reader = self._readers[number]
         candidates = self._valid[number]
-        if self.frame_step is not None and not candidates.flags.any():  # unlabelled data
+        if self.frame_steps is not None and not candidates.flags.any():  # unlabelled data
             candidates = _UsableFrames(reader, labels=False)
         stride = data.anchor_stride.get(reader.dataset, 1)
         anchors = {}
@@ -221,7 +223,7 @@ class AnchorTable:
         return anchors
 
     def _explain_no_samples(self) -> DataError:
-        if self.frame_step is None:
+        if self.frame_steps is None:
             names = ", ".join(reader.dataset for reader in self._readers)
             return DataError(f"{names}: no frame has ground truth to train on.")
         return DataError(f"{few(self.videos)}: no frame has a mask. {_READ_WITHOUT_MASKS}")

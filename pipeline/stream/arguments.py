@@ -11,6 +11,7 @@ from typing import Any
 import numpy as np
 import torch
 
+from vsodpipe.arrays import is_sparse_key
 from vsodpipe.errors import UsageError, check_whole, names_of, unknown
 from vsodpipe.models.recipe import is_size
 from vsodpipe.pack import settings as pack_settings
@@ -79,11 +80,18 @@ def check_optional_flags(**flags: Any) -> None:
             check_flag(name, value)
 
 
-def check_clips(frames_per_clip: int | None, step_between_clips: int, frame_step: int) -> None:
+def check_clips(frames_per_clip: int | None, step_between_clips: int) -> None:
     """Check the arguments that choose the frames of a sample."""
     check_whole("frames_per_clip", 1 if frames_per_clip is None else frames_per_clip, 1)
     check_whole("step_between_clips", step_between_clips, 1)
-    check_whole("frame_step", frame_step, 1)
+
+
+def parse_frame_steps(frame_step: Any) -> tuple[int, ...]:
+    """Return the distances between frames from which a clip draws."""
+    steps = frame_step if isinstance(frame_step, (tuple, list, range)) else [frame_step]
+    for step in steps or [frame_step]:
+        check_whole("frame_step", step, 1)
+    return tuple(map(int, steps))
 
 
 def parse_size(size: Any) -> Size | int | None:
@@ -125,9 +133,9 @@ def parse_tuple(as_tuple: object, keys: Sequence[str] | None) -> tuple[str, ...]
         raise UsageError(f"as_tuple: expected at least one name, such as {example}.")
     known = (*sample_keys.TENSOR_KEYS, *sample_keys.DESCRIBING_KEYS)
     for name in names:
-        if name not in known:
+        if name not in known and not is_sparse_key(name.removeprefix("has_")):
             raise unknown("name in as_tuple:", name, known)
-        if keys is not None and name in sample_keys.KEYS:
+        if keys is not None and sample_keys.is_read(name):
             if name not in names_of("keys", keys, example):
                 raise UsageError(f"as_tuple: {name} is not among keys. Add it, or remove keys.")
     return tuple(names)
@@ -149,9 +157,9 @@ def check_flow_normalisation(transform: object, has_flow_images: bool) -> None:
         raise UsageError(f"normalize_flow: there is no transform. {ADD_NORMALIZE}")
 
 
-def check_flow_images(frame_step: int, compose_flow: bool | None) -> None:
+def check_flow_images(frame_step: int | Sequence[int], compose_flow: bool | None) -> None:
     """Warn that flow images do not fit a clip that skips frames; refuse to compose them."""
-    if frame_step == 1:
+    if set(parse_frame_steps(frame_step)) == {1}:
         return
     if compose_flow:
         raise UsageError("compose_flow: flow images cannot be composed. Use flow='vectors'.")

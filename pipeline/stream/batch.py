@@ -19,7 +19,9 @@ from vsodpipe.stream.readers import (
     Reader,
     Sample,
     describe_array,
+    find_sparse_maps,
     is_zero_flow,
+    name_flag,
     to_tensors,
 )
 from vsodpipe.stream.transforms import clip_tensors
@@ -102,6 +104,7 @@ class BatchBuilder:
         self._composed_keys = FLOW_KEYS if compose_flow and data.flow == "vectors" else ()
         self._soft = data.masks == "soft"
         self._is_augmented = clip_tensors.has_augmentation(augment)
+        self._maps = find_sparse_maps(readers, (*data.inputs, *data.aux_inputs), data.aux_inputs)
         self._zero_keys = [_find_zero_keys(reader, data) for reader in readers]
         self._videos = [_describe_videos(reader) for reader in readers]
         self._buffers = Buffers(may_pin)
@@ -120,6 +123,7 @@ class BatchBuilder:
         size = size or (data.size[0], data.size[1])
         plans = [self._plan_clip(place, pick) for place, pick in enumerate(picks)]
         raw = self._read_arrays(picks, plans, keys, size)
+        raw |= {name_flag(key): self._flag_map(key, picks) for key in self._maps}
         if data.references:
             keys = tuple(k for k in keys if k in ("img", "flow"))
             plans = [self._plan_references(place, pick) for place, pick in enumerate(picks)]
@@ -137,6 +141,14 @@ class BatchBuilder:
         batch["size"] = [video.native for video in videos]
         return batch
 
+    def _flag_map(self, key: str, picks: list[SampleFrames]) -> NDArray[np.bool_]:
+        """Return which frames of the samples have a sparse map, (B, T)."""
+        flags = np.zeros((len(picks), len(picks[0].frames)), bool)
+        for pick, row in zip(picks, flags, strict=True):
+            if key not in self._zero_keys[pick.reader]:
+                row[:] = self._readers[pick.reader].flag_map((pick.video, pick.frames), key)
+        return flags
+
     def _fill_zeros(self, batch: Sample, picks: list[SampleFrames]) -> None:
         """Set the inputs to 0 that a sample's dataset does not have."""
         for place, pick in enumerate(picks):
@@ -153,7 +165,7 @@ class BatchBuilder:
     ) -> dict[str, NDArray[Any]]:
         """Return the arrays of `keys`, augmented and resized.
 
-        Images are uint8 (B, T, H, W, C), flow vectors float32 (B, T, 2, H, W).
+        uint8 is (B, T, H, W, C), all else (B, T, C, H, W).
         """
         clip_length = len(plans[0].frames)
         arrays = {key: self._allocate_array(key, (len(picks), clip_length, *size)) for key in keys}
@@ -222,7 +234,9 @@ class BatchBuilder:
             # shapes vary, so buffers are not reused
             shape = (len(plans), len(plans[0].frames), *plans[0].video.stored)
             take = np.empty
-            arrays = {key: np.empty(*describe_array(key, data.flow, shape)) for key in out}
+            arrays = {
+                key: np.empty(*describe_array(key, data.flow, shape, self._maps)) for key in out
+            }
         flat = {key: array.reshape(-1, *array.shape[2:]) for key, array in arrays.items()}
         reader.read_clips(
             [plan.clip for plan in plans], flat, data.flow, soft=self._soft, take=take
@@ -279,7 +293,8 @@ class BatchBuilder:
             array = array[:, 0]
         tensor = view_as_tensor(array)
         if array.dtype != np.uint8:
-            return tensor
+            is_mask = key in self._maps and array.dtype == bool
+            return tensor.float() if is_mask and not data.uint8 else tensor
         if not data.uint8:
             floats = view_as_tensor(self._buffers.take_output(array.shape, np.float32))
             # frame by frame, to stay in the CPU cache
@@ -290,9 +305,9 @@ class BatchBuilder:
 
     def _allocate_array(self, key: str, frames: tuple[int, ...]) -> NDArray[Any]:
         data = self._data
-        shape, dtype = describe_array(key, data.flow, frames)
+        shape, dtype = describe_array(key, data.flow, frames, self._maps)
         # uint8 images that will be converted to float are not output
-        is_output = data.uint8 or dtype == np.float32
+        is_output = data.uint8 or dtype != np.uint8
         return (self._buffers.take_output if is_output else self._buffers.take)(shape, dtype)
 
 

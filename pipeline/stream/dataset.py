@@ -26,7 +26,7 @@ from vsodpipe.stream.batch_steps import SampleIndex
 from vsodpipe.stream.collate import Batch, Fields, split_batches
 from vsodpipe.stream.epoch_planner import EpochPlanner
 from vsodpipe.stream.order import EpochPlan
-from vsodpipe.stream.readers import Allocator
+from vsodpipe.stream.readers import Allocator, find_sparse_maps
 from vsodpipe.stream.sources import Place
 from vsodpipe.stream.spec import DatasetSpec, specify_arguments, specify_recipe
 from vsodpipe.stream.transforms.runner import Once, Transform, TransformRunner
@@ -51,11 +51,14 @@ class VideoDataset(Dataset[Any]):
             a dataset without masks; clips that would pass the end of the video are shifted back,
             so its last clip comes several times. `VideoLoader(clips_per_video=N)` avoids that.
         step_between_clips: Start a clip only at every n-th of these frames.
-        frame_step: Distance between the frames of a clip, reduced for short videos.
+        frame_step: Distance between the frames of a clip, reduced for short videos. With several,
+            such as (1, 2, 4), each clip draws one.
         size: The size of the samples, as `pack` takes it: (height, width), 384 for a square,
             "256x448", "short:256", "480p", or "native". By default, they are not resized.
         keys: What to read, such as ("img", "gt"); by default everything that all datasets have, and
-            `gt` if one has it.
+            `gt` if one has it. Only on request, there are `object_ids` (int64, background 0),
+            `ignore` (1 for void labels) and the maps of `--map`, as (T, 1 or 3, H, W). A frame
+            without such a map has zeros, and is False in `has_object_ids`, and so on, (T,).
         flow: "images" for the colour image, "vectors" for (T, 2, H, W), (u, v) in pixels, or "both"
             for the image, and the vectors as `flow_vectors`. Vectors need a store.
         direction: "both" adds `flow_backward`, the flow to the previous frame, in the form of
@@ -103,7 +106,7 @@ class VideoDataset(Dataset[Any]):
         *,
         frames_per_clip: int | None = None,
         step_between_clips: int = 1,
-        frame_step: int = 1,
+        frame_step: int | Sequence[int] = 1,
         size: tuple[int, int] | int | str | None = None,
         keys: Sequence[str] | None = None,
         flow: Literal["images", "vectors", "both", "picture", "raw"] = "images",
@@ -147,11 +150,11 @@ class VideoDataset(Dataset[Any]):
         self._spec = spec
         self.readers = tuple(spec.readers)
         self.keys = spec.keys
-        """The keys of img, flow, gt, depth and thermal that samples have."""
+        """The keys that samples have of the data, such as img, flow and gt."""
         self._checks_transform = check_transform
         self.transform = transform
         self.dtype = torch.uint8 if data.uint8 else torch.float32
-        self._table = AnchorTable(spec.readers, data, spec.held_out, spec.frame_step)
+        self._table = AnchorTable(spec.readers, data, spec.held_out, spec.frame_steps)
         self.videos = self._table.videos
         """Names of the videos, as DATASET/VIDEO."""
         self.anchors: NDArray[np.int64] = self._table.anchors
@@ -161,7 +164,10 @@ class VideoDataset(Dataset[Any]):
         """The shards that are shuffled together; None if all samples are."""
         self._reader = VisitReader(spec, self._table)
         self._runner = TransformRunner(
-            clips=data.sample != "frame", turn_flow=turn_flow, normalize_flow=normalize_flow
+            clips=data.sample != "frame",
+            turn_flow=turn_flow,
+            normalize_flow=normalize_flow,
+            maps=find_sparse_maps(spec.readers, (*data.inputs, *data.aux_inputs), data.aux_inputs),
         )
         if spec.warns_of_unused_videos:
             self._table.warn_of_unused_videos()

@@ -71,15 +71,16 @@ class EpochPlanner:
         anchor = order.find_sample(
             self._table.counts, self.weights, index % self.length, lambda: float(torch.rand(()))
         )
-        is_random = self._table.frame_step is None
+        is_random = len(self._table.frame_steps or ()) != 1
         return Visit(anchor, (int(torch.randint(2**62, ())) if is_random else 0,))
 
     def hash_order(self) -> str:
         """Return a hash of the frames in all samples, and of what else decides their order."""
+        steps = self._table.frame_steps
         description: tuple[object, ...] = (
             self._table.videos,
             None if self._data.sample == "frame" else self._data.clip,
-            self._table.frame_step,
+            steps[0] if steps and len(steps) == 1 else steps,
         )
         if self.shard_window is not None or any(weight != 1 for weight in self.weights):
             description += (self.weights, self.shard_window and self.shard_window.size)

@@ -9,12 +9,14 @@ from collections.abc import Collection
 from functools import cache
 from pathlib import Path
 
+from vsodpipe.arrays import is_sparse_key
 from vsodpipe.datasets import catalogue, folders
 from vsodpipe.errors import DataError, shell
 from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.pack import fit, for_stage
 from vsodpipe.pack.settings import format_size
+from vsodpipe.pack.sources import added_maps
 from vsodpipe.resolve import names
 from vsodpipe.store import view
 from vsodpipe.store.reader import CACHE_BYTES, Store
@@ -139,8 +141,14 @@ def _find_difference(store: Store, dataset: Source, keys: Collection[str]) -> st
         return change
     if "flow" in keys and "flow_picture" not in store.arrays:
         return "it has no copy of the flow images"
-    if "depth" in keys:
-        return "its depth images have one channel"
+    for key in keys:
+        array = store.maps.get(key)
+        if array is None and is_sparse_key(key):
+            return f"it has no {key}"
+        if array is not None and array.channels > array.role.channels:
+            return f"its {key} images have one channel"
+        if array is not None and array.name in added_maps.read_stored_maps(store.attributes):
+            return f"its {key} is that of pack --map"
     if fit.find_fault(store, dataset, dataset.split(store.dataset)) is not None:
         return "its flow or its masks are not those of the files"
     return ""

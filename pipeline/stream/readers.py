@@ -3,7 +3,7 @@
 Shapes: n frames of several clips, T frames of a clip, C channels, H W rows and columns.
 """
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
 from itertools import chain
@@ -13,12 +13,14 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
+from vsodpipe import arrays
+from vsodpipe.arrays import Array
 from vsodpipe.datasets import masks
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows.record import FlowAtCuts
 from vsodpipe.io import images
-from vsodpipe.manifest import current, mask_reading
-from vsodpipe.manifest.schema import KINDS, Source, Split, require_flow
+from vsodpipe.manifest import current, maps, mask_reading
+from vsodpipe.manifest.schema import Source, Split, require_flow
 from vsodpipe.models.recipe import FLOW_KEYS, Data
 from vsodpipe.pack import fit, for_stage
 from vsodpipe.pack.sources import flow_at_cuts
@@ -68,7 +70,7 @@ class ClipReader(Protocol):
         """Whether these are still images."""
 
     def holds(self, key: str) -> bool:
-        """Return whether the dataset has `flow`, `depth` or `thermal`."""
+        """Return whether the dataset has `flow`, or a map such as `depth`."""
 
     def frames(self, video: int) -> Sequence[str]:
         """Return the names of a video's frames."""
@@ -103,6 +105,16 @@ class Reader(ClipReader, Protocol):
     def packing(self) -> Packing | None:
         """How the frames were packed; None if they are the originals."""
         return None
+
+    @property
+    def maps(self) -> Mapping[str, Array]:
+        """The maps that some of its frames have, by key."""
+
+    def flag_map(self, clip: Clip, key: str) -> list[bool]:
+        """Return whether each frame of a clip has a sparse map."""
+
+    def read_map(self, video: int, frame: int, key: str) -> NDArray[Any] | None:
+        """Return a sparse map as (H, W) or (H, W, 3); None if the frame does not have it."""
 
     def annotated(self, video: int) -> list[bool]:
         """Return whether each frame of a video has ground truth."""
@@ -142,7 +154,7 @@ class Reader(ClipReader, Protocol):
     ) -> None:
         """Read clips of one stored size into arrays (n, ...) of `describe_array`.
 
-        Unannotated frames get empty masks. `take` allocates temporary memory.
+        Frames without a mask or a sparse map get zeros. `take` allocates temporary memory.
         """
         if flow == "vectors" and "flow" in out:
             remedy = fit.propose_vectors(*self.describe_source())
@@ -152,6 +164,9 @@ class Reader(ClipReader, Protocol):
             for (video, frame), image in zip(places, array, strict=True):
                 if key == "gt" and not self.has_mask(video, frame):
                     image[...] = 0
+                elif arrays.is_sparse_key(key):
+                    values = self.read_map(video, frame, key)
+                    image[...] = 0 if values is None else values.reshape(image.shape)
                 else:
                     image[...] = np.atleast_3d(self.read(video, frame, key, soft=soft))
 
@@ -165,7 +180,8 @@ class Reader(ClipReader, Protocol):
         soft: bool = False,
     ) -> clip_tensors.ClipTensors:
         shape = (len(frames), *self.stored_size(video))
-        out = {key: np.empty(*describe_array(key, flow, shape)) for key in keys}
+        sparse = find_sparse_maps([self], keys)
+        out = {key: np.empty(*describe_array(key, flow, shape, sparse)) for key in keys}
         self.read_clips([(video, frames)], out, flow, soft=soft)
         return to_tensors(out)
 
@@ -236,7 +252,23 @@ class FileReader(Reader):
     def holds(self, key: str) -> bool:
         if key == "flow":
             return self.split.flow is not None
-        return key in KINDS and self.split.has_any(key)
+        return key in self.maps if arrays.is_sparse_key(key) else self.split.has_any(key)
+
+    @cached_property
+    def maps(self) -> Mapping[str, Array]:
+        return maps.list_maps(self.split, self._reading)
+
+    def flag_map(self, clip: Clip, key: str) -> list[bool]:
+        frames = self.split.videos[clip[0]].frames
+        return [maps.find_source(frames[frame], self.maps[key]) is not None for frame in clip[1]]
+
+    def read_map(self, video: int, frame: int, key: str) -> NDArray[Any] | None:
+        entry = self.split.videos[video].frames[frame]
+        values = maps.read_map(entry, self.maps[key], self.source.root, self._reading)
+        if values is not None:
+            path = self.source.path(str(maps.find_source(entry, self.maps[key])))
+            self._check_size(path, values, video)
+        return values
 
     def frames(self, video: int) -> list[str]:
         return self.split.videos[video].list_names()
@@ -257,7 +289,7 @@ class FileReader(Reader):
         or damaged, or its size differs from the manifest.
         """
         entry = self.split.videos[video].frames[frame]
-        relative = getattr(entry, key)
+        relative = entry.get_file(key)
         if relative is None:
             place = f"{self.dataset}/{self.videos[video]}/{entry.name}"
             raise DataError(f"{self.source.file}: {place} has no {key}.")
@@ -267,6 +299,10 @@ class FileReader(Reader):
         else:
             levels = masks.read_soft_mask(path, self._reading)
             array = levels if soft else (levels > masks.THRESHOLD).view(np.uint8)
+        self._check_size(path, array, video)
+        return array
+
+    def _check_size(self, path: str, array: NDArray[Any], video: int) -> None:
         if array.shape[:2] != self.size(video):
             remedy = "Give all files of the video one size."
             if self.source.local_file:
@@ -274,7 +310,6 @@ class FileReader(Reader):
                 remedy += f" Then write the manifest again. {rewrite}"
             like = f"as in {self.source.file}"
             images.check_size(path, array.shape[:2], self.size(video), like, remedy)
-        return array
 
     def cuts(self, video: int) -> Sequence[int]:
         return self.split.videos[video].cuts or ()
@@ -319,6 +354,35 @@ def require_backward_flow(reader: Reader) -> None:
         raise DataError(f"{reader.dataset}: has no backward flow. {remedy}")
 
 
+def find_sparse_maps(
+    readers: Sequence[Reader], keys: Iterable[str], optional: Collection[str] = ()
+) -> dict[str, Array]:
+    """Return the sparse maps among `keys`.
+
+    Raises DataError if a dataset lacks one, or all lack an `optional` one, and if roles differ.
+    """
+    found: dict[str, Array] = {}
+    for key in filter(arrays.is_sparse_key, keys):
+        holders = [reader for reader in readers if reader.holds(key)]
+        if not holders or (len(holders) < len(readers) and key not in optional):
+            lacking = next(reader for reader in readers if reader not in holders)
+            raise DataError(f"{lacking.dataset}: has no {key}. {maps.propose_map(key)}")
+        found[key] = holders[0].maps[key]
+        for other in (reader for reader in holders if reader.maps[key] != found[key]):
+            role = found[key].role.name
+            raise DataError(
+                f"{key}: has the role {role} in {holders[0].dataset}, but "
+                f"{other.maps[key].role.name} in {other.dataset}. Add it to both with the same, as "
+                f"in --map {key}:{role}=FOLDER."
+            )
+    return found
+
+
+def name_flag(key: str) -> str:
+    """Return the key of a sample that says which of its frames have a sparse map."""
+    return f"has_{key}"
+
+
 def get_weight(split: Split) -> float:
     """Return the weight of a dataset in a mixture; validation and test data have 1."""
     return 1.0 if split.split in ("val", "test") else split.weight or 1.0
@@ -330,15 +394,24 @@ def is_zero_flow(key: str, reader: ClipReader | Split, data: Data) -> bool:
 
 
 def describe_array(
-    key: str, flow: str, frames: tuple[int, ...]
-) -> tuple[tuple[int, ...], type[np.uint8] | type[np.float32]]:
-    """Return the shape and dtype for `frames`, (..., H, W), of images, masks or flow vectors."""
-    if key in FLOW_KEYS and flow == "vectors":
-        return (*frames[:-2], 2, *frames[-2:]), np.float32
-    return (*frames, 1 if key in clip_tensors.MASKS else 3), np.uint8
+    key: str, flow: str, frames: tuple[int, ...], sparse: Mapping[str, Array]
+) -> tuple[tuple[int, ...], np.dtype[Any]]:
+    """Return the shape and dtype of a key for `frames`, (..., H, W); see `ClipTensors`.
+
+    uint8 has its channels last. `sparse` is the result of `find_sparse_maps`.
+    """
+    is_image = key in FLOW_KEYS and flow == "picture"
+    array = sparse.get(key) or arrays.TABLE["flow_picture" if is_image else key]
+    if array.role.dtype != "uint8":
+        dtype = np.dtype(array.role.tensor)
+    elif array.is_sparse and array.role.is_discrete:
+        dtype = np.dtype(bool)
+    else:
+        return (*frames, array.channels), np.dtype(np.uint8)
+    return (*frames[:-2], array.channels, *frames[-2:]), dtype
 
 
-def to_tensors(arrays: Mapping[str, NDArray[Any]]) -> clip_tensors.ClipTensors:
+def to_tensors(clip: Mapping[str, NDArray[Any]]) -> clip_tensors.ClipTensors:
     """Return arrays of `describe_array` as tensors that share their memory."""
-    by_key = {key: torch.from_numpy(array) for key, array in arrays.items()}
+    by_key = {key: torch.from_numpy(array) for key, array in clip.items()}
     return {k: v.permute(0, 3, 1, 2) if v.dtype == torch.uint8 else v for k, v in by_key.items()}

@@ -3,12 +3,15 @@
 from collections.abc import Sequence
 from typing import Literal
 
+from vsodpipe import arrays
 from vsodpipe.errors import DataError, UsageError, few, names_of, shell, unknown
+from vsodpipe.manifest.maps import propose_map
 from vsodpipe.models.recipe import FLOW_KEYS
-from vsodpipe.stream.readers import Reader, require_backward_flow
+from vsodpipe.stream.readers import Reader, find_sparse_maps, require_backward_flow
 
-KEYS = ("img", *FLOW_KEYS, "gt", "occlusion", "depth", "thermal")
-"""The keys of a sample that are read from the data."""
+_USUAL_KEYS = (array.key for array in arrays.TABLE.values() if array.version == 1)
+KEYS = tuple(dict.fromkeys(("img", *FLOW_KEYS, *_USUAL_KEYS)))
+"""The keys of a sample that are read from the data, besides sparse maps."""
 VECTOR_KEYS = {f"{key}_vectors": key for key in FLOW_KEYS}
 """In a sample that has flow in both forms, the key of the vectors -> that of their images."""
 TENSOR_KEYS = (*KEYS, *VECTOR_KEYS)
@@ -24,16 +27,20 @@ def choose_keys(
 ) -> tuple[str, ...]:
     """Return the keys of the samples: `keys`, by default everything that all datasets have.
 
-    Labelled and unlabelled datasets mix, so one dataset with `gt` is enough. Backward flow is only
-    read if `keys` name it, or `with_backward`.
+    Labelled and unlabelled datasets mix, so one dataset with `gt` is enough. Sparse maps are only
+    read if `keys` name them, and backward flow also `with_backward`.
     """
     if keys is not None:
         keys = names_of("keys", keys, '("img", "gt")')
     if keys is not None and not keys:
         raise UsageError('keys: expected at least one, such as keys=("img", "gt").')
-    for key in keys or ():
-        if key not in KEYS:
-            raise unknown("key", key, KEYS)
+    for key in (key for key in keys or () if key not in (*KEYS, *arrays.MAP_KINDS)):
+        own = [name for reader in readers for name in reader.maps]
+        if key not in own:
+            error = unknown("key", key, dict.fromkeys((*KEYS, *arrays.MAP_KINDS, *own)))
+            is_map = arrays.is_own_key(key)
+            raise UsageError(f"{error} Is it a map? {propose_map(key)}") if is_map else error
+    sparse = find_sparse_maps(readers, keys or ())
     if with_backward or "flow_backward" in (keys or ()):
         for reader in readers:
             require_backward_flow(reader)
@@ -42,10 +49,10 @@ def choose_keys(
         keys_by_reader = [available | {"gt"} for available in keys_by_reader]
     for reader, available in zip(readers, keys_by_reader, strict=True):
         for key in keys or ():
-            if key not in available:
+            if key not in available and key not in sparse:
                 raise _missing_key_error(reader.dataset, key, available)
     shared = set.intersection(*keys_by_reader) - {"flow_backward"}
-    common = tuple(keys or (key for key in KEYS if key in shared))
+    common = tuple(dict.fromkeys(keys or (key for key in KEYS if key in shared)))
     if with_backward and "flow_backward" not in common:
         common += ("flow_backward",)
     if "flow" in common:
@@ -56,8 +63,13 @@ def choose_keys(
 
 def list_read_keys(names: Sequence[str]) -> list[str]:
     """Return the keys to read for a tuple of `names`."""
-    keys = (VECTOR_KEYS.get(name, name) for name in names)
-    return list(dict.fromkeys(key for key in keys if key in KEYS)) or ["img"]
+    keys = (VECTOR_KEYS.get(name, name).removeprefix("has_") for name in names)
+    return list(dict.fromkeys(filter(is_read, keys))) or ["img"]
+
+
+def is_read(key: str) -> bool:
+    """Return whether a key of a sample is one that `keys` can name."""
+    return key in KEYS or arrays.is_sparse_key(key)
 
 
 def may_read_vectors(keys: Sequence[str] | None, flow: str) -> bool:

@@ -33,7 +33,7 @@ class DatasetSpec:
     """The size of all samples; None if it depends on the video."""
     sizes: Sequence[Sequence[tuple[int, int]]] | None = None
     """The size of the samples of each video of each reader; None if they are as stored."""
-    frame_step: int | None = None
+    frame_steps: tuple[int, ...] | None = None
     """See `AnchorTable`."""
     compose_flow: bool = True
     vector_keys: tuple[str, ...] = ()
@@ -45,9 +45,9 @@ class DatasetSpec:
 
     def describe_sampling(self) -> Data:
         """Return how the samples are taken, in the terms of a recipe."""
-        if not self.frame_step:
+        if not self.frame_steps:
             return self.stage.data
-        steps: dict[str, tuple[int, ...]] = {r.dataset: (self.frame_step,) for r in self.readers}
+        steps = {reader.dataset: self.frame_steps for reader in self.readers}
         return replace(self.stage.data, frame_steps=steps)
 
 
@@ -103,7 +103,7 @@ def specify_arguments(
     *,
     frames_per_clip: int | None,
     step_between_clips: int,
-    frame_step: int,
+    frame_step: int | Sequence[int],
     size: tuple[int, int] | int | str | None,
     keys: Sequence[str] | None,
     flow: str,
@@ -115,7 +115,8 @@ def specify_arguments(
     as_tuple: Sequence[str] | None,
 ) -> DatasetSpec:
     """Check these arguments of `VideoDataset`, and open its source."""
-    arguments.check_clips(frames_per_clip, step_between_clips, frame_step)
+    arguments.check_clips(frames_per_clip, step_between_clips)
+    frame_steps = arguments.parse_frame_steps(frame_step)
     arguments.check_optional_flags(compose_flow=compose_flow)
     arguments.check_flag("weighted", weighted)
     arguments.check_direction(direction)
@@ -145,7 +146,7 @@ def specify_arguments(
         fastest_readers=[packed.choose_fastest(reader, chosen_keys) for reader in readers],
         size=distinct_sizes.pop() if len(distinct_sizes) == 1 else None,
         sizes=sizes,
-        frame_step=frame_step,
+        frame_steps=frame_steps,
         compose_flow=compose_flow is None or bool(compose_flow),
         vector_keys=vector_keys if adds_vectors else (),
         tuple_names=tuple_names,

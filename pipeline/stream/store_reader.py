@@ -1,6 +1,7 @@
 """Reading the frames of a dataset from a store."""
 
 import logging
+import math
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
@@ -8,6 +9,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from vsodpipe.arrays import Array, is_sparse_key
 from vsodpipe.datasets import mask_survey
 from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError, RemoteError, UsageError
@@ -76,6 +78,17 @@ class StoreReader(Reader):
     def holds(self, key: str) -> bool:
         return self.store.holds(key)
 
+    @property
+    def maps(self) -> Mapping[str, Array]:
+        return self.store.maps
+
+    def flag_map(self, clip: Clip, key: str) -> list[bool]:
+        return self.store.has(self.maps[key].name)[self.store.rows(*clip)].tolist()
+
+    def read_map(self, video: int, frame: int, key: str) -> NDArray[Any] | None:
+        has_map = self.flag_map((video, [frame]), key)[0]
+        return self.store.read(video, frame, key) if has_map else None
+
     def frames(self, video: int) -> Sequence[str]:
         return self.store.slice_names(video)
 
@@ -98,7 +111,7 @@ class StoreReader(Reader):
         return self.store.stored_size(int(self.store.offsets[video]))
 
     def read(self, video: int, frame: int, key: str, *, soft: bool = False) -> NDArray[Any]:
-        image = self.store.read(video, frame, _name_array(key, "picture"))
+        image = self.store.read(video, frame, self._name_array(key, "picture"))
         return image * WHITE if soft and key == "gt" else image
 
     def read_clips(
@@ -114,29 +127,27 @@ class StoreReader(Reader):
         rows = np.concatenate([store.rows(video, frames) for video, frames in clips])
         into = {}
         for key, array in out.items():
-            name = _name_array(key, flow)
+            name = self._name_array(key, flow)
             if key == "gt" and name not in store.arrays:
                 array[...] = 0
                 continue
-            if key == "gt":
-                into[name] = array[..., 0]
-                continue
-            store.require(rows, name)
-            if key == "occlusion":
-                into[name] = array[..., 0]
-            elif key == "depth":  # one channel in the store
-                into[name] = take(array.shape[:-1], np.uint8)
-            else:
-                into[name] = take(array.shape, np.int16) if name in FLOW_KEYS else array
+            if key != "gt" and not is_sparse_key(key):
+                store.require(rows, name)
+            shape, dtype = store.frame_shape(name, int(rows[0]))
+            shape = (len(rows), *shape)
+            is_as_stored = array.dtype == dtype and array.size == math.prod(shape)
+            into[name] = array.reshape(shape) if is_as_stored else take(shape, dtype)
         store.read_arrays(rows, into)
         for key, array in out.items():
-            stored = into.get(_name_array(key, flow), array)
+            stored = into.get(self._name_array(key, flow), array)
             if key == "gt" and soft:
                 np.multiply(array, WHITE, out=array)
-            elif key == "depth":
-                array[...] = stored[..., None]
             elif stored.dtype == np.int16:
                 np.multiply(stored, np.float32(1 / STEPS), out=array)
+            elif stored.size < array.size:  # one channel in the store
+                array[...] = stored[..., None]
+            elif stored.dtype != array.dtype:
+                array[...] = stored.reshape(array.shape)
 
     def compose_flow(self, clip: Clip, step: int, flow: NDArray[np.float32], key: str) -> None:
         store = self.store
@@ -169,7 +180,9 @@ class StoreReader(Reader):
 
     def download(self, video: int, frame: int, keys: Collection[str], flow: str) -> None:
         store = self.store
-        arrays = {store.name_source(_name_array(key, flow)) for key in keys} & set(store.arrays)
+        arrays = {store.name_source(self._name_array(key, flow)) for key in keys} & set(
+            store.arrays
+        )
         with suppress(DataError, RemoteError):
             store.prefetch([int(store.offsets[video]) + frame], sorted(arrays))
 
@@ -190,7 +203,7 @@ class StoreReader(Reader):
 
     def check_flow(self, flow: str) -> None:
         store = self.store
-        if store.name_source(_name_array("flow", flow)) not in store.arrays:
+        if store.name_source(self._name_array("flow", flow)) not in store.arrays:
             missing, stored = ("vectors", "images") if flow == "vectors" else ("images", "vectors")
             raise UsageError(
                 f"{store.url} has no flow {missing}, only {stored}. Use flow={stored!r}, or pack "
@@ -216,7 +229,8 @@ class StoreReader(Reader):
     def open_for_statistics(self, split: Split) -> stats_readers.DatasetReader:
         return stats_readers.read_from_store(self.store, split)
 
-
-def _name_array(key: str, flow: str) -> str:
-    """Return the name of a sample key in a store; `flow` is "picture" or "vectors"."""
-    return f"{key}_picture" if key in FLOW_KEYS and flow == "picture" else key
+    def _name_array(self, key: str, flow: str) -> str:
+        """Return the name of a sample key in the store; `flow` is "picture" or "vectors"."""
+        if key in self.maps:
+            return self.maps[key].name
+        return f"{key}_picture" if key in FLOW_KEYS and flow == "picture" else key

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 import cv2
+import torch
 from torch.utils.data import get_worker_info
 
 from vsodpipe.stream.anchor_table import AnchorTable, Visit
@@ -72,6 +73,7 @@ class VisitReader:
         names = batch.pop("key")
         # img is read even if it is not asked for
         tensors = {key: batch.pop(key) for key in self._spec.keys}
+        tensors |= {key: mask.byte() for key, mask in tensors.items() if mask.dtype == torch.bool}
         batch.pop("img", None)
         if self._spec.vector_keys:
             vectors = self.build_batch(visits, size, uint8=True, vectors=True)

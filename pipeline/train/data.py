@@ -9,6 +9,7 @@ from itertools import groupby
 import torch
 
 from vsodpipe import models
+from vsodpipe.arrays import is_sparse_key
 from vsodpipe.errors import DataError, counted, shell
 from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import Source, Split, require_flow
@@ -19,7 +20,7 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import view
 from vsodpipe.stream import loader, transforms
 from vsodpipe.stream.loader import Clips
-from vsodpipe.stream.readers import FileReader, Reader, Sample
+from vsodpipe.stream.readers import FileReader, Reader, Sample, find_sparse_maps
 from vsodpipe.stream.store_reader import StoreReader
 from vsodpipe.train import stores
 from vsodpipe.train.distributed import Distributed
@@ -35,6 +36,19 @@ def apply_training_inputs(model: str, stage: Stage) -> Stage:
     trains_on = getattr(models.load(model), "TRAINS_ON", stage.data.inputs)
     inputs = trains_on(stage) if callable(trains_on) else trains_on
     return replace(stage, data=replace(stage.data, inputs=inputs))
+
+
+def add_ignored_pixels(model: str, stage: Stage, source: Source) -> Stage:
+    """Return `stage` with `ignore` for the default loss, if its training data has void labels."""
+    data = stage.data
+    is_read = "ignore" in (*data.inputs, *data.aux_inputs)
+    if is_read or not getattr(models.load(model), "has_default_loss", False):
+        return stage
+    named = data.datasets or _find_train_splits(stage, source)
+    splits = (split for split in source.manifest.datasets if split.dataset in named)
+    if not any(FileReader(source, split).holds("ignore") for split in splits):
+        return stage
+    return replace(stage, data=replace(data, aux_inputs=(*data.aux_inputs, "ignore")))
 
 
 def select_data(stage: Stage, source: Source, *, strict: bool = False) -> StageData:
@@ -54,6 +68,9 @@ def select_data(stage: Stage, source: Source, *, strict: bool = False) -> StageD
         )
     training, validation = split_off_validation(stage, source, datasets)
     splits = [source.split(name) for name in datasets]
+    aux_inputs = stage.data.aux_inputs
+    find_sparse_maps([FileReader(source, split) for split in splits], aux_inputs, aux_inputs)
+    find_sparse_maps([FileReader(source, s) for s in (*splits, *validation)], stage.data.inputs)
     aux_splits = {
         key: [split for split in splits if FileReader(source, split).holds(key)]
         for key in stage.data.aux_inputs
@@ -230,6 +247,11 @@ def open_clips(
             readers += map(StoreReader, map(view.select_frames, opened, neighbours))
         else:  # files are listed without the held-out videos; a store has them all
             readers += [FileReader(data.training, data.training.split(name)) for name in names]
+    for reader, split in zip(readers, splits, strict=True):
+        for key in filter(is_sparse_key, (*stage.data.inputs, *stage.data.aux_inputs)):
+            if FileReader(data.source, split).holds(key) and not reader.holds(key):
+                command = shell("vsodpipe", "pack", data.source.file)
+                raise DataError(f"the store of {split.dataset} has no {key} yet. Run: {command}")
     weights = [data.training.split(name).weight or 1.0 for name in data.datasets]
     return Clips(
         readers,

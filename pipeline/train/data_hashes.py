@@ -8,7 +8,8 @@ import hashlib
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from typing import Any
 
-from vsodpipe.manifest.schema import KINDS, Source, Split
+from vsodpipe.arrays import USUAL_MAPS
+from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Stage
 
 Encoder = Callable[[Source, Split], Iterator[bytes]]
@@ -18,6 +19,9 @@ COMPACT = "has_compact_hashes"
 """The key of the provenance that tells the two kinds apart."""
 _LEFT_OUT = ("root", "store", "files")
 """Fields of a dataset that say where it lies, or also cover videos that it does not list."""
+
+
+_FIRST_KINDS = ("img", "gt", "flow", *USUAL_MAPS)
 
 
 def _encode_text(source: Source, split: Split) -> Iterator[bytes]:
@@ -32,7 +36,7 @@ def _encode_compactly(source: Source, split: Split) -> Iterator[bytes]:
     yield split.model_dump_json(exclude=left_out, exclude_none=True).encode()
     for video in split.videos:
         yield "/".join([*video.list_names(), ""]).encode()
-        yield from (video.list_present(kind).tobytes() for kind in video.contents or KINDS)
+        yield from (video.list_present(kind).tobytes() for kind in video.contents or _FIRST_KINDS)
 
 
 def record_hashes(source: Source, stages: Sequence[Stage]) -> dict[str, Any]:

@@ -68,6 +68,7 @@ def train(job: Job, reporter: Reporter, *, resume: bool = False) -> Path:
         initial_weights.check_transfers(job)
     ranks.run_on_main(lambda: loggers.check_installed(job.logs))
     stages = [train_data.apply_training_inputs(job.model, stage) for stage in job.stages]
+    stages = [train_data.add_ignored_pixels(job.model, stage, job.source) for stage in stages]
     data = ranks.run_on_each(lambda: _select_data(job, stages))
     nodes.check_same_data(job, data)
     saved = _read_last(job) if resume else None

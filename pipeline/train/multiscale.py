@@ -7,6 +7,7 @@ import torch
 from torch.nn import functional as F
 
 from vsodpipe.models.recipe import Stage
+from vsodpipe.stream.transforms.clip_tensors import has_exact_values, resize_exactly
 
 Sample = dict[str, Any]
 
@@ -38,7 +39,10 @@ def resize_batch(sample: Sample, size: tuple[int, int], stage: Stage) -> Sample:
         shape = sample[key].shape
         if shape[-2:] != size:
             images = sample[key].flatten(0, -4)
-            images = F.interpolate(images, size, mode=mode, align_corners=is_aligned)
+            if has_exact_values(images) or key == "ignore":
+                images = resize_exactly(images, size)
+            else:
+                images = F.interpolate(images, size, mode=mode, align_corners=is_aligned)
             if shape[-3] == 2:
                 u, v = images.unbind(1)
                 images = torch.stack((u * size[1] / shape[-1], v * size[0] / shape[-2]), 1)

@@ -47,7 +47,7 @@ def fit(
     source: DataArgument | Sequence[DataArgument],
     *,
     validation: DataArgument | Sequence[DataArgument] | None = None,
-    loss: Callable[[Any, Tensor], Tensor] | None = None,
+    loss: Callable[..., Tensor] | None = None,
     run: str | os.PathLike[str] | None = None,
     size: tuple[int, int] | None = None,
     epochs: int = 10,
@@ -70,13 +70,14 @@ def fit(
 
     Args:
         network: The class (not an instance) or its file, `my_network.py`. The argument names of
-            `forward` select the inputs: img, flow, depth, thermal.
+            `forward` select the inputs: img, flow, and maps such as depth or your own.
         source: A manifest (.json, .txt or a URL), whose train splits are used; a store, a folder of
             data, the name of a dataset, or a VideoDataset; or a list of these. A VideoDataset gives
             its videos, size, steps and form of flow. It cannot have a transform: use `settings`.
         validation: Data in the same forms, which selects the best checkpoint (default: the val
             splits of `source`).
         loss: A function loss(logits, gt) of two tensors (N, 1, H, W) that returns a scalar.
+            Further arguments get maps by name, as in loss(logits, gt, edge).
             Default: the function `loss` in the module of the network, else binary cross-entropy.
         run: Output folder (default: runs/NAME-TIME).
         size: Training size of the frames, (height, width) (default: that of a VideoDataset, else

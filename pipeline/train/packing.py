@@ -89,15 +89,11 @@ def find_obstacle(missing: Sequence[MissingStore]) -> str:
     if not missing:
         return ""
     root = missing[0].source.root
-    data = missing[0].data
     if "://" in root or not os.access(root, os.W_OK):
         state = "at a URL" if "://" in root else "read-only"
         commands = [s.format_command("--out", f"{s.split.dataset}.zarr") for s in missing]
         remedy = _propose("To stream, pack elsewhere and train on that store", commands)
         return f"their root is {state}.{remedy}"
-    if "depth" in (*data.inputs, *data.aux_inputs):
-        commands = [store.format_command("--out", shorten_url(store.url)) for store in missing]
-        return f"a store keeps depth images in grey.{_propose('If yours are grey', commands)}"
     needed = sum(store.bytes for store in missing)
     free = shutil.disk_usage(root).free
     if needed <= MAX_DISK_SHARE * free:

@@ -17,7 +17,17 @@ TAKE_URLS = {
     *("store url", "unpack url", "--cluster"),
 }
 ARE_NO_PATHS = {
-    *("--class", "--colour", "--dataset", "--device", "--host", "--metric", "--name", "--set"),
+    *(
+        "--class",
+        "--colour",
+        "--dataset",
+        "--device",
+        "--host",
+        "--map",
+        "--metric",
+        "--name",
+        "--set",
+    ),
     *("--size", "--sort", "--split", "--stage", "--task", "--video", "--weight", "--where"),
     *("--with", "--write", "datasets name", "download names", "import name", "synthetic name"),
 }

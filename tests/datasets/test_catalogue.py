@@ -173,12 +173,7 @@ def test_still_images_are_recognised_by_their_card(tmp_path: Path) -> None:
     videos = catalogue.find("LFSD_test", tmp_path).videos
     assert [v.name for v in videos] == ["a_9", "a_10", "b"]
     (frame,) = videos[2].frames
-    assert (frame.gt is None, frame.depth is None, frame.thermal, frame.flow) == (
-        False,
-        False,
-        None,
-        None,
-    )
+    assert list(frame.files()) == ["img", "gt", "depth"]
     write_bytes(tmp_path / "LFSD_test/FLOW/b" / folders.FLOW_RECORD, b"{}")
     (frame,) = catalogue.find("LFSD_test", tmp_path).videos[2].frames
     assert frame.flow == tmp_path / "LFSD_test/FLOW/b/b.jpg"

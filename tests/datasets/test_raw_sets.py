@@ -56,7 +56,7 @@ def test_miniatures(raw: Raw, tmp_path: Path, quiet: Reporter) -> None:
         assert frame.gt is not None and frame.gt.name == f"{frame.name}.png"
         assert mask(frame.gt) == [0, 1, 1, 1, 0, 0, 0, 0]
     for kind in card.load_cards()[raw.card].auxiliary:
-        assert all(getattr(frame, kind) is not None for frame in frames)
+        assert all(kind in frame.maps for frame in frames)
     (state,) = [s for s in inventory.inspect_datasets(root) if s.dataset == raw.dataset]
     assert (state.state, state.frames) == (
         "incomplete" if state.problem else "present",

@@ -32,7 +32,7 @@ def test_from_the_import_to_the_samples(
     ):
         assert vsodpipe(*command)[0] == 0
     (video,) = catalogue.find("RDVS_train", tmp_path / "datasets").videos
-    assert all(getattr(frame, key) is not None for frame in video.frames)
+    assert all(key in frame.maps for frame in video.frames)
     for source in ("manifests/rdvs.json", "datasets/RDVS_train.zarr"):
         samples = VideoDataset(source, frames_per_clip=3, keys=("img", key))
         found = (samples[0][key][:, 0] * 255).round().numpy()

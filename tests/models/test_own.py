@@ -97,8 +97,8 @@ def test_loss_sees_annotated_frames_at_the_size_of_their_masks(tmp_path: Path) -
         ("x = 1\n", r"mine.py: defines no network. Add a subclass of torch.nn.Module"),
         (net("A") + net("B"), r"mine.py: defines A, B. Choose one, .*mine.py:B"),
         (
-            net(takes="img, motion"),
-            r"Net.forward: unknown input 'motion'. .* img, flow, flow_backward, depth",
+            net(takes="img, gt"),
+            r"Net.forward: unknown input 'gt'. .* img, flow, flow_backward, depth",
         ),
         (net(takes="n=1, img=None"), "Net.forward: takes n, img; expected img, flow"),
         (net().replace("width: int = 4", "width"), r"Net.__init__: width needs a default"),

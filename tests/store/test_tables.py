@@ -6,6 +6,7 @@ import pickle
 import numpy as np
 import pytest
 
+from vsodpipe.arrays import FILE_KINDS
 from vsodpipe.flows.raw import encode_names
 from vsodpipe.manifest import schema
 from vsodpipe.resolve import stores
@@ -42,7 +43,7 @@ def test_stored_frames_equal_their_objects():
     text = video.model_dump_json(exclude_none=True)
     assert lazy.model_dump_json(exclude_none=True) == text
     assert lazy.list_names() == video.list_names() == NAMES
-    for kind in schema.KINDS:
+    for kind in FILE_KINDS:
         assert lazy.list_present(kind).tolist() == video.list_present(kind).tolist()
 
 

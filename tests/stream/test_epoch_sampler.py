@@ -32,7 +32,9 @@ class Stills(Made):
 
 
 def make_dataset(*readers, weights=None, frame_step=1, kind=VideoDataset, transform=None):
-    spec = replace(specify_stage(readers, STAGE, weights, ()), frame_step=frame_step)
+    spec = replace(
+        specify_stage(readers, STAGE, weights, ()), frame_steps=frame_step and (frame_step,)
+    )
     return kind(spec, transform=transform)
 
 
@@ -176,7 +178,7 @@ def test_vectors_are_composed_only_for_clips_that_skip_frames(frame_step, expect
 
     stage = replace(STAGE, data=replace(STAGE.data, flow="vectors"))
     spec = specify_stage([Vectors((9,))], stage, None, ())
-    data = VideoDataset(replace(spec, frame_step=frame_step, compose_flow=True))
+    data = VideoDataset(replace(spec, frame_steps=frame_step and (frame_step,), compose_flow=True))
     assert data[0]["flow"].unique().tolist() == [expected]
 
 

@@ -5,18 +5,19 @@ They are written to a temporary folder, as `VIDEO/FRAME.tif`, and then imported 
 
 import io
 import re
+from collections import Counter
 from collections.abc import Container, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import chain, islice
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 from PIL import Image
 
-from vsodpipe.datasets import file_tree, folders, masks
-from vsodpipe.datasets.importing import label_files
+from vsodpipe.datasets import file_tree, folders, masks, objects
+from vsodpipe.datasets.importing import label_files, mask_rules
 from vsodpipe.errors import DataError, few
 from vsodpipe.io import archive, images, stacks, text, video
 from vsodpipe.io.files import read_bytes, replace_atomically
@@ -40,8 +41,19 @@ LABEL_STUDIO_NAME = re.compile(
 )
 """Names of the masks that Label Studio exports as images or arrays; a layer is `CONTROL-CLASS`."""
 
-NamedMasks = Iterator[tuple[str, NDArray[Any]]]
-"""The path of each mask without its suffix, and its pixels (H, W) or (H, W, 3)."""
+
+class NamedMask(NamedTuple):
+    """A mask that is converted from an annotation."""
+
+    name: str
+    """Its path without a suffix."""
+    pixels: NDArray[Any]
+    """(H, W) or (H, W, 3)."""
+    object_ids: objects.IDs | None = None
+    """Those of an export, whose `pixels` are white on black."""
+
+
+NamedMasks = Iterator[NamedMask]
 
 
 @dataclass(frozen=True)
@@ -51,6 +63,8 @@ class ClassFilter:
     chosen: Sequence[str] = ()
     seen: set[str] = field(default_factory=set)
     """Classes in the files."""
+    untracked: set[str] = field(default_factory=set)
+    """Those of which a frame has several shapes without the ID of a track."""
 
     def __contains__(self, label: object) -> bool:
         self.seen.add(str(label))
@@ -65,6 +79,11 @@ class ClassFilter:
             raise DataError(f"--class {' '.join(self.chosen)}: {source} has {classes}.")
         if len(seen) > 1 and not self.chosen:
             reporter.say(f"note: {source}: objects of {few(seen)}. To use only one, add --class.")
+        if self.untracked:
+            reporter.say(
+                f"note: {source}: shapes of {few(sorted(self.untracked))} have no track or group, "
+                "so those of one class get one object ID."
+            )
 
 
 def _normalise_label(label: str) -> str:
@@ -110,10 +129,8 @@ def convert_annotations(
         if first := next(named_masks, None):
             with replace_atomically(target) as partial:
                 partial.mkdir()
-                for name, mask in chain([first], named_masks):
-                    _write_mask(
-                        partial / name, mask, ".webp" if reader is _read_mask_videos else ".tif"
-                    )
+                for mask in chain([first], named_masks):
+                    _write_mask(partial, mask, ".webp" if reader is _read_mask_videos else ".tif")
                 classes.check(source, reporter)
             return target
         if reader is _read_class_images and any(map(_is_mask, files)):
@@ -129,14 +146,17 @@ def _is_mask(file: Path) -> bool:
     return is_image and folders.guess_kind(file.parent) != "img" and not stacks.is_stack(file)
 
 
-def _write_mask(path: Path, mask: NDArray[Any], suffix: str) -> None:
+def _write_mask(folder: Path, named: NamedMask, suffix: str) -> None:
     """Write a mask; several of the same frame are joined.
 
     The import links PNG, but copies TIFF, so this file can be deleted afterwards. WebP is lossless
     here, but counts as lossy: the levels in compressed videos are noise.
     """
-    path.parent.mkdir(parents=True, exist_ok=True)
-    file = path.with_name(path.name + suffix)
+    file = folder / (named.name + suffix)
+    file.parent.mkdir(parents=True, exist_ok=True)
+    mask = named.pixels
+    if named.object_ids is not None:
+        mask_rules.save_object_ids(file, named.object_ids)
     if file.exists():
         mask = np.maximum(mask, masks.read_soft_mask(file, masks.WHITE_ON_BLACK))
     buffer = io.BytesIO()
@@ -149,13 +169,24 @@ def _write_mask(path: Path, mask: NDArray[Any], suffix: str) -> None:
 
 def _read_label_exports(files: Sequence[Path], source: Path, classes: ClassFilter) -> NamedMasks:
     """Yield the masks in the exports of labelling tools."""
+    by_video: dict[str, dict[label_files.ObjectName, int]] = {}
     for file in (file for file in files if file.suffix.lower() in LABEL_SUFFIXES):
         for name, frame in label_files.read_export(file, classes):
             if isinstance(name, int):
                 # every export is called annotations.xml, so its folder tells the video
                 inside = [] if file == source else _list_video_folders(source, file)
                 name = "/".join((*inside[-1:], file.stem, CVAT_POSITION_NAME.format(name)))
-            yield _prefix_video_folder(name, file, source), frame.mask
+            path = _prefix_video_folder(name, file, source)
+            ids = by_video.setdefault(path.rpartition("/")[0], {})  # in the order of appearance
+            numbers = [0, *(ids.setdefault(own, len(ids) + 1) for own in frame.names)]
+            if len(ids) > objects.MAX_ID:
+                raise DataError(f"{file}: has over {objects.MAX_ID} objects in a video. Split it.")
+            classes.untracked.update(
+                own.label
+                for own, count in Counter(frame.names).items()
+                if count > 1 and not own.track
+            )
+            yield NamedMask(path, frame.mask, np.array(numbers, np.uint16)[frame.shapes])
 
 
 def _prefix_video_folder(name: str, file: Path, source: Path) -> str:
@@ -202,14 +233,17 @@ def _read_class_images(files: Sequence[Path], source: Path, classes: ClassFilter
         if file in labels:
             # a task with other classes only is labelled too, and keeps its place in the order
             levels = masks.read_soft_mask(file, masks.WHITE_ON_BLACK)
-            yield _prefix_video_folder(file.stem, file, source), levels * (labels[file] in classes)
+            levels = levels * (labels[file] in classes)
+            yield NamedMask(_prefix_video_folder(file.stem, file, source), levels)
         elif colours and file.parent.name != "SegmentationObject":
             with images.opened(file, io.BytesIO(read_bytes(file))) as image:
                 pixels = np.array(image.convert("RGB"))
             chosen = [colour for label, colour in colours.items() if label in classes]
-            inside = [(pixels == colour).all(axis=2) for colour in chosen]
-            mask = np.any(inside, axis=0) if inside else np.zeros(pixels.shape[:2], bool)
-            yield _prefix_video_folder(file.stem, file, source), mask.astype(np.uint8) * 255
+            ids = np.zeros(pixels.shape[:2], np.uint16)
+            for number, colour in enumerate(chosen, 1):
+                ids[(pixels == colour).all(axis=2)] = number
+            mask = (ids > 0).astype(np.uint8) * 255
+            yield NamedMask(_prefix_video_folder(file.stem, file, source), mask, ids)
 
 
 def _read_arrays(files: Sequence[Path], source: Path, classes: ClassFilter) -> NamedMasks:
@@ -225,24 +259,24 @@ def _read_arrays(files: Sequence[Path], source: Path, classes: ClassFilter) -> N
             stem = file.stem if len(arrays) == 1 else key
             levels = _array_to_levels(file, array) * (file not in labels or labels[file] in classes)
             if levels.ndim == 2:
-                yield _prefix_video_folder(stem, file, source), levels
+                yield NamedMask(_prefix_video_folder(stem, file, source), levels)
             for position, mask in enumerate(levels if levels.ndim == 3 else ()):
-                yield f"{stem}/{POSITION_NAME.format(position)}", mask
+                yield NamedMask(f"{stem}/{POSITION_NAME.format(position)}", mask)
 
 
-def _array_to_levels(file: Path, array: NDArray[Any]) -> NDArray[np.uint8]:
+def _array_to_levels(file: Path, array: NDArray[Any]) -> NDArray[Any]:
     """Return masks in an array as grey levels (H, W) or (frame, H, W)."""
     if array.ndim == 4 and 1 in (array.shape[1], array.shape[3]):
         array = array.squeeze(1 if array.shape[1] == 1 else 3)
     largest = array.max(initial=0) if array.dtype.kind in "buif" else -1
-    if array.ndim not in (2, 3) or not 0 <= largest <= 255 or array.min(initial=0) < 0:
+    if array.ndim not in (2, 3) or not 0 <= largest <= objects.MAX_ID or array.min(initial=0) < 0:
         raise DataError(
-            f"{file}: expected masks as (frame, height, width), with numbers from 0 to 255, got "
-            f"{array.dtype} {array.shape}."
+            f"{file}: expected masks as (frame, height, width), with numbers from 0 to "
+            f"{objects.MAX_ID}, got {array.dtype} {array.shape}."
         )
     if array.dtype.kind == "b" or (array.dtype.kind == "f" and largest <= 1):
         array = array * 255.0
-    return np.rint(array).astype(np.uint8)
+    return np.rint(array).astype(np.uint8 if largest <= 255 else np.uint16)
 
 
 def _read_mask_videos(files: Sequence[Path], source: Path, _: ClassFilter) -> NamedMasks:
@@ -255,6 +289,6 @@ def _read_mask_videos(files: Sequence[Path], source: Path, _: ClassFilter) -> Na
             is_grey = int(np.ptp(frame, axis=2).max()) <= MAX_GREY_SPREAD
             mask = np.ascontiguousarray(frame[..., 1] if is_grey else frame)
             if len(start) == 1:  # a GIF for each frame
-                yield _prefix_video_folder(file.stem, file, source), mask
+                yield NamedMask(_prefix_video_folder(file.stem, file, source), mask)
             else:
-                yield f"{file.stem}/{POSITION_NAME.format(position)}", mask
+                yield NamedMask(f"{file.stem}/{POSITION_NAME.format(position)}", mask)

@@ -10,7 +10,8 @@ from pathlib import Path
 
 from pydantic import TypeAdapter
 
-from vsodpipe.datasets import cut_outs, folders
+from vsodpipe import arrays
+from vsodpipe.datasets import array_files, cut_outs, folders, objects
 from vsodpipe.datasets.importing import mask_rules
 from vsodpipe.errors import DataError
 from vsodpipe.io import derived, images
@@ -36,12 +37,14 @@ MASKS_RECORD = ".import.json"
 
 @dataclass(frozen=True, kw_only=True)
 class ImportSettings:
-    """How to import a dataset. The first three are only for own videos."""
+    """How to import a dataset. The first four are only for own videos."""
 
     masks: Path | None = None
     """A folder, archive, video, array or export of a labelling tool."""
     classes: Sequence[str] = ()
     """Classes of these masks that are foreground (default: all)."""
+    maps: Sequence[str] = ()
+    """Further maps of the frames, each as `KEY[:ROLE]=FOLDER`."""
     damaged: bool = False
     """Accept video files with corrupt frames."""
     stride: int | None = None
@@ -62,8 +65,8 @@ class ImportFrame:
     img: Path
     masks: tuple[Path, ...] = ()
     """One, or one for each object; in FBMS, the mask and the index of its regions."""
-    sides: Mapping[str, Path] = field(default_factory=dict)
-    """Its depth and thermal image, by kind."""
+    maps: Mapping[str, Path] = field(default_factory=dict)
+    """Its other files by kind, such as depth."""
 
     def describe_size_mismatch(self) -> str | None:
         """Describe a mask that differs in size from the frame; None if there is none."""
@@ -140,24 +143,43 @@ def import_video(
     force: bool,
     say: Callable[[str], None],
 ) -> None:
-    """Write the folders of a video: `target`/GT, DEPTH and THERMAL if there are any, then RGB.
+    """Write the folders of a video: `target`/GT and those of its maps if it has any, then RGB.
 
     Complete folders made from the same files are kept unless `force`. Raises DataError for a mask
     that is damaged or has another size than its frame.
     """
     import_masks(rule, target, frames, force, say)
+    import_maps(target, frames, force)
+    # frames last: without RGB, the folder does not count as a video
+    files = {frame.img.name: frame.img for frame in frames}
+    _place_files(arrays.TABLE["img"], target, files, force)
+
+
+def import_maps(target: Path, frames: Sequence[ImportFrame], force: bool) -> None:
+    """Link the maps of `frames` into a folder of `target` for each kind; others there are kept."""
     files_of: dict[str, dict[str, Path]] = {}
     for frame in frames:
-        for kind, file in frame.sides.items():
-            files_of.setdefault(kind.upper(), {})[f"{frame.img.stem}{file.suffix}"] = file
-    # frames last: without RGB, the folder does not count as a video
-    files_of["RGB"] = {frame.img.name: frame.img for frame in frames}
+        for kind, file in frame.maps.items():
+            files_of.setdefault(kind, {})[f"{frame.img.stem}{file.suffix}"] = file
     for kind, files in files_of.items():
-        if force or not has_exact_files(target / kind, files):
-            with replace_atomically(target / kind) as partial:
-                partial.mkdir()
-                for name, file in files.items():
+        array = arrays.get_file_array(kind)
+        _place_files(array, target, files, force)
+        for other, folder in folders.list_map_folders(target):  # the same map in another role
+            if other != kind and arrays.get_file_array(other).key == array.key:
+                remove_atomically(folder)
+
+
+def _place_files(array: arrays.Array, target: Path, files: Mapping[str, Path], force: bool) -> None:
+    """Link `files` by their new names into the folder of an `array`; convert those of NumPy."""
+    if force or not has_exact_files(target / array.folder, files):
+        with replace_atomically(target / array.folder) as partial:
+            partial.mkdir()
+            for name, file in files.items():
+                if file.suffix.lower() != array_files.NUMPY_SUFFIX:
                     link_or_copy(file, partial / name)
+                    continue
+                suffix, data = array_files.encode_array(array, array_files.read_array(array, file))
+                (partial / name).with_suffix(suffix).write_bytes(data)
 
 
 def import_masks(
@@ -170,12 +192,14 @@ def import_masks(
     """Write or link the masks of `frames` as `target`/GT, unless they already exist.
 
     If they have none, existing ones are kept unless `force`. Masks that have changed since the last
-    import are reported to `say`.
+    import are reported to `say`. If they tell objects apart, their IDs and void pixels get folders
+    of their own.
     """
     gt = target / "GT"
     masked = {f"{frame.img.stem}.png": frame for frame in frames if frame.masks}
     if not masked:
         if force:
+            _remove_objects(target)
             remove_atomically(gt)
         return
 
@@ -192,6 +216,7 @@ def import_masks(
         complete = {path.name for path in folders.list_images(gt)} == masked.keys()
         return complete and all(_is_placed(gt / n, f.masks[0]) for n, f in masked.items())
 
+    _import_objects(rule, target, masked, fingerprint_inputs, force)
     record = derived.Record("vsodpipe import", {}, fingerprint_inputs())
     with derived.build_result(
         gt / MASKS_RECORD, record, fingerprint_inputs, anew=force, is_whole=is_whole, say=say
@@ -204,6 +229,64 @@ def import_masks(
             else:
                 mask = mask_rules.read_for_frame(rule, frame.masks, frame.img)
                 (draft / name).write_bytes(images.encode_png(mask))
+
+
+def _import_objects(
+    rule: mask_rules.Rule,
+    target: Path,
+    masked: Mapping[str, ImportFrame],
+    fingerprint_masks: Callable[[], dict[str, str]],
+    force: bool,
+) -> None:
+    """Write the object IDs of the `masked` frames by name, and void pixels if any has some."""
+    frames = list(masked.values())
+    numbers = {} if rule == "fbms" else objects.number_files(frame.masks for frame in frames)
+    id_array, void_array = (arrays.TABLE[name] for name in objects.Objects._fields)
+    is_given = any(id_array.kind in frame.maps for frame in frames)
+    if is_given or not (numbers or mask_rules.tells_objects_apart(rule, frames[0].masks[0])):
+        _remove_objects(target)
+        return
+
+    def fingerprint_inputs() -> dict[str, str]:
+        files = [mask_rules.locate_object_ids(frame.masks[0]) for frame in frames]
+        (ids,) = compute_fingerprints([{str(n): f for n, f in enumerate(files) if f.exists()}])
+        return fingerprint_masks() | {"IDs": f"{ids} {list(numbers.values())}"}
+
+    def is_whole(record: derived.Record) -> bool:
+        counts = [len(folders.list_images(target / own.folder)) for own in (id_array, void_array)]
+        return counts[0] == len(masked) and counts[1] >= record.made.get("void", 0)
+
+    record = derived.Record("vsodpipe import", {}, fingerprint_inputs())
+    note = target / id_array.folder / MASKS_RECORD
+    with derived.build_result(
+        note, record, fingerprint_inputs, anew=force, is_whole=is_whole
+    ) as ids:
+        if ids is None:
+            return
+        void = {}
+        for name, frame in masked.items():
+            found = mask_rules.read_objects(rule, frame.masks, numbers, frame.img)
+            (ids / name).write_bytes(array_files.encode_array(id_array, found.object_ids)[1])
+            if found.ignore.any():
+                void[name] = array_files.encode_array(void_array, found.ignore)[1]
+        record.made["void"] = len(void)
+        _remove_converted(target / void_array.folder)
+        if void and not (target / void_array.folder).exists():  # or it is a map of the user
+            with replace_atomically(target / void_array.folder) as partial:
+                partial.mkdir()
+                for name, data in {**void, MASKS_RECORD: record.dump()}.items():
+                    (partial / name).write_bytes(data)
+
+
+def _remove_objects(target: Path) -> None:
+    """Delete the object IDs and void pixels that a video has from earlier masks."""
+    for name in objects.Objects._fields:
+        _remove_converted(target / arrays.TABLE[name].folder)
+
+
+def _remove_converted(folder: Path) -> None:
+    if (folder / MASKS_RECORD).is_file():
+        remove_atomically(folder)
 
 
 def has_exact_files(folder: Path, files: Mapping[str, Path]) -> bool:
@@ -239,6 +322,7 @@ class ImportCall:
     masks_as: str | None = None
     stride: int | None = None
     damaged: bool = False
+    maps: tuple[str, ...] = ()
 
 
 def read_calls(folder: Path) -> list[ImportCall]:
@@ -260,11 +344,16 @@ def write_record(
         masks_as=settings.masks_as,
         stride=settings.stride,
         damaged=settings.damaged,
+        maps=tuple(
+            f"{name}={os.path.abspath(folder)}"
+            for name, _, folder in (text.partition("=") for text in settings.maps or ())
+        ),
     )
 
     def is_repeated(earlier: ImportCall) -> bool:
         has_videos = bool(earlier.sources) and set(earlier.sources) <= set(call.sources)
-        return has_videos and earlier.masks in (None, call.masks)
+        has_maps = set(earlier.maps) <= set(call.maps)
+        return has_videos and has_maps and earlier.masks in (None, call.masks)
 
     calls = read_calls(folder) if card is None and is_imported(folder) else []
     record = {

@@ -70,6 +70,11 @@ def _check_official(options: ImportOptions) -> None:
             f"import {options.name}: expected one folder or archive, got {count}. Name their "
             "parent folder, or add --own for your own videos."
         )
-    own = {"--masks": options.masks, "--class": options.classes, "--damaged": options.damaged}
+    own = {
+        "--masks": options.masks,
+        "--class": options.classes,
+        "--map": options.maps,
+        "--damaged": options.damaged,
+    }
     if flag := next((flag for flag, value in own.items() if value), None):
         raise UsageError(f"{flag} is only for your own videos. Add --own, or remove it.")

@@ -9,7 +9,7 @@ import io
 import json
 from collections.abc import Container, Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 from xml.etree import ElementTree
 
 import cv2
@@ -25,6 +25,8 @@ from vsodpipe.io.files import summarise_error
 
 MAX_BYTES = 2**30
 """Size limit of an export in bytes."""
+COCO_TRACK_KEYS = ("track_id", "instance_id", "object_id")
+"""What tools add to an annotation, or to its attributes, to follow an object through a video."""
 CVAT_SHAPES = ("polygon", "ellipse", "mask")
 SUBPIXEL_BITS = 4
 """Fractional bits of the coordinates when LabelMe's polygons are rasterised: 1/16 pixel."""
@@ -34,39 +36,65 @@ ELLIPSE_VERTICES = 120
 """Vertices of the polygon that approximates an ellipse."""
 
 
+class ObjectName(NamedTuple):
+    """What tells an object from the others in all frames of its video."""
+
+    label: str
+    track: str = ""
+    """The ID of its track or group; without one, all objects of a class are one."""
+
+
 class LabelledFrame:
-    """The mask of a frame with labels, with all objects of some `classes`."""
+    """The objects of some `classes` in a frame with labels. Later ones cover earlier ones."""
 
     def __init__(self, height: int, width: int, classes: Container[str]) -> None:
         if height * width > images.MAX_PIXELS:
             raise ValueError(f"{width}x{height} pixels are more than {images.MAX_PIXELS}")
-        self.mask = np.zeros((height, width), np.uint8)
-        """Background is 0, objects are 255."""
+        self.shapes = np.zeros((height, width), np.int32)
+        """The background is 0, and the n-th of `names` is n."""
+        self.names: list[ObjectName] = []
         self.classes = classes
         self.has_objects = False
         """Whether there are any objects, also of other classes."""
 
-    def add_polygons(self, label: str, *parts: NDArray[np.float64]) -> None:
+    @property
+    def mask(self) -> NDArray[np.uint8]:
+        """The background is 0, and objects are 255."""
+        return np.where(self.shapes > 0, np.uint8(255), np.uint8(0))
+
+    def _begin_shape(self, name: ObjectName) -> int:
+        """Return the number of a new shape in `shapes`; 0 if its class is not chosen."""
+        self.has_objects = True
+        if name.label not in self.classes:
+            return 0
+        self.names.append(name)
+        return len(self.names)
+
+    def add_polygons(self, name: ObjectName, *parts: NDArray[np.float64]) -> None:
         """Add an object with the polygons (n, 2) of its parts; whole x and y are pixel corners."""
-        self.has_objects = True
-        if label in self.classes:
+        if number := self._begin_shape(name):
             for points in parts:
-                polygons.fill_polygon(self.mask, points)
+                polygons.fill_polygon(self.shapes, points, number)
 
-    def add_contour(self, label: str, points: NDArray[np.float64]) -> None:
+    def add_contour(self, name: ObjectName, points: NDArray[np.float64]) -> None:
         """Add an object whose boundary pixels (n, 2) belong to it, as in LabelMe's own masks."""
-        self.has_objects = True
-        if label in self.classes:
+        if number := self._begin_shape(name):
             fine = np.rint(points * 2**SUBPIXEL_BITS).astype(np.int32)
-            cv2.fillPoly(self.mask, [fine], 255, shift=SUBPIXEL_BITS)
+            cv2.fillPoly(self.shapes, [fine], number, shift=SUBPIXEL_BITS)
 
-    def add_bitmap(self, label: str, bitmap: NDArray[np.bool_], x: int = 0, y: int = 0) -> None:
+    def add_bitmap(
+        self, name: ObjectName, bitmap: NDArray[np.bool_], x: int = 0, y: int = 0
+    ) -> None:
         """Add an object with a bitmap, whose upper left pixel is in column `x` and row `y`."""
-        self.has_objects = True
-        if label in self.classes:
-            part = self.mask[max(y, 0) :, max(x, 0) :]
+        if number := self._begin_shape(name):
+            part = self.shapes[max(y, 0) :, max(x, 0) :]
             inside = bitmap[max(-y, 0) :, max(-x, 0) :][: part.shape[0], : part.shape[1]]
-            part[: inside.shape[0], : inside.shape[1]][inside] = 255
+            part[: inside.shape[0], : inside.shape[1]][inside] = number
+
+
+def _name_object(label: str, *tracks: object) -> ObjectName:
+    """Return the name of an object with the first of these IDs of its track that is not None."""
+    return ObjectName(label, next((str(track) for track in tracks if track is not None), ""))
 
 
 Masks = Iterator[tuple[str | int, LabelledFrame]]
@@ -117,7 +145,7 @@ def _read_labelme(parsed: dict[str, Any], stem: str, classes: Container[str]) ->
     frame = LabelledFrame(parsed["imageHeight"], parsed["imageWidth"], classes)
     for shape in parsed["shapes"]:
         points = _parse_polygon(shape["points"])
-        label = shape["label"]
+        label = _name_object(shape["label"], shape.get("group_id"))
         kind = shape.get("shape_type") or "polygon"
         if kind == "mask":
             x, y = (round(float(coordinate)) for coordinate in points[0])
@@ -145,7 +173,8 @@ def _read_coco(parsed: dict[str, Any], classes: Container[str]) -> Masks:
         frame = LabelledFrame(image["height"], image["width"], classes)
         for entry in objects[image["id"]]:
             shape = entry["segmentation"]
-            label = labels[entry["category_id"]]
+            fields = {**entry, **(entry.get("attributes") or {})}
+            label = _name_object(labels[entry["category_id"]], *map(fields.get, COCO_TRACK_KEYS))
             if isinstance(shape, dict):
                 runs = shape["counts"]
                 runs = parse_coco_rle(runs) if isinstance(runs, str) else runs
@@ -161,7 +190,9 @@ def _read_cvat(parsed: ElementTree.Element, classes: Container[str]) -> Masks:
     for image in parsed.iter("image"):
         frame = LabelledFrame(int(image.attrib["height"]), int(image.attrib["width"]), classes)
         for shape in image:
-            _add_cvat_shape(frame, shape, shape.attrib.get("label", ""))
+            _add_cvat_shape(
+                frame, shape, _name_object(shape.get("label", ""), shape.get("group_id"))
+            )
         if frame.has_objects:
             yield names[image.attrib["name"]], frame
     yield from _read_cvat_tracks(parsed, classes)
@@ -173,14 +204,14 @@ def _read_cvat_tracks(parsed: ElementTree.Element, classes: Container[str]) -> M
     An entry with `outside="1"` only ends a track, and CVAT adds one after every single shape. It
     does not say that its frame was labelled.
     """
-    tracked: dict[int, list[tuple[ElementTree.Element, str]]] = {}
+    tracked: dict[int, list[tuple[ElementTree.Element, ObjectName]]] = {}
     tasks = set()
-    for track in parsed.iter("track"):
+    for number, track in enumerate(parsed.iter("track")):
         for shape in track:
             if shape.tag in CVAT_SHAPES and shape.attrib.get("outside") != "1":
                 tasks.add(track.attrib.get("task_id"))
                 shapes = tracked.setdefault(int(shape.attrib["frame"]), [])
-                shapes.append((shape, track.attrib["label"]))
+                shapes.append((shape, _name_object(track.attrib["label"], f"track {number}")))
     if not tracked:
         return
     if len(tasks) > 1 or len(parsed.findall("meta/project/tasks/task")) > 1:
@@ -198,7 +229,7 @@ def _read_cvat_tracks(parsed: ElementTree.Element, classes: Container[str]) -> M
         yield position, frame
 
 
-def _add_cvat_shape(frame: LabelledFrame, shape: ElementTree.Element, label: str) -> None:
+def _add_cvat_shape(frame: LabelledFrame, shape: ElementTree.Element, label: ObjectName) -> None:
     """Add a CVAT shape to `frame`; shapes that are not in CVAT_SHAPES are ignored."""
     values = shape.attrib
     if shape.tag == "polygon":
@@ -226,7 +257,7 @@ def _read_label_studio(parsed: list[Any], classes: Container[str]) -> Masks:
             shape = result["value"]
             height, width = result["original_height"], result["original_width"]
             frame = frame or LabelledFrame(height, width, classes)
-            label = next(iter(shape.get(kind) or [""]))
+            label = ObjectName(next(iter(shape.get(kind) or [""])))
             scale = (width / 100, height / 100)  # coordinates are percentages
             if shape.get("format") == "rle":
                 frame.add_bitmap(label, _decode_brush_rle(shape["rle"], height, width))

@@ -31,7 +31,7 @@ class SplitFiles:
     """Folder of the split below `base`; empty if its files are in `base` itself."""
     layout: DownloadLayout
     videos: dict[str, dict[str, Files]]
-    """Video -> kind (img, gt, depth, thermal) -> files. Stills are one video without a name."""
+    """Video -> img, gt or a map of the layout -> files. Stills are one video without a name."""
     excluded: tuple[str, ...]
     """Videos to leave out: excluded by the card, or without any mask."""
     is_shared: bool
@@ -126,7 +126,7 @@ def _collect_videos(
 ) -> dict[str, dict[str, Files]]:
     """Return the files of each video in the folder `path`, by kind."""
     patterns = {"img": (layout.img,), "gt": layout.gt}
-    patterns |= {k: (p,) for k in ("depth", "thermal") if (p := getattr(layout, k))}
+    patterns |= {name: (pattern,) for name, pattern in layout.maps.items()}
     files_of: dict[str, dict[str, Files]] = {}
     for kind, pattern in ((kind, p) for kind, several in patterns.items() for p in several):
         for values, file in file_tree.match_pattern(source, pattern, {"root": root}, path):

@@ -13,6 +13,7 @@ Source: documentation and public loaders of the datasets.
 
 import os
 import re
+from collections.abc import Mapping
 from pathlib import Path
 from typing import TypeVar
 
@@ -20,7 +21,7 @@ import cv2
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.datasets import cut_outs, masks
+from vsodpipe.datasets import cut_outs, masks, objects
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.images import check_size, image_size
@@ -88,6 +89,49 @@ def read(rule: Rule, files: tuple[Path, ...], size: tuple[int, int]) -> Levels:
         return mask.astype(np.uint8)
     threshold = 128 if rule == "half" else max(1, int(values.max(initial=0))) // 2 + 1
     return _mask_to_levels(_require_size(path, values >= threshold, size))
+
+
+def save_object_ids(mask: Path, ids: objects.IDs) -> None:
+    """Keep the IDs of the objects beside a mask that is white on black; add to those there are."""
+    file = locate_object_ids(mask)
+    if file.exists():
+        ids = np.where(ids > 0, ids, objects.decode_labels(file, read_bytes(file)))
+    file.write_bytes(cv2.imencode(".png", ids)[1].tobytes())
+
+
+def locate_object_ids(mask: Path) -> Path:
+    """Return the file that `save_object_ids` writes for a mask."""
+    return mask.with_name(f".{mask.name}.ids")
+
+
+def tells_objects_apart(rule: Rule, mask: Path) -> bool:
+    """Return whether a single `mask` has the IDs of its objects."""
+    if isinstance(rule, masks.MaskEncoding):
+        return bool(objects.list_arrays(rule)) or locate_object_ids(mask).exists()
+    return rule == "fbms"
+
+
+def read_objects(
+    rule: Rule, files: tuple[Path, ...], numbers: Mapping[Path, int], frame: Path
+) -> objects.Objects:
+    """Return the objects in the masks of the image `frame`; see `read`.
+
+    `numbers` has the ID of each file if there is one for each object.
+    """
+    if rule == "fbms":
+        regions = _read_regions(files[0])
+        ids = np.zeros(regions.shape, np.uint16)
+        for number, region in enumerate(_read_foreground_regions(files[1]), 1):
+            ids[regions == region] = number
+    elif numbers:
+        inside = {file: read_for_frame(rule, (file,), frame) > masks.THRESHOLD for file in files}
+        ids = np.max([np.uint16(numbers[file]) * mask for file, mask in inside.items()], axis=0)
+    elif (saved := locate_object_ids(files[0])).exists():
+        ids = objects.decode_labels(saved, read_bytes(saved))
+    else:
+        assert isinstance(rule, masks.MaskEncoding)
+        return objects.join_objects(dict.fromkeys(files, 0), rule)
+    return objects.Objects(ids, np.zeros(ids.shape, np.uint8))
 
 
 def _read_levels(encoding: masks.MaskEncoding, path: Path, size: tuple[int, int]) -> Levels:

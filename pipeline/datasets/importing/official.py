@@ -5,7 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from vsodpipe.datasets import card as dataset_cards
-from vsodpipe.datasets import file_tree, frame_names, mask_survey
+from vsodpipe.datasets import file_tree, frame_names, mask_survey, own_maps
 from vsodpipe.datasets.card import Card, CardSplit
 from vsodpipe.datasets.importing import data_folder, locate, mask_rules
 from vsodpipe.datasets.importing.data_folder import (
@@ -51,42 +51,58 @@ def import_dataset(
     stride = settings.stride
     if stride is not None and (card.kind == "image" or stride < 1):
         raise UsageError(f"--stride {stride}: expected at least 1, and a dataset of videos.")
-    step = stride or card.step
-    imported = []
     with data_folder.lock_data_root(root, reporter):
-        base, downloads = _open_download(card, cards, source, root, reporter, settings.force)
-        splits = {
-            name: _collect_split(card, name, files, base, step) for name, files in downloads.items()
-        }
-        listed = {video for videos, _ in splits.values() for video in videos}
-        if not listed:
-            raise DataError(
-                f"{base}: has lists of videos, but not their frames. Choose a folder with both."
-            )
-        shared = {
-            video for files in downloads.values() if files.is_shared for video in files.videos
-        }
-        if unlisted := sorted(shared - listed, key=images.natural_key):
-            reporter.say(f"note: {len(unlisted)} videos belong to no split: {few(unlisted)}")
-        for name in card.splits:
-            folder = root / card.get_dataset_name(name)
-            videos, notes = splits.get(name, ({}, ()))
-            if not videos:
-                reporter.say(f"note: {folder.name} is left out: {source} has none of its videos")
-                continue
-            _write_split(videos, downloads[name].layout.mask, folder, reporter, settings)
-            if card.kind == "video":
-                data_folder.write_record(folder, key, [str(source)], step, settings)
-            count = len(videos) if card.kind == "video" else 0
-            frames = sum(map(len, videos.values()))
-            imported.append(ImportedDataset(folder.name, folder, count, frames, notes))
+        base, found = _open_download(card, cards, source, root, reporter, settings.force)
+        imported = []
+        for member, downloads in found:
+            imported += _import_splits(member, downloads, base, source, root, reporter, settings)
+    return imported
+
+
+def _import_splits(
+    card: Card,
+    downloads: Mapping[str, SplitFiles],
+    base: Path,
+    source: Path,
+    root: Path,
+    reporter: Reporter,
+    settings: ImportSettings,
+) -> list[ImportedDataset]:
+    """Import the splits of a card. `base` is the folder of the download `source`."""
+    step = settings.stride or card.step
+    splits = {name: _collect_split(card, name, own, base, step) for name, own in downloads.items()}
+    listed = {video for videos, _ in splits.values() for video in videos}
+    if not listed:
+        raise DataError(
+            f"{base}: has lists of videos, but not their frames. Choose a folder with both."
+        )
+    shared = {video for files in downloads.values() if files.is_shared for video in files.videos}
+    if unlisted := sorted(shared - listed, key=images.natural_key):
+        reporter.say(f"note: {len(unlisted)} videos belong to no split: {few(unlisted)}")
+    imported = []
+    for name in card.splits:
+        folder = root / card.get_dataset_name(name)
+        videos, notes = splits.get(name, ({}, ()))
+        if not videos:
+            reporter.say(f"note: {folder.name} is left out: {source} has none of its videos")
+            continue
+        videos, map_notes = _name_maps(videos)
+        _write_split(videos, downloads[name].layout.mask, folder, reporter, settings)
+        if card.kind == "video":
+            data_folder.write_record(folder, card.key, [str(source)], step, settings)
+        count = len(videos) if card.kind == "video" else 0
+        frames = sum(map(len, videos.values()))
+        imported.append(ImportedDataset(folder.name, folder, count, frames, notes + map_notes))
     return imported
 
 
 def _open_download(
     card: Card, cards: Mapping[str, Card], source: Path, root: Path, reporter: Reporter, force: bool
-) -> tuple[Path, dict[str, SplitFiles]]:
-    """Return the folder of a download and its splits; an archive is unpacked after a check."""
+) -> tuple[Path, list[tuple[Card, dict[str, SplitFiles]]]]:
+    """Return the folder of a download, and the splits of the card and of those that it includes.
+
+    An archive is unpacked after a check.
+    """
     is_archive = archive.is_archive(source)
     if is_archive:
         name = archive.strip_suffixes(source)
@@ -100,13 +116,36 @@ def _open_download(
             f"{source}: {problem}. Get {card.download or card.name} from {card.home}, or check the "
             "path."
         )
-    splits = locate.find_splits(card, tree, name)
-    locate.check_download(card, splits, tree, name, str(source), cards.values())
+    family = [card, *(cards[key] for key in card.includes if key in cards)]
+    searched = [(own, locate.find_splits(own, tree, name)) for own in family]
+    found = [(own, splits) for own, splits in searched if splits] or searched[:1]
+    for own, splits in found:
+        locate.check_download(own, splits, tree, name, str(source), cards.values())
+    for own in (own for own, splits in searched if not splits):
+        reporter.say(f"note: {own.name} is left out: {source} has no {own.layouts[0].gt[0]}")
     if not is_archive:
-        return source, splits
+        return source, found
     base = root / data_folder.UNPACKED_FOLDER / card.key / name
     archive.extract_archive(source, base, reporter, force=force)
-    return base, splits
+    return base, found
+
+
+def _name_maps(videos: Videos) -> tuple[Videos, tuple[str, ...]]:
+    """Return frames whose maps have their kinds in place of the names on the card, and notes."""
+    frames = [frame for own in videos.values() for frame in own]
+    kinds = {}
+    notes = []
+    for name in dict.fromkeys(name for frame in frames for name in frame.maps):
+        files = [frame.maps[name] for frame in frames if name in frame.maps]
+        array = own_maps.MapName.parse(name).choose_array(files)
+        kinds[name] = array.kind
+        if array.is_own:
+            notes.append(own_maps.describe_map(array, len(files), len(frames), is_detected=False))
+    renamed = {
+        video: [replace(f, maps={kinds[name]: p for name, p in f.maps.items()}) for f in own]
+        for video, own in videos.items()
+    }
+    return renamed, tuple(notes)
 
 
 def _collect_split(
@@ -178,8 +217,13 @@ def _collect_frames(
         if masks.extra:
             notes.append(f"{video}: {len(masks.extra)} masks match no frame by number")
         masks_of = masks.files
+    maps: dict[str, dict[str, Path]] = {}
+    for kind in kinds.keys() - {"img", "gt"}:
+        files = [base / path for paths in kinds[kind].values() for path in paths]
+        for name, file in frame_names.pair_files(frames, files, f"{kind} image").items():
+            maps.setdefault(name, {})[kind] = file
     chosen = [
-        ImportFrame(frames[name], masks_of.get(name, ()))
+        ImportFrame(frames[name], masks_of.get(name, ()), maps.get(name, {}))
         for name in frame_names.subsample_frames(list(frames), step)
     ]
     for frame in chosen:
@@ -196,12 +240,12 @@ def _collect_stills(kinds: dict[str, Files], base: Path) -> tuple[list[ImportFra
         if len(paths) > 1:
             raise DataError(f"{base / paths[1]}: appears twice (also {paths[0]}). Remove one.")
         masks = tuple(base / path for path in kinds["gt"].get(stem, ()))
-        sides = {
+        maps = {
             kind: base / files[stem][0]
             for kind, files in kinds.items()
             if kind not in ("img", "gt") and stem in files
         }
-        still = ImportFrame(base / paths[0], masks, sides)
+        still = ImportFrame(base / paths[0], masks, maps)
         # DUTS has such pairs; they are unusable
         if problem := still.describe_size_mismatch():
             mismatches.append(problem)

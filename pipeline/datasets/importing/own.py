@@ -7,13 +7,22 @@ datasets/holiday/surf/GT/00000.png
 
 import os
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from vsodpipe import arrays
+from vsodpipe.datasets import (
+    array_files,
+    catalogue,
+    folders,
+    frame_names,
+    mask_survey,
+    own_maps,
+    select,
+)
 from vsodpipe.datasets import card as dataset_cards
-from vsodpipe.datasets import catalogue, folders, frame_names, mask_survey, select
 from vsodpipe.datasets.importing import annotation_masks, data_folder, own_masks
 from vsodpipe.datasets.importing.data_folder import (
     DEFAULT_SETTINGS,
@@ -54,6 +63,8 @@ def import_own(
     Masks are matched to frames by name or number (`frame_names`) and written as white on black.
     Their encoding is detected for each video (`mask_survey`), or given by `settings.masks_as`.
 
+    The files of `settings.maps` are matched in the same way, and linked.
+
     Existing videos are kept; if one has other frames, this is an error unless `settings.force`.
     Raises UsageError for invalid names, and DataError if files do not match or are damaged.
     """
@@ -61,6 +72,7 @@ def import_own(
     mask_survey.check_choice(settings.masks_as)
     if settings.masks is not None and not settings.masks.exists():
         raise DataError(f"--masks {settings.masks}: no such file or folder. Check the path.")
+    maps = own_maps.parse_options(settings.maps or ())
     work = root / data_folder.UNPACKED_FOLDER / name
     step = settings.stride or 1
     with (
@@ -71,6 +83,8 @@ def import_own(
         finder = MaskFinder(settings.masks, mask_folder, settings.classes, videos, reporter)
         videos = [*map(finder.attach_masks, videos)]
         _check_masks(videos, settings)
+        map_folders = _open_map_folders(maps, root / name, [video.name for video in videos])
+        videos = [_attach_maps(video, map_folders) for video in videos]
         for number, video in enumerate(videos):  # leave out the frames in between
             chosen = frame_names.subsample_frames([*video.frames], step)
             videos[number] = replace(video, frames={n: video.frames[n] for n in chosen})
@@ -89,8 +103,48 @@ def import_own(
     notes = [f"{masked} of {frames} frames have a mask"]
     if masked and (without_masks := [video for video, count in masks.items() if not count]):
         notes.append(f"without any mask: {few(without_masks)}")
+    for folder in map_folders:
+        count = sum(
+            folder.array.kind in f.maps for video in imported for f in video.frames.values()
+        )
+        notes.append(own_maps.describe_map(folder.array, count, frames, folder.name.role is None))
+    _note_unused_folders(name, places, imported[0], maps, reporter)
     notes += [video.note for video in imported if video.note]
     return ImportedDataset(name, root / name, len(videos), frames, tuple(notes))
+
+
+def _open_map_folders(
+    maps: Mapping[own_maps.MapName, Path], dataset: Path, videos: Sequence[str]
+) -> list[own_maps.MapFolder]:
+    """Return the files of each map. One that the folder `dataset` has already keeps its role."""
+    earlier = (folders.list_map_folders(video) for video in folders.list_entries(dataset) if maps)
+    known = {arrays.get_file_array(kind).name for own in earlier for kind, _ in own}
+    opened = [
+        own_maps.MapFolder(name.inherit_role(known), root, videos) for name, root in maps.items()
+    ]
+    for folder in opened:
+        folder.require_files(videos)
+    return opened
+
+
+def _attach_maps(video: OwnVideo, map_folders: Sequence[own_maps.MapFolder]) -> OwnVideo:
+    files = {f.array.kind: f.files[video.name] for f in map_folders if video.name in f.files}
+    video = replace(video, unmatched_maps=files)
+    return own_masks.match_maps(video) if video.frames else video
+
+
+def _note_unused_folders(
+    name: str,
+    places: Sequence[str],
+    video: OwnVideo,
+    maps: Iterable[own_maps.MapName],
+    reporter: Reporter,
+) -> None:
+    folder = Path(os.path.abspath(video.place))
+    parents = (Path(place) for place in places if Path(os.path.abspath(place)) in folder.parents)
+    root = next(parents, video.place.parent)
+    command = ("import", "--own", name, *places)
+    own_maps.note_unused_folders(video.place, root, (own.key for own in maps), command, reporter)
 
 
 @contextmanager
@@ -130,7 +184,8 @@ def check_name(name: str, root: Path) -> None:
         raise UsageError(f"{name!r}: expected a name of letters, digits, _, - and dots.")
     for card in dataset_cards.load_cards(root).values():
         names = {card.key, card.name, *(card.get_dataset_name(split) for split in card.splits)}
-        if name.lower() in {n.lower() for n in names}:
+        is_free = card.key in dataset_cards.LATER_CARDS and card.file is None
+        if name.lower() in {n.lower() for n in names} and not is_free:
             raise UsageError(
                 f"{name} is a known dataset. Choose another name for your videos, or import the "
                 f"official dataset: {shell('vsodpipe', 'import', card.key, 'FOLDER')}"
@@ -172,14 +227,7 @@ def _to_own_video(video: catalogue.VideoFiles) -> OwnVideo:
         if video.file.suffix.lower() in images.IMAGE_SUFFIXES and not is_stack(video.file):
             raise DataError(f"{video.file}: is a single image. Choose the folder with frames.")
         return OwnVideo(video.name, video.file, {})
-    frames = {
-        f.name: ImportFrame(
-            f.img,
-            (f.gt,) if f.gt else (),
-            {kind: file for kind in folders.AUXILIARY_KINDS if (file := getattr(f, kind))},
-        )
-        for f in video.frames
-    }
+    frames = {f.name: ImportFrame(f.img, (f.gt,) if f.gt else (), f.maps) for f in video.frames}
     return OwnVideo(video.name, video.frames[0].img.parent, frames, video.masks)
 
 
@@ -237,7 +285,7 @@ class _VideoImporter:
             self.reporter.say(
                 f"{rgb}: recreating it, because frames in {video.place} were added or removed."
             )
-        if not is_linked or force or any(frame.masks or frame.sides for frame in frames):
+        if not is_linked or force or any(frame.masks or frame.maps for frame in frames):
             data_folder.import_video(encoding, target, frames, force, self.reporter.say)
         self.counter.advance(len(frames))
         return video
@@ -276,17 +324,20 @@ class _VideoImporter:
                         (draft / f"{length:05d}.jpg").write_bytes(images.encode_jpeg(image))
                     length += 1
                     self.counter.advance()
-            video = _attach_decoded_frames(video, length, draft or rgb)
+            video = own_masks.match_maps(
+                _attach_decoded_frames(video, length, draft or rgb), length
+            )
             record.made.update(frames=len(video.frames), length=length)
             encoding = self._survey_masks(video)
             _check_sizes(video)
             frames = list(video.frames.values())
             data_folder.import_masks(encoding, target, frames, settings.force, say)
+            data_folder.import_maps(target, frames, settings.force)
         return video
 
 
 def _check_sizes(video: OwnVideo) -> None:
-    """Raise DataError if frames or masks have different sizes."""
+    """Raise DataError if frames, masks or maps have different sizes."""
     size = images.image_size(next(iter(video.frames.values())).img)
     like = f"like the first frame of {video.name}"
     card_file = f"{dataset_cards.PRIVATE_FOLDER}/NAME.toml"
@@ -296,6 +347,9 @@ def _check_sizes(video: OwnVideo) -> None:
         images.check_size(frame.img, other, size, like, remedy)
         if mismatch := frame.describe_size_mismatch():
             raise DataError(f"{mismatch}. Resize one of them.")
+        for file in frame.maps.values():
+            actual = array_files.read_size(file)
+            images.check_size(file, actual, size, "like its frame", "Resize it.")
 
 
 def _make_conflict_error(video: OwnVideo, rgb: Path) -> UsageError:

@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from vsodpipe import arrays
 from vsodpipe.datasets import file_tree, folders, frame_names
 from vsodpipe.datasets.folders import is_folder, list_entries, list_images
 from vsodpipe.datasets.importing import annotation_masks
@@ -33,6 +34,8 @@ class OwnVideo:
     """Masks that are not matched yet: a video file has no frames before it is decoded."""
     note: str = ""
     """How the masks were matched, if this is not obvious."""
+    unmatched_maps: Mapping[str, Sequence[Path]] = field(default_factory=dict)
+    """The files of `--map` by kind, until they are matched like its masks."""
 
     def list_masks(self) -> list[Path]:
         """Return the files of all masks."""
@@ -142,6 +145,27 @@ def attach_matches(
     note = f"{video.name}: {'; '.join(notes)}" if notes else ""
     frames = {name: replace(f, masks=files.get(name, ())) for name, f in video.frames.items()}
     return replace(video, frames=frames, unmatched=(), note=note)
+
+
+def match_maps(video: OwnVideo, length: int | None = None) -> OwnVideo:
+    """Return `video` with its `unmatched_maps` matched to its frames, as masks are.
+
+    `length` is that of a video file, of which `video.frames` may be a part. Raises DataError for
+    files that match no frame, and for several of one frame.
+    """
+    frames = dict(video.frames)
+    notes = [video.note] if video.note else []
+    for kind, files in video.unmatched_maps.items():
+        place = f"--map {arrays.get_file_array(kind).key}, {video.place}"
+        if length is None:
+            matches, assumed = match_to_frames(place, list(frames), files)
+        else:
+            by_position, assumed = match_to_video_file(place, length, files)
+            matches = {name: by_position[int(name)] for name in frames if int(name) in by_position}
+        for name, file in frame_names.FileMatch(matches, (), 0).require_one_per_frame().items():
+            frames[name] = replace(frames[name], maps={**frames[name].maps, kind: file})
+        notes += [f"{place}: {text}" for text in assumed]
+    return replace(video, frames=frames, unmatched_maps={}, note="; ".join(notes))
 
 
 def match_to_video_file(

@@ -4,6 +4,8 @@ A pixel belongs to a polygon if its centre is inside. Like pycocotools, this tra
 a finer grid, so that both agree on centres that lie on an edge, too.
 """
 
+from typing import Any
+
 import numpy as np
 from numpy.typing import NDArray
 
@@ -15,10 +17,10 @@ MAX_PERIMETER = 2**21
 """Longest boundary in pixels, which bounds the memory."""
 
 
-def fill_polygon(mask: NDArray[np.uint8], vertices: NDArray[np.float64]) -> None:
-    """Set the pixels of `mask` (H, W) inside a polygon to 255; `vertices` (n, 2) are x and y.
+def fill_polygon(mask: NDArray[Any], vertices: NDArray[np.float64], value: int = 255) -> None:
+    """Set the pixels of `mask` (H, W) inside a polygon to `value`.
 
-    Raises ValueError for a boundary longer than MAX_PERIMETER.
+    `vertices` (n, 2) are x and y. Raises ValueError for a boundary longer than MAX_PERIMETER.
     """
     if len(vertices) < 3:
         return
@@ -37,7 +39,7 @@ def fill_polygon(mask: NDArray[np.uint8], vertices: NDArray[np.float64]) -> None
     crossings = np.zeros((rows.max() - top + 1, columns.max() - left + 1), np.bool_)
     np.logical_xor.at(crossings, (rows - top, columns - left), True)
     inside = np.logical_xor.accumulate(crossings, axis=0)[:-1]
-    mask[top : top + inside.shape[0], left : left + inside.shape[1]][inside] = 255
+    mask[top : top + inside.shape[0], left : left + inside.shape[1]][inside] = value
 
 
 def _trace_boundary(vertices: NDArray[np.float64]) -> NDArray[np.int64]:

@@ -36,8 +36,13 @@ class Row(NamedTuple):
     img: str
     gt: str = ""
     flow: str = ""
-    depth: str = ""
-    thermal: str = ""
+    maps: tuple[tuple[str, str], ...] = ()
+    """Kind and path of its other files, such as depth."""
+
+    def files(self) -> dict[str, str]:
+        """Return the paths that it has, by kind."""
+        paths = (("img", self.img), ("gt", self.gt), ("flow", self.flow), *self.maps)
+        return {kind: path for kind, path in paths if path}
 
 
 class _Line(NamedTuple):
@@ -81,7 +86,8 @@ def read_rows(file: Path, roots: Sequence[Path], reporter: Reporter) -> list[Row
         paths = {kind: resolver.find(line.get_cell(n), line.number) for kind, n in columns.items()}
         if not paths["img"]:
             raise _make_row_error(file, line)
-        rows.append(Row(**paths))
+        img, gt, flow = (paths.pop(kind, "") for kind in list_columns.USUAL_ORDER)
+        rows.append(Row(img, gt, flow, tuple(paths.items())))
     return rows
 
 

@@ -59,7 +59,7 @@ class FrameList:
         videos = []
         for video in self.videos:
             frames = tuple(
-                FrameFiles(name, Path(row.img), *(Path(path) if path else None for path in row[1:]))
+                FrameFiles.from_files(name, {kind: Path(p) for kind, p in row.files().items()})
                 for name, row in video.rows.items()
             )
             videos.append(replace(video.place, frames=frames, is_flat=bool(video.prefix)))
@@ -142,7 +142,9 @@ def read_whole_videos(file: Path, data: Path, reporter: Reporter) -> Dataset:
 
 def _find_common_folder(file: Path, rows: Sequence[Row]) -> str:
     try:
-        common = os.path.commonpath({os.path.dirname(path) for row in rows for path in row if path})
+        common = os.path.commonpath(
+            {os.path.dirname(path) for row in rows for path in row.files().values()}
+        )
     except ValueError as error:
         raise DataError(f"{file}: its files are on several drives. Move them to one.") from error
     return use_slashes(common)

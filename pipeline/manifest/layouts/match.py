@@ -156,7 +156,7 @@ class LayoutReader:
         """
         videos = {
             sanitise_name(video): card.get_dataset_name(key)
-            for card in self.cards.values()
+            for card in reversed(list(self.cards.values()))  # the first card of a video names it
             if card.kind == "video"
             for key, split in card.splits.items()
             for video in split.videos
@@ -251,11 +251,12 @@ def split_into_official(found: DatasetFiles, cards: Cards) -> list[DatasetFiles]
 def _find_cards(name: str, cards: Cards) -> list[tuple[Card, str]]:
     """Return card and split of the datasets that a folder called `name` can contain."""
     named = [find_card_among(dataset, cards) for dataset in ALIASES.get(name, [name])]
+    # the download of DAVIS17 has the name of DAVIS, which such a folder in a layout means
+    owners = [card for card in cards.values() if name.lower() == card.name.lower()] or [
+        card for card in cards.values() if name.lower() in map(str.lower, card.folders)
+    ]
     return [pair for pair in named if pair is not None] or [
-        (card, split)
-        for card in cards.values()
-        if name.lower() in {known_name.lower() for known_name in (card.name, *card.folders)}
-        for split in card.splits
+        (card, split) for card in owners for split in card.splits
     ]
 
 

@@ -13,6 +13,7 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
+from vsodpipe import arrays
 from vsodpipe.datasets import card, catalogue, file_tree, flat
 from vsodpipe.datasets.folders import is_flow_name, list_images
 from vsodpipe.datasets.importing import locate
@@ -21,7 +22,7 @@ from vsodpipe.io import images
 from vsodpipe.manifest.build import DatasetFiles, entry, split_of, with_published_flow
 from vsodpipe.manifest.layouts.match import Cards, LayoutReader, split_into_official
 from vsodpipe.manifest.layouts.table import ALIASES, LAYOUTS
-from vsodpipe.manifest.schema import KINDS, Manifest, valid
+from vsodpipe.manifest.schema import Manifest, valid
 from vsodpipe.runtime.progress import Reporter
 
 
@@ -81,7 +82,9 @@ def _warn_of_unused_flow(
     reader: LayoutReader, datasets: Sequence[DatasetFiles], reporter: Reporter
 ) -> None:
     """Warn of folders that are named like flow, and of which the layout reads nothing."""
-    paths = (path for dataset in datasets for kind in KINDS for path in dataset.paths(kind))
+    paths = (
+        path for dataset in datasets for kind in arrays.FILE_KINDS for path in dataset.paths(kind)
+    )
     used_names = {part for folder in set(map(os.path.dirname, paths)) for part in folder.split("/")}
     names = {part for folder, files in reader.tree.items() if files for part in folder.split("/")}
     if unused := sorted(filter(is_flow_name, names - used_names)):
@@ -156,7 +159,7 @@ def _detect_layout(
         except DataError as error:  # another layout may match
             faults.append(error)
     matched_files = {
-        layout: sum(len(dataset.paths(kind)) for dataset in datasets for kind in KINDS)
+        layout: sum(len(dataset.paths(kind)) for dataset in datasets for kind in arrays.FILE_KINDS)
         for layout, (_, datasets) in readings.items()
     }
     most = max(matched_files.values(), default=0)

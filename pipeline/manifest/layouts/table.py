@@ -12,7 +12,6 @@ from pathlib import Path
 from pydantic import ConfigDict, TypeAdapter, with_config
 
 from vsodpipe.io.text import read_toml
-from vsodpipe.manifest.schema import KINDS
 
 
 @with_config(ConfigDict(extra="forbid"))
@@ -23,8 +22,8 @@ class FilePlaces:
     img: str
     gt: str
     flow: str | None = None
-    depth: str | None = None
-    thermal: str | None = None
+    maps: Mapping[str, str] = field(default_factory=dict)
+    """The patterns of further files that every frame has, by kind."""
     stills: bool = False
     """Still images. Without `{video}` in `img`, videos share one folder, as VIDEO_NUMBER."""
     train: bool | None = None
@@ -57,7 +56,12 @@ class FilePlaces:
 
     def patterns(self) -> dict[str, str]:
         """Return the patterns of all file kinds."""
-        return {kind: pattern for kind in KINDS if (pattern := getattr(self, kind))}
+        return {
+            "img": self.img,
+            "gt": self.gt,
+            **({"flow": self.flow} if self.flow else {}),
+            **self.maps,
+        }
 
 
 @with_config(ConfigDict(extra="forbid"))

@@ -14,6 +14,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from vsodpipe.arrays import VECTOR_ARRAYS, get_array, sort_names
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Image
 from vsodpipe.flows.files import STEPS
@@ -23,9 +24,9 @@ from vsodpipe.pack.rows import Cell, LazyRow, ReadContext, Row, RowReader, resiz
 from vsodpipe.pack.settings import PackSettings, Size
 from vsodpipe.pack.source import BadVideo, Listing, Provenance, SourceSample
 from vsodpipe.pack.sources import flow_at_cuts
-from vsodpipe.pack.sources.files import INPUT_KEYS, FileSource, FileVideo, is_colored_first
+from vsodpipe.pack.sources.files import FileSource, FileVideo, is_colored_first, name_input
 from vsodpipe.pack.sources.settings import COPY_OF, parse_settings
-from vsodpipe.store import filesystem, schema, view
+from vsodpipe.store import filesystem, view
 from vsodpipe.store.reader import Store
 
 
@@ -72,8 +73,9 @@ class CopiedSource(FileSource):
                 f"{store.url}: has no flow vectors to copy. Pack its videos or its dataset with "
                 "--engine, or use --flow images."
             )
-        unwanted = {"picture": schema.VECTOR_ARRAYS, "raw": ("flow_picture",), "both": ()}
-        wanted = (array for array in schema.KINDS if array not in unwanted[self.settings.flow])
+        unwanted = {"picture": VECTOR_ARRAYS, "raw": ("flow_picture",), "both": ()}
+        names = sort_names((*store.arrays, "flow_picture"))
+        wanted = (array for array in names if array not in unwanted[self.settings.flow])
         return [array for array in wanted if store.name_source(array) in store.arrays]
 
     @cached_property
@@ -88,7 +90,7 @@ class CopiedSource(FileSource):
             present = {array: store.has(array)[rows].tolist() for array in self._arrays}
             present = {array: flags for array, flags in present.items() if any(flags)}
             inputs = {
-                INPUT_KEYS[array]: hashlib.sha256(checksums[array][rows].tobytes()).hexdigest()[:16]
+                name_input(array): hashlib.sha256(checksums[array][rows].tobytes()).hexdigest()[:16]
                 for array in present
             }
             # frames are never enlarged to a native size that they no longer have
@@ -124,7 +126,7 @@ class CopiedSource(FileSource):
             if is_same_size
             and array in store.arrays
             and store.codec(array) == self.settings.choose_codec(array)
-            and (array not in schema.VECTOR_ARRAYS or self._keeps_vectors)
+            and (array not in VECTOR_ARRAYS or self._keeps_vectors)
         )
         indices = tuple(self._indices[video.name][start:stop].tolist())
         return [CopiedRows(store.url, store.fingerprint, indices, tuple(arrays), unchanged)]
@@ -193,7 +195,7 @@ class CopiedRows(RowReader):
         shape, dtype = store.frame_shape(array, index)
         pixels = np.empty((1, *shape), dtype)
         store.read_into([index], array, pixels)
-        if array not in schema.VECTOR_ARRAYS:
-            return resize_frame(pixels[0], size, is_mask=array in ("gt", "occlusion"))
+        if array not in VECTOR_ARRAYS:
+            return resize_frame(pixels[0], size, get_array(array).role.is_discrete)
         flow = np.stack(pixels[0], axis=-1) / np.float32(STEPS)
         return scale_flow(resize_frame(flow.astype(np.float32), size), store.stored_size(index))

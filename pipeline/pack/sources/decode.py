@@ -100,7 +100,7 @@ class DecodedRows(RowReader):
         if "occlusion" in self.arrays and motion.reverse is not None:
             reverse = _restore_size(motion.reverse, native, size)
             occluded = find_occlusion(flow, reverse, max(computed) / max(native))
-            row["occlusion"] = Cell(resize_frame(occluded.view(np.uint8), size, is_mask=True))
+            row["occlusion"] = Cell(resize_frame(occluded.view(np.uint8), size, is_discrete=True))
         return row
 
 

@@ -1,4 +1,4 @@
-"""Reading rows from files: frames, masks, flow images, vectors, depth and thermal images."""
+"""Reading rows from files: frames, masks, flow images, vectors and maps."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -9,7 +9,8 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.datasets import masks
+from vsodpipe.arrays import get_array
+from vsodpipe.datasets import array_files, objects
 from vsodpipe.datasets.masks import MaskEncoding
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Image
@@ -23,8 +24,11 @@ from vsodpipe.pack.settings import Size
 from vsodpipe.pack.sources.scanned import compress, decompress
 from vsodpipe.store import shards
 
-FrameFile = str | Sequence[str] | None
-"""The path or URL of an array of a frame; several for the masks of its objects; None for none."""
+FrameFile = str | Sequence[str] | Mapping[str, int] | None
+"""The path or URL of an array of a frame; several for the masks of its objects; None for none.
+
+For an array that follows from masks, each mask has the ID of its object; see `join_objects`.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +60,7 @@ class FileRows(RowReader):
         size: Size,
     ) -> Row:
         row = {}
+        joined = None
         for array, file in files.items():
             if array == "flow":
                 flow, crc = vectors.read_flow(file, name)
@@ -65,6 +70,10 @@ class FileRows(RowReader):
             elif isinstance(file, str):
                 may_copy = context.settings.choose_codec(array) == "jpeg"
                 row[array] = self._read_image(file, array, size, may_copy)
+            elif isinstance(file, Mapping):
+                joined = joined or objects.join_objects(file, self.reading)
+                values = resize_frame(getattr(joined, array), size, is_discrete=True)
+                row[array] = Cell(values, compute_source_crc(array, list(file), name, vectors))
             else:
                 cells = [self._read_image(part, array, size, False) for part in file]
                 union = np.max([np.asarray(cell.value) for cell in cells], axis=0)
@@ -79,10 +88,10 @@ class FileRows(RowReader):
         if may_copy and size == self.native == images.jpeg_size(data):
             images.decode_image(file, data)  # raises DataError for a damaged file
             return Cell(data, crc)
-        image = decode_file(array, data, file, self.reading)
+        image = array_files.decode_array(get_array(array), file, data, self.reading)
         remedy = f"Give all files of the video one size. {REWRITE}"
         images.check_size(file, image.shape[:2], self.native, "as in the manifest", remedy)
-        return Cell(resize_frame(image, size, array == "gt"), crc)
+        return Cell(resize_frame(image, size, get_array(array).role.is_discrete), crc)
 
 
 def plan_file_rows(
@@ -127,10 +136,3 @@ def compute_source_crc(array: str, file: FrameFile, name: str, vectors: VectorFi
         crcs = [compute_source_crc(array, part, name, vectors) for part in file]
         return shards.crc32c(np.array(crcs, "<u4"))
     return vectors.read_flow(file, name)[1] if array == "flow" else shards.crc32c(read_bytes(file))
-
-
-def decode_file(array: str, data: bytes, file: str, reading: MaskEncoding) -> NDArray[np.uint8]:
-    """Decode a file of `array` at its original size, to the type in the schema."""
-    if array == "gt":
-        return masks.decode_mask(file, data, reading).view(np.uint8)
-    return (images.decode_depth if array == "depth" else images.decode_image)(file, data)

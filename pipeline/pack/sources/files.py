@@ -14,7 +14,8 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.datasets import catalogue
+from vsodpipe.arrays import Array, get_array, get_file_array, sort_names
+from vsodpipe.datasets import array_files, catalogue
 from vsodpipe.datasets.lists.rows import Row as ListRow
 from vsodpipe.datasets.lists.videos import group_rows
 from vsodpipe.datasets.masks import MaskEncoding
@@ -25,13 +26,13 @@ from vsodpipe.flows.formats import FLOW_FORMATS
 from vsodpipe.io import derived
 from vsodpipe.io.derived import Record
 from vsodpipe.io.fingerprints import compute_fingerprints
-from vsodpipe.manifest import current, inheritance, mask_reading
-from vsodpipe.manifest.schema import KINDS, REWRITE, Manifest, Source, Split, Video
+from vsodpipe.manifest import current, inheritance, maps, mask_reading
+from vsodpipe.manifest.schema import REWRITE, Frame, Manifest, Source, Split, Video
 from vsodpipe.pack.rows import ReadContext, RowReader
 from vsodpipe.pack.settings import PackSettings, Size
 from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
 from vsodpipe.pack.sources import flow_at_cuts
-from vsodpipe.pack.sources.file_rows import plan_file_rows
+from vsodpipe.pack.sources.file_rows import FrameFile, plan_file_rows
 from vsodpipe.pack.tasks import split_tasks
 from vsodpipe.runtime.background import check_cancelled
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
@@ -41,21 +42,16 @@ from vsodpipe.store.reader import Store
 
 VECTOR_FORMATS = ("raw", "flo", "kitti")
 """The file formats that the vectors of a store are read from, in order of preference."""
-INPUT_KEYS = {
-    "img": "img",
-    "gt": "gt",
-    "flow_picture": "flow",
-    "depth": "depth",
-    "thermal": "thermal",
-    "flow": "flow (u, v)",
-    "flow_backward": "backward flow",
-    "occlusion": "occlusion",
-}
-"""Array -> what the record of a store calls its files, after the name of their video."""
 MASK_READING = "reading of masks"
 FLOW_KIND = "kind of flow"
 MAX_VIDEOS_PER_TASK = 64
 """Maximum videos whose files one task checks."""
+
+
+def name_input(name: str) -> str:
+    """Return what the record of a store calls the files of an array, after the name of a video."""
+    array = get_array(name)
+    return array.title if array.is_vectors else array.kind
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +65,7 @@ class FileVideo:
     present: Mapping[str, Sequence[bool]]
     """For each of its arrays, which frames have it."""
     inputs: Mapping[str, str]
-    """Fingerprints of its files, by the values of INPUT_KEYS."""
+    """Fingerprints of its files, by `name_input`."""
     shared: Mapping[str, str]
     """The inputs of its dataset: MASK_READING and FLOW_KIND."""
 
@@ -80,10 +76,12 @@ class FileVideo:
 
     def hash_arrays(self, settings: PackSettings) -> Mapping[str, str]:
         """Return for each of its arrays a hash of all that it depends on, besides `settings`."""
-        hashes = {a: self.inputs.get(INPUT_KEYS[a], f"? {self.name}") for a in self.present}
+        hashes = {a: self.inputs.get(name_input(a), f"? {self.name}") for a in self.present}
         for array, key in (("gt", MASK_READING), ("flow_picture", FLOW_KIND)):
             if array in hashes:
                 hashes[array] += f" {self.shared.get(key)}"
+        for array in (array for array in hashes if get_array(array).origin == "objects"):
+            hashes[array] += f" {hashes.get('gt')}"
         if "flow" in hashes:  # the fingerprint is that of a folder, in which frames are looked up
             hashes["flow"] += _hash_json(self.names)
         return hashes
@@ -172,22 +170,36 @@ class FileSource:
     def _vector_record(self) -> dict[str, Any] | None:
         return self._vectors.record if self._vectors else None
 
-    @property
+    @cached_property
     def _kinds(self) -> list[str]:
         """The kinds of the manifest's files that are stored."""
-        return [kind for kind in KINDS if kind != "flow" or self.settings.flow != "raw"]
+        return [k for k in self.split.list_kinds() if k != "flow" or self.settings.flow != "raw"]
+
+    @cached_property
+    def _file_arrays(self) -> dict[str, Array]:
+        """The array of the store for each kind of file, and for what the masks say of objects."""
+        found = {kind: get_file_array(kind) for kind in self._kinds}
+        for array in maps.list_maps(self.split, self._mask_reading).values():
+            paths = (f.get_file(array.kind) for video in self.split.videos for f in video.frames)
+            files = (f"{self.root}/{path}" for path in paths if path)
+            found[array.kind] = array_files.choose_stored_array(array, files)
+        return found
+
+    def _locate_file(self, frame: Frame, array: Array) -> FrameFile:
+        if path := frame.get_file(array.kind):
+            return f"{self.root}/{path}"
+        mask = maps.find_source(frame, array)
+        return {f"{self.root}/{mask}": 0} if mask else None
 
     def list_files(
         self, name: str, start: int = 0, stop: int | None = None
-    ) -> dict[str, list[str | None]]:
+    ) -> dict[str, list[FrameFile]]:
         """Return array -> the file of each frame of a video, for the arrays that these have."""
         video = self._by_name[name]
         frames = video.frames[start:stop]
         files = {
-            "flow_picture" if kind == "flow" else kind: [
-                path and f"{self.root}/{path}" for path in (getattr(f, kind) for f in frames)
-            ]
-            for kind in self._kinds
+            array.name: [self._locate_file(frame, array) for frame in frames]
+            for array in self._file_arrays.values()
         }
         if vectors := self._vectors:
             suffix = FLOW_FORMATS[vectors.form].suffix
@@ -206,7 +218,7 @@ class FileSource:
             folders = self._vectors.folders
             fingerprints = compute_fingerprints(map(list_folder_files, folders.values()))
             for name, fingerprint in zip(folders, fingerprints, strict=True):
-                inputs[name][INPUT_KEYS["flow"]] = fingerprint
+                inputs[name][name_input("flow")] = fingerprint
         return inputs
 
     def load_stored(self, url: str) -> list[FileVideo]:
@@ -257,9 +269,9 @@ class FileSource:
         ]
         batches = split_tasks(requests, MAX_VIDEOS_PER_TASK)
 
-        def list_files(batch: Sequence[tuple[str, Size, list[RowReader]]]) -> list[str | None]:
+        def list_files(batch: Sequence[tuple[str, Size, list[RowReader]]]) -> list[str]:
             arrays = (files for name, _, _ in batch for files in self.list_files(name).values())
-            return [file for files in arrays for file in files]
+            return [file for files in arrays for file in files if isinstance(file, str)]
 
         reasons: dict[str, str] = {}
         title = f"scan {self.dataset}"
@@ -279,6 +291,10 @@ class FileSource:
             for video in videos
             if video.name in reasons
         }
+
+    def list_whole_video(self, video: FileVideo) -> Sequence[str] | None:
+        """See `PackSource`."""
+        return None if self._part else video.names
 
     def plan_readers(
         self, video: FileVideo, start: int, stop: int, arrays: Collection[str]
@@ -334,7 +350,7 @@ class FileSource:
         names = [frame.name for frame in first.frames[:frames]]
         files = self.list_files(first.name, 0, frames)
         reader = plan_file_rows(names, files, first.size, self._mask_reading)
-        arrays = tuple(array for array in schema.KINDS if array in present)
+        arrays = sort_names(present)
         return SourceSample(len(self.split.videos), counts, arrays, first.size, [reader])
 
 
@@ -369,12 +385,13 @@ def load_file_videos(store: Store) -> list[FileVideo]:
     """Return the videos of a store that was packed from files. Raises DataError."""
     record = derived.parse_record(store.attributes.get("packed_from"), store.url, schema.REPACK)
     shared = {key: record.inputs.get(key, "") for key in (MASK_READING, FLOW_KIND)}
-    tables = {array: store.has(array) for array in store.arrays if array in INPUT_KEYS}
+    tables = {array: store.has(array) for array in store.arrays}
+    input_keys = [name_input(array) for array in store.arrays]
     videos = []
     for number, name in enumerate(store.videos):
         rows = slice(store.offsets[number], store.offsets[number + 1])
         present = {array: table[rows].tolist() for array, table in tables.items()}
-        keys = (key for key in INPUT_KEYS.values() if f"{name}/{key}" in record.inputs)
+        keys = (key for key in input_keys if f"{name}/{key}" in record.inputs)
         video = FileVideo(
             name=name,
             size=store.size(number),
@@ -392,7 +409,7 @@ def list_inputs(videos: Sequence[FileVideo]) -> dict[str, str]:
     """Return the inputs in the record of a store of `videos`."""
     names = [(video.name, video.size, video.names) for video in videos]
     inputs = _flatten({video.name: video.inputs for video in videos})
-    vectors = [key for key in inputs if key.endswith(INPUT_KEYS["flow"])]
+    vectors = [key for key in inputs if key.endswith(name_input("flow"))]
     last = {key: inputs.pop(key) for key in vectors}
     shared = videos[0].shared if videos else {}
     return {"names of frames": _hash_json(names), **shared, **inputs, **last}

@@ -10,20 +10,19 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.datasets import mask_survey
+from vsodpipe.arrays import get_array, get_file_array, sort_names
+from vsodpipe.datasets import array_files, mask_survey, objects
 from vsodpipe.datasets.importing import own_masks
 from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError, counted
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.fingerprints import compute_fingerprints
-from vsodpipe.pack.sources import file_rows, listing
+from vsodpipe.pack.sources import listing
+from vsodpipe.pack.sources.file_rows import FrameFile
 from vsodpipe.pack.sources.listing import ListedVideo
 from vsodpipe.pack.sources.scanned import Frames, Labels, ScannedVideo, compress
 from vsodpipe.redaction import redact
-
-FILE_ARRAYS = ("gt", "depth", "thermal")
-"""Arrays that come from files beside the frames."""
 
 
 @dataclass(frozen=True)
@@ -50,9 +49,10 @@ def scan_labels(
     are gone and would be lost.
     """
     known = previous.labels if previous else Labels()
+    kinds = sort_names(["gt", *(kind for frame in source.frames for kind in frame.maps)])
     files: dict[str, dict[str, Any]] = {
-        array: {f.name: str(getattr(f, array)) for f in source.frames if getattr(f, array)}
-        for array in FILE_ARRAYS
+        kind: {f.name: str(file) for f in source.frames if (file := f.files().get(kind))}
+        for kind in kinds
     }
     earlier = _list_matched_masks(previous)
     earlier_folders = dict.fromkeys(_get_folder(urls[0]) for urls in earlier.values())
@@ -143,6 +143,58 @@ def _read_labels(
     )
 
 
+def complete_arrays(videos: Sequence[ScannedVideo]) -> list[ScannedVideo]:
+    """Return `videos` with the arrays that their labels have in a store of all of them.
+
+    If the masks of one video tell objects apart, all masks give objects, and if the depth images
+    of one are in colour, all are stored so. A video whose files are gone stays as it is.
+    """
+    present = [video for video in videos if video.labels.arrays and _has_files(video.labels)]
+    added = {name for video in videos for name in video.labels.arrays}
+    for labels in (video.labels for video in present):
+        if "gt" in labels.arrays:
+            if any(isinstance(own, list) for own in labels.list_files()["gt"]):
+                added.add("object_ids")  # a file for each object
+            added.update(objects.list_arrays(MaskEncoding.parse(labels.reading)))
+        for kind in set(labels.arrays) - {"gt"}:
+            files = (str(file) for file in labels.list_files().get(kind, ()) if file)
+            added.add(array_files.choose_stored_array(get_array(kind), files).name)
+    by_kind = {array.kind: array for array in map(get_array, sort_names(added))}
+    from_masks = [array.name for array in by_kind.values() if array.origin == "objects"]
+    completed = {}
+    for video in present:
+        own = [by_kind[get_array(name).kind].name for name in video.labels.arrays]
+        names = sort_names([*own, *(from_masks if "gt" in own else ())])
+        completed[id(video)] = replace(video, labels=replace(video.labels, arrays=names))
+    return [completed.get(id(video), video) for video in videos]
+
+
+def _has_files(labels: Labels) -> bool:
+    """Return whether the first file of a video's labels is still there, or at a URL."""
+    files = next(iter(labels.list_files().values()))
+    first = _wrap(next(filter(None, files)))[0]
+    return "://" in first or os.path.exists(first)
+
+
+def list_sources(labels: Labels) -> dict[str, list[FrameFile]]:
+    """Return the file of each stored frame, for each array of the `labels`."""
+    files = labels.list_files()
+    masks = [list(map(listing.to_path, _wrap(own or ()))) for own in files.get("gt", ())]
+    ids = objects.number_files(masks) if any(len(own) > 1 for own in masks) else {}
+    numbered = [
+        {url: ids.get(listing.to_path(url), 0) for url in _wrap(own)} if own else None
+        for own in files.get("gt", ())
+    ]
+    sources: dict[str, list[FrameFile]] = {}
+    for array in map(get_array, labels.arrays):
+        own = files.get(array.kind) or [None] * len(numbered)
+        if array.origin == "objects" and numbered:
+            sources[array.name] = [file or mask for file, mask in zip(own, numbered, strict=True)]
+        else:
+            sources[array.name] = list(own)
+    return sources
+
+
 def _wrap(file: str | Sequence[str]) -> list[str]:
     return [file] if isinstance(file, str) else list(file)
 
@@ -225,7 +277,7 @@ def _check_numbering(url: str, positions: Sequence[int], frames: Frames) -> None
 def _check_file(url: str, array: str, frames: Frames, reading: MaskEncoding) -> int:
     """Return the checksum of a file. Raises DataError unless it decodes to the frames' size."""
     data = read_bytes(url)
-    size = file_rows.decode_file(array, data, url, reading).shape[:2]
+    size = array_files.decode_array(get_file_array(array), url, data, reading).shape[:2]
     images.check_size(url, size, frames.size, "like its frame", "Export it at that size.")
     return zlib.crc32(data)
 

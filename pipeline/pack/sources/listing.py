@@ -406,5 +406,5 @@ def _stamp_folders(videos: Sequence[VideoFiles]) -> list[str]:
 
 def _make_absolute(frame: FrameFiles) -> FrameFiles:
     """Return the files of a frame for workers in another folder, without its flow."""
-    gt, depth, thermal = (f and f.absolute() for f in (frame.gt, frame.depth, frame.thermal))
-    return FrameFiles(frame.name, frame.img.absolute(), gt, None, depth, thermal)
+    files = {kind: file.absolute() for kind, file in frame.files().items() if kind != "flow"}
+    return FrameFiles.from_files(frame.name, files)

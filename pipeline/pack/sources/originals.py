@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from vsodpipe.arrays import get_array, sort_names
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError, counted, few, shell
 from vsodpipe.io import derived
@@ -12,7 +13,7 @@ from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.build import split_of
 from vsodpipe.manifest.schema import Source, Split
-from vsodpipe.pack.sources import file_rows, scan
+from vsodpipe.pack.sources import added_maps, file_rows, labels, scan
 from vsodpipe.pack.sources.copied import is_copy, open_listed_source
 from vsodpipe.pack.sources.files import FileSource, list_inputs
 from vsodpipe.pack.sources.scanned import ScannedVideo, decompress
@@ -42,6 +43,7 @@ class Originals:
 
     def __init__(self, store: Store, root: Path, reporter: Reporter) -> None:
         self._store = store
+        self._added_maps = added_maps.read_stored_maps(store.attributes).keys()
         self._files: FileSource | None = None
         self._videos: dict[str, ScannedVideo] = {}
         if isinstance(parse_settings(store.attributes, store.url), DecodeSettings):
@@ -59,6 +61,7 @@ class Originals:
         if self._files is not None:
             files = {array: [None] * len(store.frames(number)) for array in store.arrays}
             files = {**files, **self._files.list_files(name)}
+            files = {array: files[array] for array in files.keys() - self._added_maps}
         elif name in self._videos:
             files = _compare_video(self._videos[name], result)
         _compare_frame_sources(store, number, files, result)
@@ -79,6 +82,9 @@ def describe_changes(store: Store, source: Source, split: Split) -> str | None:
         deleted = ("/flow", "/flow (u, v)")
     changed = derived.list_changed_keys(read_record(store).inputs, list_inputs(videos))
     changed = [name for name in changed if not name.endswith(deleted)]
+    stored = {array.kind: array.name for array in store.maps.values()}
+    arrays = map(get_array, sort_names(name for video in videos for name in video.present))
+    changed += [a.kind for a in arrays if stored.get(a.kind, a.name) != a.name]  # grey, or colour
     return f"these files have changed since packing: {few(changed)}" if changed else None
 
 
@@ -127,8 +133,8 @@ def _compare_video(video: ScannedVideo, result: SourceComparison) -> FrameSource
             result.faults.append(f"{video.url}: has changed since packing.")
     except DataError as error:
         result.faults.append(str(error))
-    labels = video.labels.list_files()
-    return {array: files for array, files in labels.items() if "://" not in str(files)}
+    sources = labels.list_sources(video.labels)
+    return {array: files for array, files in sources.items() if "://" not in str(files)}
 
 
 def _find_decoded_videos(store: Store, reporter: Reporter) -> dict[str, ScannedVideo]:

@@ -38,6 +38,10 @@ class RemainderSource:
         skipped = [BadVideo(b["video"], b["reason"]) for b in context.attributes.get("skipped", ())]
         return Listing(videos, skipped, is_stored=len(videos) == len(context.stored))
 
+    def list_whole_video(self, video: FileVideo) -> Sequence[str] | None:
+        """See `PackSource`."""
+        return None if inheritance.ATTRIBUTE in self.store.attributes else video.names
+
     def plan_readers(
         self, video: FileVideo, start: int, stop: int, arrays: Collection[str]
     ) -> list[RowReader]:

@@ -112,7 +112,7 @@ def list_files(batch: Sequence[ScanRequest]) -> Iterator[object]:
     for source, _, stored in batch:
         yield from (source.url, source.mask_folder, *source.masks)
         for frame in source.frames:
-            yield from (frame.img, *(getattr(frame, array) for array in labels.FILE_ARRAYS))
+            yield from frame.files().values()
         for files in stored.labels.list_files().get("gt", ()) if stored else ():
             yield from files if isinstance(files, list) else [files]
 

@@ -10,6 +10,7 @@ from typing import Any
 
 from pydantic import TypeAdapter
 
+from vsodpipe.arrays import get_array
 from vsodpipe.io.video_index import SeekPoint
 from vsodpipe.pack.settings import PackSettings, Size
 from vsodpipe.pack.sources.settings import DecodeSettings
@@ -68,15 +69,16 @@ class Frames:
 
 @dataclass(frozen=True, slots=True)
 class Labels:
-    """The masks of a video, and its depth or thermal images."""
+    """The masks of a video, and the maps beside its frames."""
 
     stamp: str = ""
     """Hash of the names and versions of all files."""
     content: str = ""
     """Hash of their content, and of how the masks are read."""
     arrays: tuple[str, ...] = ()
+    """Those of the store; see `labels.complete_arrays`."""
     files: str = ""
-    """Array -> the file of each stored frame or None, compressed."""
+    """Kind -> the file of each stored frame or None, compressed."""
     reading: str = ""
     """How the masks are read; see `masks.MaskEncoding`."""
     foreground: float = 0.0
@@ -93,7 +95,7 @@ class Labels:
     """See `mask_survey.Survey`."""
 
     def list_files(self) -> dict[str, list[str | list[str] | None]]:
-        """Return array -> the file of each stored frame, the masks of its objects, or None."""
+        """Return kind -> the file of each stored frame, the masks of its objects, or None."""
         return decompress(self.files) if self.files else {}
 
 
@@ -140,7 +142,10 @@ class ScannedVideo:
         """Return whether each stored frame has `array`, which is one of the video's."""
         if array not in self.labels.arrays:
             return [True] * self.count
-        return [file is not None for file in self.labels.list_files()[array]]
+        files = self.labels.list_files()
+        own = get_array(array)
+        kinds = {own.kind, "gt" if own.origin == "objects" else own.kind} & files.keys()
+        return list(map(any, zip(*(files[kind] for kind in kinds), strict=True)))
 
 
 VIDEOS = TypeAdapter(list[ScannedVideo])

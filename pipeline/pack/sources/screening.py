@@ -4,11 +4,11 @@ import os
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from vsodpipe.datasets import catalogue
+from vsodpipe.datasets import array_files, catalogue
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.errors import DataError, counted
 from vsodpipe.io import images
-from vsodpipe.manifest.schema import KINDS, Source, Split
+from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.pack.source import BadVideo
 
 
@@ -43,9 +43,9 @@ def screen_folder(name: str, root: Path, *, skip_bad: bool, gets_flow: bool) -> 
 
 def _check_video(video: VideoFiles, gets_flow: bool) -> None:
     size = images.image_size(video.frames[0].img)
-    for file in filter(None, (getattr(frame, kind) for frame in video.frames for kind in KINDS)):
+    for file in (file for frame in video.frames for file in frame.files().values()):
         like = f"like the first frame of {video.name}"
-        images.check_size(file, images.image_size(file), size, like, "Resize the file.")
+        images.check_size(file, array_files.read_size(file), size, like, "Resize the file.")
     if gets_flow and not video.frames[0].flow:
         if sum(1 for _ in video.images()) < 2:
             raise DataError(f"{video.frames[0].img.parent}: has one frame, too few for flow.")

@@ -20,7 +20,7 @@ from vsodpipe.manifest.schema import Selection
 from vsodpipe.pack.rows import ReadContext, RowReader
 from vsodpipe.pack.settings import Size, check_video_count
 from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
-from vsodpipe.pack.sources import checks, decode, listing, naming, scan
+from vsodpipe.pack.sources import checks, decode, labels, listing, naming, scan
 from vsodpipe.pack.sources.credentials import Credentials, redact_video
 from vsodpipe.pack.sources.file_rows import plan_file_rows
 from vsodpipe.pack.sources.labels import MaskSettings
@@ -94,6 +94,7 @@ class DecodedSource:
         if context.is_rebuilt:
             videos = self._rescan_unlisted(videos, context)
         check_video_count(len(videos))
+        videos = labels.complete_arrays(videos)
         if not self.videos and not self.unreadable:
             skipped = [BadVideo(b["video"], b["reason"]) for b in context.attributes["skipped"]]
         skipped = [BadVideo(redact(bad.url), redact(bad.reason)) for bad in skipped]
@@ -188,6 +189,17 @@ class DecodedSource:
             if id(video) not in stored or video.url in scans
         ]
 
+    @cached_property
+    def _by_url(self) -> dict[str, ListedVideo]:
+        return {video.url: video for video in self.videos}
+
+    def list_whole_video(self, video: ScannedVideo) -> Sequence[str] | int | None:
+        """See `PackSource`."""
+        if not video.frames.files:
+            return video.frames.total
+        listed = self._by_url.get(video.url)
+        return [frame.name for frame in listed.frames] if listed else None
+
     def plan_readers(
         self, video: ScannedVideo, start: int, stop: int, arrays: Collection[str]
     ) -> list[RowReader]:
@@ -196,8 +208,8 @@ class DecodedSource:
         if computed := [array for array in arrays if array not in video.labels.arrays]:
             readers.append(decode.plan_decoding(video, start, stop, computed))
         if len(computed) < len(arrays):
-            labels = _list_labels(video.labels)
-            files = {array: urls[start:stop] for array, urls in labels.items() if array in arrays}
+            sources = _list_sources(video.labels)
+            files = {array: urls[start:stop] for array, urls in sources.items() if array in arrays}
             reading = video.labels.reading
             encoding = MaskEncoding.parse(reading) if reading else WHITE_ON_BLACK
             # only vectors are looked up by the name of their frame
@@ -319,6 +331,4 @@ def load_scanned_videos(url: str) -> list[ScannedVideo]:
         ) from error
 
 
-@lru_cache(maxsize=1)  # the tasks of a long video follow each other
-def _list_labels(labels: Labels) -> dict[str, list[str | list[str] | None]]:
-    return labels.list_files()
+_list_sources = lru_cache(maxsize=1)(labels.list_sources)  # the tasks of a video follow each other

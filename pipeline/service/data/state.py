@@ -53,7 +53,7 @@ def create_routes(settings: Settings) -> list[BaseRoute]:
         return JSONResponse({"name": name, "videos": videos, "flow_arguments": arguments})
 
     def list_frames(request: Request) -> JSONResponse:
-        """List the frames of a video: URLs of img, gt, flow, and of the maps from runs."""
+        """List the frames of a video: URLs of img, gt, flow, objects, and maps from runs."""
         name, dataset = _open_dataset(inventory, request)
         video = request.query_params.get("video", "")
         size = None
@@ -159,7 +159,7 @@ def _describe_stored_frames(store: Store, dataset: str, video: int) -> list[dict
             {"video": store.videos[video], "frame": frame, "v": store.fingerprint[:16]}
         )
         keys = stores.list_keys(store, video, frame)
-        urls = {key: f"{url}?{query}&key={key}" if key in keys else None for key in _KEYS}
+        urls = dict.fromkeys(_KEYS) | {key: f"{url}?{query}&key={key}" for key in keys}
         rows.append({"name": name, **urls})
     return rows
 
@@ -204,9 +204,11 @@ def _list_video_names(folder: Path) -> tuple[catalogue.VideoLayout | None, set[s
 
 
 def _describe_frame(frame: catalogue.FrameFiles, root: Path) -> dict[str, str | None]:
-    """Return the name of a frame, and the URLs of its image, ground truth and flow."""
+    """Return the name of a frame, and the URLs of its image, ground truth, flow and any objects."""
     row: dict[str, str | None] = {"name": frame.name}
-    for key in _KEYS:
-        file = getattr(frame, key)
+    files = {key: getattr(frame, key) for key in _KEYS}
+    if "object_ids" in frame.maps:  # whose palette has a colour for each object
+        files["objects"] = frame.maps["object_ids"]
+    for key, file in files.items():
         row[key] = build_url("data", file.relative_to(root).as_posix()) if file else None
     return row

@@ -7,6 +7,7 @@ from typing import Any
 
 import numpy as np
 
+from vsodpipe.datasets.objects import colour_objects
 from vsodpipe.io import images
 from vsodpipe.store.reader import Store
 
@@ -14,7 +15,7 @@ JPEG_QUALITY = 88
 """Quality of the images in the viewer."""
 OPEN_STORES = 8
 """Number of stores that stay open for the viewer."""
-_ARRAYS = {"img": "img", "gt": "gt", "flow": "flow_picture"}
+_ARRAYS = {"img": "img", "gt": "gt", "flow": "flow_picture", "objects": "object_ids"}
 """The array that is shown for each key; a store with only vectors renders its flow images."""
 
 
@@ -65,14 +66,16 @@ def list_videos(store: Store) -> list[dict[str, Any]]:
 
 
 def list_keys(store: Store, video: int, frame: int) -> list[str]:
-    """Return which of img, gt and flow a frame has."""
+    """Return which of img, gt, flow and objects a frame has."""
     index = store.offsets[video] + frame
     return [key for key, array in _ARRAYS.items() if store.has(array)[index]]
 
 
 def render_frame(store: Store, video: int, frame: int, key: str) -> tuple[bytes, str]:
-    """Return img, gt or flow of a frame as an image file, and its media type."""
+    """Return img, gt, flow or objects of a frame as an image file, and its media type."""
     if key == "gt":
         return images.encode_png(store.read(video, frame, "gt") * np.uint8(255)), "image/png"
     image = store.read(video, frame, _ARRAYS[key])
+    if key == "objects":
+        return images.encode_png(colour_objects(image)), "image/png"
     return images.encode_jpeg(image, JPEG_QUALITY), "image/jpeg"

@@ -28,6 +28,9 @@ class Rule(Enum):
     VIDEOS = "a dataset, a manifest, or videos inside the data root; not a list of them"
     STORE = "the name of a store in the data root, such as clips.zarr"
     SOURCE = "a path inside the data root or the watched folder"
+    MAP = (
+        "NAME=FOLDER or NAME:ROLE=FOLDER, with a folder inside the data root or the watched folder"
+    )
     MANIFEST = "a manifest, such as manifests/davis.json"
     RUN = "a path inside the folder of runs"
     FILE = "a path inside the folder of runs or the data root"
@@ -86,6 +89,7 @@ _PATTERNS = {
     Rule.NAME: r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}",
     Rule.KNOWN: r"[A-Za-z0-9_:-]{1,128}",
     Rule.KEYS: r"[A-Za-z0-9_.-]{1,128}=[^/\\~]*",
+    Rule.MAP: r"[a-z0-9_:]{1,64}=.+",
     Rule.MANIFEST: r".*\.json",
     Rule.STORE: r"([^/]+/)?[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}\.(zarr|h5|hdf5)",
 }
@@ -126,6 +130,9 @@ def confine_value(text: Any, rule: Rule, settings: Settings) -> Any:
         case Rule.SOURCE:
             watched = [settings.watch] if settings.watch else []
             return _resolve_inside(text, settings, [settings.data, *watched])
+        case Rule.MAP:
+            key, _, folder = text.partition("=")
+            return f"{key}={confine_value(folder, Rule.SOURCE, settings)}"
         case Rule.MANIFEST:
             return _resolve_inside(text, settings, [settings.manifests])
         case Rule.RUN:

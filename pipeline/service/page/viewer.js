@@ -3,7 +3,7 @@
 import { ask, at, count, createButton, createFault, h } from "./dom.js";
 import { emit } from "./state.js";
 
-const PANES = { img: "frame", flow: "flow", gt: "mask" };
+const PANES = { img: "frame", flow: "flow", gt: "mask", objects: "objects" };
 const FRAME_MS = 80; // of playback, unless the images take longer to load
 const FRAME_KEYS = { ArrowLeft: -1, ArrowRight: 1, PageUp: -10, PageDown: 10, Home: -Infinity, End: Infinity };
 const VIDEO_KEYS = { ArrowUp: -1, ArrowDown: 1 };

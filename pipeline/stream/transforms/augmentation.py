@@ -11,14 +11,19 @@ import cv2
 import numpy as np
 import torch
 
+from vsodpipe.arrays import ROLES
 from vsodpipe.models.recipe import FLOW_KEYS
 from vsodpipe.stream.transforms import kernels
-from vsodpipe.stream.transforms.clip_tensors import Change, ClipTensors, is_binary, is_vectors
+from vsodpipe.stream.transforms.clip_tensors import (
+    Change,
+    ClipTensors,
+    has_exact_values,
+    is_binary,
+    is_vectors,
+)
 from vsodpipe.stream.transforms.flow_changes import rotate_colours, rotate_vectors
 from vsodpipe.stream.transforms.kernels import Image
 
-_WHITE = (255, 255, 255)
-"""No motion in a flow image."""
 _BLACK = (0, 0, 0)
 _COLOUR_CHANGES = (
     kernels.adjust_brightness,
@@ -57,17 +62,20 @@ def augment(
                 vectors, mirrored=change.flip, angle=change.angle, stretch=stretch
             )
             continue
-        images = cropped.permute(0, 2, 3, 1).numpy()
+        # OpenCV takes neither bool nor int64, and float32 holds their values
+        images = (
+            (cropped.float() if has_exact_values(value) else cropped).permute(0, 2, 3, 1).numpy()
+        )
         frames, height, width, channels = images.shape
         if enlarge_to and height <= enlarge_to[0] and width <= enlarge_to[1]:
             height, width = enlarge_to
-        nearest = is_binary(key, soft)
+        nearest = is_binary(key, soft) or has_exact_values(value)
         interpolation = cv2.INTER_NEAREST_EXACT if nearest else cv2.INTER_LINEAR
-        out = np.empty((frames, height, width, channels), np.uint8)
+        out = np.empty((frames, height, width, channels), images.dtype)
         for image, target in zip(images, out, strict=True):
             changed = _augment_image(key, image, change, stretch, nearest)
             cv2.resize(changed, (width, height), target, interpolation=interpolation)
-        result[key] = torch.from_numpy(out).permute(0, 3, 1, 2)
+        result[key] = torch.from_numpy(out).permute(0, 3, 1, 2).to(value.dtype)
     return result
 
 
@@ -78,7 +86,7 @@ def _crop_centre(side: int, cut: int, native_side: int) -> slice:
 
 
 def _augment_image(key: str, image: Image, change: Change, stretch: float, nearest: bool) -> Image:
-    fill = _WHITE if key in FLOW_KEYS else _BLACK
+    fill = (ROLES["flow_image"].fill,) * 3 if key in FLOW_KEYS else _BLACK
     image = _warp(image, change, stretch, fill, nearest=nearest)
     if key in FLOW_KEYS and change.turn_flow:  # colours show native directions at any size
         return rotate_colours(image, mirrored=change.flip, angle=change.angle)

@@ -1,4 +1,4 @@
-"""Clips (img, gt, flow, depth, thermal) as tensors of the size and range that a network takes.
+"""Clips as tensors of the size and range that a network takes.
 
 The random parameters of the augmentation are sampled here; `augmentation` applies them.
 
@@ -16,15 +16,26 @@ from numpy.typing import NDArray
 from PIL import Image
 from torch import Tensor
 
+from vsodpipe import arrays
 from vsodpipe.models.recipe import FLOW_KEYS, Augment, Data
 
 ClipTensors = dict[str, Tensor]
-"""img, depth, thermal: uint8 (T, 3, H, W); gt: uint8 (T, 1, H, W), 0 and 1, or 0 to 255 if soft;
-flow: colour images uint8 (T, 3, H, W), or float32 (T, 2, H, W), x then y in pixels of that size."""
+"""Tensors (T, C, H, W) by key. Images and scalar maps are uint8, and so are the MASKS: 0 and 1, or
+0 to 255 if soft. Flow vectors are float32 (T, 2, H, W), x then y in pixels of that size. The other
+maps have one channel, and their dtype tells their role: bool, int64 for labels, or float32."""
+
+MASKS = tuple(a.key for a in arrays.TABLE.values() if a.role.name == "mask" and not a.is_sparse)
+"""The keys that are uint8 with one channel of 0 and 1."""
 
 
-MASKS = ("gt", "occlusion")
-"""Keys with one channel of 0 and 1."""
+def has_exact_values(value: Tensor) -> bool:
+    """Return whether a tensor holds a map of labels or flags, which must not be interpolated."""
+    return value.dtype in (torch.bool, torch.int64)
+
+
+def resize_exactly(value: Tensor, size: tuple[int, int]) -> Tensor:
+    """Return labels or flags (T, 1, H, W) at `size`, by nearest neighbour."""
+    return F.interpolate(value.float(), size, mode="nearest-exact").to(value.dtype)
 
 
 def is_binary(key: str, soft: bool) -> bool:
@@ -80,10 +91,13 @@ def sample_change(options: Augment, rng: np.random.Generator) -> Change:
 
 
 def flip_in_place(frames: NDArray[Any]) -> None:
-    """Flip images uint8 (T, H, W, C), or vectors float32 (T, 2, H, W), as `augment` does.
+    """Flip uint8 (T, H, W, C), or vectors or other maps (T, C, H, W), as `augment` does.
 
     This is ten times faster than with tensors.
     """
+    if frames.dtype != np.uint8 and frames.shape[1] == 1:
+        frames[...] = frames[..., ::-1]
+        return
     vectors = frames.dtype == np.float32
     for plane in frames.reshape(-1, *frames.shape[2:]) if vectors else frames:
         cv2.flip(plane, 1, plane)
@@ -97,7 +111,8 @@ def resize(
     """Return the clip at `size` (H, W).
 
     Images are resized by `rule`, bilinear or bicubic, with antialiasing as in Pillow, vectors
-    always bilinearly, masks by nearest neighbour, and `soft` masks bilinearly.
+    and scalar maps always bilinearly, masks and labels by nearest neighbour, and `soft` masks
+    bilinearly.
     """
     return {key: _resize_tensor(key, value, size, rule, soft) for key, value in clip.items()}
 
@@ -106,9 +121,11 @@ def _resize_tensor(key: str, value: Tensor, size: tuple[int, int], rule: str, so
     height, width = value.shape[-2:]
     if (height, width) == size:
         return value
+    if has_exact_values(value):
+        return resize_exactly(value, size)
     if is_binary(key, soft):
         return F.interpolate(value, size, mode="nearest-exact")
-    if rule == "bicubic" and key != "gt" and not is_vectors(value):
+    if rule == "bicubic" and value.shape[-3] == 3:
         return torch.stack([_resize_bicubic(image, size) for image in value])
     if is_vectors(value):  # three times as fast as with x and y side by side in memory
         value = value.contiguous()
@@ -134,17 +151,20 @@ def to_float(clip: ClipTensors, data: Data) -> ClipTensors:
     """Return the clip as float32: img, and flow if the recipe says so, normalised, others 0..1.
 
     Works for tensors (..., C, H, W) of clips or batches, with keys such as `ref_img`, on any
-    device, with the same result. Float tensors stay as they are.
+    device, with the same result. Floats and labels stay as they are.
     """
     return {key: _to_float(key, value, data) for key, value in clip.items()}
 
 
 def _is_normalised(key: str, data: Data) -> bool:
-    applies = key.endswith("img") or (data.normalise_flow and key.endswith(FLOW_KEYS))
+    name = key.removeprefix("ref_")
+    applies = name == "img" or (data.normalise_flow and name in FLOW_KEYS)
     return applies and (any(data.mean) or any(s != 1 for s in data.std))
 
 
 def _to_float(key: str, value: Tensor, data: Data) -> Tensor:
+    if value.dtype == torch.bool and value.ndim >= 3:
+        return value.float()
     if value.dtype != torch.uint8:
         return value
     if is_binary(key, data.masks == "soft"):

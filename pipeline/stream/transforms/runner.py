@@ -5,7 +5,7 @@ Shapes: T frames of a clip, H W rows and columns.
 
 import ctypes
 import logging
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import nullcontext
 from multiprocessing import context, sharedctypes
 from typing import Any
@@ -14,11 +14,12 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from vsodpipe.arrays import Array
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.stream.arguments import ADD_NORMALIZE
 from vsodpipe.stream.buffers import Buffers, view_as_tensor
 from vsodpipe.stream.collate import Batch
-from vsodpipe.stream.readers import Allocator
+from vsodpipe.stream.readers import Allocator, name_flag
 from vsodpipe.stream.transforms.random_state import RandomState, keep_random_state, seed_generators
 from vsodpipe.stream.transforms.state import TransformState
 
@@ -58,11 +59,20 @@ class WarnOnce:
 
 
 class TransformRunner:
-    """Runs transforms on samples, and keeps flow, masks and `valid` in step with the frames."""
+    """Runs transforms on samples, and keeps flow, masks and `valid` in step with the frames.
+
+    `maps` are the sparse maps among the keys, whose flags `has_KEY` are kept in step too.
+    """
 
     def __init__(
-        self, *, clips: bool, turn_flow: bool | None = None, normalize_flow: bool | None = None
+        self,
+        *,
+        clips: bool,
+        turn_flow: bool | None = None,
+        normalize_flow: bool | None = None,
+        maps: Mapping[str, Array] = {},
     ) -> None:
+        self._maps = maps
         self._clips = clips
         self._turn_flow = turn_flow
         self._normalize_flow = normalize_flow
@@ -93,13 +103,13 @@ class TransformRunner:
 
     def check(self, transform: Transform, batch: Batch) -> None:
         """Warn if `transform` does not move the keys of samples like those of `batch` together."""
-        from vsodpipe.stream.transforms import probe, tensor_types
+        from vsodpipe.stream.transforms import probe
 
         sample = {key: value[0] for key, value in _select_images(batch).items()}
         findings = probe.probe_transform(
             transform,
             sample,
-            tensor_types.choose_types(sample, clips=self._clips),
+            self._choose_types(sample),
             self._create_state(),
             checks_colours=self._turn_flow is None or bool(self._turn_flow),
         )
@@ -137,7 +147,11 @@ class TransformRunner:
             if seeds is not None:
                 seed_generators(next(seeds))
             sample = {key: value[place] for key, value in images.items()}
+            flags = {key: batch[name_flag(key)][place] for key in self._maps if self._clips}
+            is_traced = any(own.any() and not own.all() for own in flags.values())
+            generators = RandomState.capture() if is_traced else None
             transformed = self._run_on_sample(transform, sample, batch["valid"][place])
+            transformed |= self._follow_flags(transform, sample, transformed, flags, generators)
             if place == 0:
                 keys = transformed.keys()
             if transformed.keys() != keys:
@@ -168,6 +182,8 @@ class TransformRunner:
         from vsodpipe.stream.transforms import tensor_types
 
         kind = tensor_types.choose_type(key, original, clips=self._clips)
+        if key in self._maps:
+            kind = tensor_types.choose_array_type(self._maps[key])
         verdicts = {tensor_types.is_mask_type(kind), tensor_types.is_mask_type(type(value))}
         if verdicts != {None} or not value.numel():
             return True not in verdicts
@@ -206,6 +222,35 @@ class TransformRunner:
             generators.restore()
             return {**result, "valid": self._trace_valid(transform, sample, valid, frames)}
 
+    def _follow_flags(
+        self,
+        transform: Transform,
+        sample: dict[str, Tensor],
+        result: dict[str, Tensor],
+        flags: Mapping[str, Tensor],
+        generators: RandomState | None,
+    ) -> dict[str, Tensor]:
+        """Return `has_KEY` for the frames of each map in the `result` of a transform.
+
+        If only some frames have a map, the transform runs once more, with the same random
+        `generators`, on maps that are 1 in these frames.
+        """
+        if generators is not None:
+            ones = {k: torch.ones_like(sample[k]) * f.view(-1, 1, 1, 1) for k, f in flags.items()}
+            with keep_random_state():
+                generators.restore()
+                traced = self._call_transform(transform, sample | ones)
+        followed = {}
+        for key, own in flags.items():
+            value = result.get(key)
+            if value is None or value.ndim != 4 or value.shape[1] != sample[key].shape[1]:
+                followed[name_flag(key)] = own  # in another layout, its frames cannot be told
+            elif own.all() or not own.any():
+                followed[name_flag(key)] = own[:1].expand(len(value))
+            else:
+                followed[name_flag(key)] = _find_objects(traced[key].as_subclass(Tensor))
+        return followed
+
     def _trace_valid(
         self, transform: Transform, sample: dict[str, Tensor], valid: Tensor, frames: int
     ) -> Tensor:
@@ -228,9 +273,9 @@ class TransformRunner:
     def _call_transform(self, transform: Transform, sample: dict[str, Tensor]) -> dict[str, Tensor]:
         """Call the transform on torchvision's tensor types, and warn of what it did not do."""
         # torchvision takes seconds to import
-        from vsodpipe.stream.transforms import tensor_types, typed_call
+        from vsodpipe.stream.transforms import typed_call
 
-        types = tensor_types.choose_types(sample, clips=self._clips)
+        types = self._choose_types(sample)
         state = self._create_state()
         result = typed_call.call_with_types(transform, sample, types, state)
         if state.kept_colours and self._turn_flow is None:
@@ -242,6 +287,12 @@ class TransformRunner:
         if self._normalize_flow and state.mean_and_std is None:
             raise UsageError(f"normalize_flow: no Normalize got the flow images. {ADD_NORMALIZE}")
         return result
+
+    def _choose_types(self, sample: Mapping[str, Tensor]) -> dict[str, type[Tensor]]:
+        from vsodpipe.stream.transforms import tensor_types
+
+        by_role = {key: tensor_types.choose_array_type(a) for key, a in self._maps.items()}
+        return tensor_types.choose_types(sample, clips=self._clips) | by_role
 
     def _create_state(self) -> TransformState:
         return TransformState(bool(self._turn_flow), bool(self._normalize_flow))

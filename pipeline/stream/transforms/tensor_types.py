@@ -1,4 +1,4 @@
-"""Tensor types that let torchvision's v2 transforms handle flow, depth and thermal images.
+"""Tensor types that let torchvision's v2 transforms handle flow, and maps such as depth.
 
 Geometric and temporal transforms apply to them as to the frame, colour transforms do not.
 """
@@ -14,11 +14,12 @@ from torch import Tensor
 from torchvision import tv_tensors
 from torchvision.transforms.v2 import functional as F
 
+from vsodpipe.arrays import TABLE, Array
 from vsodpipe.errors import UsageError
 from vsodpipe.models.recipe import FLOW_KEYS
 from vsodpipe.stream.sample_keys import VECTOR_KEYS
 from vsodpipe.stream.transforms import fast_types, flow_changes
-from vsodpipe.stream.transforms.clip_tensors import MASKS, is_vectors
+from vsodpipe.stream.transforms.clip_tensors import is_vectors
 from vsodpipe.stream.transforms.state import current_state
 
 _COPIES = ("clone", "contiguous", "detach")
@@ -75,10 +76,14 @@ def _follow_flips(name: str, args: Sequence[Any], kwargs: Mapping[str, Any], res
     return result.as_subclass(Flow)
 
 
+def choose_array_type(array: Array) -> type[Tensor]:
+    """Return the type of a map or mask, by its role."""
+    return fast_types.Mask if array.role.is_discrete else AuxiliaryImage
+
+
 _NAMED_TYPES: dict[str, type[Tensor]] = {
+    **{array.key: choose_array_type(array) for array in TABLE.values() if array.key != "img"},
     **dict.fromkeys((*FLOW_KEYS, *VECTOR_KEYS), Flow),
-    **dict.fromkeys(MASKS, fast_types.Mask),
-    **dict.fromkeys(("depth", "thermal"), AuxiliaryImage),
 }
 """The keys besides `img` whose name decides their type."""
 
@@ -238,7 +243,7 @@ _DISTORTIONS = ("affine", "perspective", "elastic")
 
 
 def _register_kernel(name: str, adapt: Adapt) -> None:
-    """Make a torchvision functional support flow, depth and thermal images."""
+    """Make a torchvision functional support flow, and maps such as depth."""
     parameters = list(signature(getattr(F, f"{name}_image")).parameters)[1:]
 
     def kernel(value: AuxiliaryImage, *args: Any, **options: Any) -> AuxiliaryImage:

@@ -13,6 +13,7 @@ from functools import partial
 from pathlib import Path
 
 from vsodpipe import __version__
+from vsodpipe.arrays import FILE_KINDS, USUAL_MAPS
 from vsodpipe.datasets.catalogue import make_store_error
 from vsodpipe.errors import UsageError, shell
 from vsodpipe.io import derived
@@ -33,7 +34,7 @@ from vsodpipe.runtime.progress import Reporter
 LABELS = "labels"
 RECORD = "provenance.json"
 NAME = "pseudo"
-FOLDERS = {"img": "RGB", "flow": "FLOW", "depth": "DEPTH", "thermal": "THERMAL"}
+FOLDERS = {kind: FILE_KINDS[kind].folder for kind in ("img", "flow", *USUAL_MAPS)}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -162,11 +163,11 @@ def _write_video(source: Source, video: Video, labels: Path, folder: Path, name:
             read_bytes(labels / video.name / f"{frame.name}.png")
         )
         for key, kind in FOLDERS.items():
-            if (relative := getattr(frame, key)) is not None:
+            if (relative := frame.get_file(key)) is not None:
                 file = Path(source.path(relative)).resolve()
                 paths[key] = f"{video.name}/{kind}/{frame.name}{file.suffix}"
                 link_or_copy(file, _create_parent(folder / paths[key]))
-        frames.append(Frame(name=frame.name, **{k: f"{name}/{v}" for k, v in paths.items()}))
+        frames.append(Frame.from_files(frame.name, {k: f"{name}/{v}" for k, v in paths.items()}))
     return video.model_copy(update={"frames": tuple(frames), "contents": None})
 
 

@@ -1,0 +1,194 @@
+"""The files of arrays: how each role is decoded, how it is written, and how it is recognised."""
+
+import io
+import logging
+from collections.abc import Iterable, Sequence
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+import cv2
+import numpy as np
+from numpy.typing import NDArray
+from PIL import Image
+
+from vsodpipe import arrays
+from vsodpipe.arrays import Array
+from vsodpipe.datasets import mask_survey, mask_values, masks, objects
+from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
+from vsodpipe.errors import DataError
+from vsodpipe.io import images
+from vsodpipe.io.files import read_bytes
+
+log = logging.getLogger(__name__)
+
+NUMPY_SUFFIX = ".npy"
+MAX_LABELS = 256
+"""A map with more distinct values than this is not taken for labels."""
+
+
+def read_array(
+    array: Array, path: str | Path, encoding: MaskEncoding = WHITE_ON_BLACK
+) -> NDArray[Any]:
+    """Return the file of an `array` with the type and the dimensions of its role.
+
+    `encoding` is that of the ground truth. Raises DataError if the file does not fit the role.
+    """
+    return decode_array(array, path, read_bytes(path), encoding)
+
+
+def decode_array(
+    array: Array, path: str | Path, data: bytes, encoding: MaskEncoding = WHITE_ON_BLACK
+) -> NDArray[Any]:
+    """Decode `data`, the content of `path`, as `read_array` does."""
+    role = array.role
+    if array.origin == "masks":
+        return masks.decode_mask(path, data, encoding).view(np.uint8)
+    if role.channels == 3 and not _is_numpy(path):
+        return images.decode_image(path, data)
+    if array.channels > role.channels:  # files give it as an image, so 16 bits become 8
+        return _decode_grey_image(array, path, data)
+    if role.name == "labels" and not _is_numpy(path):
+        return objects.decode_labels(path, data)
+    values = decode_values(path, data)
+    if role.name == "mask":
+        grey = values.max(axis=2) if values.ndim == 3 else values
+        return (grey > grey.max() / 2).view(np.uint8)
+    if values.ndim != len(role.dimensions):
+        expected = "RGB" if role.channels == 3 else "one channel"
+        raise _make_role_error(array, path, f"expected {expected}, got {values.shape}")
+    converted = values.astype(role.dtype)
+    is_narrower = role.scale > 1 and values.dtype != converted.dtype
+    if is_narrower or not (role.name == "float" or np.array_equal(converted, values)):
+        raise _make_role_error(array, path, f"its {values.dtype} values are no {role.dtype}")
+    return converted
+
+
+def read_size(path: Path) -> tuple[int, ...]:
+    """Return the (height, width) of an image from its header, or of a `.npy` file."""
+    if _is_numpy(path):
+        return decode_values(path, read_bytes(path)).shape[:2]
+    return images.image_size(path)
+
+
+def _make_role_error(array: Array, path: str | Path, problem: str) -> DataError:
+    return DataError(
+        f"{path}: does not fit the role {array.role.name} of {array.key}: {problem}. Save all its "
+        f"files alike, or give it another role, as in --map {array.key}:float=FOLDER."
+    )
+
+
+def _is_numpy(path: str | Path) -> bool:
+    return str(path).lower().endswith(NUMPY_SUFFIX)
+
+
+def _decode_grey_image(array: Array, path: str | Path, data: bytes) -> NDArray[np.uint8]:
+    if _has_colours(path, data):
+        _warn_of_lost_colours(array.key, str(path).rpartition("/")[0])
+    return images.decode_depth(path, data)
+
+
+@cache
+def _warn_of_lost_colours(key: str, folder: str) -> None:
+    log.warning(
+        f"{folder}: has {key} images in colour among grey ones, and a store keeps only their first "
+        "channel. Save all of them alike."
+    )
+
+
+def _has_colours(path: str | Path, data: bytes) -> bool:
+    with images.stored(path, io.BytesIO(data)) as image:
+        if image.mode not in ("P", "RGB", "RGBA"):
+            return False
+    return bool(np.ptp(images.decode_image(path, data), axis=2).any())
+
+
+def choose_stored_array(array: Array, files: Iterable[str | Path]) -> Array:
+    """Return the array in which a store keeps `files`: that for colours if a sample has any."""
+    if array.channels == array.role.channels:
+        return array
+    sample = images.spaced(list(files), mask_survey.SAMPLE_SIZE)
+    if not any(_has_colours(file, read_bytes(file)) for file in sample):
+        return array
+    alike = (other for other in arrays.TABLE.values() if other.key == array.key)
+    return next((other for other in alike if other.role.channels == array.channels), array)
+
+
+def decode_values(path: str | Path, data: bytes) -> NDArray[Any]:
+    """Return the values in an image or `.npy` file as they are: (H, W), or (H, W, 3) in colour."""
+    if _is_numpy(path):
+        try:
+            values = np.squeeze(np.load(io.BytesIO(data), allow_pickle=False))
+        except (ValueError, OSError, EOFError, MemoryError) as error:
+            raise DataError(f"{path}: not an array of numbers. Save it with numpy.save.") from error
+        if values.dtype.kind not in "buif" or values.ndim < 2 or values.shape[2:] not in ((), (3,)):
+            raise DataError(
+                f"{path}: expected a map (height, width), got {values.dtype} {values.shape}."
+            )
+        return values
+    with images.opened(path, io.BytesIO(data)) as image:
+        if image.mode == "F" or image.mode.startswith("I"):
+            return np.array(image)
+        values = np.array(image.convert("L" if image.mode in ("1", "L", "LA") else "RGB"))
+    return values[..., 0] if values.ndim == 3 and not np.ptp(values, axis=2).any() else values
+
+
+def encode_array(array: Array, values: NDArray[Any]) -> tuple[str, bytes]:
+    """Return suffix and content of a file from which `decode_array` gives these `values` back."""
+    if array.role.name == "mask":
+        return ".png", images.encode_png(values * np.uint8(255))
+    if values.dtype == np.uint8:
+        return ".png", images.encode_png(values)
+    buffer = io.BytesIO()
+    if array.role.name == "float":
+        Image.fromarray(values).save(buffer, "TIFF", compression="tiff_deflate")
+        return ".tif", buffer.getvalue()
+    has_palette = values.max() < len(objects.PALETTE)
+    image = Image.fromarray(values.astype(np.uint8) if has_palette else values)
+    if has_palette:
+        image.putpalette(objects.PALETTE.tobytes())
+    image.save(buffer, "PNG", compress_level=3)
+    return ".png", buffer.getvalue()
+
+
+def render_array(array: Array, values: NDArray[Any]) -> NDArray[np.uint8]:
+    """Return an array as an image to look at: (H, W), or RGB (H, W, 3)."""
+    if array.role.name == "labels":
+        return objects.colour_objects(values)
+    if array.role.name == "float":
+        finite = np.nan_to_num(values, nan=0, posinf=0, neginf=0)
+        return np.asarray(cv2.normalize(finite, finite, 0, 255, cv2.NORM_MINMAX), np.uint8)
+    return np.asarray(values * np.uint8(255) if array.role.is_discrete else values)
+
+
+def detect_role(files: Sequence[str | Path]) -> str:
+    """Return the role that some of the `files` of a map look like. Raises DataError."""
+    sample = {file: read_bytes(file) for file in images.spaced(files, mask_survey.SAMPLE_SIZE)}
+    maps = [decode_values(file, data) for file, data in sample.items()]
+    if any(values.dtype.kind == "f" for values in maps):
+        return "float"
+    coloured = [file for file, values in zip(sample, maps, strict=True) if values.ndim == 3]
+    if coloured:
+        pixels = (masks.decode_pixels(f, sample[f]) for f in coloured if not _is_numpy(f))
+        entries = [len(np.unique(own.index)) if own.index is not None else None for own in pixels]
+        are_few = all(count and count <= mask_values.MAX_MASK_COLOURS for count in entries)
+        return "labels" if entries and are_few else "image"
+    levels = np.unique(np.concatenate([np.unique(values) for values in maps]))
+    if np.count_nonzero(levels) <= 1 and levels[0] == 0:
+        return "mask"
+    is_8_bit = all(values.dtype == np.uint8 for values in maps)
+    are_numbers = levels[-1] <= (mask_survey.MAX_OBJECT_ID if is_8_bit else objects.MAX_ID)
+    if are_numbers and levels[0] >= 0 and len(levels) <= MAX_LABELS and _fill_areas(maps):
+        return "labels"
+    return "scalar" if is_8_bit else "float"
+
+
+def _fill_areas(maps: Sequence[NDArray[Any]]) -> bool:
+    """Return whether most pixels above 0 equal their right and lower neighbours, as labels do."""
+    interior = total = 0
+    for values in maps:
+        corner = values[:-1, :-1]
+        total += int(np.count_nonzero(corner))
+        is_interior = (corner == values[1:, :-1]) & (corner == values[:-1, 1:])
+        interior += int(np.count_nonzero(is_interior & (corner > 0)))
+    return interior > total / 2

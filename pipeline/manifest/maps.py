@@ -1,0 +1,57 @@
+"""Reading the maps of a manifest's frames: their files, or what their masks say of objects."""
+
+from typing import Any
+
+from numpy.typing import NDArray
+
+from vsodpipe import arrays
+from vsodpipe.arrays import Array
+from vsodpipe.datasets import array_files, objects
+from vsodpipe.datasets.masks import MaskEncoding
+from vsodpipe.io import images
+from vsodpipe.manifest.schema import Frame, Split, full_path
+
+
+def list_maps(split: Split, encoding: MaskEncoding) -> dict[str, Array]:
+    """Return the maps that some frames of a dataset have, by key; `encoding` is that of masks."""
+    kinds = split.list_kinds()
+    from_masks = objects.list_arrays(encoding) if "gt" in kinds else ()
+    found = map(arrays.get_file_array, arrays.sort_names((*kinds, *from_masks)))
+    return {array.key: array for array in found if array.is_map}
+
+
+def find_source(frame: Frame, array: Array) -> str | None:
+    """Return the file that gives a frame this map: its own, or else its mask; None if none does."""
+    return frame.get_file(array.kind) or (frame.gt if array.origin == "objects" else None)
+
+
+def read_map(frame: Frame, array: Array, root: str, encoding: MaskEncoding) -> NDArray[Any] | None:
+    """Return a map of a frame below `root`, (H, W) or (H, W, 3); None if the frame has none.
+
+    Raises DataError for a file that is missing, or does not fit the role.
+    """
+    if own := frame.get_file(array.kind):
+        if array.channels == 3:  # depth images may be in colour
+            return images.read_image(full_path(root, own))
+        return array_files.read_array(array, full_path(root, own))
+    if mask := find_source(frame, array):
+        return getattr(objects.read_objects(full_path(root, mask), encoding), array.key)
+    return None
+
+
+def propose_map(key: str) -> str:
+    """Return a sentence on how a dataset gets the map `key`."""
+    if key == "object_ids":
+        return (
+            "It comes from masks that tell objects apart: by palette, number, colour, or a file "
+            "for each. Import such masks again, or pack them again."
+        )
+    if key == "ignore":
+        return (
+            "It comes from masks that have void labels. Import or pack such masks again, or add it "
+            "with --map ignore=FOLDER."
+        )
+    return (
+        f"Add it with --map {key}=FOLDER, in vsodpipe import --own; or in vsodpipe pack, and then "
+        "name that store."
+    )

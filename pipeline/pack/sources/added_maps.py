@@ -1,0 +1,303 @@
+"""The maps of `--map`, which are added to the videos of any other source.
+
+The record of the store names their folders, so that later packs keep and update them. A map whose
+folder is gone stays as it is stored.
+"""
+
+import hashlib
+import json
+import os
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+from pydantic import BaseModel, TypeAdapter, ValidationError
+
+from vsodpipe.arrays import Array, find_array, get_array
+from vsodpipe.datasets import array_files, frame_names, own_maps
+from vsodpipe.datasets.importing import own_masks
+from vsodpipe.datasets.masks import WHITE_ON_BLACK
+from vsodpipe.datasets.own_maps import MapFolder, MapName
+from vsodpipe.errors import DataError
+from vsodpipe.io.fingerprints import compute_fingerprints
+from vsodpipe.pack.rows import ReadContext, RowReader
+from vsodpipe.pack.settings import PackSettings, Size
+from vsodpipe.pack.source import (
+    ListContext,
+    Listing,
+    PackSource,
+    PackVideo,
+    Provenance,
+    SourceSample,
+)
+from vsodpipe.pack.sources.file_rows import plan_file_rows
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store.reader import Store
+
+RECORD_KEY = "maps"
+"""Their entry in what the record of a store has `made`."""
+
+
+class StoredMap(BaseModel):
+    """What a store remembers of a map."""
+
+    folders: list[str]
+    """The latest first."""
+    videos: dict[str, str]
+    """A hash of the files of each video that has any."""
+
+
+def read_stored_maps(attributes: Mapping[str, Any]) -> dict[str, StoredMap]:
+    """Return the maps of `--map` in a store by their arrays; none if its record is corrupt."""
+    try:
+        entries = attributes["packed_from"]["made"][RECORD_KEY]
+        maps = TypeAdapter(dict[str, StoredMap]).validate_python(entries)
+    except (KeyError, TypeError, ValidationError):
+        return {}
+    return {name: entry for name, entry in maps.items() if find_array(name)}
+
+
+def add_maps(
+    source: PackSource[Any],
+    given: Mapping[MapName, Path],
+    attributes: Mapping[str, Any],
+    reporter: Reporter,
+) -> PackSource[Any]:
+    """Return `source` with the `given` maps, and those of the store with these `attributes`."""
+    stored = read_stored_maps(attributes)
+    return MappedSource(source, given, stored, reporter) if given or stored else source
+
+
+@dataclass(frozen=True, slots=True)
+class _VideoMap:
+    """One map of one video."""
+
+    content: str
+    present: Sequence[bool]
+    files: Sequence[str | None] = field(default=(), compare=False)
+    """Those of its frames; none if it can only be copied from the store."""
+
+
+@dataclass(frozen=True, slots=True)
+class MappedVideo:
+    """A video of another source, with `maps` by array; a `PackVideo`."""
+
+    video: Any
+    """A `PackVideo` of the other source."""
+    maps: Mapping[str, _VideoMap]
+    keys: Collection[str]
+    """The keys of all added maps. They replace what the other source has under such a key."""
+
+    @property
+    def name(self) -> str:
+        """See `PackVideo`."""
+        return self.video.name
+
+    @property
+    def size(self) -> Size:
+        """See `PackVideo`."""
+        return self.video.size
+
+    @property
+    def count(self) -> int:
+        """See `PackVideo`."""
+        return self.video.count
+
+    @property
+    def cuts(self) -> Sequence[int] | None:
+        """See `PackVideo`."""
+        return self.video.cuts
+
+    def hash_arrays(self, settings: PackSettings) -> Mapping[str, str]:
+        """See `PackVideo`."""
+        hashes = self.video.hash_arrays(settings)
+        others = {name: hashes[name] for name in hashes if get_array(name).key not in self.keys}
+        return others | {name: own.content for name, own in self.maps.items()}
+
+    def list_names(self) -> Sequence[str]:
+        """See `PackVideo`."""
+        return self.video.list_names()
+
+    def list_present(self, array: str) -> Sequence[bool]:
+        """See `PackVideo`."""
+        return self.maps[array].present if array in self.maps else self.video.list_present(array)
+
+
+class MappedSource:
+    """Another `source` with added maps; a `PackSource`, which explains the methods."""
+
+    def __init__(
+        self,
+        source: PackSource[Any],
+        given: Mapping[MapName, Path],
+        stored: Mapping[str, StoredMap],
+        reporter: Reporter,
+    ) -> None:
+        self._source = source
+        self._given = given
+        self._stored = stored
+        self._reporter = reporter
+        self._folders: dict[MapName, list[str]] = {}
+        """Where each map is looked for, in order."""
+        earlier = {get_array(name).key: entry.folders for name, entry in stored.items()}
+        for name, folder in given.items():
+            folders = dict.fromkeys([str(folder), *earlier.pop(name.key, ())])
+            self._folders[name.inherit_role(stored)] = list(folders)
+        self._folders |= {MapName(key).inherit_role(stored): own for key, own in earlier.items()}
+        self._record: dict[str, StoredMap] = {}
+
+    @property
+    def dataset(self) -> str:
+        return self._source.dataset
+
+    @property
+    def context(self) -> ReadContext:
+        return self._source.context
+
+    @property
+    def is_cheap(self) -> bool:
+        return self._source.is_cheap
+
+    def load_stored(self, url: str) -> list[MappedVideo]:
+        store = Store(url, allow_damage=True)
+        keys = {get_array(name).key for name in self._stored}
+        videos = []
+        for number, video in enumerate(self._source.load_stored(url)):
+            rows = slice(*store.offsets[number : number + 2])
+            maps = {
+                name: _VideoMap(entry.videos[video.name], store.has(name)[rows].tolist())
+                for name, entry in self._stored.items()
+                if video.name in entry.videos
+            }
+            videos.append(MappedVideo(video, maps, keys))
+        return videos
+
+    def list_videos(self, context: ListContext[MappedVideo]) -> Listing[MappedVideo]:
+        others = replace(context, stored=[video.video for video in context.stored])
+        listing = self._source.list_videos(others)
+        stored = {} if context.is_rebuilt else {video.name: video for video in context.stored}
+        maps: list[dict[str, _VideoMap]] = [{} for _ in listing.videos]
+        for name, folders in self._folders.items():
+            array, found = self._find_map(name, folders, listing.videos, stored)
+            if array is not None and any(found):
+                pairs = [(v.name, own) for v, own in zip(listing.videos, found, strict=True) if own]
+                contents = {video: own.content for video, own in pairs}
+                self._record[array.name] = StoredMap(folders=folders, videos=contents)
+                for by_array, own in zip(maps, found, strict=True):
+                    by_array |= {array.name: own} if own else {}
+        keys = {name.key for name in self._folders}
+        videos = [MappedVideo(v, own, keys) for v, own in zip(listing.videos, maps, strict=True)]
+        is_stored = listing.is_stored and self._record == self._stored
+        return Listing(videos, listing.skipped, is_stored, listing.unlisted)
+
+    def _find_map(
+        self,
+        name: MapName,
+        places: Sequence[str],
+        videos: Sequence[PackVideo],
+        stored: Mapping[str, MappedVideo],
+    ) -> tuple[Array | None, list[_VideoMap | None]]:
+        """Return the array of a map, and what each video has of it. Raises DataError."""
+        names = [video.name for video in videos]
+        folders = [MapFolder(name, Path(place), names) for place in places if os.path.isdir(place)]
+        given = next((own for own in self._given if own.key == name.key), None)
+        if given is not None:
+            folders[0].require_files(names)
+        earlier = next((a for a in map(get_array, self._stored) if a.key == name.key), None)
+        array = next((_choose_array(folder) for folder in folders if folder.files), earlier)
+        may_keep = len(folders) < len(places) and array == earlier
+        found: list[_VideoMap | None] = []
+        for video in videos:
+            files = next((f.files[video.name] for f in folders if video.name in f.files), None)
+            old = stored.get(video.name)
+            if files is not None:
+                found.append(self._match_files(name.key, video, files))
+            elif array and may_keep and old and self._has_same_frames(old, video):
+                found.append(old.maps.get(array.name))
+            else:
+                found.append(None)
+        if given is not None and array is not None:
+            count = sum(sum(own.present) for own in found if own)
+            frames = sum(video.count for video in videos)
+            self._reporter.say(own_maps.describe_map(array, count, frames, name.role is None))
+        return array, found
+
+    def _has_same_frames(self, old: PackVideo, new: PackVideo) -> bool:
+        hashes = {video.hash_arrays(self.context.settings)["img"] for video in (old, new)}
+        return len(hashes) == 1 and old.list_names() == new.list_names()
+
+    def _match_files(self, key: str, video: PackVideo, files: Sequence[Path]) -> _VideoMap | None:
+        """Match the `files` of a map to the frames of a video, as masks are."""
+        place = f"--map {key}, {video.name}"
+        whole = self._source.list_whole_video(video)
+        if isinstance(whole, int):
+            by_position, notes = own_masks.match_to_video_file(place, whole, files)
+            matches = {f"{position:05d}": own for position, own in by_position.items()}
+        elif whole is not None and not _has_gaps(whole):
+            matches, notes = own_masks.match_to_frames(place, whole, files)
+        else:  # the other files are those of frames that are left out
+            match = frame_names.match_files(video.list_names(), files)
+            match.check_numbers("map")
+            matches, notes = match.files, []
+        for note in notes:
+            self._reporter.say(f"note: {place}: {note}")
+        paired = frame_names.FileMatch(matches, (), 0).require_one_per_frame()
+        paths = [str(paired[name]) if name in paired else None for name in video.list_names()]
+        if not any(paths):
+            return None
+        present = [path is not None for path in paths]
+        contents = compute_fingerprints([{str(n): path for n, path in enumerate(paths) if path}])
+        content = hashlib.sha256(json.dumps([contents, present]).encode()).hexdigest()[:16]
+        return _VideoMap(content, present, paths)
+
+    def list_whole_video(self, video: MappedVideo) -> Sequence[str] | int | None:
+        return self._source.list_whole_video(video.video)
+
+    def plan_readers(
+        self, video: MappedVideo, start: int, stop: int, arrays: Collection[str]
+    ) -> list[RowReader]:
+        files = {name: video.maps[name].files[start:stop] for name in arrays if name in video.maps}
+        if gone := [name for name, own in files.items() if not own]:
+            key = get_array(gone[0]).key
+            raise DataError(
+                f"{video.name}: its stored {key} is damaged, and its files are gone. Name their "
+                f"new place with --map {key}=FOLDER."
+            )
+        others = [name for name in arrays if name not in files]
+        readers = self._source.plan_readers(video.video, start, stop, others) if others else []
+        if files:
+            readers = [
+                *readers,
+                plan_file_rows([""] * (stop - start), files, video.size, WHITE_ON_BLACK),
+            ]
+        return readers
+
+    def check_unchanged(self, url: str) -> None:
+        self._source.check_unchanged(url)
+
+    def describe(self, listing: Listing[MappedVideo]) -> Provenance:
+        others = replace(listing, videos=[video.video for video in listing.videos])
+        provenance = self._source.describe(others)
+        made = {key: value for key, value in provenance.record.made.items() if key != RECORD_KEY}
+        if self._record:
+            made[RECORD_KEY] = {name: entry.model_dump() for name, entry in self._record.items()}
+        return replace(provenance, record=replace(provenance.record, made=made))
+
+    def report_videos(self, videos: Sequence[MappedVideo], reporter: Reporter) -> None:
+        self._source.report_videos([video.video for video in videos], reporter)
+
+    def take_sample(self, frames: int) -> SourceSample:
+        return self._source.take_sample(frames)
+
+
+def _has_gaps(names: Sequence[str]) -> bool:
+    """Return whether the numbers of frames skip some, as after `import --stride`."""
+    numbers = frame_names.parse_frame_numbers(names).values()
+    return bool(numbers) and max(numbers) - min(numbers) >= len(numbers)
+
+
+def _choose_array(folder: MapFolder) -> Array:
+    """Return the array of a store for the files in `folder`."""
+    files = (file for own in folder.files.values() for file in own)
+    return array_files.choose_stored_array(folder.array, files)
