@@ -17,7 +17,9 @@ Compression = Literal["raw", "lossless", "jpeg", "small", "video"]
 StoredFlow = Literal["images", "vectors", "both", "picture", "raw"]
 Layout = Literal["dpa", "tmo", "ianet", "a2s", "smcf", "davsod"]
 Crf = Literal["dss", "a2s"]
-Protocol = Literal["davis16", "davsod", "pysod", "a2s", "fbms", "ytobj", "tmo"]
+Protocol = Literal[
+    "davis16", "davsod", "pysod", "a2s", "fbms", "ytobj", "tmo", "davis17", "davis17-unsupervised"
+]
 Frames = Literal["trim", "all", "non-empty"]
 MasksAs = Literal["white", "black", "objects", "alpha"]
 Table = Literal["table", "json", "csv", "markdown", "latex"]

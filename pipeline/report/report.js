@@ -432,7 +432,8 @@
             { title: "p", less: true, value: (row) => row.p, cell: (row) => h("span", { title: row.p }, number(row.p, 4)) },
           ], pair.rows))));
     }
-    section("curves", "Curves", data.datasets.map(curves));
+    const withCurves = data.datasets.filter((dataset) => dataset.methods[0].curves.f_curve);
+    if (withCurves.length) section("curves", "Curves", withCurves.map(curves));
   }
   if (data.statistics) {
     const statistics = h("div");

@@ -86,6 +86,7 @@ def describe_datasets(result: Mapping[str, Any], folders: Sequence[Folder]) -> l
                         "curves": {
                             name: [round(value, 5) for value in scored["curves"][name]]
                             for name in CURVES
+                            if name in scored["curves"]
                         },
                     }
                     for method, scored in methods.items()

@@ -167,6 +167,8 @@ def build_strips(
     thumbnails = []
     used = 0
     scores = tables.group_by_dataset(result)
+    if any("objects" in scored for methods in scores.values() for scored in methods.values()):
+        notes.append("The images, and the J of their frames, take all objects as one foreground.")
     with reporter.task("report: images", len(chosen), "video") as counter:
         for number, choice in enumerate(chosen):
             methods = scores[choice.dataset]

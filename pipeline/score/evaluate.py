@@ -22,7 +22,7 @@ from vsodpipe.redaction import redact
 from vsodpipe.runtime.cores import count_cores
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import frames as score_frames
-from vsodpipe.score import match_maps, protocols, saved
+from vsodpipe.score import match_maps, object_files, objects, protocols, saved
 from vsodpipe.score.averages import average_videos
 from vsodpipe.score.frames import FrameToScore, FrameTotals, Rules
 from vsodpipe.score.match_maps import Folder, Title
@@ -165,15 +165,19 @@ def _list_frames(
     masks = _select_masks_with_maps(folder, masks, options.partial, reporter)
     _report_matching(folder, reporter)
     matched = folder.matched
-    maps = mask_survey.survey_masks(list(matched.files.values()), maps=True)
-    mask_survey.report_surveys(str(folder.path), [maps], reporter, "maps")
-    rules = Rules.from_protocol(
-        protocol, mask_reading.get_mask_reading(split, source.root), maps.reading
-    )
+    rules = Rules.from_protocol(protocol, mask_reading.get_mask_reading(split, source.root))
+    if protocol.is_by_object:
+        rules = object_files.choose_rules(folder, rules, reporter)
+    else:
+        maps = mask_survey.survey_masks(list(matched.files.values()), maps=True)
+        mask_survey.report_surveys(str(folder.path), [maps], reporter, "maps")
+        rules = replace(rules, maps=maps.reading)
     frames = [
         FrameToScore(title[0], source.path(gt), str(matched.files[title]), rules)
         for title, gt in masks.items()
     ]
+    if protocol.is_by_object:
+        frames = object_files.attach_files(folder, frames)
     _refuse_ground_truth(folder, frames)
     usual = protocols.of(split.original_name, folder.cards).name
     details = {
@@ -288,10 +292,19 @@ def _summarise_folder(
         reporter.warn(f"{folder.split.dataset}: skipped videos without foreground: {few(skipped)}.")
     scored = {video: part for video, part in parts.items() if part.scored}
     has_classes = folder.card is not None and folder.card.key == "ytobj"
+    if protocol.is_by_object:
+        first = object_files.read_first_objects(folder)
+        videos = {name: objects.ObjectVideo(first[name], scored[name].objects) for name in scored}
+        for remark in objects.list_remarks(videos, protocol):
+            reporter.warn(f"{folder.path}: {remark}")
+        skipped += [name for name, video in videos.items() if not video.objects]
+        averages = objects.average_objects(videos, protocol)
+    else:
+        averages = average_videos(scored, protocol, classes=has_classes)
     return {
         "protocol": protocol.facts(),
         "maps": folder.path.as_posix(),
-        **average_videos(scored, protocol, classes=has_classes),
+        **averages,
         "skipped_videos": skipped,
         "empty_masks": sum(part.empty for part in scored.values()),
         "resized_maps": sum(part.resized for part in scored.values()),

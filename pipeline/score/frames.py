@@ -9,19 +9,22 @@ from concurrent.futures import ProcessPoolExecutor
 from concurrent.futures.process import BrokenProcessPool
 from dataclasses import dataclass, field, replace
 from multiprocessing import get_context
-from typing import Self
+from typing import Any, Self
 
 import cv2
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.datasets import masks
+from vsodpipe import arrays
+from vsodpipe.datasets import array_files, masks, objects
 from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.io.images import check_size
 from vsodpipe.runtime.opencv import use_one_thread
 from vsodpipe.runtime.signals import end_with_parent, ignore_interrupt
+from vsodpipe.score.metrics.boundary import binarise
 from vsodpipe.score.metrics.frame import ALL, OF_MASKS, a2s_scores, frame_scores
+from vsodpipe.score.metrics.objects import ObjectScores, measure_objects
 from vsodpipe.score.protocols import Protocol
 
 VALUES = ("mae", "s", "f_adaptive", "e_adaptive", "f_weighted", "j", "f_boundary")
@@ -46,6 +49,10 @@ class Rules:
     """How mask files are read."""
     maps: MaskEncoding = WHITE_ON_BLACK
     """How the files of saliency maps are read."""
+    is_by_object: bool = False
+    assigns_proposals: bool = False
+    has_binary_maps: bool = False
+    """By object: whether predictions are saliency maps, whose foreground is the object 1."""
 
     @classmethod
     def from_protocol(
@@ -61,6 +68,8 @@ class Rules:
             a2s=protocol.flavour == "a2s",
             masks=masks,
             maps=maps,
+            is_by_object=protocol.is_by_object,
+            assigns_proposals=protocol.assigns_proposals,
         )
 
 
@@ -72,6 +81,9 @@ class FrameToScore:
     gt: str
     map: str
     rules: Rules = Rules()
+    object_ids: str | None = None
+    ignore: str | None = None
+    """The files of these two arrays, if they do not follow from the mask."""
 
 
 @dataclass(slots=True)
@@ -93,11 +105,14 @@ class FrameTotals:
     """Frames whose map was resized to its mask."""
     ones: int = 0
     """Frames whose map has only the levels 0 and 1."""
+    objects: list[ObjectScores] = field(default_factory=list)
+    """By object, the metrics of each frame, in place of `values` and `curves`."""
 
     def add(self, other: Self) -> None:
         """Add the metrics of the following frames."""
         for name, values in other.values.items():
             self.values[name] += values
+        self.objects += other.objects
         for name, total in other.curves.items():
             self.curves[name] = self.curves.get(name, 0.0) + total
         for name in ("scored", "empty", "full", "perfect", "resized", "ones"):
@@ -133,11 +148,18 @@ def _init_worker() -> None:
 
 def evaluate_frame(frame: FrameToScore) -> FrameTotals:
     """Return the metrics of `frame`. Raises DataError if its files are unsuitable."""
+    if frame.rules.is_by_object:
+        proposals, truth = _read_proposals(frame), read_objects(frame)
+        _check_map_size(frame, proposals.shape, truth.object_ids.shape)
+        return evaluate_objects(proposals, truth, frame.rules)
     return evaluate_map(*read_pair(frame), frame.rules)
 
 
 def is_copy(frame: FrameToScore) -> bool | None:
     """Return whether a map equals its mask, None if the mask is empty."""
+    if frame.rules.is_by_object:
+        totals = evaluate_frame(frame)
+        return bool(totals.perfect) if totals.full else None
     prediction, gt = read_pair(frame)
     if not gt.any():
         return None
@@ -170,14 +192,59 @@ def evaluate_map(prediction: NDArray[np.uint8], gt: NDArray[np.bool_], rules: Ru
     )
 
 
+def evaluate_objects(proposals: NDArray[Any], truth: objects.Objects, rules: Rules) -> FrameTotals:
+    """Return the metrics of an image of IDs (H, W); it is resized by nearest neighbour."""
+    ids = truth.object_ids
+    is_resized = proposals.shape != ids.shape
+    if is_resized:
+        proposals = cv2.resize(proposals, ids.shape[::-1], interpolation=cv2.INTER_NEAREST_EXACT)
+    if rules.assigns_proposals and truth.ignore.any():
+        proposals, ids = (image * (truth.ignore == 0) for image in (proposals, ids))
+    scores = measure_objects(proposals, ids, only_equal_ids=not rules.assigns_proposals)
+    if not scores.objects and rules.skip_empty:
+        return FrameTotals(empty=1)
+    is_copied = scores.objects == scores.proposals
+    is_copied = is_copied and all(scores.j.get((own, own)) == 1 for own in scores.objects)
+    return FrameTotals(
+        scored=1,
+        empty=int(not scores.objects),
+        full=int(bool(scores.objects)),
+        perfect=int(is_copied and bool(scores.objects)),
+        resized=int(is_resized),
+        objects=[scores],
+    )
+
+
+def read_objects(frame: FrameToScore) -> objects.Objects:
+    """Return the ground truth of a frame by object. Raises DataError."""
+    if frame.object_ids is None:
+        truth = objects.read_objects(frame.gt, frame.rules.masks)
+    else:
+        ids = array_files.read_array(arrays.TABLE["object_ids"], frame.object_ids)
+        truth = objects.Objects(ids, np.zeros(ids.shape, np.uint8))
+    if frame.ignore is None or not frame.rules.assigns_proposals:
+        return truth
+    return truth._replace(ignore=array_files.read_array(arrays.TABLE["ignore"], frame.ignore))
+
+
+def _read_proposals(frame: FrameToScore) -> NDArray[np.uint16]:
+    if frame.rules.has_binary_maps:
+        return binarise(masks.read_soft_mask(frame.map, frame.rules.maps)).astype(np.uint16)
+    return array_files.read_array(arrays.TABLE["object_ids"], frame.map)
+
+
+def _check_map_size(frame: FrameToScore, size: tuple[int, ...], wanted: tuple[int, ...]) -> None:
+    if not frame.rules.resize:
+        remedy = "Write maps at the original size, or use --resize."
+        check_size(frame.map, size, wanted, "pixels like its mask", remedy)
+
+
 def read_pair(frame: FrameToScore) -> tuple[NDArray[np.uint8], NDArray[np.bool_]]:
     """Return map and mask. Raises DataError if their sizes differ, unless maps are resized."""
     rules = frame.rules
     prediction = masks.read_soft_mask(frame.map, rules.maps)
     gt = masks.read_mask(frame.gt, rules.masks)
-    if not rules.resize:
-        remedy = "Write maps at the original size, or use --resize."
-        check_size(frame.map, prediction.shape, gt.shape, "pixels like its mask", remedy)
+    _check_map_size(frame, prediction.shape, gt.shape)
     return prediction, gt
 
 

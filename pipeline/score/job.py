@@ -88,6 +88,8 @@ def run(options: ScoreOptions, reporter: Reporter) -> Outcome:
     if options.compare and len({folder.split.dataset for folder in folders}) == len(folders):
         raise UsageError("--compare needs maps of at least two methods for the same dataset.")
     used = [options.of(folder) for folder in folders]
+    if options.curves is not None and any(protocol.is_by_object for protocol in used):
+        raise UsageError("--curves: an evaluation by object has none. Add --protocol davis16.")
     for metric in metrics:
         if not any(protocol.defines(metric) for protocol in used):
             names = ", ".join(dict.fromkeys(protocol.name for protocol in used))

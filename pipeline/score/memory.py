@@ -7,13 +7,17 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.errors import DataError, counted, few
+from vsodpipe.datasets.objects import MAX_ID, Objects
+from vsodpipe.errors import DataError, UsageError, counted, few
 from vsodpipe.io.images import check_size
 from vsodpipe.io.memory import quantise_maps, to_array
 from vsodpipe.runtime.opencv import use_one_thread
-from vsodpipe.score import protocols
+from vsodpipe.score import objects, protocols
 from vsodpipe.score.averages import average_videos
-from vsodpipe.score.frames import FrameTotals, Rules, evaluate_map
+from vsodpipe.score.frames import FrameTotals, Rules, evaluate_map, evaluate_objects
+
+DAVIS_VOID = 255
+"""The void label in the masks of DAVIS."""
 
 
 class Scores:
@@ -29,7 +33,8 @@ class Scores:
     ends of its videos, or with a protocol that skips none, such as pysod.
 
     Args:
-        protocol: davis16, davsod, pysod, a2s, fbms, ytobj or tmo; see the page on evaluation.
+        protocol: davis16, davsod, pysod, a2s, fbms, ytobj or tmo; by object, davis17 or
+            davis17-unsupervised. See the page on evaluation.
         resize: Resize maps to their masks; by default, different sizes are an error.
     """
 
@@ -46,20 +51,31 @@ class Scores:
         """Remove all frames."""
         self._videos: dict[str, FrameTotals] = {}
         self._last: dict[str, FrameTotals] = {}
+        self._first_objects: dict[str, frozenset[int]] = {}
 
-    def update(self, preds: Any, target: Any, video: str | Sequence[str] = "video") -> None:
+    def update(
+        self, preds: Any, target: Any, video: str | Sequence[str] = "video", *, ignore: Any = None
+    ) -> None:
         """Add frames: arrays or tensors (H, W), (N, H, W) or (N, 1, H, W).
 
         Args:
-            preds: Saliency as floats in 0..1 (not logits) or uint8 levels.
-            target: Ground-truth masks: bool, 0 and 1, or 0 and 255.
+            preds: Saliency as floats in 0..1 (not logits) or uint8 levels. By object: IDs, as
+                whole numbers with 0 for the background.
+            target: Ground-truth masks: bool, 0 and 1, or 0 and 255. By object: IDs.
             video: Name of the video, or one name per frame. It matters if there are several videos,
                 as most protocols average over videos.
+            ignore: By object, masks of the void pixels, as the key `ignore` of a sample has them.
 
         Raises DataError for invalid values, shapes or names.
         """
-        maps = quantise_maps("preds", _to_stack("preds", preds))
-        masks = _binarise_masks(_to_stack("target", target))
+        maps, masks = _to_stack("preds", preds), _to_stack("target", target)
+        if self.protocol.is_by_object:
+            maps, masks = _check_ids("preds", maps), _check_ids("target", masks)
+            void = _check_void(ignore, masks)
+        elif ignore is not None:
+            raise UsageError(f"ignore: the protocol {self.protocol.name} has no void. Remove it.")
+        else:
+            maps, masks = quantise_maps("preds", maps), _binarise_masks(masks)
         names = [video] * len(maps) if isinstance(video, str) else video
         if not isinstance(names, Iterable) or not all(isinstance(name, str) for name in names):
             raise DataError(f"video: expected one name, or one per frame, got {video!r}.")
@@ -73,8 +89,14 @@ class Scores:
             remedy = "Resize the maps, or use Scores(..., resize=True)."
             check_size("preds", maps.shape[1:], masks.shape[1:], "like target", remedy)
         with use_one_thread():
-            for prediction, gt, name in zip(maps, masks, names, strict=True):
-                self._add_frame(name, evaluate_map(prediction, gt, self._rules))
+            for place, (prediction, gt, name) in enumerate(zip(maps, masks, names, strict=True)):
+                if not self.protocol.is_by_object:
+                    self._add_frame(name, evaluate_map(prediction, gt, self._rules))
+                    continue
+                truth = Objects(gt * (void[place] == 0), void[place])
+                if name not in self._first_objects:
+                    self._first_objects[name] = objects.list_ids(truth.object_ids)
+                self._add_frame(name, evaluate_objects(prediction, truth, self._rules))
 
     def _add_frame(self, video: str, frame: FrameTotals) -> None:
         total = self._videos.setdefault(video, FrameTotals())
@@ -97,6 +119,14 @@ class Scores:
         """Return the metrics of each video."""
         return dict(self._compute_averages()["videos"])
 
+    def per_object(self) -> dict[str, dict[str, Any]]:
+        """Return the metrics of each object, by VIDEO_ID. Raises UsageError unless by object."""
+        if not self.protocol.is_by_object:
+            raise UsageError(
+                f"scores: the protocol {self.protocol.name} has no objects. Use davis17."
+            )
+        return dict(self._compute_averages()["objects"])
+
     def _compute_averages(self) -> dict[str, Any]:
         if not self._videos:
             raise DataError("scores: no frames yet. Call update(preds, target) first.")
@@ -110,6 +140,13 @@ class Scores:
         scored = {video: part for video, part in self._videos.items() if part.scored}
         if not scored:
             raise DataError("target: every mask is empty. Use a protocol that counts these frames.")
+        if self.protocol.is_by_object:
+            first = self._first_objects
+            videos = {v: objects.ObjectVideo(first[v], part.objects) for v, part in scored.items()}
+            averages = objects.average_objects(videos, self.protocol)
+            for remark in objects.list_remarks(videos, self.protocol):
+                warnings.warn(remark, stacklevel=3)
+            return averages
         dark = [video for video, part in scored.items() if part.scored == part.ones]
         if dark:
             warnings.warn(
@@ -136,6 +173,32 @@ def _to_stack(name: str, value: Any) -> NDArray[Any]:
             "Flatten clips with flatten(0, 1)."
         )
     return array if array.ndim == 3 else array[None]
+
+
+def _check_ids(name: str, values: NDArray[Any]) -> NDArray[np.uint16]:
+    """Return images of object IDs. Raises DataError for other values."""
+    ids = np.nan_to_num(values).clip(0, None).astype(np.uint16)
+    if not np.array_equal(ids, values):
+        raise DataError(
+            f"{name}: expected object IDs, whole numbers from 0 to {MAX_ID}. For scores of "
+            "objects, pass their argmax."
+        )
+    return ids
+
+
+def _check_void(ignore: Any, ids: NDArray[np.uint16]) -> NDArray[np.uint8]:
+    """Return the void pixels of `ids`. Raises DataError if they might be an object."""
+    if ignore is None:
+        if (ids == DAVIS_VOID).any():
+            raise DataError(
+                f"target: has the ID {DAVIS_VOID}. If that is void, as in DAVIS, pass "
+                f"ignore=target == {DAVIS_VOID}; if it is an object, pass an ignore of zeros."
+            )
+        return np.zeros(ids.shape, np.uint8)
+    void = _to_stack("ignore", ignore)
+    if void.shape != ids.shape:
+        raise DataError(f"ignore: expected the shape {ids.shape} of target, got {void.shape}.")
+    return np.asarray(void != 0, np.uint8)
 
 
 def _binarise_masks(masks: NDArray[Any]) -> NDArray[np.bool_]:

@@ -15,7 +15,10 @@ from vsodpipe.errors import UsageError, unknown
 from vsodpipe.io.text import read_toml
 
 Frames = Literal["trim", "all", "non-empty"]
-Average = Literal["frame", "video", "class"]
+Average = Literal["frame", "video", "class", "object"]
+
+OBJECT_METRICS = ("jf", "j_mean", "j_recall", "j_decay", "f_mean", "f_recall", "f_decay")
+"""The metrics of a protocol that evaluates by object."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,17 +54,31 @@ class Protocol:
     foreground in the mask; videos without any are skipped."""
     average: Average
     """frame: over all frames of the dataset. video: per video, then over videos. class: per video,
-    then over the videos of a class, then over classes."""
+    then over the videos of a class, then over classes. object: per object of a video, then over
+    all objects; predictions are then images of object IDs."""
     saliency: str = "each map stretched to 0..1 by its own minimum and maximum"
     threshold: str = "J and boundary F: 8-bit value >= 128, not stretched"
     curves: str = "256 thresholds, >=; averaged first, then maximum and mean"
     sizes: Literal["refused", "bilinear"] = "refused"
     """What happens to maps that differ in size from their masks: an error, or resizing."""
-    flavour: Literal["pysod", "a2s"] = "pysod"
-    """Definitions of S, F, E and MAE: those of PySODMetrics or of the A2S-v2 script."""
+    flavour: Literal["pysod", "a2s", "ids", "proposals"] = "pysod"
+    """Definitions of S, F, E and MAE: those of PySODMetrics or of the A2S-v2 script. By object:
+    whether a prediction has the ID of its object, or is assigned to one."""
+
+    @property
+    def is_by_object(self) -> bool:
+        """Whether it evaluates each object, and not the foreground."""
+        return self.average == "object"
+
+    @property
+    def assigns_proposals(self) -> bool:
+        """Whether predicted objects have IDs of their own, and void pixels are left out."""
+        return self.flavour == "proposals"
 
     def defines(self, metric: Metric) -> bool:
         """Return whether results have this `metric`; A2S-v2 has no E curve."""
+        if self.is_by_object:
+            return metric.key in OBJECT_METRICS
         return self.flavour == "pysod" or metric.key not in ("max_e", "mean_e")
 
     def facts(self) -> dict[str, Any]:

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe import __version__
+from vsodpipe.arrays import get_file_array
 from vsodpipe.datasets import card
 from vsodpipe.datasets.folders import MAPS_RECORD, find_run_folder
 from vsodpipe.errors import DataError, VsodpipeError, few
@@ -53,7 +54,8 @@ def load(folder: Folder, protocol: Protocol, reporter: Reporter) -> dict[str, An
         (of_method,) = read_json(file)["methods"].values()
         scores: dict[str, Any] = of_method["datasets"][folder.split.dataset]
         is_same_protocol = scores["protocol"] == json.loads(json.dumps(protocol.facts()))
-        is_complete = all(scores[key] for key in ("total", "videos", "curves"))
+        details = "objects" if protocol.is_by_object else "curves"
+        is_complete = all(scores[key] for key in ("total", "videos", details))
         is_complete = is_complete and bool(scores["record"]["inputs"])
         json.dumps(scores, allow_nan=False)  # raises for NaN
     except (DataError, KeyError, TypeError, ValueError, AttributeError):
@@ -118,6 +120,13 @@ def build_record(folder: Folder) -> dict[str, Any]:
         for video in folder.split.videos
         for frame in video.frames
         if frame.gt is not None
+    }
+    masks |= {
+        f"{video.name}/{frame.name}/{kind}": folder.source.path(file)
+        for video in folder.split.videos
+        for frame in video.frames
+        for kind, file in (frame.maps or {}).items()
+        if get_file_array(kind).origin == "objects"
     }
     inputs: dict[str, str] = {}
     maps = {"/".join(title): file for title, file in folder.matched.files.items()}

@@ -57,13 +57,14 @@ def make_terminal_tables(result: Row, chosen: Sequence[Metric] = ()) -> list[Tab
             if _has_videos(first):
                 tables.append(_compare_per_video(metrics[0], methods))
         else:
-            videos = first["videos"] if _has_videos(first) else {}
+            videos = _get_rows(first) if _has_videos(first) else {}
             classes = first.get("classes", {}).items()
             rows = [*videos.items(), *((f"class {name}", row) for name, row in classes)]
+            unit = "object" if "objects" in first else "video"
             if _list_remarks(first):
                 ((label, _),) = _label_totals(methods)
                 title = f"{title}; {escape_name(label)}"
-            tables.append(make_metric_table(title, rows, metrics, total=first["total"]))
+            tables.append(make_metric_table(title, rows, metrics, unit, total=first["total"]))
         if "attributes" in first:
             for method, scored in methods.items():
                 means = scored["attributes"].items()
@@ -71,6 +72,12 @@ def make_terminal_tables(result: Row, chosen: Sequence[Metric] = ()) -> list[Tab
                 title = f"{dataset} by attribute, {escape_name(method)}"
                 tables.append(make_metric_table(title, rows, metrics, "attribute (videos)"))
     return tables
+
+
+def _get_rows(scored: Row) -> Mapping[str, Row]:
+    """Return the rows of which the total is made: those of objects, or else of videos."""
+    rows: Mapping[str, Row] = scored.get("objects") or scored["videos"]
+    return rows
 
 
 def make_metric_table(
@@ -120,8 +127,8 @@ def list_notes(scored: Row) -> list[str]:
 def as_csv(result: Row, chosen: Sequence[Metric] = ()) -> str:
     """Return a row per method, dataset and video, with all metrics unless some are `chosen`.
 
-    The last row of a dataset is its total. There are additional columns `coverage`, `notes` and
-    `selection` if any total has them.
+    By object, a row is that of VIDEO_ID. The last row of a dataset is its total. There are
+    additional columns `coverage`, `notes` and `selection` if any total has them.
     """
     sets = [
         (dataset, method, scored)
@@ -143,7 +150,7 @@ def as_csv(result: Row, chosen: Sequence[Metric] = ()) -> str:
     for dataset, method, scored in sets:
         start = [*map(escape_csv, (method, dataset)), scored["protocol"]["name"]]
         total = "total" if "total" not in scored["videos"] else "total of all videos"
-        for video, row in [*scored["videos"].items(), (total, scored["total"])]:
+        for video, row in [*_get_rows(scored).items(), (total, scored["total"])]:
             numbers = ["" if row.get(key) is None else f"{row[key]:.6f}" for key in keys]
             texts = [of(scored) if row is scored["total"] else "" for of in remarks.values()]
             writer.writerow([*start, escape_csv(video), row["frames"], *numbers, *texts])
@@ -236,6 +243,7 @@ def _make_title(dataset: str, methods: Scored) -> str:
     kind = "videos" if _has_videos(first) else "images"
     count = f"{max(scored['total']['videos'] for scored in methods.values())}"
     of = f" of {first['of_videos']}" if "of_videos" in first else ""
+    kind += f", {first['total']['objects']} objects" if "objects" in first else ""
     usual = f" instead of {first['card_protocol']}" if "card_protocol" in first else ""
     return (
         f"{escape_name(dataset)}, {count}{of} {kind}, protocol {protocol['name']}{usual}, "

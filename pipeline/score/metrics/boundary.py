@@ -12,6 +12,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import lru_cache
 from itertools import pairwise
+from typing import Any
 
 import cv2
 import numpy as np
@@ -55,13 +56,18 @@ def region_similarity(mask: NDArray[np.bool_], gt: NDArray[np.bool_]) -> float:
     return np.count_nonzero(mask & gt) / union if union else 1.0
 
 
-def _extract_boundary(mask: NDArray[np.bool_]) -> NDArray[np.uint8]:
+def extract_boundary(mask: NDArray[Any]) -> NDArray[np.uint8]:
     """Return 1 for pixels that differ from their right, lower or lower right neighbour."""
     edge = np.zeros(mask.shape, dtype=bool)
     edge[:, :-1] = mask[:, :-1] != mask[:, 1:]
     edge[:-1] |= mask[:-1] != mask[1:]
     edge[:-1, :-1] |= mask[:-1, :-1] != mask[1:, 1:]
     return edge.view(np.uint8)
+
+
+def compute_tolerance(height: int, width: int) -> int:
+    """Return the distance in pixels within which boundaries match, in a frame of this size."""
+    return math.ceil(_TOLERANCE * math.sqrt(height**2 + width**2))
 
 
 @lru_cache(maxsize=64)
@@ -71,12 +77,12 @@ def _decompose_disk(height: int, width: int) -> list[tuple[int, int]]:
     They get lower and wider. Dilation with them gives the same result as with the disk, ten times
     faster.
     """
-    r = math.ceil(_TOLERANCE * math.sqrt(height**2 + width**2))
+    r = compute_tolerance(height, width)
     widest = {math.isqrt(r * r - x * x): x for x in range(r + 1)}
     return list(widest.items())
 
 
-def _dilate_boundary(edge: NDArray[np.uint8], shape: tuple[int, int]) -> NDArray[np.uint8]:
+def dilate_boundary(edge: NDArray[np.uint8], shape: tuple[int, ...]) -> NDArray[np.uint8]:
     """Return 1 for pixels within the tolerance of `edge`, in a frame of this `shape`."""
     # As in Horner's scheme, each rectangle only adds what it differs by from the one before.
     rectangles = _decompose_disk(*shape)
@@ -103,13 +109,13 @@ def boundary_f(mask: NDArray[np.bool_], gt: NDArray[np.bool_]) -> float:
     # There are no boundaries outside this box; its margin at the bottom and right only provides
     # neighbours.
     box = find_box(mask | gt, margin=1)
-    predicted = _extract_boundary(mask[box])
-    true = _extract_boundary(gt[box])
+    predicted = extract_boundary(mask[box])
+    true = extract_boundary(gt[box])
     if not predicted.any() or not true.any():
         # precision and recall are (1, 0), (0, 1) or (1, 1)
         return 0.0 if predicted.any() or true.any() else 1.0
-    near_true = _dilate_boundary(true, gt.shape)
-    near_predicted = _dilate_boundary(predicted, gt.shape)
+    near_true = dilate_boundary(true, gt.shape)
+    near_predicted = dilate_boundary(predicted, gt.shape)
     precision = np.count_nonzero(predicted & near_true) / np.count_nonzero(predicted)
     recall = np.count_nonzero(true & near_predicted) / np.count_nonzero(true)
     total = precision + recall

@@ -1,0 +1,71 @@
+"""Evaluation by object, in memory; `tests/sequences` compares `eval` with a reference."""
+
+import numpy as np
+import pytest
+
+import vsodpipe as vp
+from vsodpipe.errors import DataError
+from vsodpipe.score.metrics.boundary import boundary_f, region_similarity
+from vsodpipe.score.metrics.objects import measure_objects
+
+TRUTH = np.zeros((4, 40, 60), np.uint8)
+TRUTH[:, 5:15, 5:15] = 1
+TRUTH[:, 20:30, 30:50] = 3
+
+
+def evaluate(protocol, preds, target=TRUTH, **options):
+    scores = vp.Scores(protocol)
+    scores.update(preds, target, "v", **options)
+    return scores
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_all_objects_at_once_equal_each_pair_of_masks(seed):
+    rng = np.random.default_rng(seed)
+    cell = (3, 7, 20, 200)[seed % 4]  # the largest fills the frame
+    first, second = (
+        np.kron(rng.integers(0, 4, (60, 60)), np.ones((cell, cell), int))[n : n + 110, :170]
+        for n in (0, 2)
+    )
+    scores = measure_objects(first, second, only_equal_ids=False)
+    for own, proposal in np.ndindex(4, 4):
+        masks = first == proposal + 1, second == own + 1
+        expected = region_similarity(*masks), boundary_f(*masks)
+        assert scores.get_metrics(own + 1, proposal + 1) == pytest.approx(expected)
+
+
+def test_equal_ids_count_and_a_missing_object_is_empty():
+    scores = evaluate("davis17", TRUTH * (TRUTH == 1))
+    assert {name: row["jf"] for name, row in scores.per_object().items()} == {"v_1": 1, "v_3": 0}
+    assert (scores.compute()["jf"], scores.compute()["frames"]) == (0.5, 2)
+
+
+def test_proposals_are_assigned_and_void_is_left_out():
+    preds = np.uint8([0, 7, 0, 2])[TRUTH]
+    void = np.zeros_like(TRUTH)
+    preds[:, 35:], void[:, 35:] = 7, 1
+    rows = evaluate("davis17-unsupervised", preds, ignore=void).per_object()
+    assert [(row["proposal"], row["jf"]) for row in rows.values()] == [(7, 1), (2, 1)]
+    assert evaluate("davis17-unsupervised", preds).per_object()["v_1"]["j_mean"] == 0.25
+
+
+def test_objects_and_ids_that_do_not_count_are_named():
+    target = TRUTH.copy()
+    target[2:, 35:] = 4
+    with pytest.warns(UserWarning) as said:
+        assert evaluate("davis17", 2 * TRUTH, target).compute()["objects"] == 2
+    assert [str(warning.message)[:8] for warning in said] == ["v_4: not", "v_2, v_6"]
+
+
+@pytest.mark.parametrize(
+    ("preds", "target", "error"),
+    [
+        (TRUTH / 4, TRUTH, "preds: expected object IDs"),
+        (TRUTH, 85 * TRUTH, "has the ID 255"),
+        (np.arange(TRUTH.size).reshape(TRUTH.shape) % 22, TRUTH, "has 21 proposals"),
+        (TRUTH, 0 * TRUTH, "the first mask has no object"),
+    ],
+)
+def test_what_is_not_ids_is_refused(preds, target, error):
+    with pytest.raises(DataError, match=error):
+        evaluate("davis17-unsupervised", preds, target).compute()
