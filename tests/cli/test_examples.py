@@ -51,7 +51,8 @@ def smaller(text: str) -> str:
 
 def test_every_program_is_listed() -> None:
     files = {file.stem for file in (ROOT / "examples").glob("*.py")}
-    assert files == {*PROGRAMS, *LAUNCHED, "ptlflow_engine", "augment_with_albumentations"}
+    others = ("ptlflow_engine", "augment_with_albumentations", "propagate_objects")
+    assert files == {*PROGRAMS, *LAUNCHED, *others}
     table = (ROOT / "examples/README.md").read_text(encoding="utf-8")
     assert all(f"({name}.py)" in table for name in files)
 

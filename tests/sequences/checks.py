@@ -20,6 +20,7 @@ Place = tuple[str, str, int]
 """Dataset, video and number of a frame."""
 
 MAX_ERRORS = {"img": 2, "depth": 2, "flow": 6, "vectors": 0.03, "backward_vectors": 0.03}
+MAX_ERRORS["height"] = 0.5
 """What rounding may change, in grey levels or pixels. Masks have to be equal."""
 MAX_LOSSY_ERRORS = {"img": 25, "depth": 2, "flow": 35, "vectors": 0.6, "backward_vectors": 0.6}
 """What lossy compression may change in the mean of 3x3 pixels. A wrong bar code changes more."""
@@ -155,6 +156,14 @@ def check_valid(place: object, valid: Iterable, shot: list[Frame], clip: list[in
     require(actual == expected, "other valid frames", f"{place}: {actual}, not {expected}")
 
 
+def check_flags(place: object, sample: Mapping, shot: list[Frame], clip: list[int]) -> None:
+    """Raise Fault unless each `has_KEY` of a sample tells the frames that have this array."""
+    for key in (key for key in sample if key.startswith("has_")):
+        expected = [key[4:] in shot[min(position, len(shot) - 1)].arrays for position in clip]
+        actual = np.atleast_1d(np.asarray(sample[key])).tolist()
+        require(actual == expected, f"other {key}", f"{place}: {actual}, not {expected}")
+
+
 def list_anchors(frames: list[Frame]) -> list[tuple[list[Frame], int]]:
     """Return the shot and the position of each frame that has a mask."""
     shots = reference.split_into_shots(frames)
@@ -178,6 +187,7 @@ def check_dataset(dataset, expected: Expected, sampling: Sampling) -> None:
                 place, convert_sample(sample, sampling), shot, clip, sampling, expected.lossy
             )
             check_valid(place, sample["valid"], shot, clip)
+            check_flags(place, sample, shot, clip)
 
 
 def split_batches(batches: list[dict]) -> list[dict]:
@@ -241,6 +251,7 @@ def _check_training_sample(place, sample, shot, clips, sampling: Sampling, lossy
     require(fitting, "other frames", f"{place} has the frames {positions}, not one of {clips}")
     check_clip(place, arrays, shot, fitting[0], sampling, lossy)
     check_valid(place, sample["valid"], shot, fitting[0])
+    check_flags(place, sample, shot, fitting[0])
     if "ref_img" in arrays:
         positions = identify_frames(arrays["ref_img"], shot)
         _check_references(place, arrays, [shot[n] for n in positions], sampling, lossy)
@@ -347,4 +358,14 @@ def check_scores(scores: Mapping, frames: Mapping[str, list[tuple]], protocol: s
         actual = scores["total"] if name == "total" else scores["videos"][name]
         for key, value in metrics.summarise_curves(row).items():
             is_equal = abs(actual[key] - value) < MAX_METRIC_ERRORS.get(key, 1e-6)
+            require(is_equal, f"other {key}", f"{name} has {actual[key]}, not {value}")
+
+
+def check_object_scores(scores: Mapping, expected: Mapping[str, metrics.Metrics]) -> None:
+    """Compare what `eval` says of each object, and of all together, with their metrics."""
+    require(scores["objects"].keys() == expected.keys(), "other objects", f"{[*scores['objects']]}")
+    for name, row in {**expected, "total": metrics.average([*expected.values()])}.items():
+        actual = scores["total"] if name == "total" else scores["objects"][name]
+        for key, value in row.items():
+            is_equal = abs(actual[key] - value) < 1e-6
             require(is_equal, f"other {key}", f"{name} has {actual[key]}, not {value}")

@@ -102,6 +102,14 @@ def render_depth(video: Video, frame: int) -> np.ndarray:
     return 20 + 2 * slope + 70 * _render_layers(video, frame)
 
 
+def render_own_maps(video: Video, frame: int) -> dict[str, np.ndarray]:
+    """Return a user's own maps (H, W): one of 16 bits, and edges, which the frame 2 lacks."""
+    layers = _render_layers(video, frame)
+    maps = {"height": 250 * render_depth(video, frame).astype(np.uint16) + np.uint16(frame)}
+    edge = np.uint8(255) * (layers != np.roll(layers, 2, axis=1))
+    return maps if frame == 2 else maps | {"edge": edge}
+
+
 def render_flow(video: Video, frame: int, target: int) -> np.ndarray:
     """Return the exact flow from one frame to another, float32 (H, W, 2)."""
     flow = np.zeros((*video.size, 2), np.float32)

@@ -116,6 +116,8 @@ class Journey:
 
     def __init__(self, choices: dict[str, object]) -> None:
         self.choices = SimpleNamespace(**choices)
+        if (choices["way"], choices["stored_flow"]) == ("pack --engine", "images"):
+            self.choices.direction = "forward"  # both directions are stored as vectors
         self.log: list[str] = []
         self.names = [MAIN, OTHER] if self.choices.mixture else [MAIN]
         self.files: dict[str, Expected] = {}
@@ -139,6 +141,16 @@ class Journey:
         self.load()
         self.train()
         self.evaluate(self.test())
+        if self.choices.arrays == "objects":
+            self.evaluate_objects("davis17")
+            self.evaluate_objects("davis17-unsupervised")
+
+    @property
+    def maps(self) -> dict[str, str]:
+        """The keys that samples have on request, as `Sampling.inputs`."""
+        has_void = self.choices.masks != "a file per object"
+        keys = {"none": [], "objects": ["object_ids", *(["ignore"] * has_void)]}
+        return {key: key for key in keys.get(self.choices.arrays, ["edge", "height"])}
 
     def type(self, *words: object) -> shell.Result:
         """Run a command that has to work; the first time, the chosen one is interrupted."""
@@ -194,6 +206,9 @@ class Journey:
                 if self.choices.depth:
                     depth = footage.render_depth(video, frame)
                     files.save_image(_locate(folder, "Depth", *place), depth)
+                if self.choices.arrays.endswith("--map"):
+                    for key, own in footage.render_own_maps(video, frame).items():
+                        files.save_image(Path(f"{key}/{name}/{title}/{frame:05d}.png"), own)
                 if frame in video.annotated:
                     file = Path(f"masks/{name}/{title}/{frame:05d}.png")
                     file = _locate(folder, "GT", *place) if is_laid_out else file
@@ -222,7 +237,9 @@ class Journey:
         choices = self.choices
         masks = ("--masks", f"masks/{name}")
         masks_as = ("--masks-as", "black") if choices.masks == "black" else ()
+        maps = ("--map", f"edge=edge/{name}", "--map", f"height=height/{name}")
         if choices.form in IMPORTED:
+            masks += maps if choices.arrays == "import --map" else ()
             stride = ("--stride", 2) if choices.stride == "import --stride" else ()
             force = ("--force",) if is_update and choices.update == "other frames" else ()
             self.type("import", "--own", name, name, *masks, *masks_as, *stride, *force)
@@ -245,6 +262,7 @@ class Journey:
             compression = "lossless" if choices.compression == "hdf5" else choices.compression
             options += ["--size", choices.size, "--compression", compression]
             options += ["--flow", choices.stored_flow]
+            options += maps if choices.arrays == "pack --map" else ()
             options += masks_as if choices.form not in IMPORTED else ()
         if not is_update and choices.way == "pack --engine":
             strides = {"pack --stride": ("--stride", 2), "pack --fps": ("--fps", 12.5)}
@@ -335,6 +353,9 @@ class Journey:
         if choices.way == "pack --engine" and choices.direction == "both":
             inputs["flow_backward_vectors"] = "backward_vectors"
             options["direction"] = "both"
+        if self.maps:
+            options["keys"] = [key.removesuffix("_vectors") for key in inputs | self.maps]
+            inputs |= self.maps
         self.log.append(f"VideoDataset({path!r}, **{options})")
         checks.check_dataset(vp.VideoDataset(path, **options), store, Sampling(inputs))
 
@@ -438,10 +459,11 @@ class Journey:
         name = self.names[0]
         sampling = self.describe_sampling()
         inputs = sampling.inputs if name not in self.files else {"img": "img", "flow": "flow"}
-        inputs = inputs | {"gt": "gt"}
+        inputs = inputs | {"gt": "gt"} | self.maps
         options = {"frames_per_clip": sampling.length, "frame_step": sampling.step}
         options["flow"] = "images" if inputs["flow"] == "flow" else "vectors"
         options["direction"] = "both" if "flow_backward" in inputs else "forward"
+        options |= {"keys": list(inputs)} if self.maps else {}
         self.log.append(f"VideoDataset('manifests/final.json', {name!r}, **{options})")
         logging.disable(logging.WARNING)  # such as that a store beside the files is not read
         try:
@@ -478,6 +500,7 @@ class Journey:
             **SETTINGS[choices.sample],
             "data.inputs": inputs,
             "network.inputs": inputs,
+            "data.aux_inputs": list(self.maps),
             "data.flow": "picture" if choices.flow == "images" else "vectors",
             "data.source": {"files": "files", "store beside files": "store"}.get(
                 choices.reading, "auto"
@@ -503,7 +526,9 @@ class Journey:
             )
             for name in names
         }
-        sampling = replace(sampling, inputs=sampling.inputs | {"gt": "gt"}, is_flipped=choices.flip)
+        sampling = replace(
+            sampling, inputs=sampling.inputs | {"gt": "gt"} | self.maps, is_flipped=choices.flip
+        )
         batches = seen.training_batches
         checks.check_training(batches, datasets, {OTHER: WEIGHT}, sampling, choices.stages)
         has_features = all(("features" in batch) == choices.features for batch in batches)
@@ -556,18 +581,51 @@ class Journey:
         rule = metrics.PROTOCOLS[choices.protocol][0]
         pairs = {}
         for title, frames in (self.files.get(name) or self.stores[name]).videos.items():
-            whole = self.originals[name][title].annotated
-            if choices.stride == "import --stride":  # what was not imported does not exist
-                whole = [number for number in whole if number % 2 == 0]
             pairs[title] = [
                 (saliency, frame.arrays["gt"][..., 0] > 0)
                 for saliency, frame in zip(maps[title], frames, strict=True)
                 if "gt" in frame.arrays
-                and (rule != "trim" or whole[0] < frame.number < whole[-1])
+                and (rule != "trim" or self.is_inside(title, frame))
                 and (rule != "non-empty" or frame.arrays["gt"].any())
             ]
         (method,) = result.value["methods"].values()
         checks.check_scores(method["datasets"][name], pairs, choices.protocol)
+
+    def is_inside(self, title: str, frame: reference.Frame) -> bool:
+        """Return whether a tested frame lies between the first and the last mask of its video."""
+        whole = self.originals[self.tested][title].annotated
+        if self.choices.stride == "import --stride":  # what was not imported does not exist
+            whole = [number for number in whole if number % 2 == 0]
+        return whole[0] < frame.number < whole[-1]
+
+    def evaluate_objects(self, protocol: str) -> None:
+        """Evaluate the ground truth, shifted and with other IDs, and compare each object's row."""
+        name = self.tested
+        is_assigned = protocol == "davis17-unsupervised"
+        expected = {}
+        for title, frames in (self.files.get(name) or self.stores[name]).videos.items():
+            pairs = []
+            for frame in (frame for frame in frames if "gt" in frame.arrays):
+                ids = frame.arrays["object_ids"][..., 0].astype(np.uint8)
+                predicted = np.roll(np.uint8([0, 3, 1])[ids] if is_assigned else ids, 1, axis=1)
+                predicted[-3:, :12] = 2  # a false alarm, partly in the void
+                files.save_labels(
+                    Path(f"{protocol}/{title}/{frame.number:05d}.png"), predicted, "palette"
+                )
+                if is_assigned and "ignore" in self.maps:
+                    predicted = predicted * (frame.arrays["ignore"][..., 0] == 0)
+                if is_assigned or self.is_inside(title, frame):
+                    pairs.append((predicted, ids))
+            rows = metrics.measure_objects(pairs, [1, 2], [1, 2, 3] if is_assigned else [])
+            expected |= {f"{title}_{number}": row for number, row in enumerate(rows, 1)}
+        place = Path(f"by_{protocol}/{name}")
+        shutil.move(protocol, place)
+        result = self.type(
+            *("eval", place.parent, "--manifest", "manifests/final.json", "--protocol", protocol),
+            *("--workers", 1),
+        )
+        (method,) = result.value["methods"].values()
+        checks.check_object_scores(method["datasets"][name], expected)
 
 
 def _locate(folder: str, kind: str, layout: str, video: str, frame: int) -> Path:

@@ -15,7 +15,7 @@ from sequences import footage
 from sequences.model import Video
 
 Size = tuple[int, int]
-MASKS = ("gt", "occlusion")
+MASKS = ("gt", "occlusion", "object_ids", "ignore", "edge")
 VECTORS = ("vectors", "backward_vectors")
 
 
@@ -28,7 +28,7 @@ class Frame:
     shot: int
     """Equal for the frames between two cuts, or between two gaps of a selection."""
     arrays: dict[str, np.ndarray]
-    """`img`, and some of `gt`, `depth`, `flow` (the image), `occlusion` and the VECTORS."""
+    """`img`, and some of `depth`, `height`, `flow` (the image), the MASKS and the VECTORS."""
     as_read: "Frame | None" = None
     """The same frame before it was resized for a network."""
 
@@ -43,7 +43,12 @@ def record_video(video: Video, stride: int = 1) -> list[Frame]:
     for number in video.frames[::stride]:
         arrays = {"img": footage.render_image(video, number).astype(np.float32)}
         arrays["depth"] = np.dstack([footage.render_depth(video, number)] * 3).astype(np.float32)
+        for key, own in footage.render_own_maps(video, number).items():
+            arrays[key] = own[..., None] / np.float32(255 if key == "edge" else 1)
         if number in video.annotated:
+            labels = footage.render_labels(video, number)[..., None].astype(np.float32)
+            arrays["ignore"] = np.float32(labels == footage.VOID)
+            arrays["object_ids"] = labels * (1 - arrays["ignore"])
             arrays["gt"] = footage.render_mask(video, number)[..., None] / np.float32(255)
         frames.append(Frame(number, footage.find_shot(video, number), arrays))
     return frames
@@ -157,7 +162,7 @@ def resize_for_store(frames: list[Frame], size: Size) -> list[Frame]:
     def interpolate(array: np.ndarray) -> np.ndarray:
         shrinks = size[0] <= array.shape[0] and size[1] <= array.shape[1]
         rule = cv2.INTER_AREA if shrinks else cv2.INTER_LINEAR
-        return cv2.resize(array, size[::-1], interpolation=rule)
+        return np.atleast_3d(cv2.resize(array, size[::-1], interpolation=rule))
 
     return [_resize(frame, size, interpolate) for frame in frames]
 

@@ -1,6 +1,7 @@
 """The metrics and protocols, straight from their definitions. Nothing here uses vsodpipe."""
 
 import math
+from itertools import permutations
 
 import numpy as np
 
@@ -21,11 +22,7 @@ Metrics = dict[str, float | np.ndarray]
 
 def measure_frame(saliency: np.ndarray, gt: np.ndarray, protocol: str) -> Metrics:
     """Return the metrics and curves of a saliency map, uint8 (H, W), against a bool mask."""
-    mask = saliency >= 128
-    j = (mask & gt).sum() / (mask | gt).sum() if (mask | gt).any() else 1.0
-    f = measure_boundary(mask, gt)
-    metrics = {"j_mean": j, "j_recall": j > 0.5, "f_mean": f, "f_recall": f > 0.5}
-    metrics["jf"] = (j + f) / 2
+    metrics = measure_mask(saliency >= 128, gt)
     if protocol == "a2s":  # its other metrics have definitions of their own, and tests of parity
         return metrics | {"mae": np.abs(saliency / 255 - gt).mean()}
     low, span = (int(saliency.min()), int(np.ptp(saliency))) if np.ptp(saliency) else (0, 255)
@@ -42,6 +39,28 @@ def measure_frame(saliency: np.ndarray, gt: np.ndarray, protocol: str) -> Metric
         "f": f_curve,
         "e": e_curve,
     }
+
+
+def measure_mask(mask: np.ndarray, gt: np.ndarray) -> Metrics:
+    """Return the metrics of DAVIS for two bool masks."""
+    j = (mask & gt).sum() / (mask | gt).sum() if (mask | gt).any() else 1.0
+    f = measure_boundary(mask, gt)
+    return {"j_mean": j, "j_recall": j > 0.5, "f_mean": f, "f_recall": f > 0.5, "jf": (j + f) / 2}
+
+
+def measure_objects(pairs: list[tuple], objects: list[int], proposals: list[int]) -> list[Metrics]:
+    """Return the metrics of the `objects` of a video, from its (predicted IDs, true IDs).
+
+    Each gets the prediction with its ID; with `proposals`, those that are best together.
+    """
+    rows = {
+        (own, other): average_video([measure_mask(a == other, b == own) for a, b in pairs])
+        for own in objects
+        for other in proposals or [own]
+    }
+    choices = permutations(proposals, len(objects)) if proposals else [objects]
+    assignments = ([rows[pair] for pair in zip(objects, c, strict=True)] for c in choices)
+    return max(assignments, key=lambda own: sum(row["jf"] for row in own))
 
 
 def measure_boundary(mask: np.ndarray, gt: np.ndarray) -> float:

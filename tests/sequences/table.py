@@ -9,6 +9,7 @@ IN_DATA_ROOT = ("nested", "flat", "davis", *IMPORTED)
 WITH_FLOW_FILES = ("flow", "flow and pack")
 WITH_STORE = ("flow and pack", "pack --engine")
 ONLY_DECODED = {"way": ("pack --engine",)}
+NOT_EXPORTED = {"copy": ("none", "pack", "unpack")}
 WITH_VECTORS = ("vectors", "both")
 
 TABLE = Table(
@@ -58,6 +59,12 @@ TABLE = Table(
     ),
     hold_out=Choice(False, True),
     mixture=Choice(False, True),
+    arrays=Choice(
+        "none",
+        ("objects", {"masks": ("IDs", "palette", "colours", "a file per object"), **NOT_EXPORTED}),
+        ("import --map", {"form": IMPORTED, **NOT_EXPORTED}),
+        ("pack --map", {"reading": ("store",)}),
+    ),
     # Training
     sample=Choice("frames", "clips", "clips at a step", "groups", "references"),
     flow=Choice(
