@@ -62,7 +62,7 @@ from typing import TYPE_CHECKING, Any, Literal, Protocol, runtime_checkable
 from vsodpipe.errors import UsageError, check_path, unknown
 from vsodpipe.models import networks
 from vsodpipe.models.recipe import Stage, from_dict
-from vsodpipe.runtime import plugins
+from vsodpipe.runtime import own_code, plugins
 
 if TYPE_CHECKING:  # listing names must be fast, for shell completion
     from torch import Tensor, nn
@@ -219,11 +219,30 @@ def is_own(name: str) -> bool:
 
 
 def code(name: str) -> dict[str, str]:
-    """Return the file of the user's network `name` and its SHA-256; empty for other networks."""
+    """Return the file of the user's network `name` and its SHA-256; empty for other networks.
+
+    If it imports modules of the user, `modules_sha256` is a hash of them.
+    """
     file = getattr(_registered.get(name), "__file__", None)
     if file is None:
         return {}
-    return {"file": file, "sha256": hashlib.sha256(Path(file).read_bytes()).hexdigest()}
+    modules = own_code.list_own_imports(Path(file))
+    first, *others = (hashlib.sha256(f.read_bytes()).hexdigest() for f in (Path(file), *modules))
+    joined = hashlib.sha256("".join(others).encode()).hexdigest()
+    return {"file": file, "sha256": first, **({"modules_sha256": joined} if others else {})}
+
+
+def describe_code_change(name: str, recorded: object) -> str | None:
+    """Return which code of the user's network `name` differs from a `recorded` result of `code`."""
+    own = code(name)
+    if not own or not isinstance(recorded, Mapping):
+        return None
+    if recorded.get("sha256") != own["sha256"]:
+        return own["file"]
+    modules = own.get("modules_sha256")
+    if recorded.get("modules_sha256", modules) != modules:  # earlier versions recorded none
+        return f"a module that {own['file']} imports"
+    return None
 
 
 def _list_built_in() -> list[str]:

@@ -193,6 +193,21 @@ def read(path: Path, model: str | None, others: Sequence[str] = ()) -> Checkpoin
     return Checkpoint(file, model, stage, state, {}, {})
 
 
+def read_without_code(path: Path) -> Checkpoint:
+    """Read any checkpoint as `read` does; of the user's own network, only the name of its stage."""
+    file = locate(path)
+    content = load(file)
+    is_native = isinstance(content, dict) and content.get("format") == FORMAT
+    if not is_native or content.get("model") in models.names():
+        return read(file, None)
+    try:
+        stage = recipe.Stage(name=content["stage"]["name"], network=None, data=recipe.Data())
+        parts = (dict(content[key]) for key in ("state_dict", "training", "provenance"))
+        return Checkpoint(file, str(content["model"]), stage, *parts)
+    except (KeyError, TypeError, ValueError) as error:
+        raise WeightsError(f"{file}: invalid checkpoint ({error}).") from error
+
+
 def _get_default_stage(model: str) -> recipe.Stage:
     """Return the recipe for weights that have none: the last stage, without backbone weights."""
     stage = models.stages(model)[models.load(model).CHAIN[-1]]

@@ -166,16 +166,20 @@ def report(
 @app.app.command(epilog="Example: vsodpipe trace runs/RUN/scores.json")
 def trace(
     path: Annotated[
-        Path,
-        Argument(help="Metrics, saliency maps, run, checkpoint, store, manifest, flow or report."),
-    ],
+        Path | None,
+        Argument(
+            help="Metrics, saliency maps, run, checkpoint, store, manifest, flow or report "
+            "(default: the status of the whole project)."
+        ),
+    ] = None,
     as_json: app.JsonOption = False,
 ) -> None:
     """Show the provenance of a result, step by step, and which inputs have changed since."""
+    from vsodpipe.report import status
     from vsodpipe.report import trace as tracing
 
-    steps = tracing.trace_provenance(path)
-    lines = []
+    steps = status.trace_project() if path is None else tracing.trace_provenance(path)
+    lines = [] if steps else ["This folder has no datasets, manifests or runs."]
     for step in steps:
         details = f": {step.about}" if step.about else ""
         lines.append(f"{step.what:9} {step.place}{details}")

@@ -207,11 +207,29 @@ def remove(path: Path) -> None:
         path.unlink(missing_ok=True)
 
 
-def link_or_copy(source: Path, target: Path) -> None:
-    """Link `target` to the file `source`; copy it if the file system has no links."""
-    for make_link in (os.symlink, os.link):
+def name_in_project(path: str | Path, folder: str | Path) -> str:
+    """Return `path` relative to `folder` if both lie in the project, else as an absolute one.
+
+    The project is the working directory, unless that is the home folder or above it.
+    """
+    project = Path.cwd().resolve()
+    real, start = Path(os.path.realpath(path)), Path(os.path.realpath(folder))
+    is_inside = real.is_relative_to(project) and start.is_relative_to(project)
+    if is_inside and not Path(os.path.expanduser("~")).resolve().is_relative_to(project):
+        return os.path.relpath(real, start)
+    return os.path.abspath(path)
+
+
+def link_or_copy(source: Path, target: Path, *, relative: bool = False) -> None:
+    """Link `target` to the file `source`; copy it if the file system has no links.
+
+    A `relative` link inside the project follows when that is copied or moved.
+    """
+    real = os.path.realpath(source)
+    name = name_in_project(real, target.parent) if relative else real
+    for make_link, place in ((os.symlink, name), (os.link, real)):
         try:
-            make_link(os.path.realpath(source), target)
+            make_link(place, target)
             return
         except FileExistsError:  # by another command; copying would write through its link
             raise

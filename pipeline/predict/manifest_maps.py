@@ -5,6 +5,7 @@ files. Maps that match their metadata are kept, so an interrupted run continues,
 get new maps. Several devices share the videos.
 """
 
+import json
 import math
 import threading
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
@@ -18,6 +19,7 @@ from typing import Any
 
 import torch
 
+from vsodpipe import models
 from vsodpipe.datasets import folders, manifest_commands
 from vsodpipe.datasets.catalogue import FrameFiles, VideoFiles, data_option, data_root
 from vsodpipe.errors import DataError, UsageError, few, shell
@@ -31,7 +33,7 @@ from vsodpipe.manifest.schema import Source, Split, require_flow
 from vsodpipe.models import checkpoint, choose, trained
 from vsodpipe.models.networks import _a2s_tasks as a2s_tasks
 from vsodpipe.models.recipe import FLOW_KEYS
-from vsodpipe.pack import fit
+from vsodpipe.pack import changes, fit
 from vsodpipe.predict.flow import settings as flow_settings
 from vsodpipe.predict.flow import stored
 from vsodpipe.predict.inference import frame_predictor, video_pass
@@ -84,12 +86,19 @@ def predict(
 
     `device` may be several, separated by commas. `batch` is the number of clips (or frames)
     predicted at once; 0 chooses by device. `crf` is the name of parameters in
-    `vsodpipe.predict.crf`. Existing maps are kept if frames and flow are unchanged.
+    `vsodpipe.predict.crf`. Existing maps are kept if frames, flow and code are unchanged, unless
+    `force`.
 
     Raises DataError if the manifest is outdated, if a folder has other files or, unless `force`,
     maps of other weights, and for frames that cannot be decoded.
     """
     _check_manifest(saved, source, datasets)
+    changes.warn_of_changes(source, datasets, reporter.warn)
+    if changed_code := models.describe_code_change(saved.model, saved.provenance.get("network")):
+        reporter.warn(
+            f"{changed_code} has changed since the training, so its weights run through other "
+            "code. Restore that code, or train again."
+        )
     names = device.split(",")
     if sum(not devices.is_thread_safe(name) for name in names) > 1:
         raise UsageError(f"--device {device}: Apple's GPU cannot be shared. Name it once.")
@@ -164,10 +173,10 @@ def _describe_flow_changes(
 ) -> str:
     """Return how the flow of a dataset, which has this `record`, differs from the training's."""
     rate = flow_settings.name_frame_rate(files.split)
-    changes = [flow_settings.describe_difference(saved, record, rate)]
+    differences = [flow_settings.describe_difference(saved, record, rate)]
     if not _computes_flow(saved, files):  # otherwise each video with cuts gets a warning of its own
-        changes.append(flow_settings.describe_cut_difference(saved, files.read_flow_at_cuts()))
-    return ", ".join(filter(None, changes))
+        differences.append(flow_settings.describe_cut_difference(saved, files.read_flow_at_cuts()))
+    return ", ".join(filter(None, differences))
 
 
 def _make_records(
@@ -200,10 +209,10 @@ def _make_records(
         provenance["flow"] = flow["fingerprint"]
     if "engine" in settings and predictor.flow is not None:
         flow = predictor.flow.record
-    if flow and (changes := _describe_flow_changes(saved, files, flow)):
+    if flow and (differences := _describe_flow_changes(saved, files, flow)):
         reporter.warn(
             f"{split.dataset}: its flow was computed with other settings than in training: "
-            f"{changes}."
+            f"{differences}."
         )
     unfinished = trained.describe_unfinished(saved)
     if unfinished:
@@ -268,15 +277,30 @@ def _find_missing(
 
         record = records[video.name]
         metadata_file = place / folders.MAPS_RECORD
-        if not derived.can_reuse_result(
-            metadata_file, record, force=force, is_whole=is_whole, say=messages.append
-        ):
+        has_new_code = _has_only_new_code(derived.read_record(metadata_file), record)
+        if has_new_code:
+            messages.append(f"{place}: recreating it, because the network's code has changed.")
+        is_reusable = derived.can_reuse_result(
+            metadata_file,
+            record,
+            force=force or has_new_code,
+            is_whole=is_whole,
+            say=messages.append,
+        )
+        if force or not is_reusable:
             missing[video.name] = record
     for line in messages[:MAX_NAMED_VIDEOS]:
         say(line)
     if len(messages) > MAX_NAMED_VIDEOS:
         say(f"{folder}: recreating the maps of {len(messages) - MAX_NAMED_VIDEOS} more videos.")
     return missing
+
+
+def _has_only_new_code(found: Record | None, wanted: Record) -> bool:
+    """Return whether maps were made with the wanted settings, but with other code of the user."""
+    settings = json.loads(json.dumps(wanted.settings))
+    changed = derived.list_changed_keys(found.settings, settings) if found else ()
+    return bool(changed) and set(changed) <= {"code_sha256", "modules_sha256"}
 
 
 def _find_outdated(

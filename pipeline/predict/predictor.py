@@ -150,6 +150,7 @@ class Predictor(FramePredictor):
             "model": self.model,
             "weights_sha256": trained.weights_sha256(self.saved.state_dict),
             **({"code_sha256": code["sha256"]} if code else {}),
+            **{key: code[key] for key in code.keys() & {"modules_sha256"}},
             **({"revision": revision} if revision else {}),
             "network": recipe.to_dict(self.stage.network),
             **{key: data[key] for key in keys},

@@ -13,7 +13,7 @@ from vsodpipe.datasets.folders import find_run_folder
 from vsodpipe.errors import DataError, UsageError, check_suffix, few
 from vsodpipe.io.files import shorten_path, write_bytes
 from vsodpipe.manifest.schema import Source
-from vsodpipe.report import page, reproduce
+from vsodpipe.report import page, reproduce, trace
 from vsodpipe.report import runs as report_runs
 from vsodpipe.report import scores as report_scores
 from vsodpipe.report import statistics as report_statistics
@@ -82,7 +82,7 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
         "comparison": _compare_methods(result),
         "statistics": statistics,
         "strips": strips,
-        "notes": notes,
+        "notes": [*notes, *_warn_of_older_data(runs, reporter)],
         "runs": [report_runs.describe_run(run) for run in runs],
         "fingerprints": report_runs.list_fingerprints(folders, used or sources, runs),
         "commands": reproduce.list_commands(folders, used or sources, runs, options.words),
@@ -96,7 +96,7 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
         "datasets": list(datasets),
         "runs": [run["name"] for run in data["runs"]],
         "videos_shown": len(thumbnails),
-        "notes": notes,
+        "notes": [*notes, *_warn_of_older_data(runs, reporter)],
     }
     written = f"wrote {out} ({len(content) / 1e6:.1f} MB). Open it in a browser."
     return Outcome(value, (*(f"note: {note}" for note in notes), written))
@@ -137,3 +137,15 @@ def _compare_methods(result: Mapping[str, Any]) -> list[dict[str, Any]]:
         for dataset, pairs in significance.compare_methods(result).items()
         for pair in pairs
     ]
+
+
+def _warn_of_older_data(runs: Sequence[Path], reporter: Reporter) -> list[str]:
+    """Warn of runs that the commands on the page would train on other data; return the texts."""
+    notes = []
+    for run in runs:
+        record = report_runs.read_run_record(run)
+        step = trace.trace_training(record, record.get("trained_on", ()), run / "run.json")
+        if step.fault and step.about:
+            notes.append(f"{run} cannot be reproduced from today's {step.place}: {step.fault}.")
+            reporter.warn(notes[-1])
+    return notes

@@ -7,7 +7,7 @@ from pathlib import Path
 from vsodpipe import models
 from vsodpipe.datasets import card, catalogue, flow_hints, manifest_commands
 from vsodpipe.datasets.folders import find_run_folder
-from vsodpipe.datasets.importing.data_folder import ImportCall, read_calls
+from vsodpipe.datasets.importing.data_folder import read_calls
 from vsodpipe.errors import VsodpipeError, few, shell
 from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest.schema import Source, Split
@@ -152,22 +152,11 @@ def _build_import_commands(source: Source, splits: Mapping[str, Split]) -> Itera
         masks = ["--masks", "MASKS"] if split.masks else []
         placeholders = ["DOWNLOAD"] if described else ["VIDEOS", *masks]
         for call in read_calls(Path(source.of(split).root, dataset)):
-            arguments = _list_import_arguments(call) if call.sources else placeholders
+            arguments = call.list_arguments() if call.sources else placeholders
             commands.setdefault((*target, *arguments), []).append(dataset)
     for words, datasets in commands.items():
         command = ["vsodpipe", "import", *words, *_build_data_option(source)]
         yield f"import of {few(datasets)}", command
-
-
-def _list_import_arguments(call: ImportCall) -> list[object]:
-    words: list[object] = [shorten_path(Path(place)) for place in call.sources]
-    for key, _, folder in (text.partition("=") for text in call.maps):
-        words += ["--map", f"{key}={shorten_path(Path(folder))}"]
-    words += [] if call.masks is None else ["--masks", shorten_path(Path(call.masks))]
-    words += [word for name in call.classes for word in ("--class", name)]
-    words += [] if call.masks_as is None else ["--masks-as", call.masks_as]
-    words += [] if call.stride is None else ["--stride", call.stride]
-    return [*words, "--damaged"] if call.damaged else words
 
 
 def _build_train_command(run: Path) -> Row:

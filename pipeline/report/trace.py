@@ -5,7 +5,7 @@ Each step is compared with the current files, and changes are reported.
 
 import json
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -18,7 +18,7 @@ from vsodpipe.io.files import read_bytes, read_json, shorten_path
 from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import MANIFEST_SUFFIXES, Source, Split
 from vsodpipe.models import checkpoint, trained
-from vsodpipe.pack import fit
+from vsodpipe.pack import changes, fit
 from vsodpipe.resolve.names import open_source
 from vsodpipe.score import saved, tables
 from vsodpipe.score.protocols import METRICS
@@ -153,8 +153,8 @@ def _find_changed_videos(
 
 def _trace_weights(file: Path, expected: str | None = None) -> Iterator[Step]:
     try:
-        saved_weights = checkpoint.read(file, None)
-    except VsodpipeError as error:  # missing, or of a network in the user's own file
+        saved_weights = checkpoint.read_without_code(file)
+    except VsodpipeError as error:
         yield Step("weights", str(file), "", str(error).removeprefix(f"{file}: "))
         return
     about = [
@@ -168,13 +168,18 @@ def _trace_weights(file: Path, expected: str | None = None) -> Iterator[Step]:
     recipe = file.parent.parent / "recipe.toml"
     if recipe.is_file():
         yield Step("recipe", str(recipe), "")
-    if name := saved_weights.provenance.get("manifest"):
-        yield from _trace_training(saved_weights, shorten_path(saved.resolve_path(name, file)))
+    if saved_weights.provenance.get("manifest"):
+        yield trace_training(saved_weights.provenance, [saved_weights.stage.name], file)
 
 
-def _trace_training(found: checkpoint.Checkpoint, manifest: Path) -> Iterator[Step]:
-    """Yield the training data of the weights, compared by content."""
-    noted = found.provenance.get("trained_on", {}).get(found.stage.name, {})
+def trace_training(provenance: Mapping[str, Any], stages: Iterable[str], file: Path) -> Step:
+    """Return the training data of some `stages`, compared by content.
+
+    `provenance` is that of a checkpoint or a run, from `file`.
+    """
+    manifest = shorten_path(saved.resolve_path(str(provenance.get("manifest")), file))
+    by_stage = provenance.get("trained_on", {})
+    noted = {name: own for stage in stages for name, own in by_stage.get(stage, {}).items()}
     try:
         source = open_source(manifest)
         latest = {name: trained.fingerprint_videos(source, source.split(name)) for name in noted}
@@ -185,7 +190,7 @@ def _trace_training(found: checkpoint.Checkpoint, manifest: Path) -> Iterator[St
     except VsodpipeError as error:
         fault = str(error)
     about = ", ".join(f"{name} ({counted(len(videos), 'video')})" for name, videos in noted.items())
-    yield Step("training", str(manifest), about, fault)
+    return Step("training", str(manifest), about, fault)
 
 
 def _trace_dataset(source: Source, split: Split) -> Iterator[Step]:
@@ -198,7 +203,9 @@ def _trace_dataset(source: Source, split: Split) -> Iterator[Step]:
     source = source.of(split)
     root = source.location if "://" in source.location else shorten_path(Path(source.location))
     place = str(root) if source.store else f"{root}/{split.original_name}"
-    yield Step("frames", place, counted(split.frames, "frame"))
+    found: list[str] = []
+    changes.warn_of_changes(source, [split.dataset], found.append)
+    yield Step("frames", place, counted(split.frames, "frame"), next(iter(found), None))
 
 
 def _trace_store(path: Path) -> Iterator[Step]:

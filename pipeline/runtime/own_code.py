@@ -5,6 +5,8 @@ import importlib.util
 import re
 import sys
 import traceback
+import warnings
+from collections.abc import Iterator, Sequence
 from functools import cache
 from pathlib import Path
 from types import ModuleType
@@ -46,17 +48,68 @@ def import_file(file: Path) -> ModuleType:
     """Run a file and return it as a module, with the imports of its repository.
 
     It can import the modules beside it, relatively or not, and those of the folders above it. It
-    runs once, and again after a change. Raises UsageError, with the line, if that fails.
+    runs once, and again after a change of any of them. Raises UsageError, with the line, if that
+    fails.
     """
     if not file.is_file():
         raise UsageError(f"{file}: no such file. Check the path.")
-    return _import_file_cached(file, file.resolve(), file.stat().st_mtime_ns)
+    files = (file.resolve(), *list_own_imports(file))
+    return _import_file_cached(file, files, tuple(own.stat().st_mtime_ns for own in files))
+
+
+def list_own_imports(file: Path) -> list[Path]:
+    """Return the user's modules that a file imports, directly or not, and also inside functions.
+
+    They lie in its folder or in one above it. Installed packages are not among them.
+    """
+    start = file.resolve()
+    found = {start}
+    waiting = [start]
+    while waiting:
+        new = set(_find_imported_files(waiting.pop(), start.parents)) - found
+        found |= new
+        waiting += new
+    return sorted(found - {start})
+
+
+def _find_imported_files(file: Path, folders: Sequence[Path]) -> Iterator[Path]:
+    """Yield the files that the imports of `file` run; absolute ones are looked up in `folders`."""
+    try:
+        with warnings.catch_warnings(action="ignore"):  # importing it shows them
+            nodes = ast.walk(ast.parse(file.read_bytes()))
+    except (OSError, SyntaxError, ValueError):  # which importing it reports, too
+        return
+    for node in nodes:
+        if isinstance(node, ast.Import):
+            level, names = 0, [alias.name for alias in node.names]
+        elif isinstance(node, ast.ImportFrom):
+            level, names = node.level, [f"{node.module or ''}.{a.name}" for a in node.names]
+        else:
+            continue
+        for parts in (name.strip(".").split(".") for name in names):
+            bases: Sequence[Path]
+            if level:
+                bases = file.parents[level - 1 : level]
+            elif parts[0] in (*sys.stdlib_module_names, "vsodpipe"):
+                continue
+            else:
+                bases = [folder for folder in folders if _has_module(folder, parts[:1])][:1]
+            for base in (base for base in bases if "site-packages" not in base.parts):
+                paths = [
+                    base.joinpath(*parts[:count]) for count in range(not level, len(parts) + 1)
+                ]
+                modules = (path.with_name(f"{path.name}.py") for path in paths if path != base)
+                yield from filter(Path.is_file, (*modules, *(p / "__init__.py" for p in paths)))
 
 
 @cache
-def _import_file_cached(file: Path, path: Path, _mtime_ns: int) -> ModuleType:
-    """Import a user's file; the modification time is only part of the cache key."""
+def _import_file_cached(file: Path, files: tuple[Path, ...], _times: object) -> ModuleType:
+    """Import a user's file, the first of `files`; their times are only part of the cache key."""
+    path = files[0]
     _unload_local_modules()
+    for name in [name for name in sys.modules if name.startswith(_PREFIX)]:
+        if getattr(sys.modules[name], "__file__", None) in map(str, files):  # imported relatively
+            del sys.modules[name]
     earlier = {*sys.modules}
     try:
         is_relative = _extend_sys_path(path)

@@ -18,6 +18,7 @@ from vsodpipe.datasets import manifest_commands, mask_survey
 from vsodpipe.errors import DataError, few, use_slashes
 from vsodpipe.manifest import mask_reading
 from vsodpipe.manifest.schema import Video
+from vsodpipe.pack import changes
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.cores import count_cores
 from vsodpipe.runtime.progress import Reporter
@@ -85,6 +86,7 @@ def collected(
         method = result["methods"].setdefault(folder.method, empty)
         method["datasets"][folder.split.dataset] = scored[folder.path]
     for folder in {folder.split.dataset: folder for folder in folders}.values():
+        changes.warn_of_changes(folder.source, [folder.split.dataset], reporter.warn)
         if count := saved.count_official_videos(folder):
             reporter.warn(
                 f"{folder.split.dataset}: {folder.source.file} has {len(folder.split.videos)} of "

@@ -187,7 +187,8 @@ class VideoDataset(Dataset[Any]):
 
         Size, clips, references, augmentation, normalisation and the weights of datasets are those
         of the recipe. A VideoLoader with `shuffle=True` and the recipe's seed and batch size gives
-        the batches of a training on this data.
+        the batches of a training on this data, if `source` is what that reads: its store, which
+        `train` names, or image files with `data.source=files`.
 
         Args:
             model: The name of a network, such as "dbsnet", or the file of your own.

@@ -1,17 +1,21 @@
 """Opening the source of a VideoDataset: a manifest, store, folder, dataset name, or a list."""
 
+import logging
 import os
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any
 
 from vsodpipe.datasets import catalogue
-from vsodpipe.errors import UsageError
-from vsodpipe.pack import fit
+from vsodpipe.errors import DataError, UsageError
+from vsodpipe.pack import changes, fit
 from vsodpipe.resolve import names, stores
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import packed, sample_keys
 from vsodpipe.stream.readers import FileReader, Reader
 from vsodpipe.stream.store_reader import StoreReader
+
+log = logging.getLogger(__name__)
 
 Place = str | os.PathLike[str]
 
@@ -73,9 +77,13 @@ def _open_splits(source: Place | Store) -> list[tuple[str | None, Reader]]:
     store = source if isinstance(source, Store) else names.find_store(source)
     if store is not None:
         fit.check_against_dataset(store)
+        with suppress(DataError):  # its samples do not depend on the list of its sources
+            if change := changes.compare_store(store):
+                log.warning(str(change))
         return [(stores.find_split_name(store, catalogue.data_root(None)), StoreReader(store))]
     assert not isinstance(source, Store)
     opened = names.open_source(source)
+    changes.warn_of_changes(opened, None, log.warning)
     return [
         (split.split, wrap_store(stores.open_store(opened, split) or FileReader(opened, split)))
         for split in opened.manifest.datasets

@@ -86,7 +86,7 @@ def specify_recipe(
     recipe = replace(recipe, data=replace(recipe.data, features=False))
     data = recipe.data
     readers = sources.open_readers(source, split)
-    if data.takes_backward_flow:
+    if data.needs_vectors:
         readers = [packed.choose_vectors(reader) for reader in readers]
     for reader in readers:
         needed = [key for key in sample_keys.KEYS if key in data.inputs or key == "img"]

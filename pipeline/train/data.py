@@ -11,6 +11,7 @@ import torch
 from vsodpipe import models
 from vsodpipe.arrays import is_sparse_key
 from vsodpipe.errors import DataError, counted, shell
+from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import Source, Split, require_flow
 from vsodpipe.models import choose, frozen
@@ -18,7 +19,8 @@ from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.runtime.devices import copy_to_device
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import view
-from vsodpipe.stream import loader, transforms
+from vsodpipe.store.reader import Store
+from vsodpipe.stream import loader, packed, transforms
 from vsodpipe.stream.loader import Clips
 from vsodpipe.stream.readers import FileReader, Reader, Sample, find_sparse_maps
 from vsodpipe.stream.store_reader import StoreReader
@@ -82,7 +84,7 @@ def select_data(stage: Stage, source: Source, *, strict: bool = False) -> StageD
         )
     for split in (*splits, *validation):
         if loader.needs_flow(stage, split) or split in aux_splits.get("flow", ()):
-            require_flow(split, source.of(split).root, source.local_file)
+            _require_flow(source.of(split), split)
     used = {*datasets, *(split.dataset for split in validation)}
     left_out = tuple(
         split.dataset
@@ -95,6 +97,18 @@ def select_data(stage: Stage, source: Source, *, strict: bool = False) -> StageD
         for video in split.videos
     )
     return StageData(datasets, lacking, source, training, validation, left_out, held_out)
+
+
+def _require_flow(source: Source, split: Split) -> None:
+    """Raise DataError if a dataset lacks flow; if its store has some, the error names that."""
+    path = packed.locate_store(FileReader(source, split)) if split.flow is None else None
+    if path is not None and Store(str(path)).holds("flow"):
+        store = shorten_path(path)
+        raise DataError(
+            f"{split.dataset} has no flow files, but {store} has flow. Train on that store with "
+            f"{shell('--manifest', store)}, or name it in vsodpipe manifest."
+        )
+    require_flow(split, source.root, source.local_file)
 
 
 def _find_train_splits(stage: Stage, source: Source) -> tuple[str, ...]:

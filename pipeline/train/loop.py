@@ -24,6 +24,7 @@ from torch import nn
 from vsodpipe.errors import few
 from vsodpipe.models import checkpoint, recipe
 from vsodpipe.models.recipe import Stage
+from vsodpipe.pack import changes
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.runtime.signals import Stop, catch_stop_signals
@@ -71,6 +72,8 @@ def train(job: Job, reporter: Reporter, *, resume: bool = False) -> Path:
     stages = [train_data.add_ignored_pixels(job.model, stage, job.source) for stage in stages]
     data = ranks.run_on_each(lambda: _select_data(job, stages))
     nodes.check_same_data(job, data)
+    used = [name for own in data for name in own.datasets]
+    ranks.run_on_main(lambda: changes.warn_of_changes(job.source, used, reporter.warn))
     saved = _read_last(job) if resume else None
     position = Position(**saved.training["position"]) if saved else Position()
     if saved is not None:

@@ -58,6 +58,7 @@ def check_same_recipe(job: Job) -> None:
         "vsodpipe": __version__,
         "network": job.model,
         "SHA-256 of its file": models.code(job.model).get("sha256"),
+        "SHA-256 of its modules": models.code(job.model).get("modules_sha256"),
         "stages": ", ".join(stage.name for stage in job.stages),
     }
     remedy = "Start every node with the same command, version and files."

@@ -272,11 +272,10 @@ def check_unchanged(
 def check_recipe(job: Job, saved: checkpoint.Checkpoint, reporter: Reporter) -> None:
     """Raise UsageError if recipe.toml has changed since the stage in last.pt was trained.
 
-    If the file of the user's own network has changed, a warning is enough.
+    If the code of the user's own network has changed, a warning is enough.
     """
-    own = models.code(job.model)
-    if own and saved.provenance.get("network", own)["sha256"] != own["sha256"]:
-        reporter.warn(f"{own['file']} has changed since this run began; using the new version.")
+    if changed_code := models.describe_code_change(job.model, saved.provenance.get("network")):
+        reporter.warn(f"{changed_code} has changed since this run began; using the new version.")
     old = recipe.to_dict(saved.stage)
     new = next(recipe.to_dict(stage) for stage in job.stages if stage.name == saved.stage.name)
     if changed := derived.list_changed_keys(old, new):

@@ -86,10 +86,6 @@ def run(line: str, place: str, patch: pytest.MonkeyPatch) -> str:
     if words[0] == "python" and len(words) == 2:
         runpy.run_path(words[1], run_name="__main__")
         return ""
-    if words[0] == "mv":
-        (source,) = Path().glob(words[1])
-        source.rename(words[2])
-        return ""
     assert words[0] == "vsodpipe", f"{place}: cannot run {words[0]}; say why above the block"
     words, target = (words[:-2], words[-1]) if words[-2] == ">" else (words, None)
     patch.setattr(sys, "argv", words)

@@ -25,7 +25,7 @@ from vsodpipe.train import one_network
 
 PROGRAMS = (
     *("vsodpipe", "pip", "python", "python3", "export", "torchrun", "dask", "curl", "docker"),
-    *("tensorboard", "mv"),
+    *("tensorboard",),
 )
 """First words of shell blocks; other indented blocks show files or output."""
 VIDEOS = {"bear": "train", "boat": "train", "dog": "val"}

@@ -2,25 +2,26 @@
 
 import json
 import os
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from itertools import filterfalse
 from pathlib import Path
 
 from pydantic import TypeAdapter
 
 from vsodpipe import arrays
-from vsodpipe.datasets import array_files, cut_outs, folders, objects
-from vsodpipe.datasets.importing import mask_rules
-from vsodpipe.errors import DataError
+from vsodpipe.datasets import array_files, catalogue, cut_outs, folders, objects
+from vsodpipe.datasets.importing import mask_rules, source_record
+from vsodpipe.errors import DataError, few, shell
 from vsodpipe.io import derived, images
 from vsodpipe.io.files import (
     link_or_copy,
+    name_in_project,
     read_json,
-    read_link,
     remove_atomically,
     replace_atomically,
+    shorten_path,
     write_bytes,
 )
 from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints
@@ -176,7 +177,7 @@ def _place_files(array: arrays.Array, target: Path, files: Mapping[str, Path], f
             partial.mkdir()
             for name, file in files.items():
                 if file.suffix.lower() != array_files.NUMPY_SUFFIX:
-                    link_or_copy(file, partial / name)
+                    link_or_copy(file, partial / name, relative=True)
                     continue
                 suffix, data = array_files.encode_array(array, array_files.read_array(array, file))
                 (partial / name).with_suffix(suffix).write_bytes(data)
@@ -225,7 +226,7 @@ def import_masks(
             return
         for name, frame in masked.items():
             if mask_rules.linked(rule, frame.masks):
-                link_or_copy(frame.masks[0], draft / name)
+                link_or_copy(frame.masks[0], draft / name, relative=True)
             else:
                 mask = mask_rules.read_for_frame(rule, frame.masks, frame.img)
                 (draft / name).write_bytes(images.encode_png(mask))
@@ -302,7 +303,7 @@ def has_exact_files(folder: Path, files: Mapping[str, Path]) -> bool:
 def _is_placed(file: Path, source: Path) -> bool:
     """Return whether `file` exists and, if it is a link, points to `source`."""
     if file.is_symlink():
-        return read_link(file) == os.path.realpath(source)
+        return os.path.realpath(file) == os.path.realpath(source)
     return file.is_file()
 
 
@@ -324,19 +325,57 @@ class ImportCall:
     damaged: bool = False
     maps: tuple[str, ...] = ()
 
+    def convert_paths(self, convert: Callable[[str], str]) -> "ImportCall":
+        """Return the call with `convert` applied to each of its paths."""
+        maps = (text.partition("=") for text in self.maps)
+        return replace(
+            self,
+            sources=tuple(map(convert, self.sources)),
+            masks=self.masks and convert(self.masks),
+            maps=tuple(f"{key}={convert(folder)}" for key, _, folder in maps),
+        )
+
+    def list_paths(self) -> list[str]:
+        """Return the files, folders and globs that it reads."""
+        maps = (text.partition("=")[2] for text in self.maps)
+        return [*self.sources, *filter(None, [self.masks]), *maps]
+
+    def list_arguments(self) -> list[object]:
+        """Return it as the words of `vsodpipe import` after the name."""
+        short = self.convert_paths(lambda path: str(shorten_path(Path(path))))
+        words: list[object] = [*short.sources]
+        words += [word for text in short.maps for word in ("--map", text)]
+        words += [] if short.masks is None else ["--masks", short.masks]
+        words += [word for name in self.classes for word in ("--class", name)]
+        words += [] if self.masks_as is None else ["--masks-as", self.masks_as]
+        words += [] if self.stride is None else ["--stride", self.stride]
+        return [*words, "--damaged"] if self.damaged else words
+
 
 def read_calls(folder: Path) -> list[ImportCall]:
     """Return the imports that made a dataset, in their order; an empty one if they are unknown."""
     with suppress(DataError, OSError, KeyError, TypeError, ValueError):
         calls = read_json(folder / RECORD, "")["calls"]
-        return TypeAdapter(list[ImportCall]).validate_python(calls)
+        start = os.path.realpath(folder)
+        return [
+            call.convert_paths(lambda path: os.path.normpath(os.path.join(start, path)))
+            for call in TypeAdapter(list[ImportCall]).validate_python(calls)
+        ]
     return [ImportCall()]
 
 
 def write_record(
-    folder: Path, card: str | None, sources: Sequence[str], stride: int, settings: ImportSettings
+    folder: Path,
+    card: str | None,
+    sources: Sequence[str],
+    stride: int,
+    settings: ImportSettings,
+    files: Iterable[Path] = (),
 ) -> None:
-    """Write the record of an import to the folder of the dataset; own videos add to the others."""
+    """Write the record of an import to the folder of the dataset; own videos add to the others.
+
+    `files` are those of a download that were read, besides its frames.
+    """
     call = ImportCall(
         sources=tuple(map(os.path.abspath, sources)),
         masks=None if settings.masks is None else os.path.abspath(settings.masks),
@@ -356,13 +395,43 @@ def write_record(
         return has_videos and has_maps and earlier.masks in (None, call.masks)
 
     calls = read_calls(folder) if card is None and is_imported(folder) else []
+    calls = [*filterfalse(is_repeated, calls), call]
+    if card is None:
+        source_record.record_places(folder, call.list_paths())
+    else:
+        source_record.record_files(folder, files, {})
     record = {
         "card": card,
         "source": str(Path(sources[0]).resolve()),
         "stride": stride,
-        "calls": [asdict(each) for each in (*filterfalse(is_repeated, calls), call)],
+        "calls": [
+            asdict(c.convert_paths(lambda path: name_in_project(path, folder))) for c in calls
+        ],
     }
     write_bytes(folder / RECORD, json.dumps(record, indent=1).encode() + b"\n")
+
+
+def describe_changes(folder: Path) -> tuple[str, list[str]] | None:
+    """Return which sources of an imported dataset have changed, and the commands that update it."""
+    changed = source_record.list_changed(folder)
+    if not changed:
+        return None
+    card = None
+    with suppress(DataError, AttributeError):
+        card = read_json(folder / RECORD, "").get("card")
+    name = [card] if card else ["--own", folder.name]
+    data = catalogue.data_option(folder.parent)
+    calls = [call for call in read_calls(folder) if call.sources]
+    concerned = [
+        call
+        for call in calls
+        if any(path.is_relative_to(place) for path in changed for place in call.list_paths())
+    ]
+    commands = [
+        shell("vsodpipe", "import", *name, *c.list_arguments(), *data) for c in concerned or calls
+    ]
+    names = few([str(shorten_path(path)) for path in changed])
+    return f"its sources have changed since the import: {names}", commands
 
 
 def read_stride(folder: Path) -> int | None:

@@ -12,7 +12,7 @@ from vsodpipe.flows import record as flow_record
 from vsodpipe.manifest import build, current
 from vsodpipe.manifest.layouts.read import is_single_dataset
 from vsodpipe.manifest.schema import Manifest, Source, Split, read_manifest
-from vsodpipe.pack import destination, for_stage, losses, parts, plan
+from vsodpipe.pack import changes, destination, for_stage, losses, parts, plan
 from vsodpipe.pack.plan import PackPlan
 from vsodpipe.pack.planner.context import Place, PlanContext, inspect_place
 from vsodpipe.pack.planner.engine import make_device_error
@@ -79,6 +79,7 @@ def _list_members(context: PlanContext) -> list[tuple[Source, Split, dict[str, B
     whole = names.open_source(
         options.name, context.reporter, data=options.data, masks_as=options.masks_as
     )
+    changes.warn_of_changes(whole, None, context.reporter.warn)
     members = []
     for split in whole.manifest.datasets:
         source = whole.of(split)

@@ -1,0 +1,118 @@
+"""What an imported dataset remembers of its sources, to tell when they have changed.
+
+A linked file needs no digest, as the dataset shows its present content. So the record has the
+digests of the files that were converted, and the names of the files in their folders. A folder that
+is gone is no change: datasets are made to travel.
+"""
+
+import glob
+import hashlib
+import json
+import os
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from pydantic import BaseModel, TypeAdapter, ValidationError
+
+from vsodpipe.errors import DataError
+from vsodpipe.io import archive, images
+from vsodpipe.io.files import name_in_project, read_bytes, write_bytes
+from vsodpipe.io.fingerprints import compute_digests
+
+FILE = ".sources.json"
+"""File in the folder of a dataset."""
+_SUFFIXES = (
+    images.IMAGE_SUFFIXES | images.VIDEO_SUFFIXES | {".json", ".xml", ".txt", ".npy", ".npz"}
+)
+_OUTPUT_FOLDERS = ("manifests", "runs")
+"""Folders of the project that may lie below a source."""
+
+
+class _Folder(BaseModel):
+    names: str | None = None
+    """A hash of the names of its files; None if only some of them were named."""
+    digests: dict[str, str] = {}
+
+
+_RECORD = TypeAdapter(dict[str, _Folder])
+
+
+def record_places(dataset: Path, places: Iterable[str]) -> None:
+    """Remember the files at `places`, which are files, folders and globs."""
+    files = []
+    listed = []
+    outputs = {os.path.realpath(path) for path in (dataset.parent, *_OUTPUT_FOLDERS)}
+    for place in places:
+        for path in [place] if os.path.exists(place) else glob.glob(place, recursive=True):
+            if os.path.isfile(path):
+                files.append(Path(path))
+            for folder, inner, _ in os.walk(path):
+                inner[:] = (n for n in inner if not _is_left_out(Path(folder, n), outputs))
+                if names := _list_names(Path(folder)):
+                    files += (Path(folder, name) for name in names)
+                    listed.append(Path(folder))
+    record_files(dataset, files, {folder: _hash_names(folder) for folder in listed})
+
+
+def record_files(dataset: Path, files: Iterable[Path], names: Mapping[Path, str]) -> None:
+    """Remember source `files`, and the hashes of the `names` in folders, besides the others."""
+    linked = {
+        os.path.realpath(path)
+        for folder, _, own in os.walk(dataset)
+        for name in own
+        if os.path.islink(path := os.path.join(folder, name))
+    }
+    converted = [file for file in files if os.path.realpath(file) not in linked and file.is_file()]
+    fresh = {folder: _Folder(names=digest) for folder, digest in names.items()}
+    for file, digest in zip(converted, compute_digests(converted), strict=True):
+        fresh.setdefault(file.parent, _Folder()).digests[file.name] = digest
+    record = _read_record(dataset)
+    for folder, entry in fresh.items():
+        name = name_in_project(folder, dataset)
+        if entry.names is None and name in record:
+            entry = _Folder(names=record[name].names, digests=record[name].digests | entry.digests)
+        record[name] = entry
+    write_bytes(dataset / FILE, json.dumps(_RECORD.dump_python(record)).encode())
+
+
+def list_changed(dataset: Path) -> list[Path]:
+    """Return the source files of a dataset that have changed, and folders with other files."""
+    changed = []
+    digests = {}
+    start = os.path.realpath(dataset)
+    for name, entry in _read_record(dataset).items():
+        folder = Path(os.path.normpath(os.path.join(start, name)))
+        if entry.names is not None and _list_names(folder) and _hash_names(folder) != entry.names:
+            changed.append(folder)
+        digests |= {folder / file: digest for file, digest in entry.digests.items()}
+    present = [file for file in digests if os.access(file, os.R_OK)]
+    pairs = zip(present, compute_digests(present), strict=True)
+    return changed + [file for file, digest in pairs if digest != digests[file]]
+
+
+def _read_record(dataset: Path) -> dict[str, _Folder]:
+    """Return the record by folder; earlier versions wrote none."""
+    with suppress(DataError, ValidationError):
+        return _RECORD.validate_json(read_bytes(dataset / FILE))
+    return {}
+
+
+def _is_left_out(folder: Path, outputs: set[str]) -> bool:
+    is_ours = folder.name.endswith(("_FILES", ".zarr")) or "FLOW" in folder.name
+    return folder.name.startswith(".") or is_ours or os.path.realpath(folder) in outputs
+
+
+def _list_names(folder: Path) -> list[str]:
+    """Return the names of the files in a folder that an import may read."""
+    with suppress(OSError), os.scandir(folder) as entries:
+        files = (Path(entry) for entry in entries if entry.is_file() and entry.name[0] != ".")
+        return sorted(
+            f.name for f in files if f.suffix.lower() in _SUFFIXES or archive.is_archive(f)
+        )
+    return []
+
+
+def _hash_names(folder: Path) -> str:
+    text = "/".join(_list_names(folder))
+    return hashlib.sha256(text.encode(errors="surrogateescape")).hexdigest()[:16]
