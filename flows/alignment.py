@@ -17,7 +17,7 @@ from numpy.typing import NDArray
 
 from vsodpipe import flows
 from vsodpipe.errors import counted, few
-from vsodpipe.flows import Flow, Image, warping
+from vsodpipe.flows import Flow, Image, foreign_size, warping
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.io import images
 from vsodpipe.runtime.progress import Reporter
@@ -125,6 +125,8 @@ def detect_direction(video: VideoFlow) -> Direction | None:
     for number in images.spaced(range(len(files)), MAX_PAIRS):
         first, second = (images.read_image(frame) for frame in frames[number : number + 2])
         field = (video.read_vectors or images.read_image)(files[number])
+        if foreign_size.choose_change(field.shape[:2], first.shape[:2]):
+            field = foreign_size.fit_flow(files[number], field, first.shape[:2])
         if not field.shape[:2] == first.shape[:2] == second.shape[:2]:
             return None  # reported by the caller's check of sizes
         compare = _compare_warps if video.read_vectors else _compare_colours

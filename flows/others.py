@@ -4,7 +4,7 @@ datasets/Foo_train/bear/FLOW/00000.flo              the original file
 datasets/Foo_train/bear/FLOW_COLOUR/00000.jpg       its flow image, with a flow.json
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 from vsodpipe.datasets import flat, folders, frame_names
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.errors import DataError, few
-from vsodpipe.flows import alignment, shared_folder
+from vsodpipe.flows import alignment, foreign_size, shared_folder
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.formats import FLOW_FORMATS, JPEG_QUALITY
@@ -133,6 +133,9 @@ def _attach_flow(
         v.name: _match_files(v, foreign[v.name]) for v in dataset.videos if v.name in foreign
     }
     aligned = alignment.align_flow_files(dataset.name, by_number, reporter)
+    changes = _choose_changes(by_number.values())
+    for change in changes:
+        reporter.say(f"note: {dataset.name}: {foreign_size.NOTES[change]}")
     repeated = 0
     videos = []
     total = sum(map(len, foreign.values()))
@@ -142,7 +145,7 @@ def _attach_flow(
                 names = [frame.name for frame in video.frames]
                 by_frame = aligned[video.name]
                 by_frame, records[video.name] = _convert_to_images(
-                    video, by_frame, counter, reporter.say
+                    video, by_frame, bool(changes), counter, reporter.say
                 )
                 repeated += len(by_frame) < len(names)
                 flows = fill_end_frame(names, by_frame)
@@ -150,6 +153,16 @@ def _attach_flow(
                 video = replace(video, frames=tuple(frames))
             videos.append(video)
     return FoundFlow(replace(dataset, videos=tuple(videos)), records, repeated)
+
+
+def _choose_changes(videos: Iterable[alignment.VideoFlow]) -> list[foreign_size.Change]:
+    """Return what gives the flow of `videos` the size of their frames, by their first files."""
+    changes = set()
+    for video in videos:
+        name, file = next(iter(video.flows.items()))
+        size = video.read_vectors(file).shape[:2] if video.read_vectors else images.image_size(file)
+        changes.add(foreign_size.choose_change(size, images.image_size(video.frames[name])))
+    return [change for change in foreign_size.NOTES if change in changes]
 
 
 def fill_end_frame(names: Sequence[str], flows: Mapping[str, T]) -> dict[str, T]:
@@ -201,21 +214,29 @@ def _match_by_number(names: Sequence[str], files: Sequence[Path]) -> dict[str, P
 
 
 def _convert_to_images(
-    video: VideoFiles, flows: dict[str, Path], counter: Counter, say: Callable[[str], None]
+    video: VideoFiles,
+    flows: dict[str, Path],
+    needs_fitting: bool,
+    counter: Counter,
+    say: Callable[[str], None],
 ) -> tuple[dict[str, Path], dict[str, Any]]:
-    """Return the flow images of a video and their record; converts vectors once."""
+    """Return the flow images of a video and their record; converts vectors once.
+
+    If some flow of the dataset `needs_fitting` to its frames, images are converted too.
+    """
     kind = detect_format(next(iter(flows.values())))
-    if not kind:
+    if not kind and not needs_fitting:
         counter.advance(len(flows))
         # an export links to flow of ours, and a renamed folder keeps its record
         return flows, flow_record.read_beside(next(iter(flows.values()))) or UNKNOWN_METADATA
     folder = video.flow_beside("_COLOUR")
+    suffix = "jpg" if kind else "png"  # images are not compressed a second time
     settings = {
         "version": 1,
         "engine": {"engine": "unknown"},
-        "made_from": kind,
-        "colour": "frame",
-        "format": FLOW_FORMATS["jpg"].words,
+        "made_from": kind or "images",
+        **({"colour": "frame"} if kind else {}),
+        "format": FLOW_FORMATS[suffix].words,
     }
 
     def hash_sources() -> dict[str, str]:
@@ -223,7 +244,7 @@ def _convert_to_images(
         return dict(zip(names, compute_digests([*flows.values()]), strict=True))
 
     record = {**flow_record.add_fingerprint(settings), "source": hash_sources()}
-    flow_images = {name: folder / f"{name}.jpg" for name in flows}
+    flow_images = {name: folder / f"{name}.{suffix}" for name in flows}
     size = images.image_size(video.frames[0].img)
     with derived.build_result(
         folder / folders.FLOW_RECORD,
@@ -238,11 +259,13 @@ def _convert_to_images(
             return flow_images, record
 
         def convert_frame(name: str) -> None:
-            flow = read_vectors(flows[name])
-            remedy = "Compute it at frame size."
-            images.check_size(flows[name], flow.shape[:2], size, "like its frame", remedy)
-            image = flow_to_picture(flow)
-            (draft / f"{name}.jpg").write_bytes(images.encode_jpeg(image, JPEG_QUALITY))
+            file = flows[name]
+            if kind:
+                image = flow_to_picture(foreign_size.fit_flow(file, read_vectors(file), size))
+                data = images.encode_jpeg(image, JPEG_QUALITY)
+            else:
+                data = images.encode_png(foreign_size.fit_flow(file, images.read_image(file), size))
+            (draft / flow_images[name].name).write_bytes(data)
 
         threads = choose_threads(THREAD_BYTES_PER_PIXEL * size[0] * size[1])
         with map_in_threads(convert_frame, flows, threads) as converted:

@@ -1,0 +1,28 @@
+"""Flow of another size is cropped or resized to its frames."""
+
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from vsodpipe.errors import DataError
+from vsodpipe.flows.foreign_size import fit_flow
+
+FILE = Path("00000.flo")
+
+
+def test_padding_is_cropped_with_the_odd_pixel_at_the_end() -> None:
+    flow = np.random.default_rng(0).random((21, 30, 2), np.float32)
+    assert np.array_equal(fit_flow(FILE, np.pad(flow, ((1, 2), (1, 1), (0, 0))), (21, 30)), flow)
+
+
+def test_vectors_are_scaled_and_colours_are_not() -> None:
+    vectors = fit_flow(FILE, np.full((24, 43, 2), (1, -2), np.float32), (48, 85))
+    assert np.allclose(vectors, np.full((48, 85, 2), (85 / 43, -4)))
+    image = fit_flow(FILE, np.full((24, 43, 3), 100, np.uint8), (48, 85))
+    assert np.array_equal(image, np.full((48, 85, 3), 100))
+
+
+def test_another_aspect_ratio_is_refused() -> None:
+    with pytest.raises(DataError, match="expected 85x48 like its frame, got 32x32"):
+        fit_flow(FILE, np.zeros((32, 32, 2), np.float32), (48, 85))
