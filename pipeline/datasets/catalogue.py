@@ -515,6 +515,12 @@ def _check_single_layout(folder: Path, layout: VideoLayout, names: list[str]) ->
         if n not in names or alternative.img.removesuffix("/{video}") not in RESOLUTIONS
     ]
     if layout.img.startswith("{video}"):
+        # a video may be called JPEGImages, and its folders are then no videos
+        places = [
+            place
+            for place in places
+            if Path(place).parts[0] not in names or not _is_beside_frames(Path(place), layout)
+        ]
         siblings = (path for path in list_entries(folder) if not folders.is_mask_or_result(path))
         places += [path.name for path in siblings if path.name not in names]
     if ignored := [place for place in places if place not in read and list_images(folder / place)]:
@@ -522,6 +528,12 @@ def _check_single_layout(folder: Path, layout: VideoLayout, names: list[str]) ->
             f"{folder}: the videos are in {layout.img}, but there are also images in "
             f"{few(ignored, 3)}. Use one layout for all, or move them away."
         )
+
+
+def _is_beside_frames(place: Path, layout: VideoLayout) -> bool:
+    """Return whether `place` is named like a video's folder of masks, maps or flow."""
+    is_other_kind = folders.guess_kind(place) not in (None, "img")
+    return is_other_kind or place.name.startswith(Path(layout.flow).name)
 
 
 def read_video(folder: Path, layout: VideoLayout, name: str, matched: bool = True) -> VideoFiles:

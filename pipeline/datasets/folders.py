@@ -29,6 +29,8 @@ UNSUPPORTED_SUFFIXES: list[str] = NAMES["endings"]["unsupported"]
 """Suffixes of images and masks in formats that are not read."""
 DOCUMENT_SUFFIXES: list[str] = NAMES["endings"]["documents"]
 """Suffixes of other files that often come with videos."""
+INPUT_FOLDER = "input"
+"""The folder of a video's frames in CDnet; elsewhere, it may hold anything."""
 _PROXY_SUFFIXES = (".lrv", ".thm")
 """Suffixes of the proxies and thumbnails that GoPro cameras save beside a video."""
 _FLOW_NAME = re.compile(r"(?i:flow(?!er)|^of$|^of[_-]|(^|[_-])raft|^optical)")
@@ -69,10 +71,19 @@ def list_folders_of_kind(folder: Path, kind: str) -> list[Path]:
 
 def find_frame_folder(folder: Path) -> Path | None:
     """Return the folder with the frames of a video: `folder`, or its `RGB` or similar."""
-    if list_images(folder):
+    own = list_images(folder)
+    if own and len(own) >= len(list_images(folder / INPUT_FOLDER)):
         return folder
     named = [path for path in list_folders_of_kind(folder, "img") if list_images(path)]
-    return named[0] if len(named) == 1 else None
+    has_input = list_images(folder / INPUT_FOLDER) and list_folders_of_kind(folder, "gt")
+    if has_input and not named:
+        return folder / INPUT_FOLDER
+    return folder if own else named[0] if len(named) == 1 else None
+
+
+def is_inner_name(path: PurePath) -> bool:
+    """Return whether a video's file or folder has a name that any has, as in `cat/video.mp4`."""
+    return path.stem.lower() in (INPUT_FOLDER, "video") or guess_kind(path) == "img"
 
 
 def list_map_folders(folder: Path) -> list[tuple[str, Path]]:

@@ -254,7 +254,11 @@ def match_names(frames: Iterable[str], names: Iterable[str], *, stills: bool = F
     same_text = len({_DIGITS.sub("", key) for key in keys}) == 1
     for rule in (_match_by_text,) if stills else (_match_by_text, _match_by_number):
         if len(best) < len(keys) and (not best or same_text):
-            best = max(best, rule(frame_of, keys), key=_rank_match)
+            matches = rule(frame_of, keys)
+            # files of further objects, beside those that the text `_1` has matched
+            is_wider = len(matches) == len(keys) and best.items() < matches.items()
+            has_objects = is_wider and all(key != frame for key, frame in best.items())
+            best = matches if has_objects else max(best, matches, key=_rank_match)
     if not stills and 1 < len(frame_of) == len(keys) > len(best):
         for offset in (1, -1):
             if matches := _match_with_shift(frame_of, keys, offset):
@@ -310,7 +314,17 @@ def _match_by_number(frames: Collection[str], names: Sequence[str]) -> dict[str,
             if len(run) >= end + length
         }
         candidates.append({n: by_number[key] for n, key in keys.items() if key in by_number})
-    return _choose_unique_best(candidates)
+    best = _choose_unique_best(candidates)
+    if len(set(best.values())) == len(frames):
+        return best
+    # In `00000_1` and `00000_2`, the second numbers would fit more frames, but are of objects.
+    spelled = [
+        matches
+        for matches in candidates
+        if len(matches) >= max(1, len(best))
+        and all(set(groups[frame][first:last]) <= set(runs[n]) for n, frame in matches.items())
+    ]
+    return spelled[0] if len(spelled) == 1 else best
 
 
 def _choose_unique_best(candidates: Sequence[dict[str, str]]) -> dict[str, str]:

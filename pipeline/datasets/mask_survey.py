@@ -39,6 +39,10 @@ MAX_CENTRES = 64
 """Maximum number of colours that fill areas in a mask; natural images have more."""
 VOID_GREY = 220
 """Grey level of the PASCAL VOC colour for void."""
+MOTS_IDS = range(1000, 3000)
+"""The IDs of MOTS: 1000 times the class, car or pedestrian, plus the instance."""
+MOTS_VOID = 10000
+"""Its ignore region."""
 VOC_GREYS = frozenset((38, 75, 113, 15, 53, 90, 128, 19, 57, 94, 133, 34, 72, 109, 147))
 """Grey levels of the PASCAL VOC colours for void and for the first 15 objects."""
 MIN_USUAL_FOREGROUND = 0.001
@@ -357,6 +361,8 @@ def _detect_id_encoding(
             void = last
         elif objects - {VOID_GREY} and objects - {VOID_GREY} <= VOC_GREYS:
             void = VOID_GREY
+        elif objects - {MOTS_VOID} and all(n in MOTS_IDS for n in objects - {MOTS_VOID}):
+            void = MOTS_VOID
     encoding = MaskEncoding(by, background, None, void if void != background else None)
     return encoding, len(objects - {void})
 
@@ -375,6 +381,9 @@ def _detect_colour_encoding(
         histograms = [t.regroup(_snap_to_centres(t.codes, centres)) for t in histograms]
         merged = merge_histograms(histograms)
     background = _find_background(histograms, 0, choice)
+    first_entries = {file.palette[0] for file in stats if 0 in file.palette}
+    if background not in merged.codes and len(first_entries) == 1 and not is_mixed:
+        (background,) = first_entries  # number 0 need not be black
     # the background of a mask has one colour, that of a natural image many
     has_flat_background = (
         shades.pixels[shades.codes == background].sum() > MIN_BACKGROUND_SHARE * shades.pixels.sum()

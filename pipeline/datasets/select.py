@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from vsodpipe.datasets import catalogue, flat, folders, frame_names
+from vsodpipe.datasets import catalogue, flat, folders, frame_names, mask_siblings, roboflow
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.datasets.lists import videos as list_videos
 from vsodpipe.errors import DataError, UsageError, few, unknown
@@ -124,6 +124,8 @@ def find_at_paths(
     """
     matches = [Path(path).absolute() for source in paths for path in _expand_glob(str(source))]
     matches = drop_results_and_proxies(matches, reporter)
+    masks = _select_masks(matches, reporter)
+    matches = [path for path in matches if path not in masks]
     clips = _group_images_into_clips(matches, reporter)
     for number, path in enumerate(matches):
         if path.parent in clips and path.suffix.lower() in images.IMAGE_SUFFIXES:
@@ -145,6 +147,14 @@ def find_at_paths(
         if levels := images.levels(video.frames[0].img):
             reporter.say(f"note: {video.name}: the images {levels}")
     return datasets
+
+
+def _select_masks(paths: Sequence[Path], reporter: Reporter) -> set[Path]:
+    """Return those of `paths` that are the masks of others, and say so."""
+    masks = mask_siblings.select_masks(paths)
+    if masks:
+        reporter.say(f"note: these are masks, not videos: {few(sorted(p.name for p in masks))}")
+    return masks
 
 
 def _expand_glob(source: str) -> list[str]:
@@ -191,10 +201,13 @@ def _find_in_folder(folder: Path, name: str, reporter: Reporter) -> list[Dataset
     """
     if catalogue.is_of_pictures(folder, folder.name):
         return [catalogue.find(str(folder), folder.parent)]
+    if export := roboflow.find_clips(folder, name, reporter):
+        return [export]
     if flat.find_frame_folder(folder):
         return [catalogue.find(str(folder), folder.parent, matched=False)]
     inside = sorted(folders.list_entries(folder), key=lambda path: images.natural_key(path.name))
-    inside = [path for path in inside if not _is_sidecar(path)]
+    masks = _select_masks(inside, reporter)
+    inside = [path for path in inside if path not in masks and not _is_sidecar(path)]
     stills = [path for path in inside if _is_still_image(path)]
     not_videos = {*stills, *folders.find_proxies(inside)}
     suffixes = images.VIDEO_SUFFIXES | images.IMAGE_SUFFIXES
@@ -205,7 +218,7 @@ def _find_in_folder(folder: Path, name: str, reporter: Reporter) -> list[Dataset
     ]
     clips = {path: frames for path in inside if (frames := folders.find_frame_folder(path))}
     named = [path for path in clips if folders.guess_kind(path) == "img"]
-    frames = folder if stills else named[0] if len(named) == 1 else None
+    frames = folders.find_frame_folder(folder) if stills else named[0] if len(named) == 1 else None
     if frames and len(folders.list_images(frames)) >= len(videos):
         chosen = {*stills, frames}
         datasets = [_load_clip(frames, folder, name)]

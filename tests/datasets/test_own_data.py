@@ -577,6 +577,3 @@ def test_images_of_other_formats_are_named(tmp_path: Path) -> None:
         own(tmp_path / "data", tmp_path / "photos")
     with pytest.raises(DataError, match=r"no masks found.*such as 00000\.tga, to PNG"):
         own(tmp_path / "data", tmp_path / "clip", masks=tmp_path / "m")
-    write_bytes(tmp_path / "yolo/00000.txt", b"0 0.1 0.1 0.5 0.1 0.5 0.5")
-    with pytest.raises(DataError, match="no masks found.*YOLO.*export them as COCO"):
-        own(tmp_path / "data", tmp_path / "clip", masks=tmp_path / "yolo")

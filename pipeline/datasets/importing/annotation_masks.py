@@ -6,8 +6,9 @@ They are written to a temporary folder, as `VIDEO/FRAME.tif`, and then imported 
 import io
 import re
 from collections import Counter
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from dataclasses import dataclass, field
+from functools import cache, partial
 from itertools import chain, islice
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -16,8 +17,9 @@ import numpy as np
 from numpy.typing import NDArray
 from PIL import Image
 
-from vsodpipe.datasets import file_tree, folders, masks, objects
-from vsodpipe.datasets.importing import label_files, mask_rules
+from vsodpipe.datasets import file_tree, folders, frame_names, masks, objects, roboflow
+from vsodpipe.datasets.importing import label_files, mask_rules, yolo
+from vsodpipe.datasets.importing.label_files import POSITION_NAME
 from vsodpipe.errors import DataError, few
 from vsodpipe.io import archive, images, stacks, text, video
 from vsodpipe.io.files import read_bytes, replace_atomically
@@ -32,8 +34,6 @@ LABEL_SUFFIXES = (".json", ".xml")
 """Suffixes of the exports of labelling tools."""
 ARRAY_SUFFIXES = (".npy", ".npz")
 """Suffixes of masks in numpy arrays."""
-POSITION_NAME = "position-{:06d}"
-"""Name of the mask for the frame at this position, from 0."""
 CVAT_POSITION_NAME = "cvat-{:06d}"
 """Name of the mask for the frame with this number in CVAT, which counts a video from 0."""
 LABEL_STUDIO_NAME = re.compile(
@@ -57,6 +57,19 @@ NamedMasks = Iterator[NamedMask]
 
 
 @dataclass(frozen=True)
+class Footage:
+    """What is known about the videos that get masks."""
+
+    places: Container[Path]
+    """Their files or folders, which are no masks."""
+    videos: Sequence[str]
+    frames: Container[str]
+    """The names of all frames that are files."""
+    find_size: Callable[[Path], tuple[int, int] | None]
+    """Returns (height, width) of the frame of a label file; None if that is of no video."""
+
+
+@dataclass(frozen=True)
 class ClassFilter:
     """The classes that the user has chosen; all if there are none."""
 
@@ -65,6 +78,8 @@ class ClassFilter:
     """Classes in the files."""
     untracked: set[str] = field(default_factory=set)
     """Those of which a frame has several shapes without the ID of a track."""
+    covered: list[str] = field(default_factory=list)
+    """Frames in which shapes of the background hide all objects."""
 
     def __contains__(self, label: object) -> bool:
         self.seen.add(str(label))
@@ -79,6 +94,11 @@ class ClassFilter:
             raise DataError(f"--class {' '.join(self.chosen)}: {source} has {classes}.")
         if len(seen) > 1 and not self.chosen:
             reporter.say(f"note: {source}: objects of {few(seen)}. To use only one, add --class.")
+        if self.covered:
+            reporter.warn(
+                f"{source}: shapes of the background hide all objects in {few(self.covered)}. "
+                "Move these shapes below the objects, or delete them."
+            )
         if self.untracked:
             reporter.say(
                 f"note: {source}: shapes of {few(sorted(self.untracked))} have no track or group, "
@@ -95,15 +115,15 @@ def convert_annotations(
     target: Path,
     chosen: Sequence[str],
     reporter: Reporter,
-    skip: Container[Path],
+    footage: Footage,
     beside: bool,
 ) -> Path | None:
     """Return a folder of mask images for `source`: a folder, an archive or a file.
 
     That is a folder itself if it has such images, else `target`. Only objects of the `chosen`
-    classes are foreground; all if there are none. Files in `skip` are ignored. In a folder `beside`
-    the frames, only exports of labelling tools are masks; the result is None if it has none. Raises
-    DataError for a damaged file, and for classes that `source` does not have.
+    classes are foreground; all if there are none. Unread label files are reported. In a folder
+    `beside` the frames, only exports of labelling tools are masks; the result is None if it has
+    none. Raises DataError for a damaged file, and for classes that `source` does not have.
     """
     if source.suffix.lower() not in ARRAY_SUFFIXES and archive.is_archive(source):  # npz is a zip
         # imported masks may be links, so no other archive may take its place
@@ -117,27 +137,36 @@ def convert_annotations(
     else:
         tree = file_tree.scan_folder(source)
         files = [source / (folder + name) for folder, names in tree.items() for name in names]
-    files = sorted(file for file in files if file not in skip)
+    files = sorted(file for file in files if file not in footage.places)
     classes = ClassFilter(chosen)
-    readers = (
-        (_read_label_exports,)
-        if beside
-        else (_read_label_exports, _read_class_images, _read_arrays, _read_mask_videos)
-    )
+    unread: dict[Path, str] = {}
+    has_masks = not beside and any(map(_is_mask, files))
+    others = (_read_class_images, partial(_read_arrays, footage), _read_mask_videos)
+    readers: list[Callable[[Sequence[Path], Path, ClassFilter], NamedMasks]] = [
+        partial(_read_label_exports, footage, unread, not beside and not has_masks),
+        *(() if beside else others[:1] if has_masks else others),
+        *(() if has_masks else [partial(_read_yolo, footage, unread)]),
+    ]
     for reader in readers:
         named_masks = reader(files, source, classes)
         if first := next(named_masks, None):
-            with replace_atomically(target) as partial:
-                partial.mkdir()
+            with replace_atomically(target) as draft:
+                draft.mkdir()
                 for mask in chain([first], named_masks):
-                    _write_mask(partial, mask, ".webp" if reader is _read_mask_videos else ".tif")
+                    _write_mask(draft, mask, ".webp" if reader is _read_mask_videos else ".tif")
                 classes.check(source, reporter)
+            _report_unread(unread, reporter)
             return target
-        if reader is _read_class_images and any(map(_is_mask, files)):
-            break
+    _report_unread(unread, reporter)
     if chosen:
         classes.check(source, reporter)
     return None if beside else source
+
+
+def _report_unread(reasons: dict[Path, str], reporter: Reporter) -> None:
+    for reason in filter(None, dict.fromkeys(reasons.values())):
+        files = [str(file) for file, own in reasons.items() if own == reason]
+        reporter.warn(f"{few(files, 3)}: not read: {reason}.")
 
 
 def _is_mask(file: Path) -> bool:
@@ -167,30 +196,80 @@ def _write_mask(folder: Path, named: NamedMask, suffix: str) -> None:
     file.write_bytes(buffer.getvalue())
 
 
-def _read_label_exports(files: Sequence[Path], source: Path, classes: ClassFilter) -> NamedMasks:
-    """Yield the masks in the exports of labelling tools."""
-    by_video: dict[str, dict[label_files.ObjectName, int]] = {}
+_ObjectNumbers = dict[str, dict[label_files.ObjectName, int]]
+"""Folder of a video -> the ID of each of its objects, in the order of their appearance."""
+
+
+def _read_label_exports(
+    footage: Footage,
+    unread: dict[Path, str],
+    are_labels: bool,
+    files: Sequence[Path],
+    source: Path,
+    classes: ClassFilter,
+) -> NamedMasks:
+    """Yield the masks in the exports of labelling tools; `unread` gets the files without any."""
+    numbers: _ObjectNumbers = {}
     for file in (file for file in files if file.suffix.lower() in LABEL_SUFFIXES):
+        frame = None
         for name, frame in label_files.read_export(file, classes):
             if isinstance(name, int):
                 # every export is called annotations.xml, so its folder tells the video
                 inside = [] if file == source else _list_video_folders(source, file)
                 name = "/".join((*inside[-1:], file.stem, CVAT_POSITION_NAME.format(name)))
-            path = _prefix_video_folder(name, file, source)
-            ids = by_video.setdefault(path.rpartition("/")[0], {})  # in the order of appearance
-            numbers = [0, *(ids.setdefault(own, len(ids) + 1) for own in frame.names)]
-            if len(ids) > objects.MAX_ID:
-                raise DataError(f"{file}: has over {objects.MAX_ID} objects in a video. Split it.")
-            classes.untracked.update(
-                own.label
-                for own, count in Counter(frame.names).items()
-                if count > 1 and not own.track
-            )
-            yield NamedMask(path, frame.mask, np.array(numbers, np.uint16)[frame.shapes])
+            yield _number_objects(_prefix_video_folder(name, file, source), frame, numbers, classes)
+        if frame is None:
+            is_label_file = are_labels or file.stem in footage.frames
+            unread[file] = label_files.explain_unread(file, is_label_file)
+
+
+def _read_yolo(
+    footage: Footage,
+    unread: dict[Path, str],
+    files: Sequence[Path],
+    source: Path,
+    classes: ClassFilter,
+) -> NamedMasks:
+    """Yield the masks in YOLO's label files; `unread` gets the files without any."""
+    numbers: _ObjectNumbers = {}
+    read_names = cache(yolo.read_class_names)
+    for file in (file for file in files if file.suffix.lower() == yolo.SUFFIX):
+        rows = yolo.read_rows(file)
+        if rows is None and file.stem in footage.frames:
+            read_names(file.parent)  # which may tell more
+            unread[file] = "expected YOLO's rows of a class and a polygon, with x and y in 0..1"
+        elif rows and not yolo.has_polygons(rows):
+            unread[file] = "only boxes; export YOLO's labels for segmentation"
+        elif rows and (size := footage.find_size(file)):
+            frame = yolo.render_rows(rows, size, read_names(file.parent), classes)
+            name = _prefix_video_folder(file.stem, file, source)
+            yield _number_objects(name, frame, numbers, classes)
+        elif rows:
+            unread[file] = "named like no frame or video that is imported"
+
+
+def _number_objects(
+    name: str, frame: label_files.LabelledFrame, numbers: _ObjectNumbers, classes: ClassFilter
+) -> NamedMask:
+    """Return the mask of a frame with the IDs that its objects have in their video."""
+    ids = numbers.setdefault(name.rpartition("/")[0], {})
+    table = [0, *(ids.setdefault(own, len(ids) + 1) for own in frame.names)]
+    if len(ids) >= mask_rules.SAVED_VOID:
+        raise DataError(f"{name}: its video has {len(ids)} objects, which are too many. Split it.")
+    classes.untracked.update(
+        own.label for own, count in Counter(frame.names).items() if count > 1 and not own.track
+    )
+    mask = frame.mask
+    if frame.names and frame.has_holes and not mask.any():
+        classes.covered.append(name)
+    table.append(mask_rules.SAVED_VOID)  # the last, as VOID_SHAPE is -1
+    return NamedMask(name, mask, np.array(table, np.uint16)[frame.shapes])
 
 
 def _prefix_video_folder(name: str, file: Path, source: Path) -> str:
     """Return the path of a mask: in the folder of its video, if the name or `file` has one."""
+    if roboflow.is_exported(stem := name.rpartition("/")[2]):  # unique, in whichever split
+        return stem
     if "/" in name or source in (file, file.parent):
         return name
     return "/".join((*_list_video_folders(source, file)[-1:], name))
@@ -246,10 +325,14 @@ def _read_class_images(files: Sequence[Path], source: Path, classes: ClassFilter
             yield NamedMask(_prefix_video_folder(file.stem, file, source), mask, ids)
 
 
-def _read_arrays(files: Sequence[Path], source: Path, classes: ClassFilter) -> NamedMasks:
-    """Yield the masks in files of numpy: one array (H, W) per frame, or (frame, H, W)."""
+def _read_arrays(
+    footage: Footage, files: Sequence[Path], source: Path, classes: ClassFilter
+) -> NamedMasks:
+    """Yield the masks in files of numpy: (H, W) or (object, H, W) of a frame, or (frame, H, W)."""
     labels = _parse_task_classes(files, classes)
-    for file in (file for file in files if file.suffix.lower() in ARRAY_SUFFIXES):
+    files = [file for file in files if file.suffix.lower() in ARRAY_SUFFIXES]
+    of_frames = _select_frame_files(files, footage)
+    for file in files:
         try:
             loaded = np.load(file, allow_pickle=False)
             arrays = dict(loaded) if isinstance(loaded, np.lib.npyio.NpzFile) else {"": loaded}
@@ -260,8 +343,37 @@ def _read_arrays(files: Sequence[Path], source: Path, classes: ClassFilter) -> N
             levels = _array_to_levels(file, array) * (file not in labels or labels[file] in classes)
             if levels.ndim == 2:
                 yield NamedMask(_prefix_video_folder(stem, file, source), levels)
-            for position, mask in enumerate(levels if levels.ndim == 3 else ()):
-                yield NamedMask(f"{stem}/{POSITION_NAME.format(position)}", mask)
+            elif file in of_frames and len(arrays) == 1:
+                yield _join_layers(_prefix_video_folder(stem, file, source), levels)
+            else:
+                for position, mask in enumerate(levels):
+                    yield NamedMask(f"{stem}/{POSITION_NAME.format(position)}", mask)
+
+
+def _select_frame_files(files: Sequence[Path], footage: Footage) -> set[Path]:
+    """Return the arrays that are named like frames: numbered, and none of them like a video."""
+    by_folder: dict[Path, list[Path]] = {}
+    for file in files:
+        by_folder.setdefault(file.parent, []).append(file)
+    chosen: set[Path] = set()
+    for own in by_folder.values():
+        stems = [file.stem for file in own]
+        is_series = len(stems) > 1 and len(frame_names.parse_frame_numbers(stems)) == len(stems)
+        is_numbered = is_series or all(stem in footage.frames or stem.isdecimal() for stem in stems)
+        if is_numbered and not frame_names.match_names(footage.videos, stems, stills=True).frames:
+            chosen.update(own)
+    return chosen
+
+
+def _join_layers(name: str, layers: NDArray[Any]) -> NamedMask:
+    """Return the mask of a frame that has one of `layers` (object, H, W) for each object."""
+    if len(layers) == 1 and 1 < layers.max() != 255:  # it has IDs itself
+        return NamedMask(name, layers[0])
+    ids = np.zeros(layers.shape[1:], np.uint16)
+    threshold = masks.THRESHOLD if layers.max(initial=0) > masks.THRESHOLD else 0
+    for number, layer in enumerate(layers, 1):
+        ids[layer > threshold] = number
+    return NamedMask(name, (ids > 0).astype(np.uint8) * 255, ids)
 
 
 def _array_to_levels(file: Path, array: NDArray[Any]) -> NDArray[Any]:

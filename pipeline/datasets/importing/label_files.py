@@ -1,4 +1,4 @@
-"""The exports of labelling tools: LabelMe, COCO, CVAT and Label Studio.
+"""The exports of labelling tools: LabelMe, COCO, CVAT, Label Studio, YouTube-VIS and SA-V.
 
 Objects are polygons, or bitmaps in several kinds of RLE. Boxes, points and lines are not masks,
 so they are left out.
@@ -34,6 +34,16 @@ MAX_COORDINATE = 2**20
 """Largest absolute coordinate of a polygon, in pixels."""
 ELLIPSE_VERTICES = 120
 """Vertices of the polygon that approximates an ellipse."""
+BACKGROUND_LABELS = ("background", "_background_", "__background__")
+"""Classes whose shapes cut holes into those below them."""
+VOID_LABEL = "__ignore__"
+"""The class of shapes that are neither object nor background."""
+VOID_SHAPE = -1
+"""The number of such pixels in `LabelledFrame.shapes`."""
+POSITION_NAME = "position-{:06d}"
+"""Name of the mask for the frame at this position, from 0."""
+SAV_STEP = 4
+"""SA-V annotates every fourth frame."""
 
 
 class ObjectName(NamedTuple):
@@ -56,29 +66,36 @@ class LabelledFrame:
         self.classes = classes
         self.has_objects = False
         """Whether there are any objects, also of other classes."""
+        self.has_holes = False
+        """Whether it has shapes of the background."""
 
     @property
     def mask(self) -> NDArray[np.uint8]:
         """The background is 0, and objects are 255."""
         return np.where(self.shapes > 0, np.uint8(255), np.uint8(0))
 
-    def _begin_shape(self, name: ObjectName) -> int:
-        """Return the number of a new shape in `shapes`; 0 if its class is not chosen."""
+    def _begin_shape(self, name: ObjectName) -> int | None:
+        """Return the number of a new shape in `shapes`; None if its class is not chosen."""
         self.has_objects = True
+        if name.label == VOID_LABEL or name.label.lower() in BACKGROUND_LABELS:
+            takes_any_class = "" in self.classes
+            if takes_any_class or name.label not in self.classes:  # else it is chosen by name
+                self.has_holes |= name.label != VOID_LABEL
+                return VOID_SHAPE if name.label == VOID_LABEL else 0
         if name.label not in self.classes:
-            return 0
+            return None
         self.names.append(name)
         return len(self.names)
 
     def add_polygons(self, name: ObjectName, *parts: NDArray[np.float64]) -> None:
         """Add an object with the polygons (n, 2) of its parts; whole x and y are pixel corners."""
-        if number := self._begin_shape(name):
+        if (number := self._begin_shape(name)) is not None:
             for points in parts:
                 polygons.fill_polygon(self.shapes, points, number)
 
     def add_contour(self, name: ObjectName, points: NDArray[np.float64]) -> None:
         """Add an object whose boundary pixels (n, 2) belong to it, as in LabelMe's own masks."""
-        if number := self._begin_shape(name):
+        if (number := self._begin_shape(name)) is not None:
             fine = np.rint(points * 2**SUBPIXEL_BITS).astype(np.int32)
             cv2.fillPoly(self.shapes, [fine], number, shift=SUBPIXEL_BITS)
 
@@ -86,7 +103,7 @@ class LabelledFrame:
         self, name: ObjectName, bitmap: NDArray[np.bool_], x: int = 0, y: int = 0
     ) -> None:
         """Add an object with a bitmap, whose upper left pixel is in column `x` and row `y`."""
-        if number := self._begin_shape(name):
+        if (number := self._begin_shape(name)) is not None:
             part = self.shapes[max(y, 0) :, max(x, 0) :]
             inside = bitmap[max(-y, 0) :, max(-x, 0) :][: part.shape[0], : part.shape[1]]
             part[: inside.shape[0], : inside.shape[1]][inside] = number
@@ -108,17 +125,7 @@ def read_export(file: Path, classes: Container[str]) -> Masks:
     """
     parsed = _parse_file(file)
     try:
-        if isinstance(parsed, ElementTree.Element):
-            if parsed.tag == "annotations" and parsed.find("meta") is not None:
-                yield from _read_cvat(parsed, classes)
-        elif isinstance(parsed, dict):
-            if "shapes" in parsed and "imageHeight" in parsed:
-                yield from _read_labelme(parsed, file.stem, classes)
-            elif {"images", "annotations", "categories"} <= parsed.keys():
-                yield from _read_coco(parsed, classes)
-        elif isinstance(parsed, list) and parsed and isinstance(parsed[0], dict):
-            if {"data", "annotations"} <= parsed[0].keys():
-                yield from _read_label_studio(parsed, classes)
+        yield from _open_export(parsed, file, classes) or ()
     except AmbiguousExportError as error:
         raise DataError(f"{file}: {error}") from error
     except (KeyError, IndexError, TypeError, ValueError, AttributeError, OverflowError) as error:
@@ -126,6 +133,50 @@ def read_export(file: Path, classes: Container[str]) -> Masks:
             f"{file}: damaged export of a labelling tool ({type(error).__name__}: "
             f"{summarise_error(error)}). Export it again."
         ) from error
+
+
+def _open_export(parsed: Any, file: Path, classes: Container[str]) -> Masks | None:
+    """Return the frames in the `parsed` content of `file`; None if its format is unknown."""
+    if isinstance(parsed, ElementTree.Element):
+        if parsed.tag == "annotations" and parsed.find("meta") is not None:
+            return _read_cvat(parsed, classes)
+    elif isinstance(parsed, dict):
+        if "shapes" in parsed and "imageHeight" in parsed:
+            return _read_labelme(parsed, file.stem, classes)
+        if {"images", "annotations", "categories"} <= parsed.keys():
+            return _read_coco(parsed, classes)
+        if {"videos", "annotations", "categories"} <= parsed.keys():
+            return _read_youtube_vis(parsed, classes)
+        if {"masklet", "video_id"} <= parsed.keys():
+            return iter(()) if _has_manual_twin(file) else _read_sav(parsed, classes)
+    elif isinstance(parsed, list) and parsed and isinstance(parsed[0], dict):
+        if {"data", "annotations"} <= parsed[0].keys():
+            return _read_label_studio(parsed, classes)
+    return None
+
+
+def explain_unread(file: Path, is_label_file: bool) -> str:
+    """Return why `read_export` yields nothing for `file`; empty if that needs no word.
+
+    A file of an unknown format only does if it `is_label_file`, by its name or place.
+    """
+    parsed = _parse_file(file)
+    if _open_export(parsed, file, ()) is not None:
+        if _has_manual_twin(file):
+            return "the manual annotations of the video are used instead"
+        is_blank = isinstance(parsed, dict) and parsed.get("shapes") == []
+        return "" if is_blank else "no polygons or masks; boxes, points and lines are not read"
+    if not is_label_file:
+        return ""
+    if parsed is None:
+        return "not valid JSON or XML"
+    return "not in the format of a known labelling tool; export the labels as COCO"
+
+
+def _has_manual_twin(file: Path) -> bool:
+    """Return whether `file` has SA-V's automatic masks of a video that also has manual ones."""
+    manual = file.with_name(file.name.replace("_auto.", "_manual."))
+    return manual != file and manual.is_file()
 
 
 def _parse_file(file: Path) -> Any:
@@ -175,13 +226,57 @@ def _read_coco(parsed: dict[str, Any], classes: Container[str]) -> Masks:
             shape = entry["segmentation"]
             fields = {**entry, **(entry.get("attributes") or {})}
             label = _name_object(labels[entry["category_id"]], *map(fields.get, COCO_TRACK_KEYS))
-            if isinstance(shape, dict):
-                runs = shape["counts"]
-                runs = parse_coco_rle(runs) if isinstance(runs, str) else runs
-                frame.add_bitmap(label, _decode_rle(runs, *shape["size"], by_column=True))
-            else:
-                frame.add_polygons(label, *map(_parse_polygon, shape))
+            _add_coco_shape(frame, shape, label)
         yield names[image["file_name"]], frame
+
+
+def _add_coco_shape(frame: LabelledFrame, shape: Any, label: ObjectName) -> None:
+    """Add an RLE, or a list of polygons, to `frame`."""
+    if isinstance(shape, dict):
+        runs = shape["counts"]
+        runs = parse_coco_rle(runs) if isinstance(runs, str) else runs
+        frame.add_bitmap(label, _decode_rle(runs, *shape["size"], by_column=True))
+    else:
+        frame.add_polygons(label, *map(_parse_polygon, shape))
+
+
+def _read_youtube_vis(parsed: dict[str, Any], classes: Container[str]) -> Masks:
+    """Yield the frames of a YouTube-VIS file, in which a track has a shape or null for each."""
+    labels = {kind["id"]: kind["name"] for kind in parsed["categories"]}
+    tracks: dict[Any, list[tuple[ObjectName, list[Any]]]] = {}
+    for number, entry in enumerate(parsed["annotations"] or ()):
+        if shapes := entry.get("segmentations"):
+            label = _name_object(labels[entry["category_id"]], number)
+            tracks.setdefault(entry["video_id"], []).append((label, shapes))
+    names = image_names.name_frames(name for v in parsed["videos"] for name in v["file_names"])
+    for video in (video for video in parsed["videos"] if video["id"] in tracks):
+        for position, name in enumerate(video["file_names"]):
+            frame = LabelledFrame(video["height"], video["width"], classes)
+            for label, shapes in tracks[video["id"]]:
+                if shapes[position]:
+                    _add_coco_shape(frame, shapes[position], label)
+            yield names[name], frame
+
+
+def _read_sav(parsed: dict[str, Any], classes: Container[str]) -> Masks:
+    """Yield the annotated frames of a video of SA-V; each has an RLE for each object."""
+    annotated = parsed["masklet"]
+    length = int(parsed.get("video_frame_count", SAV_STEP * len(annotated)))
+    step = 1 if length == len(annotated) else SAV_STEP
+    if abs(length - step * len(annotated)) > step:
+        raise AmbiguousExportError(
+            f"has masks for {len(annotated)} of {length} frames, expected them for all or for "
+            "every fourth. Save them as images with the numbers of their frames."
+        )
+    video = image_names.parse_path(str(parsed["video_id"])).name
+    if video in ("", ".."):
+        raise ValueError("no name of a video")
+    for number, shapes in enumerate(annotated):
+        if first := next(filter(None, shapes), None):
+            frame = LabelledFrame(first["size"][0], first["size"][1], classes)
+            for track, shape in enumerate(shapes):
+                _add_coco_shape(frame, shape or [], _name_object("", track))
+            yield f"{video}/{POSITION_NAME.format(number * step)}", frame
 
 
 def _read_cvat(parsed: ElementTree.Element, classes: Container[str]) -> Masks:
@@ -189,7 +284,7 @@ def _read_cvat(parsed: ElementTree.Element, classes: Container[str]) -> Masks:
     names = image_names.name_frames(image.attrib["name"] for image in parsed.iter("image"))
     for image in parsed.iter("image"):
         frame = LabelledFrame(int(image.attrib["height"]), int(image.attrib["width"]), classes)
-        for shape in image:
+        for shape in sorted(image, key=_get_z_order):
             _add_cvat_shape(
                 frame, shape, _name_object(shape.get("label", ""), shape.get("group_id"))
             )
@@ -224,9 +319,13 @@ def _read_cvat_tracks(parsed: ElementTree.Element, classes: Container[str]) -> M
     height, width = (int(original.findtext(side, "")) for side in ("height", "width"))
     for position, shapes in sorted(tracked.items()):
         frame = LabelledFrame(height, width, classes)
-        for shape, label in shapes:
+        for shape, label in sorted(shapes, key=lambda pair: _get_z_order(pair[0])):
             _add_cvat_shape(frame, shape, label)
         yield position, frame
+
+
+def _get_z_order(shape: ElementTree.Element) -> int:
+    return int(shape.get("z_order", 0))
 
 
 def _add_cvat_shape(frame: LabelledFrame, shape: ElementTree.Element, label: ObjectName) -> None:

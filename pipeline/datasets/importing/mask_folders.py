@@ -1,5 +1,6 @@
 """Which of the folders below a source of masks belongs to which video. Nothing is read here."""
 
+import re
 from collections.abc import Collection, Iterable, Sequence
 from itertools import chain
 from pathlib import PurePath, PurePosixPath
@@ -9,6 +10,12 @@ from vsodpipe.errors import DataError, few
 
 VOC_CLASS_FOLDER = "SegmentationClass"
 """The folder of masks in exports as PASCAL VOC."""
+_OBJECT_FOLDER = re.compile(r"(?i:obj(?:ect)?[_-]?)?[0-9]{1,4}")
+
+
+def is_object_folder(name: str) -> bool:
+    """Return whether a folder inside that of a video is named like one of its objects."""
+    return _OBJECT_FOLDER.fullmatch(name) is not None
 
 
 class MaskFolders:
@@ -44,6 +51,9 @@ class MaskFolders:
         }
         distinct = dict.fromkeys(chain.from_iterable(parts.values()))
         video_of = frame_names.match_names([*videos, *neighbours], distinct, stills=True).frames
+        for names in parts.values():  # the object 002 of the video 001 is not the video 002
+            if len(names) > 1 and names[-2] in video_of and is_object_folder(names[-1]):
+                names.pop()
         named = {path: {video_of.get(n, n) for n in names} for path, names in parts.items()}
         self.names = {path: own for path, own in named.items() if own.isdisjoint(neighbours)}
         """Folder -> the names in its path: of videos or others, but not usual ones such as GT."""
@@ -61,6 +71,7 @@ class MaskFolders:
     ) -> PurePosixPath | None:
         """Return the folder of a video's masks: among those `named` like it, the outermost.
 
+        If they are the folders of its objects, it is the one that has them.
         If all masks of the source belong to the video, it may also have another name. Raises
         DataError if there are several then.
         """
@@ -68,6 +79,10 @@ class MaskFolders:
         outermost = min(chosen, key=lambda path: len(path.parts), default=None)
         if outermost is None or all(path.is_relative_to(outermost) for path in chosen):
             return outermost
+        is_named = bool(named) or PurePosixPath(self._root).name == video
+        has_one_parent = all(path.parent == outermost.parent for path in chosen)
+        if is_named and has_one_parent and all(is_object_folder(path.name) for path in chosen):
+            return outermost.parent
         if belongs:
             inside = few([self.locate(path) for path in chosen])
             raise DataError(f"{video}: has masks in {inside}. Name one of them with --masks.")

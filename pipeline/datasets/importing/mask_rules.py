@@ -36,6 +36,8 @@ LOSSLESS = (".png", ".bmp", ".tif", ".tiff", ".pgm", ".ppm")
 FBMS_BACKGROUND = {"marple2": (0, 2, 4), "marple7": (0, 2), "marple10": (0, 2), "marple13": (0, 2)}
 """Background regions by video; in all others, this is only region 0."""
 
+SAVED_VOID = objects.MAX_ID
+"""What stands for void pixels among the IDs of `save_object_ids`."""
 
 Rule = str | masks.MaskEncoding
 """One of the names above, or the detected encoding for `objects` and `soft`."""
@@ -128,6 +130,8 @@ def read_objects(
         ids = np.max([np.uint16(numbers[file]) * mask for file, mask in inside.items()], axis=0)
     elif (saved := locate_object_ids(files[0])).exists():
         ids = objects.decode_labels(saved, read_bytes(saved))
+        is_void = ids == SAVED_VOID
+        return objects.Objects(ids * ~is_void, is_void.view(np.uint8))
     else:
         assert isinstance(rule, masks.MaskEncoding)
         return objects.join_objects(dict.fromkeys(files, 0), rule)

@@ -5,6 +5,7 @@ datasets/holiday/surf/RGB/00000.jpg
 datasets/holiday/surf/GT/00000.png
 """
 
+import collections
 import os
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -165,12 +166,10 @@ def _check_masks(videos: Sequence[OwnVideo], settings: ImportSettings) -> None:
         return
     if settings.masks is not None:
         remedy = folders.suggest_conversion(settings.masks)
-        has_text = any(path.suffix == ".txt" for path in folders.list_entries(settings.masks))
-        if has_text and not remedy:
-            remedy = " Text labels, such as YOLO's, are not read: export them as COCO."
         raise DataError(
             f"{settings.masks}: no masks found. Expected a folder of images for each video "
-            f"({few([video.name for video in videos])}), or the images of the only video.{remedy}"
+            f"({few([video.name for video in videos])}), the images of the only video, or the "
+            f"export of a labelling tool with polygons or masks of these videos.{remedy}"
         )
     if settings.classes:
         raise UsageError(
@@ -211,7 +210,12 @@ def _find_videos(
     datasets = select.find_at_paths(
         places, reporter, lambda file: work / archive.strip_suffixes(file), force=force
     )
-    for video in (_to_own_video(video) for dataset in datasets for video in dataset.videos):
+    found = [_to_own_video(video) for dataset in datasets for video in dataset.videos]
+    counts = collections.Counter(name for name, _ in {(video.name, video.place) for video in found})
+    for video in found:
+        is_named_by_place = video.name == video.place.stem and folders.is_inner_name(video.place)
+        if counts[video.name] > 1 and is_named_by_place:  # cat/video.mp4 and dog/video.mp4
+            video = replace(video, name=video.place.parent.name)
         first = videos.setdefault(video.name, video)
         if first.place != video.place:
             raise UsageError(

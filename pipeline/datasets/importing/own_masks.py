@@ -1,18 +1,21 @@
 """Find the masks of the user's own videos, and match them to the frames."""
 
 import re
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import cache, cached_property
 from pathlib import Path
 
 from vsodpipe import arrays
-from vsodpipe.datasets import file_tree, folders, frame_names
+from vsodpipe.datasets import file_tree, folders, frame_names, mask_siblings, roboflow
 from vsodpipe.datasets.folders import is_folder, list_entries, list_images
-from vsodpipe.datasets.importing import annotation_masks
+from vsodpipe.datasets.importing import annotation_masks, yolo
 from vsodpipe.datasets.importing.data_folder import ImportFrame
-from vsodpipe.datasets.importing.mask_folders import VOC_CLASS_FOLDER, MaskFolders
+from vsodpipe.datasets.importing.mask_folders import VOC_CLASS_FOLDER, MaskFolders, is_object_folder
 from vsodpipe.errors import DataError, shell
 from vsodpipe.io import images
+from vsodpipe.io import video as video_files
 from vsodpipe.runtime.progress import Reporter
 
 _POSITION = re.compile(r"position-(\d+)")
@@ -54,40 +57,109 @@ class MaskFinder:
     reporter: Reporter
     mask_folders: dict[Path, MaskFolders] = field(default_factory=dict)
     """By source."""
+    images_by_name: dict[tuple[Path, bool], dict[str, list[Path]]] = field(default_factory=dict)
+    """The results of `_index_images`."""
 
     def attach_masks(self, video: OwnVideo) -> OwnVideo:
         """Return `video` with its masks."""
         own = _get_video_path(video)
         is_alone = len(self.videos) == 1
+        has_masks = self.source is None and bool(video.list_masks())
+        if not has_masks and (exported := self._attach_exported_masks(video)):
+            return exported
         places = find_mask_sources(video.place) if self.classes or not video.list_masks() else []
+        sibling = None if self.source or has_masks else mask_siblings.find_masks(own)
+        if sibling:
+            self.reporter.say(f"note: {video.name}: taking the masks in {sibling}")
+            places.insert(0, sibling)
         for place in places if self.source is None else [self.source]:
-            if place not in self.mask_folders:
-                is_beside = self.source is None and place in (video.place, video.place.parent)
-                self.mask_folders[place] = self._list_mask_folders(place, is_beside)
+            is_beside = self.source is None and place in (video.place, video.place.parent)
+            index = self._open_source(place, is_beside)
             # clip/GT always has the masks of clip/RGB or clip, even if there are other videos
             is_own = (self.source is None and own in (place, place.parent)) or place == video.place
-            index = self.mask_folders[place]
+            is_own = is_own or place == sibling
             named = index.list_named(video.name)
+            first = self._index_images(place, is_deep=False).get(video.name)
+            if first and not named and video.name not in video.frames:  # `sample3.png`
+                return _attach_files(video, first)
             if (chosen := index.choose_folder(video.name, named, is_own or is_alone)) is not None:
                 folder = Path(index.locate(chosen))
-                names = index.names[chosen]
+                names = index.names.get(chosen, {video.name})  # else it has folders of objects
                 # one level up, they may be of anything
                 is_far = self.source is None and own.parent.parent == place.parent
                 if is_alone and video.name not in names and (names or is_far):
                     origin = folder if folder.is_relative_to(place) else place
                     self.reporter.say(f"note: {video.name}: taking the masks in {origin}")
-                if video.frames:
-                    return match_masks(video, list(video.frames), list_images(folder))
-                return replace(video, unmatched=tuple(list_images(folder)))
+                return _attach_files(video, _list_masks(folder))
         return match_masks(video, list(video.frames), video.unmatched) if video.unmatched else video
+
+    def _open_source(self, source: Path, is_beside: bool) -> MaskFolders:
+        if source not in self.mask_folders:
+            self.mask_folders[source] = self._list_mask_folders(source, is_beside)
+        return self.mask_folders[source]
+
+    def _index_images(self, source: Path, is_deep: bool) -> dict[str, list[Path]]:
+        """Return the images of an open source by name; those in subfolders only if `is_deep`."""
+        if (source, is_deep) not in self.images_by_name:
+            index = self.mask_folders[source]
+            by_name = self.images_by_name[source, is_deep] = {}
+            for path in (path for path in index.names if is_deep or not path.parts):
+                for file in list_images(Path(index.locate(path))):
+                    by_name.setdefault(file.stem, []).append(file)
+        return self.images_by_name[source, is_deep]
+
+    def _attach_exported_masks(self, video: OwnVideo) -> OwnVideo | None:
+        """Return a clip of Roboflow with its masks, which have the unique names of its frames."""
+        if not video.frames or not all(map(roboflow.is_exported, video.frames)):
+            return None
+        export = _locate_export(video)
+        source = self.source or export
+        self._open_source(source, is_beside=False)
+        by_name = self._index_images(source, is_deep=True)
+        files = {}
+        for name, frame in video.frames.items():
+            candidates = by_name.get(name + roboflow.MASK_SUFFIX) or by_name.get(name, ())
+            if own := tuple(file for file in candidates if not file.samefile(frame.img)):
+                files[name] = own[:1]
+        # the only clip of a folder may have masks with other names
+        return attach_matches(video, files, ()) if files or self._clips[export] > 1 else None
+
+    @cached_property
+    def _clips(self) -> Counter[Path]:
+        return Counter(_locate_export(video) for video in self.videos if video.frames)
+
+    @cached_property
+    def _footage(self) -> annotation_masks.Footage:
+        by_name = {video.name: video for video in self.videos}
+        by_frame: dict[str, list[OwnVideo]] = {}
+        for video in self.videos:
+            for name in video.frames:
+                by_frame.setdefault(name, []).append(video)
+
+        @cache
+        def read_size(name: str) -> tuple[int, int]:
+            video = by_name[name]
+            if video.frames:
+                return images.image_size(next(iter(video.frames.values())).img)
+            height, width, _ = next(video_files.frames(video.place)).shape
+            return height, width
+
+        def find_size(file: Path) -> tuple[int, int] | None:
+            owners = by_frame.get(file.stem, [])
+            if len(owners) != 1:
+                owners = [by_name[part] for part in file.parts if part in by_name][-1:]
+            owners = owners or list(self.videos[:2])
+            return read_size(owners[0].name) if len(owners) == 1 else None
+
+        places = {video.place for video in self.videos}
+        return annotation_masks.Footage(places, list(by_name), by_frame, find_size)
 
     def _list_mask_folders(self, source: Path, is_beside: bool) -> MaskFolders:
         """Return the entry of `mask_folders` for `source`, without masks of neighbouring videos."""
         target = self.work / f"{len(self.mask_folders)}-{source.name}"
         ours = [video.name for video in self.videos]
-        files = {video.place for video in self.videos}
         folder = annotation_masks.convert_annotations(
-            source, target, self.classes, self.reporter, files, is_beside
+            source, target, self.classes, self.reporter, self._footage, is_beside
         )
         if folder is None or not is_folder(folder):
             return MaskFolders(str(source), (), source.stem, ())
@@ -100,9 +172,27 @@ class MaskFinder:
         return MaskFolders(str(folder), paths, source.stem, ours, neighbours)
 
 
+def _locate_export(video: OwnVideo) -> Path:
+    return roboflow.locate_export(next(iter(video.frames.values())).img)
+
+
+def _attach_files(video: OwnVideo, masks: Sequence[Path]) -> OwnVideo:
+    if video.frames:
+        return match_masks(video, list(video.frames), masks)
+    return replace(video, unmatched=tuple(masks))
+
+
+def _list_masks(folder: Path) -> list[Path]:
+    """Return the masks in the folder of a video, or else in the folders of its objects."""
+    objects = (path for path in sorted(list_entries(folder)) if is_object_folder(path.name))
+    return list_images(folder) or [file for path in objects for file in list_images(path)]
+
+
 def _get_video_path(video: OwnVideo) -> Path:
     """Return the file or folder of a video, not that of its frames, such as `clip/RGB`."""
-    return video.place.parent if folders.guess_kind(video.place) == "img" else video.place
+    is_inner = folders.is_inner_name(video.place) and video.name == video.place.parent.name
+    is_inner = is_inner or folders.guess_kind(video.place) == "img"
+    return video.place.parent if is_inner else video.place
 
 
 def find_mask_sources(video: Path) -> list[Path]:
@@ -128,7 +218,9 @@ def find_mask_sources(video: Path) -> list[Path]:
             and (path.suffix.lower() in suffixes or (not path.suffix and is_folder(path)))
         ]
         has_export = any(path.suffix.lower() in annotation_masks.LABEL_SUFFIXES for path in inside)
-        if level < 2 and has_export:
+        frames = {path.stem for path in inside if path.suffix.lower() in images.IMAGE_SUFFIXES}
+        has_yolo = any(path.suffix == yolo.SUFFIX and path.stem in frames for path in inside)
+        if level < 2 and (has_export or has_yolo):
             exports.append(folder)
     return [*named, *exports]
 
@@ -214,10 +306,13 @@ def match_to_frames(
             f"{min(matches.extra)}). The {len(names)} frames are {names[0]} to {names[-1]}. Rename "
             "or remove these masks."
         )
+    if numbered is None and len(matches.files) < len(names):
+        _check_leading_numbers(matches, set(names))
     if matches.shift:
         notes.append(f"{matches.describe_shift('mask')}: paired in order")
-    several = [files for files in matches.files.values() if len({f.stem for f in files}) > 1]
-    if len(several) > len(matches.files) / 2:  # one per object
+    several = [own for own in matches.files.values() if len({f.with_suffix("") for f in own}) > 1]
+    has_folders = len({mask.parent for mask in masks}) > 1
+    if len(several) > (0 if has_folders else len(matches.files) / 2):  # one per object
         most = max(map(len, several))
         notes.append(f"up to {most} masks per frame are combined, such as {several[0][1]}")
     elif numbered is None:
@@ -228,11 +323,30 @@ def match_to_frames(
     return matches.files, notes
 
 
+def _check_leading_numbers(matches: frame_names.FileMatch[Path], names: set[str]) -> None:
+    """Raise DataError if masks are matched by their last number, but begin with a frame's name."""
+    starts = {
+        file: (file.stem.rpartition("_")[0], frame)
+        for frame, files in matches.files.items()
+        for file in files
+    }
+    if all(start in names and start != file.parent.name for file, (start, _) in starts.items()):
+        for file, (start, frame) in starts.items():
+            if start != frame and file.stem.endswith(f"_{frame}"):
+                raise DataError(
+                    f"{file}: is ambiguous: it may be of frame {frame}, or an object of frame "
+                    f"{start}. Name masks like their frames, in a folder for each object."
+                )
+
+
 def _match_by_position(
     place: str, names: Sequence[str], masks: Sequence[Path]
 ) -> tuple[frame_names.FileMatch[Path] | None, list[str]]:
     """Match masks that labelling tools number by position or task, not by the names of frames."""
     stems = {mask.stem for mask in masks}
+    if len(masks) == 1 and stems.isdisjoint(names) and _is_named_like(masks[0], place):
+        note = f"{masks[0].name} is named like the video, and is taken as its first frame's mask"
+        return frame_names.FileMatch({names[0]: (masks[0],)}, (), 0), [note]
     # probably by CVAT, for a video whose frames had no names
     is_cvat = bool(stems) and not stems & set(names)
     is_cvat = is_cvat and all(
@@ -259,6 +373,11 @@ def _match_by_position(
             files[names[position]] = (*files.get(names[position], ()), mask)
     extra = tuple(mask for mask in masks if positions.get(mask, len(names)) >= len(names))
     return frame_names.FileMatch(files, extra, 0), notes
+
+
+def _is_named_like(mask: Path, place: str) -> bool:
+    video = Path(place)
+    return mask.stem in (video.stem, video.parent.name if folders.is_inner_name(video) else None)
 
 
 def _place_tasks(

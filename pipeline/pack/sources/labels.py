@@ -13,12 +13,13 @@ from typing import Any
 from vsodpipe.arrays import get_array, get_file_array, sort_names
 from vsodpipe.datasets import array_files, mask_survey, objects
 from vsodpipe.datasets.importing import own_masks
+from vsodpipe.datasets.importing.mask_folders import is_object_folder
 from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError, counted
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.fingerprints import compute_fingerprints
-from vsodpipe.pack.sources import listing
+from vsodpipe.pack.sources import listing, mask_search
 from vsodpipe.pack.sources.file_rows import FrameFile
 from vsodpipe.pack.sources.listing import ListedVideo
 from vsodpipe.pack.sources.scanned import Frames, Labels, ScannedVideo, compress
@@ -221,10 +222,18 @@ def _list_masks(source: ListedVideo, earlier_folders: Collection[str]) -> dict[s
     folder = source.mask_folder
     if folder is None:
         return {str(mask): listing.read_stamp(str(mask)) for mask in source.masks}
-    has_others = earlier_folders and folder not in earlier_folders
+    known = {*earlier_folders, *map(_get_folder, earlier_folders)}  # or those of its objects
+    has_others = earlier_folders and folder not in known
     if has_others and not source.is_mask_folder_named:  # those that the user has named stay
         return {}
-    return _list_images(folder)
+    return _list_images(folder) or _list_object_images(folder)
+
+
+def _list_object_images(folder: str) -> dict[str, str]:
+    """Return the masks in the folders of the objects of a video."""
+    inner = (path.rstrip("/") for path in mask_search.list_image_folders(folder))
+    names = (name for name in inner if is_object_folder(name))
+    return {url: stamp for n in names for url, stamp in _list_images(f"{folder}/{n}").items()}
 
 
 def _list_images(folder: str) -> dict[str, str]:

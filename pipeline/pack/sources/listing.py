@@ -13,7 +13,7 @@ from itertools import pairwise
 from pathlib import Path, PurePosixPath
 from urllib.parse import unquote, urlsplit
 
-from vsodpipe.datasets import catalogue, folders, select
+from vsodpipe.datasets import catalogue, folders, roboflow, select
 from vsodpipe.datasets.catalogue import FrameFiles, VideoFiles
 from vsodpipe.datasets.importing.data_folder import UNPACKED_FOLDER
 from vsodpipe.errors import DataError, MissingFileError, RefusedError, UsageError, few, use_slashes
@@ -27,6 +27,7 @@ from vsodpipe.pack.sources.scanned import ScannedVideo
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
 
+_QUOTED_CELL = re.compile(r'(?:^|(?<=[,;\t])) *"[^"]*+(?:""[^"]*+)*+"(?=[,;\t]|$)', re.MULTILINE)
 _TIME_COLUMN = re.compile(
     r"(time|clip|segment|frame|t)?(start|begin|end|stop)(time(stamp)?|sec(ond)?s?|m?s|frame)?"
 )
@@ -189,7 +190,11 @@ def find_again(videos: Sequence[ScannedVideo]) -> Iterator[ListedVideo]:
             yield ListedVideo(video.url, video.name)
             continue
         is_flat = video.frames.total > 1 and os.path.isfile(video.url)
-        listed = list_place(str(Path(video.url).parents[1]) if is_flat else video.url)
+        place = Path(video.url)
+        if is_flat:
+            is_exported = roboflow.is_exported(place.stem)
+            place = roboflow.locate_export(place) if is_exported else place.parents[1]
+        listed = list_place(str(place))
         if video.url in listed:
             yield listed[video.url]
 
@@ -264,7 +269,16 @@ def _is_video_list(name: str) -> bool:
 
 
 def _read_rows(name: str) -> list[tuple[int, str]]:
-    return list(text.split_rows(text.read_text(name, file_names=True)))
+    """Return the number of the first line and the text of each row; cells may have line breaks."""
+    content = text.read_text(name, file_names=True)
+    # a text has no NUL, so it can stand for the line breaks inside cells
+    content = _QUOTED_CELL.sub(lambda cell: cell[0].replace("\n", "\0"), content)
+    rows = []
+    breaks = 0
+    for number, row in text.split_rows(content):
+        rows.append((number + breaks, row.replace("\0", " ")))
+        breaks += row.count("\0")
+    return rows
 
 
 def _find_video(row: str) -> str | None:
@@ -381,17 +395,23 @@ def _list_remote(url: str) -> list[ListedVideo]:
 def describe_local(videos: Sequence[VideoFiles]) -> Iterator[ListedVideo]:
     """Yield videos on this machine as the scan takes them."""
     stamps = iter(_stamp_folders([video for video in videos if video.file is None]))
+    per_folder = Counter(video.frames[0].img.parent for video in videos if video.frames)
     for video in videos:
         if video.file is not None:
             url = os.path.abspath(video.file)
             yield ListedVideo(url, video.name, read_stamp(url))
             continue
         first = video.frames[0].img
-        has_own_folder = len(video.frames) > 1 and not video.is_flat
+        is_shared = video.is_flat or per_folder[first.parent] > 1 or _is_dealt_out(video)
+        has_own_folder = len(video.frames) > 1 and not is_shared
         url = os.path.abspath(first.parent if has_own_folder else first)
         frames = tuple(_make_absolute(frame) for frame in video.frames)
         masks = tuple(mask.absolute() for mask in video.masks)
         yield ListedVideo(url, video.name, next(stamps), frames, masks)
+
+
+def _is_dealt_out(video: VideoFiles) -> bool:
+    return len({frame.img.parent for frame in video.frames}) > 1
 
 
 def _stamp_folders(videos: Sequence[VideoFiles]) -> list[str]:

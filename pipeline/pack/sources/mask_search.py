@@ -4,7 +4,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
 
-from vsodpipe.datasets import catalogue, file_tree, folders
+from vsodpipe.datasets import catalogue, file_tree, folders, mask_siblings
 from vsodpipe.datasets.importing import own_masks
 from vsodpipe.datasets.importing.mask_folders import MaskFolders
 from vsodpipe.errors import DataError, counted, few
@@ -99,7 +99,8 @@ def _find_own_folder(video: ListedVideo) -> str | None:
         return None
     frames = Path(video.url)
     if (place := catalogue.locate_in_layout(frames)) is None:
-        return None
+        sibling = mask_siblings.find_masks(frames)
+        return str(sibling) if sibling and sibling.is_dir() else None
     dataset, layout, name = place
     masks = layout.mask_folder(dataset, name)
     is_own = masks is not None and masks.parent == frames.parent and folders.list_images(masks)
@@ -115,7 +116,7 @@ def _choose_folders(source: str, videos: Sequence[ListedVideo], belongs: bool) -
     paths = {video.url: listing.to_path(video.url) for video in videos}
     aliases = {v.url: [v.name] if v.frames else [v.name, paths[v.url].stem] for v in videos}
     names = list(dict.fromkeys(name for own in aliases.values() for name in own))
-    index = MaskFolders(source, _list_image_folders(source), listing.to_path(source).stem, names)
+    index = MaskFolders(source, list_image_folders(source), listing.to_path(source).stem, names)
     # such as the folders of classes: `cats/a` has no masks of `dogs/a.mp4`
     parents = {part for path in paths.values() for part in path.parent.parts}
     chosen = {}
@@ -130,7 +131,7 @@ def _choose_folders(source: str, videos: Sequence[ListedVideo], belongs: bool) -
     return chosen
 
 
-def _list_image_folders(source: str) -> Iterable[str]:
+def list_image_folders(source: str) -> Iterable[str]:
     """Return the folders in and below `source` that have images, relative to it."""
     if "://" in source:
         start = len(listing.to_path(source).parts)

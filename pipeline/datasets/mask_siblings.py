@@ -1,0 +1,49 @@
+"""Masks that lie beside their video and look like another one: `cat_mask` beside `cat`."""
+
+import re
+from collections.abc import Collection
+from itertools import islice
+from pathlib import Path
+
+from vsodpipe.datasets import folders, pixel_measures
+from vsodpipe.errors import DataError
+from vsodpipe.io import images, video
+
+SAMPLE_SIZE = 3
+"""Frames that have to look like masks."""
+_ENDINGS = ("_mask", "_masks", "-mask", "-masks", "_gt", "_GT")
+_MASK_NAME = re.compile(f"(.+)(?:{'|'.join(_ENDINGS)})")
+
+
+def select_masks(paths: Collection[Path]) -> set[Path]:
+    """Return those of `paths` that are the masks of another one, by their names and pixels."""
+    videos = set(map(_strip_suffix, paths))
+    names = ((path, _MASK_NAME.fullmatch(_strip_suffix(path).name)) for path in paths)
+    named = (path for path, name in names if name and path.with_name(name[1]) in videos)
+    return set(filter(_shows_masks, named))
+
+
+def find_masks(place: Path) -> Path | None:
+    """Return the folder or video with the masks of the video at `place`, if it has one."""
+    stem = _strip_suffix(place)
+    suffixes = dict.fromkeys(("", place.name.removeprefix(stem.name), ".mp4"))
+    paths = (Path(f"{stem}{ending}{suffix}") for ending in _ENDINGS for suffix in suffixes)
+    return next((path for path in paths if path.exists() and _shows_masks(path)), None)
+
+
+def _strip_suffix(path: Path) -> Path:
+    return path.with_suffix("") if path.suffix.lower() in images.VIDEO_SUFFIXES else path
+
+
+def _shows_masks(path: Path) -> bool:
+    """Return whether a folder or video has two levels: `face_mask` may well be a video."""
+    if path.suffix.lower() in images.VIDEO_SUFFIXES:
+        frames = islice(video.frames(path), SAMPLE_SIZE)
+    else:
+        files = images.spaced(sorted(folders.list_images(path)), SAMPLE_SIZE)
+        frames = islice(map(images.read_image, files), SAMPLE_SIZE)
+    try:
+        counts = [pixel_measures.count_levels(frame) for frame in frames]
+    except DataError:  # reported when it is read as a video
+        return False
+    return bool(counts) and None not in counts

@@ -1,0 +1,127 @@
+"""What reduced frames show about their order, and about the masks that belong to them."""
+
+from collections.abc import Sequence
+from itertools import pairwise
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+import simplejpeg
+from numpy.typing import NDArray
+
+from vsodpipe.io import images
+from vsodpipe.io.files import read_bytes
+
+Image = NDArray[np.uint8]
+
+WORKING_SIDE = 427
+"""Longest side in pixels at which frames and masks are compared."""
+THUMBNAIL_SIZE = (32, 18)
+"""Width and height at which frames are compared with each other."""
+MIN_CONTOUR_PIXELS = 100
+"""A shorter contour, in pixels of the working size on both of its sides, shows nothing."""
+MIN_TWO_LEVEL_SHARE = 0.95
+"""Fraction of the pixels of a mask that are black or have its other level."""
+LEVEL_NOISE = 24
+"""Levels by which compression may change a pixel of a mask."""
+
+
+class OrderMeasure(NamedTuple):
+    """Mean differences between thumbnails of a video, in levels."""
+
+    neighbours: float
+    """Between frames that follow each other."""
+    distant: float
+    """Between all others."""
+    nearest: float
+    """Between a frame and the one that is most like it."""
+
+
+class Contour(NamedTuple):
+    """The n pixels on the contour of a mask."""
+
+    shape: tuple[int, ...]
+    rows: NDArray[np.intp]
+    columns: NDArray[np.intp]
+    normals: NDArray[np.float32]
+    """(2, n, 1): x and y of the direction across it."""
+
+
+class Fit(NamedTuple):
+    """The mean gradient of a frame on a contour."""
+
+    across: float
+    along: float
+
+
+def read_reduced(path: str) -> Image:
+    """Return a frame as RGB, no larger than WORKING_SIDE. Raises DataError if it is damaged."""
+    data = read_bytes(path)
+    size = images.jpeg_size(data) if data.startswith(b"\xff\xd8\xff") else None
+    if size is None:
+        return reduce_image(images.decode_image(path, data))
+    images.check_pixels(path, *size)
+    width, height = _choose_size(size)
+    with images.explained(path):
+        image = simplejpeg.decode_jpeg(data, min_height=height, min_width=width)
+    return np.asarray(cv2.resize(image, (width, height), interpolation=cv2.INTER_AREA), np.uint8)
+
+
+def reduce_image(image: Image) -> Image:
+    """Return a frame or mask at the working size."""
+    size = _choose_size(image.shape[:2])
+    return np.asarray(cv2.resize(image, size, interpolation=cv2.INTER_AREA), np.uint8)
+
+
+def _choose_size(shape: Sequence[int]) -> tuple[int, int]:
+    scale = min(1.0, WORKING_SIDE / max(shape))
+    return max(1, round(shape[1] * scale)), max(1, round(shape[0] * scale))
+
+
+def measure_order(frames: dict[int, Image]) -> OrderMeasure:
+    """Return the differences between some frames of a video, by position; some are neighbours."""
+    positions = sorted(frames)
+    small = [cv2.resize(frames[n], THUMBNAIL_SIZE, interpolation=cv2.INTER_AREA) for n in positions]
+    rows = np.array(small, np.float32).reshape(len(small), -1)
+    differences = np.array([np.abs(rows - row).mean(axis=1) for row in rows])
+    is_next = np.array([second == first + 1 for first, second in pairwise(positions)])
+    is_distant = np.abs(np.subtract.outer(positions, positions)) > 2
+    return OrderMeasure(
+        neighbours=float(np.diagonal(differences, 1)[is_next].mean()),
+        distant=float(differences[is_distant].mean()),
+        nearest=float(np.sort(differences, axis=1)[:, 1].mean()),
+    )
+
+
+def trace_contour(mask: Image) -> Contour | None:
+    """Return the contour of a mask of 0 to 255 at the working size; None if it is too short."""
+    x = cv2.Sobel(mask, cv2.CV_32F, 1, 0)
+    y = cv2.Sobel(mask, cv2.CV_32F, 0, 1)
+    rows, columns = np.nonzero(cv2.magnitude(x, y) > 255)
+    if len(rows) < MIN_CONTOUR_PIXELS:
+        return None
+    normals = np.array([x[rows, columns], y[rows, columns]], np.float32)[..., None]
+    return Contour(mask.shape, rows, columns, normals / np.hypot(*normals))
+
+
+def measure_fit(contour: Contour, frame: Image) -> Fit:
+    """Return the gradients of a `frame` on a `contour`. On an edge, that across is the larger."""
+    resized = cv2.resize(frame, contour.shape[::-1])
+    x, y = (
+        cv2.Sobel(resized, cv2.CV_16S, dx, 1 - dx)[contour.rows, contour.columns] for dx in (1, 0)
+    )
+    normal_x, normal_y = contour.normals
+    across = np.abs(x * normal_x + y * normal_y).max(axis=1)
+    along = np.abs(y * normal_x - x * normal_y).max(axis=1)
+    return Fit(float(across.mean()), float(along.mean()))
+
+
+def count_levels(frame: Image) -> int | None:
+    """Return 1 for a black frame, 2 for black and one other colour, and None for any other."""
+    pixels = frame[::2, ::2].reshape(-1, 3).astype(np.int16)
+    lit = pixels[pixels.max(axis=1) > LEVEL_NOISE]
+    if not len(lit):
+        return 1
+    is_other = np.abs(lit - np.median(lit, axis=0)).max(axis=1) > LEVEL_NOISE
+    is_flat = is_other.mean() < 0.5 and is_other.sum() <= (1 - MIN_TWO_LEVEL_SHARE) * len(pixels)
+    return 2 if is_flat and len(lit) < len(pixels) else None

@@ -1,0 +1,91 @@
+"""Exports of Roboflow, whose folders mix the frames of all clips.
+
+export/train/cat_mp4-0003_jpg.rf.HASH.jpg       frame 3 of the clip cat_mp4
+export/valid/images/cat_mp4-0004_jpg.rf.HASH.jpg
+"""
+
+import re
+from pathlib import Path
+
+from vsodpipe.datasets import folders
+from vsodpipe.datasets.catalogue import Dataset, FrameFiles, VideoFiles
+from vsodpipe.errors import DataError, counted, few
+from vsodpipe.io import images
+from vsodpipe.runtime.progress import Reporter
+
+SPLITS = ("train", "valid", "test")
+MASK_SUFFIX = "_mask"
+"""What the name of a mask adds to that of its frame."""
+_EXPORTED = re.compile(r"(?P<original>.+?)(?i:_(?:jpe?g|png|bmp|webp))?\.rf\.[0-9A-Za-z]{16,}")
+_NUMBERED = re.compile(r"(?P<clip>.*?)(?P<number>[0-9]+)(?P<rest>[^0-9]*)")
+
+
+def is_exported(stem: str) -> bool:
+    """Return whether Roboflow has named a frame."""
+    return _EXPORTED.fullmatch(stem) is not None
+
+
+def locate_export(frame: Path) -> Path:
+    """Return the folder of the export that has a frame."""
+    split = _locate_split(frame)
+    return split.parent if split.name in SPLITS else split
+
+
+def _locate_split(frame: Path) -> Path:
+    return frame.parent.parent if frame.parent.name == "images" else frame.parent
+
+
+def find_clips(folder: Path, name: str, reporter: Reporter) -> Dataset | None:
+    """Return the clips of the export in `folder`; None if it is none, or simply one video.
+
+    A clip whose frames have only numbers is called `name`. Raises DataError for several versions
+    of a frame, and for an export of still images.
+    """
+    splits = (folder, *(folder / split for split in SPLITS))
+    places = (place for split in splits for place in (split, split / "images"))
+    files = [file for place in places for file in folders.list_images(place)]
+    files = sorted(file for file in files if not file.stem.endswith(MASK_SUFFIX))
+    if not files or not all(is_exported(file.stem) for file in files):
+        return None
+    clips = _group_frames(files, name)
+    if len(clips) == 1 and set(folders.list_images(files[0].parent)) == set(files):
+        return None
+    if stills := [frames[0].name for frames in clips.values() if len(frames) == 1]:
+        if len(stills) == len(clips):
+            raise DataError(
+                f"{folder}: no videos found: the names in this export of Roboflow, such as "
+                f"{stills[0]}, are those of still images. Upload frames as VIDEO-NUMBER."
+            )
+        reporter.warn(f"{folder}: left out images that belong to no clip: {few(stills)}")
+    clips = {clip: frames for clip, frames in clips.items() if len(frames) > 1}
+    reporter.say(f"note: {folder}: a Roboflow export of {counted(len(clips), 'clip')}, by name")
+    if dealt := [clip for clip, own in clips.items() if len(set(map(_locate_split, own))) > 1]:
+        reporter.warn(
+            f"{folder}: the frames of {few(dealt)} are dealt out to {', '.join(SPLITS)}. Such a "
+            "split leaks, so each clip is joined again. To split by video, use vsodpipe manifest "
+            "--hold-out."
+        )
+    flow = folders.name_flow_beside(folder)
+    videos = (
+        VideoFiles(clip, flow, clip, tuple(FrameFiles(file.stem, file) for file in frames))
+        for clip, frames in clips.items()
+    )
+    return Dataset(name, folder, tuple(videos))
+
+
+def _group_frames(files: list[Path], default: str) -> dict[str, list[Path]]:
+    """Return the frames of each clip in order. The last number of a name is that of the frame."""
+    clips: dict[str, dict[int, Path]] = {}
+    for file in files:
+        original = _EXPORTED.sub(r"\g<original>", file.stem)
+        parts = _NUMBERED.fullmatch(original)
+        clip = (parts["clip"].rstrip("-_. ") + parts["rest"]).strip("-_. ") if parts else original
+        frames = clips.setdefault(clip or default, {})
+        first = frames.setdefault(int(parts["number"]) if parts else 0, file)
+        if first != file:
+            raise DataError(
+                f"{file}: is the same frame as {first.name}: an augmented copy, or one of another "
+                "video. Export a version without augmentation, in which each video has a name."
+            )
+    names = sorted(clips, key=images.natural_key)
+    return {name: [file for _, file in sorted(clips[name].items())] for name in names}
