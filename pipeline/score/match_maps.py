@@ -5,24 +5,29 @@
 Maps are named `video/frame.png`, `video_frame.png`, or `frame.png` if that is unique. Case, `-`
 versus `_`, and the suffix (.png, .jpg, .bmp) do not matter, and names may follow the frame, its
 image or its mask. `frame_names.match_names` adds variants such as `0000` and `00000_sal`.
+Masks of single objects, `video/001/frame.png` or `video/frame_1.png`, are merged.
 """
 
 import os
 import re
+import shutil
+import tempfile
+import weakref
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 
 from vsodpipe.datasets import card, catalogue, file_tree, folders
 from vsodpipe.datasets.card import Card
 from vsodpipe.datasets.file_tree import Tree
+from vsodpipe.datasets.importing.mask_folders import is_object_folder
 from vsodpipe.errors import DataError, few
 from vsodpipe.io import images
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.score import archives, map_names
+from vsodpipe.score import archives, map_names, object_maps
 from vsodpipe.score.dataset_names import SourceSplit, index_by_folder_name, normalise_dataset_name
 from vsodpipe.score.map_names import Title as Title
 from vsodpipe.score.map_names import normalise_name
@@ -132,8 +137,18 @@ def match_frames(folder: Path, split: Split, root: Path | None = None) -> Matche
     """
     described = card.find_card(split.dataset, root)
     official = described[0].get_official_name if described else str
+    videos = {normalise_name(video.name) for video in split.videos}
+
+    def make_key(name: str) -> str:
+        key = map_names.make_key(name, official)
+        path = PurePosixPath(name)
+        if key.rpartition("/")[0] in videos or not is_object_folder(path.parent.name):
+            return key
+        shorter = map_names.make_key(str(path.parent.with_name(path.name)), official)
+        return shorter if shorter.rpartition("/")[0] in videos else key
+
     names = {
-        name: map_names.make_key(name, official)
+        name: make_key(name)
         for name in _list_images(file_tree.scan_folder(folder))
         if os.path.isfile(folder / name)  # no pipes or broken links
     }
@@ -142,7 +157,7 @@ def match_frames(folder: Path, split: Split, root: Path | None = None) -> Matche
     for candidates in map_names.group_by_video(split, names):
         for name, title in map_names.pair_with_frames(folder, candidates):
             first = matched.setdefault(title, name)
-            if first != name:
+            if first != name and not object_maps.are_of_objects(folder / first, folder / name):
                 raise DataError(
                     f"{folder}: {first} and {name} both match frame {'/'.join(title)}. "
                     "Remove one of them."
@@ -154,7 +169,22 @@ def match_frames(folder: Path, split: Split, root: Path | None = None) -> Matche
                 )
     extra = tuple(name for name in names if name not in used)
     files = {title: folder / name for title, name in matched.items()}
-    return Matched(files, extra, _describe_assumption(matched, names))
+    if len(used) == len(files):
+        return Matched(files, extra, _describe_assumption(matched, names))
+    return _merge_objects(folder, used, extra)
+
+
+def _merge_objects(folder: Path, titles: Mapping[str, Title], extra: tuple[str, ...]) -> Matched:
+    """Return one map for each frame, given the frame of each object's file below `folder`."""
+    files: dict[Title, list[Path]] = {}
+    for name, title in titles.items():
+        files.setdefault(title, []).append(folder / name)
+    temporary = Path(tempfile.mkdtemp(prefix="vsodpipe-objects-"))
+    note = f"the masks of up to {max(map(len, files.values()))} objects per frame are merged"
+    merged = Matched({}, extra, note)
+    weakref.finalize(merged, shutil.rmtree, temporary, ignore_errors=True)
+    merged.files.update(object_maps.merge_maps(files, temporary))
+    return merged
 
 
 def _describe_assumption(matched: Mapping[Title, str], keys: Mapping[str, str]) -> str:

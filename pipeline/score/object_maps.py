@@ -1,0 +1,58 @@
+"""Predictions with a file for each object, as SAM 2 saves them, merged into images of IDs."""
+
+import re
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+import numpy as np
+
+from vsodpipe import arrays
+from vsodpipe.datasets import array_files, masks, objects
+from vsodpipe.datasets.importing.mask_folders import is_object_folder
+from vsodpipe.errors import DataError
+from vsodpipe.io import images
+from vsodpipe.io.files import read_bytes
+from vsodpipe.score.map_names import Title
+
+_NUMBERED_FILE = re.compile(r"(.*[0-9][_-][a-z_]*)[0-9]+")
+
+
+def are_of_objects(first: Path, second: Path) -> bool:
+    """Return whether two maps of one frame are named like those of two objects."""
+    if first.parent != second.parent:
+        are_numbered = is_object_folder(first.parent.name) and is_object_folder(second.parent.name)
+        return are_numbered and first.parent.parent == second.parent.parent
+    one, other = (_NUMBERED_FILE.fullmatch(path.stem) for path in (first, second))
+    return bool(one and other and one[1] == other[1] and first.stem != second.stem)
+
+
+def merge_maps(files: Mapping[Title, Sequence[Path]], target: Path) -> dict[Title, Path]:
+    """Write the objects of each frame as one image in the folder `target`; return these.
+
+    Raises DataError for maps that are not binary, or differ in size.
+    """
+    by_video: dict[str, list[Sequence[Path]]] = {}
+    for (video, _), own in files.items():
+        by_video.setdefault(video, []).append(own)
+    ids = {f: n for frames in by_video.values() for f, n in objects.number_files(frames).items()}
+    merged = {}
+    for number, (title, own) in enumerate(files.items()):
+        parts = [_read_object(file) * np.uint16(ids.get(file, 1)) for file in own]
+        for file, part in zip(own, parts, strict=True):
+            images.check_size(file, part.shape, parts[0].shape, f"like {own[0]}", "Resize it.")
+        suffix, data = array_files.encode_array(arrays.TABLE["object_ids"], np.max(parts, axis=0))
+        merged[title] = target / f"{number}{suffix}"
+        merged[title].write_bytes(data)
+    return merged
+
+
+def _read_object(file: Path) -> objects.IDs:
+    pixels = masks.decode_pixels(file, read_bytes(file))
+    values = masks.extract_values(pixels, "colour") if pixels.index is None else pixels.index
+    is_object = values > 0
+    if (values[is_object] != values.max()).any():
+        raise DataError(
+            f"{file}: expected a binary mask, as there is a file for each object. Threshold these "
+            "files and save them as PNG, or save one saliency map for each frame."
+        )
+    return is_object.astype(np.uint16)
