@@ -1,9 +1,12 @@
 """`vsodpipe manifest --check`: the faults of the files, and the leaks between the splits."""
 
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from pathlib import Path
 
+from vsodpipe.datasets.mask_survey import UnclearMasksError
 from vsodpipe.manifest import check as manifest_check
+from vsodpipe.manifest import pixels
 from vsodpipe.manifest.faults import Fault
 from vsodpipe.manifest.schema import Source
 from vsodpipe.runtime.progress import Reporter
@@ -17,13 +20,18 @@ _UNREADABLE = ("missing", "damaged", "size")
 def check_sources(
     sources: Sequence[Source], reporter: Reporter, *, quick: bool = False, data: Path | None = None
 ) -> manifest_check.Verdict:
-    """Check manifests as `check_manifests` does. Unless `quick`, also look for near-duplicates."""
+    """Check manifests as `check_manifests` does. Unless `quick`, also compare their pixels."""
     verdict = manifest_check.check_manifests(sources, reporter, quick=quick, data=data)
     if quick:
         return verdict
     if any(kind in verdict.problems for kind in _UNREADABLE):
         reporter.say("note: leaks between splits are searched once all files can be read")
         return verdict
+    for source in sources:
+        for split in source.manifest.datasets:
+            with suppress(UnclearMasksError):  # already a fault
+                for fault in pixels.find_faults(source, split):
+                    verdict.add(fault)
     for fault in dict.fromkeys(_find_leaks(sources, reporter)):
         verdict.add(fault)
     return verdict

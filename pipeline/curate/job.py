@@ -13,7 +13,7 @@ from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.errors import DataError, UsageError, counted, few, shell
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io.text import LIST_SUFFIXES
-from vsodpipe.manifest import build, current, mask_reading, progress, subset
+from vsodpipe.manifest import build, current, mask_reading, pixels, progress, subset
 from vsodpipe.manifest.layouts.read import read_layout
 from vsodpipe.manifest.schema import Source, Split, read_outline
 from vsodpipe.resolve import compact, stores
@@ -87,7 +87,8 @@ def run(options: ManifestOptions, reporter: Reporter) -> Outcome:
         raise UsageError("--quick needs --check.")
     files: dict[str, list[str]] = {}
     next_steps = []
-    for source in _collect_sources(options, root, reporter):
+    failures: list[DataError] = []
+    for source in _collect_sources(options, root, reporter, failures):
         _protect_lists(source, options)
         written = save_source(source, options.out, root, reporter)
         if options.preview is not None:
@@ -100,6 +101,10 @@ def run(options: ManifestOptions, reporter: Reporter) -> Outcome:
         saved = replace(source, file=written[0], is_built=False)
         next_steps.append(_propose_flow_of_lists(source, source.manifest.datasets, options))
         next_steps.append(progress.propose_after(saved, command=_format_unrecorded(options, saved)))
+    if failures:
+        for error in failures[1:]:
+            reporter.warn(str(error))
+        raise failures[0]
     return Outcome(files, next=next(filter(None, next_steps), ""))
 
 
@@ -154,8 +159,10 @@ def _locate_manifest(name: str, out: Path) -> str:
     return str(file) if in_out else name
 
 
-def _collect_sources(options: ManifestOptions, root: Path, reporter: Reporter) -> list[Source]:
-    """Return the manifests to write."""
+def _collect_sources(
+    options: ManifestOptions, root: Path, reporter: Reporter, failures: list[DataError]
+) -> list[Source]:
+    """Return the manifests to write. Of a whole data root, bad groups only add to `failures`."""
     names = [_shorten_name(name, root) for name in options.names]
     lists = [Path(name) for name in names if name.lower().endswith(LIST_SUFFIXES)]
     if options.start is not None and not lists:
@@ -178,7 +185,10 @@ def _collect_sources(options: ManifestOptions, root: Path, reporter: Reporter) -
         folder = Path(options.names[0])
         manifest = read_layout(folder, options.layout, reporter, root, options.masks_as)
         return [Source(manifest, folder, manifest.root, is_built=True)]
-    sources = _open_names(options, names, root, reporter)
+    if names:
+        sources = _open_names(options, names, root, reporter)
+    else:
+        sources = _open_each_group(options, root, reporter, failures)
     for name, count in Counter(source.manifest.name for source in sources).items():
         if count > 1:
             raise UsageError(f"{count} of these would be written to {name}.json. Add --name NAME.")
@@ -211,6 +221,19 @@ def _open_names(
         if name not in in_root
     )
     return [*groups.values(), *others]
+
+
+def _open_each_group(
+    options: ManifestOptions, root: Path, reporter: Reporter, failures: list[DataError]
+) -> list[Source]:
+    """Return the manifests of the good groups of the data root; `failures` gets the errors."""
+    sources: list[Source] = []
+    for group in build.select_datasets([], root, reporter, stores.open_stores(root)):
+        try:
+            sources += open_groups([group], root, reporter, options.masks_as).values()
+        except DataError as error:
+            failures.append(error)
+    return sources
 
 
 def _keep_other_splits(source: Source, out: Path) -> Source:
@@ -423,6 +446,7 @@ def _report_manifest(
     if problem := subset.describe_mixed_flow(source.manifest):
         reporter.warn(problem)
     _warn_of_named_leaks(source, reporter)
+    pixels.warn_of_pixels(source, reporter)
     if isinstance(source.file, Path) and source.file.is_dir():  # where no flow is written
         return
     for split in (split for split in source.manifest.datasets if split.flow is None):

@@ -4,13 +4,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from vsodpipe.datasets import catalogue, flow_hints, next_step
+from vsodpipe.datasets import catalogue, flow_hints, next_step, pixel_check
 from vsodpipe.datasets.card import load_cards
 from vsodpipe.datasets.importing.data_folder import ImportSettings
 from vsodpipe.datasets.importing.official import import_dataset
 from vsodpipe.datasets.importing.own import import_own
 from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.errors import UsageError, counted, shell
+from vsodpipe.io import images
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 
@@ -47,6 +48,8 @@ def run(options: ImportOptions, reporter: Reporter) -> Outcome:
         card = load_cards(root)[name]
     lines = []
     for split in imported:
+        if split.videos:
+            _warn_of_pixels(split.folder, reporter)
         count = counted(split.frames, "frame" if split.videos else "image")
         if split.videos:
             count = f"{counted(split.videos, 'video')}, {count}"
@@ -60,6 +63,23 @@ def run(options: ImportOptions, reporter: Reporter) -> Outcome:
     if any(dataset.lacks_flow for dataset in datasets):
         lines += filter(None, [flow_hints.describe_choice(datasets[0].name, root)])
     return Outcome(value, tuple(lines), next_step.propose_command(datasets))
+
+
+def _warn_of_pixels(folder: Path, reporter: Reporter) -> None:
+    """Warn if a sample of an imported dataset shows that names were read wrongly."""
+    layout = catalogue.LAYOUTS[0]
+    names = catalogue.video_names(folder, layout)
+
+    def open_video(number: int) -> pixel_check.CheckedVideo:
+        frames = catalogue.read_video(folder, layout, names[number]).frames
+        return pixel_check.CheckedVideo(
+            names[number],
+            images.image_size(frames[0].img),
+            [str(frame.img) for frame in frames],
+            [str(frame.gt) if frame.gt else None for frame in frames],
+        )
+
+    pixel_check.warn_of_dataset(folder.name, len(names), open_video, reporter)
 
 
 def _check_official(options: ImportOptions) -> None:

@@ -1,0 +1,329 @@
+"""Labels as other tools write them give the right masks, object IDs and ignored pixels."""
+
+import hashlib
+import json
+import shutil
+from pathlib import Path
+from typing import Any
+
+import cv2
+import numpy as np
+import pytest
+from PIL import Image
+
+import vsodpipe
+from helpers import videos as video_helpers
+from helpers.moving_discs import KeptLines, render_discs, save_image
+from vsodpipe import commands
+from vsodpipe.curate import job as manifest_job
+from vsodpipe.datasets import catalogue, frame_names
+from vsodpipe.datasets.importing import own_masks
+from vsodpipe.datasets.importing.data_folder import ImportSettings
+from vsodpipe.datasets.importing.own import import_own
+from vsodpipe.errors import DataError
+from vsodpipe.io.files import write_bytes
+from vsodpipe.manifest import build
+from vsodpipe.pack.sources import listing
+from vsodpipe.score import match_maps
+
+H, W = 40, 64
+FIRST = np.zeros((H, W), bool)
+FIRST[10:20, 8:16] = True
+SECOND = np.roll(FIRST, 32, axis=1)
+IDS = FIRST + 2 * SECOND
+POLYGONS = [[x, 10, x + 8, 10, x + 8, 20, x, 20] for x in (8, 40)]
+
+
+@pytest.fixture(autouse=True)
+def work_in_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+def write_frames(folder: str, count: int = 4, seed: int = 0) -> None:
+    for n, (frame, _) in enumerate(render_discs(seed, count, (H, W))):
+        save_image(Path(folder, f"{n:05d}.jpg"), frame)
+
+
+def write_mask(path: str, mask: np.ndarray) -> None:
+    save_image(Path(path), mask.astype(np.uint8) * 255)
+
+
+def write_json(path: str, content: Any) -> None:
+    write_bytes(Path(path), json.dumps(content).encode())
+
+
+def run_import(source: str, masks: str | None = None, **options: Any) -> KeptLines:
+    lines = KeptLines()
+    settings = ImportSettings(masks=Path(masks) if masks else None, **options)
+    import_own("mine", [source], Path("datasets"), lines, settings)
+    return lines
+
+
+def read(video: str, folder: str = "GT") -> dict[str, np.ndarray]:
+    files = sorted(Path("datasets/mine", video, folder).glob("*.png"))
+    return {file.stem: np.array(Image.open(file)) for file in files}
+
+
+def list_videos() -> list[str]:
+    return [video.name for video in catalogue.find("mine", Path("datasets")).videos]
+
+
+def encode_rle(mask: np.ndarray) -> dict[str, Any]:
+    ends = np.flatnonzero(np.diff(mask.T.ravel().astype(int))) + 1
+    return {"size": [H, W], "counts": np.diff([0, *ends, mask.size]).tolist()}
+
+
+def format_yolo(kind: int) -> str:
+    return " ".join(map(str, [kind, *(np.reshape(POLYGONS[kind], (-1, 2)) / (W, H)).ravel()]))
+
+
+def write_roboflow(form: str) -> None:
+    cocos: dict[str, Any] = {}
+    for kind, clip in enumerate(("cat", "horse")):
+        for n, (frame, _) in enumerate(render_discs(kind, 4, (H, W))):
+            split = ("train", "valid", "train", "test")[n]
+            name = f"{clip}_mp4-{n:04d}_jpg.rf.{hashlib.md5(f'{clip}{n}'.encode()).hexdigest()}"
+            folder = Path("export", split, "images" if form == "yolo" else "")
+            save_image(folder / f"{name}.jpg", frame)
+            if form == "yolo":
+                write_bytes(Path(f"export/{split}/labels/{name}.txt"), format_yolo(kind).encode())
+            elif form == "png":
+                write_mask(f"{folder}/{name}_mask.png", IDS == kind + 1)
+            categories = [{"id": 1, "name": "animal"}]
+            coco = cocos.setdefault(split, dict(images=[], annotations=[], categories=categories))
+            coco["images"].append(dict(id=name, file_name=f"{name}.jpg", height=H, width=W))
+            shape = {"image_id": name, "category_id": 1, "segmentation": [POLYGONS[kind]]}
+            coco["annotations"].append(shape)
+    for split, coco in cocos.items() if form == "coco" else ():
+        write_json(f"export/{split}/_annotations.coco.json", coco)
+
+
+@pytest.mark.parametrize("form", ["coco", "yolo", "png"])
+def test_roboflow_clips_are_joined_in_order_with_their_masks(form: str) -> None:
+    write_roboflow(form)
+    (warning,) = run_import("export").warnings
+    assert "leaks" in warning
+    videos = catalogue.find("mine", Path("datasets")).videos
+    for video, mask in zip(videos, (FIRST, SECOND), strict=True):
+        assert [f.name.split("_jpg")[0] for f in video.frames] == [
+            f"{video.name}-{n:04d}" for n in range(4)
+        ]
+        assert np.array_equal(list(read(video.name).values()), [mask * 255] * 4)
+    assert list_videos() == ["cat_mp4", "horse_mp4"]
+    listed = listing.find_sources(["export"], Path("datasets"), KeptLines())
+    assert [(v.name, len(v.frames)) for v in listed] == [("cat_mp4", 4), ("horse_mp4", 4)]
+
+
+def test_augmented_copies_of_roboflow_are_refused() -> None:
+    write_roboflow("coco")
+    frame = min(Path("export/train").glob("*.jpg"))
+    shutil.copy(frame, frame.with_name(f"{frame.stem[:-4]}0000.jpg"))
+    with pytest.raises(DataError, match="without augmentation"):
+        run_import("export")
+
+
+@pytest.mark.parametrize("form", ["{video}/{n:03d}/00000.png", "{video}/00000_{n}.png"])
+def test_files_of_objects(form: str) -> None:
+    for video in ("001", "002"):  # named like the objects
+        write_frames(f"frames/{video}")
+        for n in (1, 2):
+            write_mask("painted/" + form.format(video=video, n=n), IDS == n)
+    run_import("frames", "painted")
+    for video in ("001", "002"):
+        assert list(read(video)) == ["00000"]
+        assert np.array_equal(read(video, "OBJECT_IDS")["00000"], IDS)
+
+
+@pytest.mark.slow
+def test_pack_reads_folders_of_objects() -> None:
+    write_frames("clip")
+    for n in (1, 2):
+        write_mask(f"painted/clip/{n:03d}/00000.png", IDS == n)
+    commands.pack("clip", masks="painted", out="s.zarr", size="native")
+    sample = vsodpipe.VideoDataset("s.zarr", keys=("img", "object_ids"))[0]
+    assert np.array_equal(sample["object_ids"].numpy().squeeze(), IDS)
+
+
+def test_numbers_of_objects_are_not_those_of_frames() -> None:
+    def match(frames: list[str], *names: str) -> dict[str, str]:
+        return frame_names.match_names(frames, names).frames
+
+    padded = [f"{n:05d}" for n in range(6)]
+    assert set(match(padded, "00000_1", "00000_2").values()) == {"00000"}
+    assert len(match(padded, "00000_1", "00000_2", "00004_1")) == 3
+    assert list(match(padded, *(f"00001_{n}" for n in range(6))).values()) == padded
+    with pytest.raises(DataError, match="0_1.png: is ambiguous"):
+        own_masks.match_to_frames("clip", list("012345"), [Path("0_1.png"), Path("0_2.png")])
+
+
+@pytest.mark.parametrize("layers", [[FIRST], [[FIRST], [SECOND]]])
+def test_an_array_for_each_frame(layers: list[Any]) -> None:
+    write_frames("clip")
+    Path("arrays").mkdir()
+    for n in range(4):
+        np.save(f"arrays/{n:05d}.npy", np.array(layers))
+    run_import("clip", "arrays")
+    expected = np.where(IDS <= len(layers), IDS, 0)
+    assert np.array_equal(list(read("clip", "OBJECT_IDS").values()), [expected] * 4)
+
+
+def test_youtube_vis_has_tracks() -> None:
+    write_frames("JPEGImages/cat", 2)
+    video = dict(id=7, height=H, width=W, file_names=["cat/00000.jpg", "cat/00001.jpg"])
+    tracks = ([[POLYGONS[0]], None], [encode_rle(SECOND)] * 2)
+    annotations = [dict(video_id=7, category_id=1, segmentations=track) for track in tracks]
+    categories = [{"id": 1, "name": "animal"}]
+    write_json("train.json", dict(videos=[video], annotations=annotations, categories=categories))
+    run_import("JPEGImages", "train.json")
+    assert np.array_equal(list(read("cat", "OBJECT_IDS").values()), [IDS, 2 * SECOND])
+
+
+def test_sav_annotates_every_fourth_frame() -> None:
+    write_frames("sav_000001", 6)
+    masklet = [[encode_rle(FIRST), encode_rle(SECOND)]] * 2
+    content = {"video_id": "sav_000001", "video_frame_count": 6.0, "masklet": masklet}
+    write_json("sav/sav_000001_manual.json", content)
+    write_json("sav/sav_000001_auto.json", {**content, "masklet": [[encode_rle(~FIRST)]] * 2})
+    (warning,) = run_import("sav_000001", "sav").warnings
+    assert "sav_000001_auto.json: not read" in warning
+    ids = read("sav_000001", "OBJECT_IDS")
+    assert list(ids) == ["00000", "00004"] and np.array_equal(ids["00004"], IDS)
+
+
+def test_yolo_has_named_classes_and_boxes_are_reported() -> None:
+    write_frames("clip")
+    write_bytes(Path("clip/00000.txt"), f"{format_yolo(0)}\n{format_yolo(1)} 0.9\n".encode())
+    write_bytes(Path("clip/00001.txt"), b"0 0.5 0.5 0.1 0.1\n")
+    write_bytes(Path("data.yaml"), b"names: [cat, dog]\n")
+    (warning,) = run_import("clip", classes=["dog"]).warnings
+    assert "00001.txt: not read: only boxes" in warning
+    assert np.array_equal(list(read("clip").values()), [SECOND * 255])
+
+
+def test_labels_that_are_not_read_are_named() -> None:
+    write_frames("clip")
+    box = {"label": "cat", "shape_type": "rectangle", "points": [[0, 0], [9, 9]]}
+    write_json("clip/00000.json", {"shapes": [box], "imageHeight": H, "imageWidth": W})
+    write_json("clip/00001.json", {"regions": []})
+    write_json("clip/camera.json", {"fps": 24})
+    boxes, unknown = run_import("clip").warnings
+    assert "00000.json: not read: no polygons" in boxes
+    assert "00001.json: not read: not in the format" in unknown and "camera" not in unknown
+
+
+@pytest.mark.parametrize("classes", [(), ("tyre",)])
+def test_background_cuts_holes_and_ignore_is_void(classes: tuple[str, ...]) -> None:
+    write_frames("clip")
+    shapes = (
+        '<polygon label="background" points="8,10;16,10;16,20;8,20" z_order="1"/>'
+        '<polygon label="tyre" points="0,0;32,0;32,40;0,40" z_order="0"/>'
+        '<polygon label="__ignore__" points="40,10;48,10;48,20;40,20"/>'
+    )
+    image = f'<image name="00000" width="{W}" height="{H}">{shapes}</image>'
+    Path("labels.xml").write_text(f"<annotations><meta/>{image}</annotations>")
+    run_import("clip", "labels.xml", classes=classes)
+    ring = (np.arange(W) < 32) & ~FIRST
+    assert np.array_equal(read("clip")["00000"] > 0, ring)
+    assert np.array_equal(read("clip", "OBJECT_IDS")["00000"], ring)
+    assert np.array_equal(read("clip", "IGNORED_PIXELS")["00000"] > 0, SECOND)
+
+
+def test_the_ignore_region_of_mots_is_void() -> None:
+    write_frames("clip")
+    save_image(Path("instances/00000.png"), (FIRST * 2001 + SECOND * 10000).astype(np.uint16))
+    run_import("clip", "instances")
+    assert np.array_equal(read("clip", "OBJECT_IDS")["00000"], FIRST * 2001)
+    assert np.array_equal(read("clip", "IGNORED_PIXELS")["00000"] > 0, SECOND)
+
+
+def test_the_first_entry_of_a_palette_need_not_be_black() -> None:
+    write_frames("clip")
+    ids = np.tile(np.repeat(np.arange(4, dtype=np.uint8), W // 4), (H, 1))
+    mask = Image.fromarray(ids)
+    mask.putpalette([255, 0, 0, 0, 0, 140, 250, 250, 80, 0, 250, 0])
+    Path("painted").mkdir()
+    mask.save("painted/00000.png")
+    run_import("clip", "painted")
+    assert np.array_equal(read("clip", "OBJECT_IDS")["00000"], ids)
+
+
+def test_masks_named_like_their_videos_are_of_the_first_frame() -> None:
+    for video, mask in (("sample2", FIRST), ("sample3", SECOND)):
+        write_frames(f"frames/{video}")
+        write_mask(f"painted/{video}.png", mask)
+    run_import("frames", "painted")
+    assert list(read("sample2")) == ["00000"]
+    assert np.array_equal(read("sample3")["00000"] > 0, SECOND)
+
+
+def test_a_sibling_is_masks_only_if_its_pixels_agree() -> None:
+    for video in ("cat", "face", "face_mask"):
+        write_frames(f"inputs/{video}")
+    for n in range(4):
+        write_mask(f"inputs/cat_mask/{n:05d}.png", FIRST)
+    run_import("inputs")
+    assert list_videos() == ["cat", "face", "face_mask"]
+    assert len(read("cat")) == 4 and not read("face")
+
+
+@pytest.mark.parametrize("source", ["baseline", "baseline/*/input"])
+def test_videos_with_one_inner_name(source: str) -> None:
+    for video in ("highway", "office"):
+        write_frames(f"baseline/{video}/input")
+        write_mask(f"baseline/{video}/groundtruth/gt00002.png", FIRST)
+        write_mask(f"baseline/{video}/ROI.bmp", FIRST)
+    run_import(source)
+    assert list_videos() == ["highway", "office"] and list(read("office")) == ["00002"]
+
+
+def test_video_files_with_one_name_are_called_like_their_folders() -> None:
+    for video in ("cat", "dog"):
+        Path("examples", video).mkdir(parents=True)
+        frames = [frame for frame, _ in render_discs(0, 3, (H, W))]
+        video_helpers.write_file(Path("examples", video, "video.mp4"), frames)
+    run_import("examples")
+    assert list_videos() == ["cat", "dog"]
+
+
+def test_a_bad_dataset_does_not_stop_the_others() -> None:
+    write_frames("export/JPEGImages")
+    write_mask("export/SegmentationClass/00000.png", FIRST)
+    run_import("export/JPEGImages", "export/SegmentationClass")
+    write_frames("datasets/bad/clip/RGB")
+    write_mask("datasets/bad/clip/GT/00009.png", FIRST)
+    with pytest.raises(DataError, match="00009.png"):
+        manifest_job.run(manifest_job.ManifestOptions(), KeptLines())
+    assert [file.name for file in Path("manifests").glob("*.json")] == ["mine.json"]
+
+
+def test_a_caption_may_have_line_breaks() -> None:
+    Path("videos.csv").write_text('path,caption\na.mp4,"One.\n\n""Two"", b.mp4"\nc.mp4,Three\n')
+    listed = listing.find_sources(["videos.csv"], Path("datasets"), KeptLines())
+    assert [video.name for video in listed] == ["a", "c"]
+
+
+@pytest.mark.parametrize("form", ["{n:03d}/{frame:05d}.png", "{frame:05d}_{n}.png"])
+def test_predictions_of_objects_are_merged(form: str) -> None:
+    write_frames("datasets/my_test/pair/RGB", 2)
+    for frame, n in ((0, 1), (0, 2), (1, 2)):
+        write_mask("maps/pair/" + form.format(frame=frame, n=n), IDS == n)
+    root = Path("datasets")
+    split = build.split_of(catalogue.find("my_test", root), root, KeptLines())
+    matched = match_maps.match_frames(Path("maps"), split)
+    merged = [np.array(Image.open(matched.files["pair", f"{n:05d}"])) for n in (0, 1)]
+    assert np.array_equal(merged, [IDS, 2 * SECOND]) and not matched.extra
+
+
+def test_padded_flow_images_are_cropped_once() -> None:
+    flow = np.random.default_rng(0).integers(0, 255, (37, 61, 3), dtype=np.uint8)
+    padded = cv2.copyMakeBorder(flow, 1, 2, 1, 2, cv2.BORDER_CONSTANT)
+    for n, (frame, _) in enumerate(render_discs(0, 3, (37, 61))):
+        for video, image in (("padded", padded), ("exact", flow)):
+            save_image(Path(f"datasets/my_train/{video}/RGB/{n:05d}.jpg"), frame)
+            save_image(Path(f"datasets/my_train/{video}/FLOW/{n:05d}.png"), image)
+    lines = KeptLines()
+    root = Path("datasets")
+    split = build.split_of(catalogue.find("my_train", root), root, lines)
+    assert sum("cropped" in note for note in lines.notes) == 1
+    for video in split.videos:
+        assert np.array_equal(cv2.imread(str(root / str(video.frames[0].flow))), flow)
