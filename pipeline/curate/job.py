@@ -446,7 +446,8 @@ def _report_manifest(
     if problem := subset.describe_mixed_flow(source.manifest):
         reporter.warn(problem)
     _warn_of_named_leaks(source, reporter)
-    pixels.warn_of_pixels(source, reporter)
+    for split in source.manifest.datasets:
+        pixels.warn_of_files(split, source.of(split).root, reporter)
     if isinstance(source.file, Path) and source.file.is_dir():  # where no flow is written
         return
     for split in (split for split in source.manifest.datasets if split.flow is None):

@@ -60,6 +60,14 @@ MAX_SUSPECTS = 3
 """Videos whose masks are tried on the frames of the others."""
 
 
+class StoredVideo(NamedTuple):
+    """A video in a store."""
+
+    fingerprint: str
+    read: Callable[[int, str], Image]
+    """Returns `img` as RGB, or `gt` as 0 and 1, given the position of a frame."""
+
+
 @dataclass(frozen=True)
 class CheckedVideo:
     """The files of a video as names have matched them."""
@@ -70,6 +78,8 @@ class CheckedVideo:
     masks: Sequence[str | None]
     """One for each frame."""
     encoding: MaskEncoding = WHITE_ON_BLACK
+    stored: StoredVideo | None = None
+    """If it is given, `frames` and `masks` are only names for messages."""
 
 
 class Finding(NamedTuple):
@@ -100,8 +110,18 @@ class _SampledVideo:
 
     def read_frame(self, position: int) -> Image:
         if position not in self._frames:
-            self._frames[position] = pixel_measures.read_reduced(self.files.frames[position])
+            stored = self.files.stored
+            self._frames[position] = (
+                pixel_measures.reduce_image(stored.read(position, "img"))
+                if stored
+                else pixel_measures.read_reduced(self.files.frames[position])
+            )
         return self._frames[position]
+
+    def _read_mask(self, position: int) -> Image:
+        if stored := self.files.stored:
+            return stored.read(position, "gt") * np.uint8(255)
+        return masks.read_soft_mask(str(self.files.masks[position]), self.files.encoding)
 
     @cached_property
     def contours(self) -> dict[int, Contour]:
@@ -110,8 +130,8 @@ class _SampledVideo:
             return {}
         contours = {}
         for position in self.probes:
-            if file := self.files.masks[position]:
-                mask = pixel_measures.reduce_image(masks.read_soft_mask(file, self.files.encoding))
+            if self.files.masks[position]:
+                mask = pixel_measures.reduce_image(self._read_mask(position))
                 if contour := pixel_measures.trace_contour(mask):
                     contours[position] = contour
         return contours if len(contours) >= MIN_CONTOURS else {}
@@ -289,11 +309,14 @@ def _find_owner(video: _SampledVideo, suspects: Sequence[_SampledVideo]) -> Find
 
 
 def _hash_sample(sample: Sequence[_SampledVideo]) -> str:
-    """Return a key that changes with the sampled files; those of a store have it in their URL."""
+    """Return a key that changes with the sampled files, or with their store."""
     parts: list[object] = [__version__]
     for video in sample:
         files = video.files
         parts += [files.name, video.length, str(files.encoding)]
+        if files.stored:
+            parts.append(files.stored.fingerprint)
+            continue
         paths = (own[n] for n in video.positions for own in (files.frames, files.masks))
         for path in filter(None, paths):
             parts.append(path)

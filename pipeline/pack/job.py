@@ -11,7 +11,6 @@ from vsodpipe.datasets import next_step, own_maps
 from vsodpipe.errors import DataError, UsageError, shell, use_slashes
 from vsodpipe.flows import advice
 from vsodpipe.io import archive
-from vsodpipe.manifest import pixels
 from vsodpipe.manifest.progress import shorten_location
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import Stage
@@ -25,14 +24,13 @@ from vsodpipe.pack.planner import workload
 from vsodpipe.pack.planner.choose import plan_packs
 from vsodpipe.pack.settings import PackSettings
 from vsodpipe.pack.source import PackSource
+from vsodpipe.pack.sources import pixels
 from vsodpipe.pack.sources.copied import open_listed_source
 from vsodpipe.pack.tasks import ShardTask
 from vsodpipe.pack.write import PackRequest, PackResult, pack_store
-from vsodpipe.resolve.stores import describe_store
 from vsodpipe.runtime.cluster import Cluster, check_cluster, parse_local_workers
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.store.reader import Store
 
 
 class _Packed(NamedTuple):
@@ -86,8 +84,7 @@ def _pack_stores(options: PackOptions, reporter: Reporter) -> Outcome:
             )
             with Cluster(options.cluster, reporter.say) as cluster:
                 result = pack_store(request, cluster, reporter)
-            if "://" not in result.path and result.frames <= manifest.MAX_FRAMES:
-                pixels.warn_of_pixels(describe_store(Store(result.path)), reporter)
+            pixels.warn_of_pixels(source, result, reporter)
             value, own_lines = _report_result(plan, result, reporter)
             name = use_slashes(str(plan.manifest or value["manifest"] or result.path))
             packed.append(_Packed(plan, _describe_store(source.dataset, result), name))

@@ -327,3 +327,14 @@ def test_padded_flow_images_are_cropped_once() -> None:
     assert sum("cropped" in note for note in lines.notes) == 1
     for video in split.videos:
         assert np.array_equal(cv2.imread(str(root / str(video.frames[0].flow))), flow)
+
+
+@pytest.mark.slow
+def test_pack_keeps_the_clips_of_roboflow_apart(capsys: pytest.CaptureFixture[str]) -> None:
+    write_roboflow("coco")
+    commands.pack("export", engine="dis", out="s.zarr", size="native")
+    commands.store("s.zarr", check=True)
+    (dataset,) = json.loads(Path("manifests/s.json").read_text())["datasets"]
+    assert [video["name"] for video in dataset["videos"]] == ["cat_mp4", "horse_mp4"]
+    warnings = [line for line in capsys.readouterr().err.splitlines() if "warning" in line]
+    assert all("leaks" in line for line in warnings)

@@ -125,3 +125,7 @@ def test_commands_warn_of_clips_in_the_order_of_hashes(
     assert "the order is wrong" in capsys.readouterr().err
     commands.pack("mine")
     assert "the order is wrong" in capsys.readouterr().err
+    commands.pack("export/train", out="decoded.zarr", masks="none", engine="dis")
+    assert "the order is wrong" in capsys.readouterr().err
+    commands.manifest("mine", check=True)
+    assert "pixels: mine/train" in "".join(capsys.readouterr())

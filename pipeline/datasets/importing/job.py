@@ -67,6 +67,7 @@ def run(options: ImportOptions, reporter: Reporter) -> Outcome:
 
 def _warn_of_pixels(folder: Path, reporter: Reporter) -> None:
     """Warn if a sample of an imported dataset shows that names were read wrongly."""
+    folder = folder.parent.resolve() / folder.name  # as in a manifest, which reuses the result
     layout = catalogue.LAYOUTS[0]
     names = catalogue.video_names(folder, layout)
 

@@ -1,0 +1,40 @@
+"""Run the check of pixels, `datasets.pixel_check`, on what was packed."""
+
+from functools import partial
+from typing import Any
+
+from vsodpipe.datasets import pixel_check
+from vsodpipe.manifest import pixels as manifest_pixels
+from vsodpipe.manifest.schema import Split
+from vsodpipe.pack import manifest
+from vsodpipe.pack.source import PackSource
+from vsodpipe.pack.sources.files import FileSource
+from vsodpipe.pack.write import PackResult
+from vsodpipe.resolve.stores import describe_store
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store.reader import Store
+
+
+def warn_of_pixels(source: PackSource[Any], result: PackResult, reporter: Reporter) -> None:
+    """Warn if a sample of a dataset's files, or else of its local store, shows a fault of names."""
+    if isinstance(source, FileSource):
+        manifest_pixels.warn_of_files(source.split, source.root, reporter)
+    elif "://" not in result.path and result.frames <= manifest.MAX_FRAMES:
+        store = Store(result.path)
+        (split,) = describe_store(store).manifest.datasets
+        if not split.is_filtered:
+            open_video = partial(_open_video, store, split)
+            pixel_check.warn_of_dataset(result.path, len(split.videos), open_video, reporter)
+
+
+def _open_video(store: Store, split: Split, number: int) -> pixel_check.CheckedVideo:
+    video = split.videos[number]
+    frames = list(video.frames)
+    (height, width, _), _ = store.frame_shape("img", int(store.offsets[number]))
+    return pixel_check.CheckedVideo(
+        video.name,
+        (height, width),
+        [frame.img for frame in frames],
+        [frame.gt for frame in frames],
+        stored=pixel_check.StoredVideo(store.fingerprint, partial(store.read, number)),
+    )
