@@ -158,7 +158,7 @@ def _decode_palette(image: Image.Image) -> Pixels:
         alpha[: len(transparency)] = np.frombuffer(transparency, np.uint8)
     elif transparency is not None:
         alpha[transparency] = 0
-    used = np.unique(index)
+    used = np.flatnonzero(image.histogram())
     if len(np.unique(np.column_stack([colours, alpha])[used], axis=0)) < len(used):
         # several entries have the same colour, so use their numbers
         return Pixels(np.arange(256, dtype=np.uint8), None, index)
