@@ -87,6 +87,14 @@ def test_a_copy_of_a_project_has_its_own_masks(encoding, monkeypatch):
     assert not read_masks()[2].any()
 
 
+def test_added_videos_get_the_stride_of_the_dataset():
+    write_clip()
+    succeed(f"{IMPORT} --stride 3")
+    files.save_video_file(Path("more/dog.avi"), replace(SHORT, recording=1))
+    result = succeed("import --own toy_test more").value
+    assert result["toy_test"]["frames"] == 3
+
+
 def test_an_edit_of_a_module_reaches_the_maps(monkeypatch):
     monkeypatch.setattr(sys, "dont_write_bytecode", True)
     write_clip()

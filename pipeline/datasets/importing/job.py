@@ -1,12 +1,12 @@
 """Import a dataset: an official download, or the user's own videos."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from vsodpipe.datasets import catalogue, flow_hints, next_step, pixel_check
 from vsodpipe.datasets.card import load_cards
-from vsodpipe.datasets.importing.data_folder import ImportSettings
+from vsodpipe.datasets.importing.data_folder import ImportSettings, read_stride
 from vsodpipe.datasets.importing.official import import_dataset
 from vsodpipe.datasets.importing.own import import_own
 from vsodpipe.datasets.lists.videos import is_list
@@ -41,6 +41,7 @@ def run(options: ImportOptions, reporter: Reporter) -> Outcome:
             f" and for videos, {shell('vsodpipe', 'pack', file)}"
         )
     if options.own:
+        options = _inherit_stride(options, root / name, reporter)
         imported = [import_own(name, options.source, root, reporter, options)]
     else:
         _check_official(options)
@@ -63,6 +64,16 @@ def run(options: ImportOptions, reporter: Reporter) -> Outcome:
     if any(dataset.lacks_flow for dataset in datasets):
         lines += filter(None, [flow_hints.describe_choice(datasets[0].name, root)])
     return Outcome(value, tuple(lines), next_step.propose_command(datasets))
+
+
+def _inherit_stride(options: ImportOptions, folder: Path, reporter: Reporter) -> ImportOptions:
+    """Return `options` with the stride of the dataset, if they have none; `--force` starts anew."""
+    is_open = options.stride is None and not options.force
+    stride = read_stride(folder) if is_open else None
+    if stride in (None, 1):
+        return options
+    reporter.say(f"note: {folder} has --stride {stride}, and so do these videos")
+    return replace(options, stride=stride)
 
 
 def _warn_of_pixels(folder: Path, reporter: Reporter) -> None:

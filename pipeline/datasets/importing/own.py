@@ -33,12 +33,13 @@ from vsodpipe.datasets.importing.data_folder import (
 )
 from vsodpipe.datasets.importing.own_masks import MaskFinder, OwnVideo
 from vsodpipe.datasets.masks import MaskEncoding
-from vsodpipe.errors import DataError, UsageError, few, shell
+from vsodpipe.errors import DataError, UsageError, counted, few, shell
 from vsodpipe.io import archive, derived, images
 from vsodpipe.io import video as video_files
 from vsodpipe.io.files import read_link, remove
 from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.io.stacks import is_stack
+from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.progress import Counter, Reporter
 
 RECORD = ".source.json"
@@ -111,6 +112,13 @@ def import_own(
         notes.append(own_maps.describe_map(folder.array, count, frames, folder.name.role is None))
     _note_unused_folders(name, places, imported[0], maps, reporter)
     notes += [video.note for video in imported if video.note]
+    names = catalogue.video_names(root / name, catalogue.LAYOUTS[0])
+    named = set(map(make_name_key, masks))
+    if others := [video for video in names if make_name_key(video) not in named]:
+        notes.append(
+            f"with those of earlier imports, it has {counted(len(names), 'video')}. To remove one "
+            f"of {few(others)}, delete its folder"
+        )
     return ImportedDataset(name, root / name, len(videos), frames, tuple(notes))
 
 
