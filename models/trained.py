@@ -40,14 +40,6 @@ def weights_sha256(state: Mapping[str, Tensor]) -> str:
     return digest.hexdigest()
 
 
-def fingerprint_videos(source: Source, split: Split) -> Videos:
-    """Return the videos of a dataset, with fingerprints to recognise copies."""
-    if not current.has_local_files(source, split):  # only a store exists
-        return {video.name: (video.contents or {}).get("img") for video in split.videos}
-    contents = current.fingerprint_videos(source, split, ("img",))
-    return {name: digests["img"] for name, digests in contents.items()}
-
-
 def read_training_videos(files: Sequence[Path]) -> dict[str, Videos]:
     """Return dataset -> videos that the weights in `files` were trained on, if known."""
     by_dataset: dict[str, Videos] = {}
@@ -111,7 +103,7 @@ def find_common_videos(known: Mapping[str, Videos], source: Source, split: Split
     frames = {digest for own in known.values() for digest in own.values() if digest}
     return [
         n
-        for n, digest in fingerprint_videos(source, split).items()
+        for n, digest in current.fingerprint_frames(source, split).items()
         if n in names or digest in frames
     ]
 
@@ -140,7 +132,9 @@ def _find_unchanged(known: Mapping[str, Videos], source: Source) -> list[Split]:
     for split in source.manifest.datasets:
         if split.dataset in known:
             with suppress(DataError):  # its files are not needed for inference
-                latest = fingerprint_videos(source, split).items() & known[split.dataset].items()
+                latest = (
+                    current.fingerprint_frames(source, split).items() & known[split.dataset].items()
+                )
                 names = {name for name, _ in latest}
                 unchanged = tuple(video for video in split.videos if video.name in names)
                 splits.append(split.model_copy(update={"videos": unchanged}))

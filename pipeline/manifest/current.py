@@ -62,6 +62,14 @@ def fingerprint_videos(
     return result
 
 
+def fingerprint_frames(source: Source, split: Split) -> dict[str, str | None]:
+    """Return the videos of a dataset, with fingerprints to recognise copies; None if unknown."""
+    if not has_local_files(source, split):  # only a store exists
+        return {video.name: (video.contents or {}).get("img") for video in split.videos}
+    contents = fingerprint_videos(source, split, ("img",))
+    return {name: digests["img"] for name, digests in contents.items()}
+
+
 def has_local_files(source: Source, split: Split) -> bool:
     """Return whether the files of `split` exist locally; a store can be used without them."""
     source = source.of(split)

@@ -13,7 +13,7 @@ from vsodpipe.datasets.folders import find_run_folder
 from vsodpipe.errors import DataError, UsageError, check_suffix, few
 from vsodpipe.io.files import shorten_path, write_bytes
 from vsodpipe.manifest.schema import Source
-from vsodpipe.report import page, reproduce, trace
+from vsodpipe.report import page, reproduce
 from vsodpipe.report import runs as report_runs
 from vsodpipe.report import scores as report_scores
 from vsodpipe.report import statistics as report_statistics
@@ -143,9 +143,8 @@ def _warn_of_older_data(runs: Sequence[Path], reporter: Reporter) -> list[str]:
     """Warn of runs that the commands on the page would train on other data; return the texts."""
     notes = []
     for run in runs:
-        record = report_runs.read_run_record(run)
-        step = trace.trace_training(record, record.get("trained_on", ()), run / "run.json")
-        if step.fault and step.about:
-            notes.append(f"{run} cannot be reproduced from today's {step.place}: {step.fault}.")
+        data = report_runs.compare_run_data(run)
+        if data.fault:
+            notes.append(f"{run} cannot be reproduced from today's {data.manifest}: {data.fault}.")
             reporter.warn(notes[-1])
     return notes

@@ -4,12 +4,15 @@ import json
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, VsodpipeError, counted, few
+from vsodpipe.io.derived import list_changed_keys
 from vsodpipe.io.files import read_json, shorten_path
 from vsodpipe.io.text import read_text
+from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import Source
+from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import escape_unprintable
 from vsodpipe.score import saved
 from vsodpipe.score.frames import VALUES
@@ -19,6 +22,44 @@ MAX_CURVE_POINTS = 400
 """Maximum number of points in a training curve; each is the mean of several steps."""
 
 Event = Mapping[str, Any]
+
+
+class TrainingData(NamedTuple):
+    """What a network was trained on."""
+
+    manifest: str
+    about: str
+    fault: str | None
+    """How today's data differs, if at all."""
+
+
+def compare_training_data(
+    provenance: Mapping[str, Any], stages: Iterable[str], file: Path
+) -> TrainingData:
+    """Return the training data of some `stages`, compared with today's by content.
+
+    `provenance` is that of a checkpoint or a run, from `file`.
+    """
+    manifest = shorten_path(saved.resolve_path(str(provenance.get("manifest")), file))
+    by_stage = provenance.get("trained_on", {})
+    noted = {name: own for stage in stages for name, own in by_stage.get(stage, {}).items()}
+    if not noted:
+        return TrainingData(str(manifest), "", None)
+    try:
+        source = open_source(manifest)
+        latest = {name: current.fingerprint_frames(source, source.split(name)) for name in noted}
+        lost = [video for name in noted for video in list_changed_keys(noted[name], latest[name])]
+        fault = f"{few(lost)} have changed since the training" if lost else None
+    except VsodpipeError as error:
+        fault = str(error)
+    about = ", ".join(f"{name} ({counted(len(videos), 'video')})" for name, videos in noted.items())
+    return TrainingData(str(manifest), about, fault)
+
+
+def compare_run_data(run: Path) -> TrainingData:
+    """Return `compare_training_data` for all stages of a run."""
+    record = read_run_record(run)
+    return compare_training_data(record, record.get("trained_on", ()), run / "run.json")
 
 
 def read_run_record(run: Path) -> dict[str, Any]:

@@ -8,8 +8,7 @@ from vsodpipe.errors import VsodpipeError, counted, shell
 from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest import current
 from vsodpipe.pack import changes, fit
-from vsodpipe.report import trace
-from vsodpipe.report.runs import read_run_record
+from vsodpipe.report.runs import compare_run_data, read_run_record
 from vsodpipe.report.trace import Step
 from vsodpipe.resolve import stores
 from vsodpipe.resolve.names import open_source
@@ -70,7 +69,7 @@ def _inspect_manifest(file: Path) -> tuple[str, str | None]:
 def _inspect_run(run: Path) -> tuple[str, str | None]:
     """Name a run on older data; only its scores can be brought up to date."""
     record = read_run_record(run)
-    training = trace.trace_training(record, record.get("trained_on", ()), run / "run.json")
+    training = compare_run_data(run)
     about = f"{record.get('model')}{', trained on older data' if training.fault else ''}"
     file = run / saved.NAME
     reasons = saved.find_outdated(file).values() if file.is_file() else ()

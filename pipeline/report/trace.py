@@ -5,7 +5,7 @@ Each step is compared with the current files, and changes are reported.
 
 import json
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -19,6 +19,7 @@ from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import MANIFEST_SUFFIXES, Source, Split
 from vsodpipe.models import checkpoint, trained
 from vsodpipe.pack import changes, fit
+from vsodpipe.report.runs import compare_training_data
 from vsodpipe.resolve.names import open_source
 from vsodpipe.score import saved, tables
 from vsodpipe.score.protocols import METRICS
@@ -169,28 +170,8 @@ def _trace_weights(file: Path, expected: str | None = None) -> Iterator[Step]:
     if recipe.is_file():
         yield Step("recipe", str(recipe), "")
     if saved_weights.provenance.get("manifest"):
-        yield trace_training(saved_weights.provenance, [saved_weights.stage.name], file)
-
-
-def trace_training(provenance: Mapping[str, Any], stages: Iterable[str], file: Path) -> Step:
-    """Return the training data of some `stages`, compared by content.
-
-    `provenance` is that of a checkpoint or a run, from `file`.
-    """
-    manifest = shorten_path(saved.resolve_path(str(provenance.get("manifest")), file))
-    by_stage = provenance.get("trained_on", {})
-    noted = {name: own for stage in stages for name, own in by_stage.get(stage, {}).items()}
-    try:
-        source = open_source(manifest)
-        latest = {name: trained.fingerprint_videos(source, source.split(name)) for name in noted}
-        lost = [
-            v for name, old in noted.items() for v in derived.list_changed_keys(old, latest[name])
-        ]
-        fault = f"{few(lost)} have changed since the training" if lost else None
-    except VsodpipeError as error:
-        fault = str(error)
-    about = ", ".join(f"{name} ({counted(len(videos), 'video')})" for name, videos in noted.items())
-    return Step("training", str(manifest), about, fault)
+        stages = [saved_weights.stage.name]
+        yield Step("training", *compare_training_data(saved_weights.provenance, stages, file))
 
 
 def _trace_dataset(source: Source, split: Split) -> Iterator[Step]:

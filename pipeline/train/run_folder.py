@@ -163,7 +163,7 @@ def build_provenance(
     for stage, data in zip(job.stages, selections, strict=True):
         own_splits = [data.training.split(name) for name in data.datasets]
         trained_on[stage.name] = {
-            s.dataset: trained.fingerprint_videos(job.source, s) for s in own_splits
+            s.dataset: current.fingerprint_frames(job.source, s) for s in own_splits
         }
     own = models.code(job.model)
     return {
@@ -197,7 +197,7 @@ def build_provenance(
         },
         "validated_on": {
             stage.name: {
-                s.dataset: trained.fingerprint_videos(job.source, s) for s in data.validation
+                s.dataset: current.fingerprint_frames(job.source, s) for s in data.validation
             }
             for stage, data in zip(job.stages, selections, strict=True)
         },

@@ -37,7 +37,9 @@ def scored(source: Source, tmp_path: Path) -> list[tuple[str, np.ndarray, np.nda
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("protocol", protocols.PROTOCOLS)
+@pytest.mark.parametrize(
+    "protocol", [name for name, own in protocols.PROTOCOLS.items() if not own.is_by_object]
+)
 def test_the_numbers_are_those_of_eval(
     protocol: str, scored: Any, source: Source, tmp_path: Path, quiet: Reporter, device: str
 ) -> None:

@@ -33,7 +33,8 @@ def test_pieces_of_a_recording_stay_on_one_side(pattern: str) -> None:
     names = [[pattern.format(whole=whole, piece=piece) for piece in (0, 1)] for whole in range(4)]
     for whole, pieces in enumerate(names):
         for piece, name in enumerate(pieces):
-            files.add_video("datasets/A_train", name, Video(whole, start=piece * LENGTH))
+            start = 1 + piece * LENGTH  # between these pieces, the bar code changes little
+            files.add_video("datasets/A_train", name, Video(whole, start=start))
     succeed("manifest A_train --hold-out 0.5 --name split")
     sides = read_sides()
     assert set(sides.values()) == {"train", "val"}
