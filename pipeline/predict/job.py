@@ -160,6 +160,7 @@ def test(options: TestOptions, reporter: Reporter) -> Outcome:
         batch=options.batch,
         crf=options.crf,
         force=options.force or options.out is None,  # maps of a run always match its weights
+        anew=options.force,
     )
     value = {"maps": str(out), "weights": str(saved.file), "datasets": datasets}
     lines = [f"maps: {folder}" for folder in folders]

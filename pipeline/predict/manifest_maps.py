@@ -81,13 +81,14 @@ def predict(
     batch: int = 0,
     crf: str | None = None,
     force: bool = False,
+    anew: bool = False,
 ) -> list[Path]:
     """Write the maps of `datasets` to folders in `out`; return these folders.
 
     `device` may be several, separated by commas. `batch` is the number of clips (or frames)
     predicted at once; 0 chooses by device. `crf` is the name of parameters in
     `vsodpipe.predict.crf`. Existing maps are kept if frames, flow and code are unchanged, unless
-    `force`.
+    `anew`.
 
     Raises DataError if the manifest is outdated, if a folder has other files or, unless `force`,
     maps of other weights, and for frames that cannot be decoded.
@@ -120,7 +121,9 @@ def predict(
                 for record in records.values():
                     record.made["pretrained_weights"] = pretrained
             todo[name] = _find_missing(records, source.split(name), out / name, force, reporter.say)
-            if _computes_flow(saved, files):
+            if anew:
+                todo[name] = records
+            elif _computes_flow(saved, files):
                 existing = {video: r for video, r in records.items() if video not in todo[name]}
                 todo[name] |= _find_outdated(existing, files, out / name, reporter.say)
         for name, missing in todo.items():
@@ -287,7 +290,7 @@ def _find_missing(
             is_whole=is_whole,
             say=messages.append,
         )
-        if force or not is_reusable:
+        if not is_reusable:
             missing[video.name] = record
     for line in messages[:MAX_NAMED_VIDEOS]:
         say(line)

@@ -24,7 +24,7 @@ def test_all_objects_at_once_equal_each_pair_of_masks(seed):
     rng = np.random.default_rng(seed)
     cell = (3, 7, 20, 200)[seed % 4]  # the largest fills the frame
     first, second = (
-        np.kron(rng.integers(0, 4, (60, 60)), np.ones((cell, cell), int))[n : n + 110, :170]
+        rng.integers(0, 4, (60, 60))[np.ix_(np.arange(n, n + 110) // cell, np.arange(170) // cell)]
         for n in (0, 2)
     )
     scores = measure_objects(first, second, only_equal_ids=False)

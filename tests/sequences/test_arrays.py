@@ -16,6 +16,7 @@ from torchvision.transforms import v2
 
 import vsodpipe as vp
 from helpers import ROOT
+from helpers.slow import slow_except
 from sequences import files, footage
 from sequences.journey import ENGINE, SHORT
 from sequences.shell import refuse, succeed
@@ -58,7 +59,7 @@ def write_edges(frames=SHORT.frames):
             save_map(f"edges/{name}/{frame:05d}.png", footage.render_mask(video, frame))
 
 
-@pytest.mark.parametrize("role", OWN_MAPS)
+@pytest.mark.parametrize("role", slow_except(["labels"], OWN_MAPS))
 def test_the_role_of_a_map_is_found_and_its_values_are_kept(role):
     suffix, values, one = OWN_MAPS[role]
     write_dataset("white", "frames")
@@ -275,6 +276,7 @@ def test_the_example_propagates_objects(monkeypatch, capsys):
     assert "2 objects in 1 held-out" in text and float(jf) > 0.3
 
 
+@pytest.mark.slow
 def test_a_further_built_in_array_takes_one_entry_in_the_table():
     write_dataset("white")
     save_map("datasets/toy_train/cat/Parts/00000.png", OWN_MAPS["labels"][1])

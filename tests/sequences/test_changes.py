@@ -109,6 +109,8 @@ def test_an_edit_of_a_module_reaches_the_maps(monkeypatch):
     saliency = Path("runs/a/maps/toy_train/cat/00002.png")
     assert np.asarray(Image.open(saliency)).min() == 255
     saliency.write_bytes(b"")
+    succeed(test)
+    assert not saliency.stat().st_size
     succeed(f"{test} --force")
     assert saliency.stat().st_size
     monkeypatch.setattr(vp.models, "_registered", {})

@@ -20,11 +20,12 @@ Run = Callable[..., tuple[int, str, str]]
 def test_sheet_of_every_array(source: Source, tmp_path: Path) -> None:
     add_vectors(Path(source.root))
     opened = reader.Store(pack_train(source, tmp_path / "t.zarr", flow="both").path)
-    label, cells = store_inspect._make_preview_row(opened, 1, 2)
+    label, by_title = store_inspect._make_preview_row(opened, 1, 2)
+    cells = list(by_title.values())
     assert label == "TINY_train\ncube\n00002"
-    shapes = [None if cell is None else (cell.shape, str(cell.dtype)) for cell in cells]
+    shapes = [(cell.shape, str(cell.dtype)) for cell in cells]
     image = ((*SIZE, 3), "uint8")
-    assert shapes == [image, (SIZE, "bool"), image, image, image, None, None, None, None]
+    assert shapes == [image, (SIZE, "bool"), image, image, image]
     np.testing.assert_array_equal(cells[1], opened.read(1, 2, "gt") == 1)
     np.testing.assert_array_equal(cells[3], opened.read(1, 2, "flow_picture"))
     stored, made = (np.asarray(cells[i], float) for i in (3, 4))
