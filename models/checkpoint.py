@@ -202,8 +202,10 @@ def read_without_code(path: Path) -> Checkpoint:
         return read(file, None)
     try:
         stage = recipe.Stage(name=content["stage"]["name"], network=None, data=recipe.Data())
-        parts = (dict(content[key]) for key in ("state_dict", "training", "provenance"))
-        return Checkpoint(file, str(content["model"]), stage, *parts)
+        state, training, origin = (
+            dict(content[k]) for k in ("state_dict", "training", "provenance")
+        )
+        return Checkpoint(file, str(content["model"]), stage, state, training, origin)
     except (KeyError, TypeError, ValueError) as error:
         raise WeightsError(f"{file}: invalid checkpoint ({error}).") from error
 

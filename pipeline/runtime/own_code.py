@@ -108,7 +108,7 @@ def _import_file_cached(file: Path, files: tuple[Path, ...], _times: object) -> 
     path = files[0]
     _unload_local_modules()
     for name in [name for name in sys.modules if name.startswith(_PREFIX)]:
-        if getattr(sys.modules[name], "__file__", None) in map(str, files):  # imported relatively
+        if getattr(sys.modules[name], "__file__", None) in [*map(str, files)]:  # relative imports
             del sys.modules[name]
     earlier = {*sys.modules}
     try:

@@ -58,8 +58,8 @@ class MaskFolders:
         self.names = {path: own for path, own in named.items() if own.isdisjoint(neighbours)}
         """Folder -> the names in its path: of videos or others, but not usual ones such as GT."""
         self._by_name: dict[str, list[PurePosixPath]] = {}
-        for path, names in self.names.items():
-            for name in names:
+        for path, own in self.names.items():
+            for name in own:
                 self._by_name.setdefault(name, []).append(path)
 
     def list_named(self, video: str) -> list[PurePosixPath]:

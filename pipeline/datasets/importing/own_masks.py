@@ -118,7 +118,7 @@ class MaskFinder:
         by_name = self._index_images(source, is_deep=True)
         files = {}
         for name, frame in video.frames.items():
-            candidates = by_name.get(name + roboflow.MASK_SUFFIX) or by_name.get(name, ())
+            candidates = by_name.get(name + roboflow.MASK_SUFFIX) or by_name.get(name) or []
             if own := tuple(file for file in candidates if not file.samefile(frame.img)):
                 files[name] = own[:1]
         # the only clip of a folder may have masks with other names

@@ -79,7 +79,7 @@ def record_files(dataset: Path, files: Iterable[Path], names: Mapping[Path, str]
 def list_changed(dataset: Path) -> list[Path]:
     """Return the source files of a dataset that have changed, and folders with other files."""
     changed = []
-    digests = {}
+    digests: dict[Path, str] = {}
     start = os.path.realpath(dataset)
     for name, entry in _read_record(dataset).items():
         folder = Path(os.path.normpath(os.path.join(start, name)))
