@@ -128,6 +128,8 @@ class TestOptions:
     network: Sequence[str] = ()
     """Python files of the user's own networks."""
     force: bool = False
+    owns_out: bool = False
+    """Whether maps of other weights in `out` may go, as in a folder of a run."""
 
 
 def test(options: TestOptions, reporter: Reporter) -> Outcome:
@@ -159,7 +161,7 @@ def test(options: TestOptions, reporter: Reporter) -> Outcome:
         reporter,
         batch=options.batch,
         crf=options.crf,
-        force=options.force or options.out is None,  # maps of a run always match its weights
+        force=options.force or options.owns_out or options.out is None,
         anew=options.force,
     )
     value = {"maps": str(out), "weights": str(saved.file), "datasets": datasets}

@@ -385,7 +385,7 @@ def _evaluate_task(
     if tests:
         folders["stage 2"] = run / "maps"
         options = predict_job.TestOptions(
-            student, source, dataset=tests, out=run / "maps", device=chain.device, force=True
+            student, source, dataset=tests, out=run / "maps", device=chain.device, owns_out=True
         )
         predict_job.test(options, reporter)
     else:

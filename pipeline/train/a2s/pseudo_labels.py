@@ -98,7 +98,7 @@ def run(options: LabelOptions, reporter: Reporter) -> Outcome:
                 crf=options.crf,
                 batch=options.batch,
                 device=options.device,
-                force=True,  # inside our own folder
+                owns_out=True,
             )
             predict_job.test(test, reporter)
             splits = tuple(_write_dataset(source, source.split(name), draft) for name in names)
