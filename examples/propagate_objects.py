@@ -13,10 +13,10 @@ import vsodpipe as vp
 
 options = {"keys": ("img", "flow_backward", "object_ids"), "flow": "vectors"}
 videos = vp.VideoDataset(sys.argv[1], **options).videos
-held_out = videos[::4]
 layers = [nn.Conv2d(7, 16, 3, padding=1), nn.ReLU(), nn.Conv2d(16, 16, 3, padding=2, dilation=2)]
 network = nn.Sequential(*layers, nn.ReLU(), nn.Conv2d(16, 1, 3, padding=4, dilation=4))
 optimiser = torch.optim.Adam(network.parameters(), lr=3e-3)
+criterion = nn.BCEWithLogitsLoss(pos_weight=torch.tensor(4.0))  # or small objects fade away
 
 
 def propagate(
@@ -34,7 +34,7 @@ def split_objects(ids: torch.Tensor, objects: torch.Tensor) -> torch.Tensor:
     return (ids == objects.view(-1, 1, 1, 1)).float()
 
 
-names = [video for video in videos if video not in held_out]
+names = [video for video in videos if video not in videos[::4]]
 clips = vp.VideoDataset(sys.argv[1], videos=names, frames_per_clip=2, frame_step=(1, 2), **options)
 for batch in vp.VideoLoader(clips, batch_size=1, shuffle=True, clips_per_video=20):
     img, flow, ids = (batch[key][0] for key in options["keys"])
@@ -42,11 +42,11 @@ for batch in vp.VideoLoader(clips, batch_size=1, shuffle=True, clips_per_video=2
     if len(objects) and batch["has_object_ids"].all():
         logits = propagate(split_objects(ids[0], objects), img[0], img[1], flow[1])
         optimiser.zero_grad()
-        nn.BCEWithLogitsLoss()(logits, split_objects(ids[1], objects)).backward()
+        criterion(logits, split_objects(ids[1], objects)).backward()
         optimiser.step()
 
 scores = vp.Scores("davis17")
-for video in held_out:
+for video in videos[::4]:  # held out
     frames = list(vp.VideoDataset(sys.argv[1], videos=[video], **options))
     ids = frames[0]["object_ids"]
     objects = ids[ids > 0].unique()
