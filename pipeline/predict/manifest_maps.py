@@ -33,7 +33,8 @@ from vsodpipe.manifest.schema import Source, Split, require_flow
 from vsodpipe.models import checkpoint, choose, trained
 from vsodpipe.models.networks import _a2s_tasks as a2s_tasks
 from vsodpipe.models.recipe import FLOW_KEYS
-from vsodpipe.pack import changes, fit
+from vsodpipe.pack import fit
+from vsodpipe.pack.sources import changes
 from vsodpipe.predict.flow import settings as flow_settings
 from vsodpipe.predict.flow import stored
 from vsodpipe.predict.inference import frame_predictor, video_pass

@@ -7,7 +7,8 @@ from vsodpipe.datasets import catalogue, folders, manifest_commands
 from vsodpipe.errors import VsodpipeError, counted, shell
 from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest import current
-from vsodpipe.pack import changes, fit
+from vsodpipe.pack import fit
+from vsodpipe.pack.sources import changes
 from vsodpipe.report.runs import compare_run_data, read_run_record
 from vsodpipe.report.trace import Step
 from vsodpipe.resolve import stores

@@ -18,7 +18,8 @@ from vsodpipe.io.files import read_bytes, read_json, shorten_path
 from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import MANIFEST_SUFFIXES, Source, Split
 from vsodpipe.models import checkpoint, trained
-from vsodpipe.pack import changes, fit
+from vsodpipe.pack import fit
+from vsodpipe.pack.sources import changes
 from vsodpipe.report.runs import compare_training_data
 from vsodpipe.resolve.names import open_source
 from vsodpipe.score import saved, tables

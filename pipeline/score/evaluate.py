@@ -18,7 +18,7 @@ from vsodpipe.datasets import manifest_commands, mask_survey
 from vsodpipe.errors import DataError, few, use_slashes
 from vsodpipe.manifest import mask_reading
 from vsodpipe.manifest.schema import Video
-from vsodpipe.pack import changes
+from vsodpipe.pack.sources import changes
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.cores import count_cores
 from vsodpipe.runtime.progress import Reporter

@@ -8,7 +8,8 @@ from typing import Any
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.pack import changes, fit
+from vsodpipe.pack import fit
+from vsodpipe.pack.sources import changes
 from vsodpipe.resolve import names, stores
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import packed, sample_keys

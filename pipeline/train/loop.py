@@ -24,7 +24,7 @@ from torch import nn
 from vsodpipe.errors import few
 from vsodpipe.models import checkpoint, recipe
 from vsodpipe.models.recipe import Stage
-from vsodpipe.pack import changes
+from vsodpipe.pack.sources import changes
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.runtime.signals import Stop, catch_stop_signals

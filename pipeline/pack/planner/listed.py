@@ -12,7 +12,7 @@ from vsodpipe.flows import record as flow_record
 from vsodpipe.manifest import build, current
 from vsodpipe.manifest.layouts.read import is_single_dataset
 from vsodpipe.manifest.schema import Manifest, Source, Split, read_manifest
-from vsodpipe.pack import changes, destination, for_stage, losses, parts, plan
+from vsodpipe.pack import destination, for_stage, losses, parts, plan
 from vsodpipe.pack.plan import PackPlan
 from vsodpipe.pack.planner.context import Place, PlanContext, inspect_place
 from vsodpipe.pack.planner.engine import make_device_error
@@ -24,7 +24,7 @@ from vsodpipe.pack.planner.inherit import (
 )
 from vsodpipe.pack.settings import PackSettings
 from vsodpipe.pack.source import BadVideo
-from vsodpipe.pack.sources import screening
+from vsodpipe.pack.sources import changes, screening
 from vsodpipe.pack.sources.copied import open_listed_source
 from vsodpipe.pack.sources.dataset_flow import DatasetFlow
 from vsodpipe.pack.sources.files import has_vector_files
