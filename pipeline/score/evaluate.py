@@ -259,7 +259,7 @@ def _list_counted_masks(
 
 def _refuse_ground_truth(folder: Folder, frames: Sequence[FrameToScore]) -> None:
     """Raise DataError if every map equals its mask; usually, the first map settles this."""
-    judged = (copy for copy in map(score_frames.is_copy, frames) if copy is not None)
+    judged = (copy for copy in map(score_frames.is_ground_truth, frames) if copy is not None)
     if next(judged, False) and all(judged):
         raise DataError(
             f"{folder.path}: all maps equal their masks, so these are the ground truth of "

@@ -155,7 +155,7 @@ def evaluate_frame(frame: FrameToScore) -> FrameTotals:
     return evaluate_map(*read_pair(frame), frame.rules)
 
 
-def is_copy(frame: FrameToScore) -> bool | None:
+def is_ground_truth(frame: FrameToScore) -> bool | None:
     """Return whether a map equals its mask, None if the mask is empty."""
     if frame.rules.is_by_object:
         totals = evaluate_frame(frame)
