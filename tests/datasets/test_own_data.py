@@ -13,7 +13,8 @@ from PIL import Image
 
 from helpers import ROOT, files_below, write_video
 from vsodpipe import synthetic
-from vsodpipe.datasets import card, catalogue, inventory, masks
+from vsodpipe.datasets import card, catalogue, inventory, masks, next_step
+from vsodpipe.datasets.importing import job
 from vsodpipe.datasets.importing.data_folder import ImportedDataset, ImportSettings
 from vsodpipe.datasets.importing.official import import_dataset
 from vsodpipe.datasets.importing.own import import_own
@@ -22,6 +23,7 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.io import video as video_files
 from vsodpipe.io.files import write_bytes
+from vsodpipe.runtime import locks
 from vsodpipe.runtime.progress import Reporter
 
 Run = Callable[..., tuple[int, str, str]]
@@ -577,3 +579,23 @@ def test_images_of_other_formats_are_named(tmp_path: Path) -> None:
         own(tmp_path / "data", tmp_path / "photos")
     with pytest.raises(DataError, match=r"no masks found.*such as 00000\.tga, to PNG"):
         own(tmp_path / "data", tmp_path / "clip", masks=tmp_path / "m")
+
+
+def test_another_import_waits_until_the_summary_has_read_the_dataset(tmp_path, monkeypatch) -> None:
+    write_file(tmp_path / "clip.avi", 0, 3)
+    root = tmp_path / "data"
+    inspect_folder = next_step.inspect_folder
+    inspected = []
+
+    def inspect_under_lock(name, root):
+        with pytest.raises(BlockingIOError), locks.hold_lock_or_raise(root, BlockingIOError):
+            pass
+        inspected.append(name)
+        return inspect_folder(name, root)
+
+    monkeypatch.setattr(next_step, "inspect_folder", inspect_under_lock)
+    options = job.ImportOptions(
+        name="mine", source=[str(tmp_path / "clip.avi")], data=root, own=True
+    )
+    job.run(options, Reporter(quiet=True))
+    assert inspected == ["mine"]

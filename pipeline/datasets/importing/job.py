@@ -6,7 +6,7 @@ from pathlib import Path
 
 from vsodpipe.datasets import catalogue, flow_hints, next_step, pixel_check
 from vsodpipe.datasets.card import load_cards
-from vsodpipe.datasets.importing.data_folder import ImportSettings, read_stride
+from vsodpipe.datasets.importing.data_folder import ImportSettings, lock_data_root, read_stride
 from vsodpipe.datasets.importing.official import import_dataset
 from vsodpipe.datasets.importing.own import import_own
 from vsodpipe.datasets.lists.videos import is_list
@@ -33,13 +33,19 @@ class ImportOptions(ImportSettings):
 def run(options: ImportOptions, reporter: Reporter) -> Outcome:
     """Import a dataset into the data root. See `import_dataset` and `import_own` for errors."""
     root = catalogue.data_root(options.data)
-    name = options.name
-    card = None
     if file := next(filter(is_list, options.source), None):
         raise UsageError(
             f"{file}: a list needs no import. For frames, run {shell('vsodpipe', 'manifest', file)}"
             f" and for videos, {shell('vsodpipe', 'pack', file)}"
         )
+    # The summary reads the dataset, which another import would mark as unfinished meanwhile.
+    with lock_data_root(root, reporter):
+        return _import_and_summarize(options, root, reporter)
+
+
+def _import_and_summarize(options: ImportOptions, root: Path, reporter: Reporter) -> Outcome:
+    name = options.name
+    card = None
     if options.own:
         options = _inherit_stride(options, root / name, reporter)
         imported = [import_own(name, options.source, root, reporter, options)]

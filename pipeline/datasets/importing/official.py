@@ -51,11 +51,10 @@ def import_dataset(
     stride = settings.stride
     if stride is not None and (card.kind == "image" or stride < 1):
         raise UsageError(f"--stride {stride}: expected at least 1, and a dataset of videos.")
-    with data_folder.lock_data_root(root, reporter):
-        base, found = _open_download(card, cards, source, root, reporter, settings.force)
-        imported = []
-        for member, downloads in found:
-            imported += _import_splits(member, downloads, base, source, root, reporter, settings)
+    base, found = _open_download(card, cards, source, root, reporter, settings.force)
+    imported = []
+    for member, downloads in found:
+        imported += _import_splits(member, downloads, base, source, root, reporter, settings)
     return imported
 
 

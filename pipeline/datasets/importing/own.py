@@ -77,10 +77,7 @@ def import_own(
     maps = own_maps.parse_options(settings.maps or ())
     work = root / data_folder.UNPACKED_FOLDER / name
     step = settings.stride or 1
-    with (
-        data_folder.lock_data_root(root, reporter),
-        _remove_afterwards(work / annotation_masks.FOLDER) as mask_folder,
-    ):
+    with _remove_afterwards(work / annotation_masks.FOLDER) as mask_folder:
         videos = _find_videos(places, root / name, work, reporter, settings.force)
         finder = MaskFinder(settings.masks, mask_folder, settings.classes, videos, reporter)
         videos = [*map(finder.attach_masks, videos)]
