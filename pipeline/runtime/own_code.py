@@ -7,7 +7,7 @@ import sys
 import traceback
 import warnings
 from collections.abc import Iterator, Sequence
-from functools import cache
+from functools import cache, lru_cache
 from pathlib import Path
 from types import ModuleType
 
@@ -18,6 +18,8 @@ _PREFIX = "vsodpipe_own_"
 """Prefix of their module names, so that a file json.py does not replace the json module."""
 _MAX_PACKAGE_DEPTH = 4
 """Folders that a relative import can reach: that of the file, and three above it."""
+_CACHED_SOURCES = 1024
+"""Files whose imports are remembered, since a command asks for them several times."""
 _added_folders: list[str] = []
 """Folders in `sys.path` for the last file."""
 _local_modules: set[str] = set()
@@ -75,31 +77,36 @@ def list_own_imports(file: Path) -> list[Path]:
 def _find_imported_files(file: Path, folders: Sequence[Path]) -> Iterator[Path]:
     """Yield the files that the imports of `file` run; absolute ones are looked up in `folders`."""
     try:
-        with warnings.catch_warnings(action="ignore"):  # importing it shows them
-            nodes = ast.walk(ast.parse(file.read_bytes()))
+        imports = _parse_imports(file.read_bytes())
     except (OSError, SyntaxError, ValueError):  # which importing it reports, too
         return
-    for node in nodes:
-        if isinstance(node, ast.Import):
-            level, names = 0, [alias.name for alias in node.names]
-        elif isinstance(node, ast.ImportFrom):
-            level, names = node.level, [f"{node.module or ''}.{a.name}" for a in node.names]
-        else:
+    for level, name in imports:
+        parts = name.strip(".").split(".")
+        bases: Sequence[Path]
+        if level:
+            bases = file.parents[level - 1 : level]
+        elif parts[0] in sys.stdlib_module_names or parts[0] == "vsodpipe":
             continue
-        for parts in (name.strip(".").split(".") for name in names):
-            bases: Sequence[Path]
-            if level:
-                bases = file.parents[level - 1 : level]
-            elif parts[0] in (*sys.stdlib_module_names, "vsodpipe"):
-                continue
-            else:
-                bases = [folder for folder in folders if _has_module(folder, parts[:1])][:1]
-            for base in (base for base in bases if "site-packages" not in base.parts):
-                paths = [
-                    base.joinpath(*parts[:count]) for count in range(not level, len(parts) + 1)
-                ]
-                modules = (path.with_name(f"{path.name}.py") for path in paths if path != base)
-                yield from filter(Path.is_file, (*modules, *(p / "__init__.py" for p in paths)))
+        else:
+            bases = [folder for folder in folders if _has_module(folder, parts[:1])][:1]
+        for base in (base for base in bases if "site-packages" not in base.parts):
+            paths = [base.joinpath(*parts[:count]) for count in range(not level, len(parts) + 1)]
+            modules = (path.with_name(f"{path.name}.py") for path in paths if path != base)
+            yield from filter(Path.is_file, (*modules, *(p / "__init__.py" for p in paths)))
+
+
+@lru_cache(maxsize=_CACHED_SOURCES)
+def _parse_imports(source: bytes) -> tuple[tuple[int, str], ...]:
+    """Return the level (0 if absolute) and the dotted name of everything that `source` imports."""
+    with warnings.catch_warnings(action="ignore"):  # importing it shows them
+        tree = ast.parse(source)
+    imports: list[tuple[int, str]] = []
+    for node in ast.walk(tree):
+        if isinstance(node, ast.Import):
+            imports += [(0, alias.name) for alias in node.names]
+        elif isinstance(node, ast.ImportFrom):
+            imports += [(node.level, f"{node.module or ''}.{alias.name}") for alias in node.names]
+    return tuple(imports)
 
 
 @cache
