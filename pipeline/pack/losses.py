@@ -3,14 +3,13 @@
 import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
-from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Any
 
 from vsodpipe.arrays import find_array, get_array
 from vsodpipe.datasets import catalogue
-from vsodpipe.errors import DataError, UsageError, counted, few, shell, similar
-from vsodpipe.io.text import make_name_key
+from vsodpipe.datasets.removal import Removal as Removal
+from vsodpipe.errors import DataError, UsageError, counted, few, shell
 from vsodpipe.pack.layout import ShardLayout
 from vsodpipe.pack.source import PackVideo
 from vsodpipe.pack.sources.settings import has_computed_flow
@@ -18,30 +17,6 @@ from vsodpipe.pack.sources.settings import has_computed_flow
 MAX_NAMED_VIDEOS = 5
 """Videos that a remedy names."""
 _FLOW = ("flow", "flow_picture")
-
-
-class Removal:
-    """The videos that `--remove` names; `*` stands for any text."""
-
-    def __init__(self, patterns: Iterable[str]) -> None:
-        self._patterns = {make_name_key(pattern) for pattern in patterns}
-        self._globs = {p: p.replace("[", "[[]") for p in self._patterns if "*" in p}
-        self._used: set[str] = set()
-
-    def is_removed(self, name: str) -> bool:
-        """Return whether a video is to be removed."""
-        matches = {pattern for pattern, glob in self._globs.items() if fnmatchcase(name, glob)}
-        matches |= self._patterns & {name}
-        self._used |= matches
-        return bool(matches)
-
-    def check_used(self, store: str, names: Sequence[str]) -> None:
-        """Raise UsageError for a pattern that has matched no video; the store has `names`."""
-        for pattern in sorted(self._patterns - self._used):
-            raise UsageError(
-                f"--remove {pattern}: {store} has no such video.{similar(pattern, names)} It has "
-                f"{few(names) or 'none'}."
-            )
 
 
 def describe_rewrite(
