@@ -34,6 +34,7 @@ def import_(
     masks_as: Literal["white", "black", "objects", "alpha"] | None = None,
     data: str | Path | None = None,
     force: bool = False,
+    remove: str | Path | Iterable[str | Path] | None = None,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Check a downloaded dataset, or your own videos, and link it into the data root.
@@ -51,6 +52,7 @@ def import_(
         masks_as: What counts as foreground in the masks (default: detected).
         data: Data root (default: $VSODPIPE_DATA or ./datasets).
         force: Replace existing results.
+        remove: With own: remove a video, which needs no SOURCE; or a list, * is any text.
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe import --json` prints. Raises VsodpipeError.

@@ -92,8 +92,8 @@ def import_(
         ),
     ],
     source: Annotated[
-        list[str], Argument(help="Downloaded folder or archive; with --own, your videos.")
-    ],
+        list[str] | None, Argument(help="Downloaded folder or archive; with --own, your videos.")
+    ] = None,
     own: Annotated[
         bool,
         Option(
@@ -120,6 +120,13 @@ def import_(
     masks_as: app.MasksAsOption = None,
     data: app.DataOption = None,
     force: app.ForceOption = False,
+    remove: Annotated[
+        list[str] | None,
+        Option(
+            metavar="VIDEO",
+            help="With --own: remove a video, which needs no SOURCE; repeatable, * is any text.",
+        ),
+    ] = None,
 ) -> None:
     """Check a downloaded dataset, or your own videos, and link it into the data root."""
 

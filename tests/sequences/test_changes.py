@@ -92,7 +92,7 @@ def test_added_videos_get_the_stride_of_the_dataset():
     succeed(f"{IMPORT} --stride 3")
     files.save_video_file(Path("more/dog.avi"), replace(SHORT, recording=1))
     result = succeed("import --own toy_test more").value
-    assert result["toy_test"]["frames"] == 3
+    assert result["toy_test"] == {"videos": 2, "frames": 6}
 
 
 def test_an_edit_of_a_module_reaches_the_maps(monkeypatch):

@@ -5,7 +5,6 @@ import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, field, replace
-from itertools import filterfalse
 from pathlib import Path
 
 from pydantic import TypeAdapter
@@ -38,7 +37,7 @@ MASKS_RECORD = ".import.json"
 
 @dataclass(frozen=True, kw_only=True)
 class ImportSettings:
-    """How to import a dataset. The first four are only for own videos."""
+    """How to import a dataset. The first five are only for own videos."""
 
     masks: Path | None = None
     """A folder, archive, video, array or export of a labelling tool."""
@@ -48,6 +47,8 @@ class ImportSettings:
     """Further maps of the frames, each as `KEY[:ROLE]=FOLDER`."""
     damaged: bool = False
     """Accept video files with corrupt frames."""
+    remove: Sequence[str] = ()
+    """Videos to take out of the dataset; `*` stands for any text."""
     stride: int | None = None
     """Import only frames whose numbers are this far apart (default: as the card says)."""
     masks_as: str | None = None
@@ -324,6 +325,34 @@ class ImportCall:
     stride: int | None = None
     damaged: bool = False
     maps: tuple[str, ...] = ()
+    videos: tuple[str, ...] | None = None
+    """The videos that it has written; None if they are unknown."""
+    removed: tuple[str, ...] = ()
+    """The videos of its sources that are left out."""
+
+    @classmethod
+    def from_settings(cls, sources: Sequence[str], settings: ImportSettings) -> "ImportCall":
+        """Return the call that imports `sources` with `settings`."""
+        call = cls(
+            sources=tuple(sources),
+            masks=None if settings.masks is None else str(settings.masks),
+            classes=tuple(settings.classes or ()),
+            masks_as=settings.masks_as,
+            stride=settings.stride,
+            damaged=settings.damaged,
+            maps=tuple(settings.maps or ()),
+        )
+        return call.convert_paths(lambda path: os.path.abspath(os.path.expanduser(path)))
+
+    def has_sources(self, sources: Iterable[str]) -> bool:
+        """Return whether it has imported just these files, folders and globs."""
+        return set(map(os.path.realpath, self.sources)) == set(map(os.path.realpath, sources))
+
+    def repeats(self, earlier: "ImportCall") -> bool:
+        """Return whether it has read all that an `earlier` call has."""
+        new, old = (call.convert_paths(os.path.realpath) for call in (self, earlier))
+        has_videos = bool(old.sources) and set(old.sources) <= set(new.sources)
+        return has_videos and set(old.maps) <= set(new.maps) and old.masks in (None, new.masks)
 
     def convert_paths(self, convert: Callable[[str], str]) -> "ImportCall":
         """Return the call with `convert` applied to each of its paths."""
@@ -349,6 +378,7 @@ class ImportCall:
         words += [word for name in self.classes for word in ("--class", name)]
         words += [] if self.masks_as is None else ["--masks-as", self.masks_as]
         words += [] if self.stride is None else ["--stride", self.stride]
+        words += [word for name in self.removed for word in ("--remove", name)]
         return [*words, "--damaged"] if self.damaged else words
 
 
@@ -365,50 +395,37 @@ def read_calls(folder: Path) -> list[ImportCall]:
 
 
 def write_record(
-    folder: Path,
-    card: str | None,
-    sources: Sequence[str],
-    stride: int,
-    settings: ImportSettings,
-    files: Iterable[Path] = (),
+    folder: Path, card: str | None, call: ImportCall, stride: int, files: Iterable[Path] = ()
 ) -> None:
     """Write the record of an import to the folder of the dataset; own videos add to the others.
 
     `files` are those of a download that were read, besides its frames.
     """
-    call = ImportCall(
-        sources=tuple(map(os.path.abspath, sources)),
-        masks=None if settings.masks is None else os.path.abspath(settings.masks),
-        classes=tuple(settings.classes or ()),
-        masks_as=settings.masks_as,
-        stride=settings.stride,
-        damaged=settings.damaged,
-        maps=tuple(
-            f"{name}={os.path.abspath(folder)}"
-            for name, _, folder in (text.partition("=") for text in settings.maps or ())
-        ),
-    )
-
-    def is_repeated(earlier: ImportCall) -> bool:
-        has_videos = bool(earlier.sources) and set(earlier.sources) <= set(call.sources)
-        has_maps = set(earlier.maps) <= set(call.maps)
-        return has_videos and has_maps and earlier.masks in (None, call.masks)
-
-    calls = read_calls(folder) if card is None and is_imported(folder) else []
-    calls = [*filterfalse(is_repeated, calls), call]
+    calls = []
+    videos = call.videos or ()
+    for earlier in read_calls(folder) if card is None and is_imported(folder) else []:
+        if call.repeats(earlier):  # its videos stay, also if they have left their source
+            videos = tuple(dict.fromkeys([*videos, *(earlier.videos or ())]))
+        else:
+            removed = tuple(name for name in earlier.removed if name not in (call.videos or ()))
+            calls.append(replace(earlier, removed=removed))
     if card is None:
         source_record.record_places(folder, call.list_paths())
     else:
         source_record.record_files(folder, files, {})
-    record = {
-        "card": card,
-        "source": str(Path(sources[0]).resolve()),
-        "stride": stride,
-        "calls": [
-            asdict(c.convert_paths(lambda path: name_in_project(path, folder))) for c in calls
-        ],
-    }
-    write_bytes(folder / RECORD, json.dumps(record, indent=1).encode() + b"\n")
+    record = {"card": card, "source": str(Path(call.sources[0]).resolve()), "stride": stride}
+    _write_calls(folder, record, [*calls, replace(call, videos=videos or None)])
+
+
+def replace_calls(folder: Path, calls: Sequence[ImportCall]) -> None:
+    """Replace the imports in the record of a dataset."""
+    _write_calls(folder, read_json(folder / RECORD, "Import the dataset again."), calls)
+
+
+def _write_calls(folder: Path, record: Mapping[str, object], calls: Sequence[ImportCall]) -> None:
+    named = (call.convert_paths(lambda path: name_in_project(path, folder)) for call in calls)
+    text = json.dumps({**record, "calls": list(map(asdict, named))}, indent=1)
+    write_bytes(folder / RECORD, text.encode() + b"\n")
 
 
 def describe_changes(folder: Path) -> tuple[str, list[str]] | None:

@@ -1,16 +1,17 @@
 """Import a dataset: an official download, or the user's own videos."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 from vsodpipe.datasets import catalogue, flow_hints, next_step, pixel_check
 from vsodpipe.datasets.card import load_cards
-from vsodpipe.datasets.importing.data_folder import ImportSettings, lock_data_root, read_stride
+from vsodpipe.datasets.importing import update
+from vsodpipe.datasets.importing.data_folder import ImportCall, ImportSettings, lock_data_root
 from vsodpipe.datasets.importing.official import import_dataset
 from vsodpipe.datasets.importing.own import import_own
 from vsodpipe.datasets.lists.videos import is_list
-from vsodpipe.errors import UsageError, counted, shell
+from vsodpipe.errors import UsageError, counted, shell, unknown
 from vsodpipe.io import images
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
@@ -22,8 +23,8 @@ class ImportOptions(ImportSettings):
 
     name: str
     """A card, such as davis; with `own`, a new name."""
-    source: Sequence[str]
-    """The official download, or anything that `select.find_at_paths` takes."""
+    source: Sequence[str] = ()
+    """The official download, or anything that `select.find_at_paths` takes; none to `remove`."""
     data: Path | None = None
     """The data root (default: `catalogue.data_root`)."""
     own: bool = False
@@ -33,7 +34,9 @@ class ImportOptions(ImportSettings):
 def run(options: ImportOptions, reporter: Reporter) -> Outcome:
     """Import a dataset into the data root. See `import_dataset` and `import_own` for errors."""
     root = catalogue.data_root(options.data)
-    if file := next(filter(is_list, options.source), None):
+    if not options.source:
+        _check_removal(options, root)
+    elif file := next(filter(is_list, options.source), None):
         raise UsageError(
             f"{file}: a list needs no import. For frames, run {shell('vsodpipe', 'manifest', file)}"
             f" and for videos, {shell('vsodpipe', 'pack', file)}"
@@ -47,7 +50,8 @@ def _import_and_summarize(options: ImportOptions, root: Path, reporter: Reporter
     name = options.name
     card = None
     if options.own:
-        options = _inherit_stride(options, root / name, reporter)
+        if options.source:
+            options = update.inherit_settings(options, root / name, options.source, reporter)
         imported = [import_own(name, options.source, root, reporter, options)]
     else:
         _check_official(options)
@@ -72,16 +76,6 @@ def _import_and_summarize(options: ImportOptions, root: Path, reporter: Reporter
     return Outcome(value, tuple(lines), next_step.propose_command(datasets))
 
 
-def _inherit_stride(options: ImportOptions, folder: Path, reporter: Reporter) -> ImportOptions:
-    """Return `options` with the stride of the dataset, if they have none; `--force` starts anew."""
-    is_open = options.stride is None and not options.force
-    stride = read_stride(folder) if is_open else None
-    if stride in (None, 1):
-        return options
-    reporter.say(f"note: {folder} has --stride {stride}, and so do these videos")
-    return replace(options, stride=stride)
-
-
 def _warn_of_pixels(folder: Path, reporter: Reporter) -> None:
     """Warn if a sample of an imported dataset shows that names were read wrongly."""
     folder = folder.parent.resolve() / folder.name  # as in a manifest, which reuses the result
@@ -100,6 +94,27 @@ def _warn_of_pixels(folder: Path, reporter: Reporter) -> None:
     pixel_check.warn_of_dataset(folder.name, len(names), open_video, reporter)
 
 
+def _check_removal(options: ImportOptions, root: Path) -> None:
+    """Raise UsageError unless `options`, which have no source, only remove videos of a dataset."""
+    if not options.remove:
+        raise UsageError(
+            f"import {options.name}: missing argument SOURCE. Name the downloaded folder or "
+            "archive; with --own, your videos."
+        )
+    if not options.own:
+        raise UsageError(
+            "--remove is only for your own videos. Add --own, or select videos of a benchmark with "
+            "vsodpipe manifest --video."
+        )
+    if ImportCall.from_settings((), options) != ImportCall():
+        raise UsageError(
+            f"import {options.name}: without videos to import, --remove only removes some. Name "
+            "the videos, or leave out the other options."
+        )
+    if not (root / options.name).is_dir():
+        raise unknown("dataset", options.name, catalogue.present(root))
+
+
 def _check_official(options: ImportOptions) -> None:
     """Raise UsageError for several sources, and for options of own videos."""
     if len(options.source) != 1 or not options.source[0]:
@@ -113,6 +128,7 @@ def _check_official(options: ImportOptions) -> None:
         "--class": options.classes,
         "--map": options.maps,
         "--damaged": options.damaged,
+        "--remove": options.remove,
     }
     if flag := next((flag for flag, value in own.items() if value), None):
         raise UsageError(f"{flag} is only for your own videos. Add --own, or remove it.")

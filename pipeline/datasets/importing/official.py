@@ -89,7 +89,8 @@ def _import_splits(
         _write_split(videos, downloads[name].layout.mask, folder, reporter, settings)
         if card.kind == "video":
             masks = (mask for own in videos.values() for frame in own for mask in frame.masks)
-            data_folder.write_record(folder, card.key, [str(source)], step, settings, masks)
+            call = data_folder.ImportCall.from_settings([str(source)], settings)
+            data_folder.write_record(folder, card.key, call, step, masks)
         count = len(videos) if card.kind == "video" else 0
         frames = sum(map(len, videos.values()))
         imported.append(ImportedDataset(folder.name, folder, count, frames, notes + map_notes))

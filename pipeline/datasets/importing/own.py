@@ -24,7 +24,7 @@ from vsodpipe.datasets import (
     select,
 )
 from vsodpipe.datasets import card as dataset_cards
-from vsodpipe.datasets.importing import annotation_masks, data_folder, own_masks
+from vsodpipe.datasets.importing import annotation_masks, data_folder, own_masks, update
 from vsodpipe.datasets.importing.data_folder import (
     DEFAULT_SETTINGS,
     ImportedDataset,
@@ -33,13 +33,12 @@ from vsodpipe.datasets.importing.data_folder import (
 )
 from vsodpipe.datasets.importing.own_masks import MaskFinder, OwnVideo
 from vsodpipe.datasets.masks import MaskEncoding
-from vsodpipe.errors import DataError, UsageError, counted, few, shell
+from vsodpipe.errors import DataError, UsageError, few, shell
 from vsodpipe.io import archive, derived, images
 from vsodpipe.io import video as video_files
 from vsodpipe.io.files import read_link, remove
 from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.io.stacks import is_stack
-from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.progress import Counter, Reporter
 
 RECORD = ".source.json"
@@ -67,56 +66,104 @@ def import_own(
 
     The files of `settings.maps` are matched in the same way, and linked.
 
-    Existing videos are kept; if one has other frames, this is an error unless `settings.force`.
-    Raises UsageError for invalid names, and DataError if files do not match or are damaged.
+    Existing videos are kept, except those of `settings.remove`; if one has other frames, this is an
+    error unless `settings.force`. Returns the dataset as it then is. Raises UsageError for invalid
+    names, and DataError if files do not match or are damaged.
     """
     check_name(name, root)
+    folder = root / name
+    if places:
+        notes = _add_videos(folder, places, reporter, settings)
+    else:
+        notes = []
+        update.remove_videos(folder, update.choose_removed(folder, settings.remove, ()), reporter)
+    return _summarize_dataset(folder, notes)
+
+
+def _add_videos(
+    folder: Path, places: Sequence[str], reporter: Reporter, settings: ImportSettings
+) -> list[str]:
+    """Write the videos at `places` to the dataset in `folder`; return notes on what was assumed."""
+    name = folder.name
     mask_survey.check_choice(settings.masks_as)
     if settings.masks is not None and not settings.masks.exists():
         raise DataError(f"--masks {settings.masks}: no such file or folder. Check the path.")
     maps = own_maps.parse_options(settings.maps or ())
-    work = root / data_folder.UNPACKED_FOLDER / name
+    work = folder.parent / data_folder.UNPACKED_FOLDER / name
     step = settings.stride or 1
     with _remove_afterwards(work / annotation_masks.FOLDER) as mask_folder:
-        videos = _find_videos(places, root / name, work, reporter, settings.force)
-        finder = MaskFinder(settings.masks, mask_folder, settings.classes, videos, reporter)
-        videos = [*map(finder.attach_masks, videos)]
-        _check_masks(videos, settings)
-        map_folders = _open_map_folders(maps, root / name, [video.name for video in videos])
-        videos = [_attach_maps(video, map_folders) for video in videos]
-        for number, video in enumerate(videos):  # leave out the frames in between
-            chosen = frame_names.subsample_frames([*video.frames], step)
-            videos[number] = replace(video, frames={n: video.frames[n] for n in chosen})
+        offered = _find_videos(places, folder, work, reporter, settings.force)
+        names = [video.name for video in offered]
+        removed = _choose_left_out(folder, places, names, settings, reporter)
+        # The finder knows all videos, so that it gives none the masks of one that is left out.
+        finder = MaskFinder(settings.masks, mask_folder, settings.classes, offered, reporter)
+        videos = [finder.attach_masks(video) for video in offered if video.name not in removed]
+        if videos:
+            _check_masks(videos, settings)
+        map_folders = _open_map_folders(maps, folder, names)
+        videos = [_subsample_video(_attach_maps(video, map_folders), step) for video in videos]
+        call = replace(
+            data_folder.ImportCall.from_settings(places, settings),
+            videos=tuple(video.name for video in videos),
+            removed=tuple(video for video in names if video in removed),
+        )
         total = sum(len(v.frames) or video_files.length(v.place) for v in videos)
         with (
-            data_folder.mark_unfinished(root / name, settings.force),
+            data_folder.mark_unfinished(folder, settings.force),
             reporter.task(f"import {name}", total, "frame") as counter,
         ):
             writer = _VideoImporter(settings, reporter, counter)
-            imported = [writer.import_video(video, root / name / video.name) for video in videos]
-            data_folder.write_record(root / name, None, places, step, settings)
+            videos = [writer.import_video(video, folder / video.name) for video in videos]
+            update.remove_videos(folder, removed, reporter)
+            update.warn_of_differences(folder, call, reporter)
+            if videos:
+                data_folder.write_record(folder, None, call, step)
     mask_survey.report_surveys(name, writer.surveys, reporter)
-    masks = {v.name: len(folders.list_images(root / name / v.name / "GT")) for v in videos}
-    frames = sum(len(video.frames) for video in imported)
+    for video in videos[:1]:
+        _note_unused_folders(name, places, video, maps, reporter)
+    frames = [frame for video in videos for frame in video.frames.values()]
+    notes = [_describe_map(own, frames) for own in map_folders]
+    return notes + [video.note for video in videos if video.note]
+
+
+def _choose_left_out(
+    folder: Path,
+    places: Sequence[str],
+    offered: Sequence[str],
+    settings: ImportSettings,
+    reporter: Reporter,
+) -> set[str]:
+    """Return the videos that the dataset is not to have: by `--remove`, now or earlier."""
+    removed = set(update.choose_removed(folder, settings.remove or (), offered))
+    earlier = [] if settings.force else update.list_left_out(folder, places, offered)
+    if unnamed := [name for name in earlier if name not in removed]:
+        reporter.say(
+            f"note: {folder} stays without {few(unnamed)}. To undo a --remove, import that video "
+            "alone, or add --force."
+        )
+    return removed.union(earlier)
+
+
+def _subsample_video(video: OwnVideo, step: int) -> OwnVideo:
+    chosen = frame_names.subsample_frames([*video.frames], step)
+    return replace(video, frames={name: video.frames[name] for name in chosen})
+
+
+def _describe_map(folder: own_maps.MapFolder, frames: Sequence[ImportFrame]) -> str:
+    count = sum(folder.array.kind in frame.maps for frame in frames)
+    return own_maps.describe_map(folder.array, count, len(frames), folder.name.role is None)
+
+
+def _summarize_dataset(folder: Path, notes: Sequence[str]) -> ImportedDataset:
+    """Count all videos of a dataset, with those of earlier imports."""
+    names = update.list_videos(folder)
+    frames = sum(len(folders.list_images(folder / video / "RGB")) for video in names)
+    masks = {video: len(folders.list_images(folder / video / "GT")) for video in names}
     masked = sum(masks.values())
-    notes = [f"{masked} of {frames} frames have a mask"]
+    counts = [f"{masked} of {frames} frames have a mask"]
     if masked and (without_masks := [video for video, count in masks.items() if not count]):
-        notes.append(f"without any mask: {few(without_masks)}")
-    for folder in map_folders:
-        count = sum(
-            folder.array.kind in f.maps for video in imported for f in video.frames.values()
-        )
-        notes.append(own_maps.describe_map(folder.array, count, frames, folder.name.role is None))
-    _note_unused_folders(name, places, imported[0], maps, reporter)
-    notes += [video.note for video in imported if video.note]
-    names = catalogue.video_names(root / name, catalogue.LAYOUTS[0])
-    named = set(map(make_name_key, masks))
-    if others := [video for video in names if make_name_key(video) not in named]:
-        notes.append(
-            f"with those of earlier imports, it has {counted(len(names), 'video')}. To remove one "
-            f"of {few(others)}, delete its folder"
-        )
-    return ImportedDataset(name, root / name, len(videos), frames, tuple(notes))
+        counts.append(f"without any mask: {few(without_masks)}")
+    return ImportedDataset(folder.name, folder, len(names), frames, (*counts, *notes))
 
 
 def _open_map_folders(

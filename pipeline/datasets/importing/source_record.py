@@ -9,7 +9,7 @@ import glob
 import hashlib
 import json
 import os
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
@@ -52,7 +52,7 @@ def record_places(dataset: Path, places: Iterable[str]) -> None:
                 if names := _list_names(Path(folder)):
                     files += (Path(folder, name) for name in names)
                     listed.append(Path(folder))
-    record_files(dataset, files, {folder: _hash_names(folder) for folder in listed})
+    record_files(dataset, files, {folder: _hash_names(_list_names(folder)) for folder in listed})
 
 
 def record_files(dataset: Path, files: Iterable[Path], names: Mapping[Path, str]) -> None:
@@ -73,7 +73,37 @@ def record_files(dataset: Path, files: Iterable[Path], names: Mapping[Path, str]
         if entry.names is None and name in record:
             entry = _Folder(names=record[name].names, digests=record[name].digests | entry.digests)
         record[name] = entry
-    write_bytes(dataset / FILE, json.dumps(_RECORD.dump_python(record)).encode())
+    _write_record(dataset, record)
+
+
+def forget_videos(
+    dataset: Path, videos: Collection[str], dropped: Iterable[str], kept: Iterable[str]
+) -> None:
+    """Forget the sources of removed `videos`, so that changes of them are not reported.
+
+    These are the files and folders with their names, and the places that are `dropped` but not
+    `kept`.
+    """
+    old, places = ([Path(os.path.realpath(path)) for path in paths] for paths in (dropped, kept))
+
+    def is_forgotten(path: Path) -> bool:
+        inner = [path.relative_to(place) for place in places if path.is_relative_to(place)]
+        if not inner:
+            return any(map(path.is_relative_to, old))
+        return all({*own.parts, own.stem}.intersection(videos) for own in inner)
+
+    record = {}
+    for name, entry in _read_record(dataset).items():
+        folder = Path(os.path.realpath(dataset / name))
+        digests = {f: digest for f, digest in entry.digests.items() if not is_forgotten(folder / f)}
+        present = _list_names(folder)
+        if is_forgotten(folder):
+            entry.names = None
+        elif entry.names == _hash_names({*present, *(entry.digests.keys() - digests.keys())}):
+            entry.names = _hash_names(present)  # the file of a video was deleted first
+        if digests or entry.names:
+            record[name] = _Folder(names=entry.names, digests=digests)
+    _write_record(dataset, record)
 
 
 def list_changed(dataset: Path) -> list[Path]:
@@ -83,7 +113,8 @@ def list_changed(dataset: Path) -> list[Path]:
     start = os.path.realpath(dataset)
     for name, entry in _read_record(dataset).items():
         folder = Path(os.path.normpath(os.path.join(start, name)))
-        if entry.names is not None and _list_names(folder) and _hash_names(folder) != entry.names:
+        names = _list_names(folder) if entry.names is not None else []
+        if names and _hash_names(names) != entry.names:
             changed.append(folder)
         digests |= {folder / file: digest for file, digest in entry.digests.items()}
     present = [file for file in digests if os.access(file, os.R_OK)]
@@ -96,6 +127,10 @@ def _read_record(dataset: Path) -> dict[str, _Folder]:
     with suppress(DataError, ValidationError):
         return _RECORD.validate_json(read_bytes(dataset / FILE))
     return {}
+
+
+def _write_record(dataset: Path, record: dict[str, _Folder]) -> None:
+    write_bytes(dataset / FILE, json.dumps(_RECORD.dump_python(record)).encode())
 
 
 def _is_left_out(folder: Path, outputs: set[str]) -> bool:
@@ -113,6 +148,6 @@ def _list_names(folder: Path) -> list[str]:
     return []
 
 
-def _hash_names(folder: Path) -> str:
-    text = "/".join(_list_names(folder))
+def _hash_names(names: Iterable[str]) -> str:
+    text = "/".join(sorted(names))
     return hashlib.sha256(text.encode(errors="surrogateescape")).hexdigest()[:16]
