@@ -4,6 +4,7 @@ Unknown keys and wrong types raise UsageError with a suggestion.
 """
 
 import ast
+import copy
 import inspect
 import json
 import os
@@ -12,7 +13,7 @@ import tomllib
 import types
 import typing
 from collections.abc import Iterable, Mapping
-from dataclasses import MISSING, asdict, fields, is_dataclass
+from dataclasses import MISSING, asdict, fields, is_dataclass, replace
 from typing import Any, Literal, TypeVar
 
 from vsodpipe.errors import UsageError, names_of, unknown
@@ -56,17 +57,39 @@ def update(recipe: R, values: Mapping[str, Any], where: str = "") -> R:
 def override(recipe: R, assignments: Iterable[str]) -> R:
     """Return `recipe` with `key.sub=value` applied; values are TOML (`[384, 640]`) or a bare word.
 
-    Raises UsageError for unknown keys and wrong types.
+    Keys that depend on each other are checked after the last assignment, so they can be given in
+    any order. Raises UsageError for unknown keys and wrong types.
     """
     for text in assignments:
         key, sep, raw = text.partition("=")
         if not sep:
             raise UsageError(f"--set {text!r}: expected key=value, for example optim.lr=1e-4.")
         key = key.strip()
-        recipe = update(
-            recipe, _nest_change(recipe, key.split("."), _parse_value(raw.strip()), key)
-        )
-    return recipe
+        change = _nest_change(recipe, key.split("."), _parse_value(raw.strip()), key)
+        recipe = _apply_change(recipe, change, "")
+    return _check_recipe(recipe)
+
+
+def _apply_change(recipe: R, change: Mapping[str, Any], where: str) -> R:
+    """Return a copy of `recipe` with one nested value, of which only the type is checked."""
+    ((key, value),) = change.items()
+    names = [field.name for field in fields(recipe)]  # type: ignore[arg-type]
+    if key not in names:
+        raise unknown("recipe key", where + key, (where + name for name in names))
+    if is_dataclass(part := getattr(recipe, key)):
+        value = _apply_change(part, value, f"{where}{key}.")
+    else:
+        value = _convert_value(typing.get_type_hints(type(recipe))[key], value, where + key)
+    changed = copy.copy(recipe)
+    object.__setattr__(changed, key, value)  # `replace` would run `__post_init__`
+    return changed
+
+
+def _check_recipe(recipe: R) -> R:
+    """Build `recipe` and its parts again, which raises UsageError for values that do not fit."""
+    values = {field.name: getattr(recipe, field.name) for field in fields(recipe)}  # type: ignore[arg-type]
+    parts = {key: _check_recipe(value) for key, value in values.items() if is_dataclass(value)}
+    return replace(recipe, **parts)  # type: ignore[type-var]
 
 
 def list_assignments(settings: Any) -> list[str]:

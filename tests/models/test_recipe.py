@@ -136,3 +136,10 @@ def test_bad_assignments_are_refused(text: str, words: str) -> None:
     with pytest.raises(UsageError, match=".*") as error:
         recipe.override(STAGE, [text])
     assert words in str(error.value)
+
+
+def test_keys_that_depend_on_each_other_are_set_in_any_order():
+    changes = ['data.inputs=["img", "ref_img"]', "data.references=2"]
+    assert recipe.override(STAGE, changes) == recipe.override(STAGE, changes[::-1])
+    with pytest.raises(UsageError, match="references: expected at least 1"):
+        recipe.override(STAGE, changes[:1])
