@@ -11,9 +11,12 @@ from sequences import files, footage
 from sequences.journey import SHORT
 from sequences.shell import succeed
 from vsodpipe.datasets import frame_names
+from vsodpipe.datasets.lists import rows as list_rows
 from vsodpipe.flows.engines.raft import stream
 from vsodpipe.flows.pairs import FrameFlow
+from vsodpipe.pack.sources import listing
 from vsodpipe.pack.sources.decode import DecodedRows
+from vsodpipe.score import flow_folders
 from vsodpipe.store.read_ahead import ReadAhead
 from vsodpipe.store.reader import Store
 
@@ -51,3 +54,32 @@ def test_a_sample_records_its_seed():
     files.add_dataset("datasets/toy", 3)
     succeed("manifest toy --sample 2 --seed 5 --name part")
     assert "--seed 5" in json.loads(Path("manifests/part.json").read_text())["made_by"]
+
+
+def test_a_folder_of_flow_has_the_name_of_its_video():
+    root = Path("results/bear/FLOW")
+    assert flow_folders._name_video(root, root) == "bear"
+
+
+def test_a_list_of_images_of_a_rare_format_loses_only_its_header():
+    Path("rows.txt").write_text("img gt\na/0.jp2 a/0.pgx\n")
+    header, lines = list_rows._split_lines(Path("rows.txt"))
+    assert [len(header), len(lines)] == [1, 1]
+    Path("rows.txt").write_text("a/0.pgx a/0.pgx\nb b\n")
+    assert list_rows._split_lines(Path("rows.txt"))[0] == []
+
+
+def test_a_list_of_videos_keeps_names_of_any_encoding():
+    Path("videos.txt").write_bytes(b"caf\xe9.avi\n")
+    assert listing._read_rows("videos.txt") == [(1, "caf\udce9.avi")]
+
+
+def test_cut_outs_are_read_as_masks():
+    for frame in SHORT.frames:
+        image, mask = footage.render_image(SHORT, frame), np.zeros(SHORT.size, np.uint8)
+        mask[5:25, 10:40] = 255  # with more colours than a mask has
+        files.save_image(Path(f"datasets/toy/a/RGB/{frame:05d}.png"), image)
+        files.save_image(Path(f"datasets/toy/a/GT/{frame:05d}.png"), image & mask[..., None])
+    succeed("pack toy --size native")
+    stored = Store("datasets/toy.zarr").read(0, frame, "gt")
+    assert np.array_equal(np.squeeze(stored) > 0, mask > 0)
