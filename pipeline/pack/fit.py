@@ -16,8 +16,8 @@ from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.pack import parts
 from vsodpipe.pack.settings import PackSettings
 from vsodpipe.pack.sources import originals
-from vsodpipe.pack.sources.files import has_vector_files
 from vsodpipe.pack.sources.settings import has_computed_flow, parse_settings
+from vsodpipe.resolve.store_inputs import has_vector_files
 from vsodpipe.store import schema, view
 from vsodpipe.store.reader import CACHE_BYTES, Store
 

@@ -20,9 +20,9 @@ from vsodpipe.manifest.schema import Split
 from vsodpipe.models import outputs
 from vsodpipe.models.recipe import Augment, Stage
 from vsodpipe.pack import fit
-from vsodpipe.pack.sources.files import has_vector_files
 from vsodpipe.predict.flow import stored
 from vsodpipe.predict.inference.frame_predictor import FramePredictor, Saliency, eval_mode
+from vsodpipe.resolve.store_inputs import has_vector_files
 from vsodpipe.runtime.background import run_behind
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score.metrics.frame import FrameScores, frame_scores

@@ -100,22 +100,29 @@ def _plan_dataset(context: PlanContext) -> list[PackPlan]:
     files = context.flow_files
     settings = choose_file_settings(context, place, {}, lambda: True)  # the engine gives vectors
     flow = settings["flow"].value
-    misfit = ""
+    misfit = None
     if files.exists:
         engine, _ = replace(options, dry_run=True).create_engine(Reporter(quiet=True))
         misfit = files.find_misfit(flow, engine.fingerprint)
     if options.container == "hdf5":
-        if misfit:
+        if misfit is not None:
             raise UsageError(
                 f"the flow files of {options.name} {misfit}, and HDF5 is packed from files "
                 "only. Remove --format hdf5, or the options of the engine."
             )
     elif not files.exists:
         return [plan_decoding(context)]
-    elif misfit := misfit or files.describe_cuts():
-        note = f"the flow files of {options.name} {misfit}, so the flow of all videos is computed"
-        return [replace(plan_decoding(context), notes=[note])]
+    elif misfit is not None:
+        return [_plan_recomputing(context, misfit)]
+    elif with_cuts := files.find_cut_videos():
+        return [_plan_recomputing(context, f"cross the cuts of {few(with_cuts)}")]
     return [_plan_completed(context, options, files.plan_completion(flow, options.flow_options()))]
+
+
+def _plan_recomputing(context: PlanContext, reason: str) -> PackPlan:
+    name = context.options.name
+    note = f"the flow files of {name} {reason}, so the flow of all videos is computed"
+    return replace(plan_decoding(context), notes=[note])
 
 
 def _stays_decoded(context: PlanContext, place: Place) -> bool:

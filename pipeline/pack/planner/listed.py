@@ -27,9 +27,9 @@ from vsodpipe.pack.source import BadVideo
 from vsodpipe.pack.sources import changes, screening
 from vsodpipe.pack.sources.copied import open_listed_source
 from vsodpipe.pack.sources.dataset_flow import DatasetFlow
-from vsodpipe.pack.sources.files import has_vector_files
 from vsodpipe.pack.sources.settings import DecodeSettings
 from vsodpipe.resolve import names, stores
+from vsodpipe.resolve.store_inputs import has_vector_files
 
 
 def plan_listed(context: PlanContext) -> list[PackPlan]:

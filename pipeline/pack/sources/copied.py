@@ -24,8 +24,9 @@ from vsodpipe.pack.rows import Cell, LazyRow, ReadContext, Row, RowReader, resiz
 from vsodpipe.pack.settings import PackSettings, Size
 from vsodpipe.pack.source import BadVideo, Listing, Provenance, SourceSample
 from vsodpipe.pack.sources import flow_at_cuts
-from vsodpipe.pack.sources.files import FileSource, FileVideo, is_colored_first, name_input
+from vsodpipe.pack.sources.files import FileSource, FileVideo, is_colored_first
 from vsodpipe.pack.sources.settings import COPY_OF, parse_settings
+from vsodpipe.resolve.store_inputs import name_input
 from vsodpipe.store import filesystem, view
 from vsodpipe.store.reader import Store
 

@@ -2,19 +2,19 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from enum import StrEnum
 from functools import cached_property
 from typing import Any
 
 from vsodpipe.datasets import flow_hints
 from vsodpipe.datasets.catalogue import Dataset
-from vsodpipe.errors import few
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.compute_video import find_video_cuts
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.flows.formats import FLOW_FORMATS
 from vsodpipe.pack.settings import Flow
-from vsodpipe.pack.sources.files import VECTOR_FORMATS
+from vsodpipe.resolve.store_inputs import VECTOR_FORMATS
 
 IMAGE_FORMATS = tuple(name for name, form in FLOW_FORMATS.items() if form.is_flow_image)
 NEEDED_FORMATS = {
@@ -25,6 +25,16 @@ NEEDED_FORMATS = {
 """For each value of `--flow` and each of its arrays, the file formats that can fill it."""
 _RULES = ("gap", "tail", "colour")
 """Options of `vsodpipe flow` that `pack` does not have."""
+
+
+class Misfit(StrEnum):
+    """Why flow files cannot fill a store."""
+
+    NO_VECTORS = "have no vectors"
+    NO_IMAGES = "have no images of this engine"
+    OTHER_ENGINE = "are of another engine, or of other options of it"
+    UNPACKED = "were unpacked from a store"
+    MIXED = "differ in their settings"
 
 
 @dataclass(frozen=True)
@@ -89,30 +99,28 @@ class DatasetFlow:
         """Return the videos in which `vsodpipe flow` has found cuts."""
         return [video.name for video in self._videos if flow_record.read_cuts(video)]
 
-    def describe_cuts(self) -> str:
-        """Return a misfit if videos have cuts. Those that no record tells of are read for it."""
+    def find_cut_videos(self) -> list[str]:
+        """Return the videos that have cuts. Those that no record tells of are read for it."""
         names = []
         for video in self._videos:
             cuts = flow_record.read_cuts(video)
             if find_video_cuts(video) if cuts is None else cuts:
                 names.append(video.name)
-        return f"cross the cuts of {few(names)}" if names else ""
+        return names
 
-    def find_misfit(self, flow: Flow, engine: Mapping[str, Any]) -> str:
-        """Return why the files cannot give a store `flow` of this `engine`; empty if they can."""
+    def find_misfit(self, flow: Flow, engine: Mapping[str, Any]) -> Misfit | None:
+        """Return why the files cannot give a store `flow` of this `engine`; None if they can."""
         for forms in reversed(NEEDED_FORMATS[flow]):
             files = self._find_files(forms)
             if files is None:
-                return (
-                    f"have no {'vectors' if forms == VECTOR_FORMATS else 'images of this engine'}"
-                )
+                return Misfit.NO_VECTORS if forms == VECTOR_FORMATS else Misfit.NO_IMAGES
             if not all(_is_same_engine(r.get("engine", {}), engine) for r in files.records):
-                return "are of another engine, or of other options of it"
+                return Misfit.OTHER_ENGINE
             if any("store" in record for record in files.records):  # resized, and perhaps lossy
-                return "were unpacked from a store"
+                return Misfit.UNPACKED
             if len({record["fingerprint"] for record in files.records}) > 1:
-                return "differ in their settings"
-        return ""
+                return Misfit.MIXED
+        return None
 
     def plan_completion(self, flow: Flow, options: flow_job.JobOptions) -> Completion:
         """Return the jobs of `vsodpipe flow` that give all videos the files for `flow`.

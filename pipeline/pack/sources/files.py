@@ -6,52 +6,45 @@ The store keeps no list of its sources: its tables and the fingerprints in its r
 import hashlib
 import json
 import math
-import os
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from pathlib import Path
 from typing import Any
 
 from vsodpipe.arrays import Array, get_array, get_file_array, sort_names
-from vsodpipe.datasets import array_files, catalogue
-from vsodpipe.datasets.lists.rows import Row as ListRow
-from vsodpipe.datasets.lists.videos import group_rows
+from vsodpipe.datasets import array_files
 from vsodpipe.datasets.masks import MaskEncoding
 from vsodpipe.errors import DataError
 from vsodpipe.flows import record as flow_record
-from vsodpipe.flows.flow_options import name_format
 from vsodpipe.flows.formats import FLOW_FORMATS
 from vsodpipe.io import derived
 from vsodpipe.io.derived import Record
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.manifest import current, inheritance, maps, mask_reading
-from vsodpipe.manifest.schema import REWRITE, Frame, Manifest, Source, Split, Video
+from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video
 from vsodpipe.pack.rows import ReadContext, RowReader
 from vsodpipe.pack.settings import PackSettings, Size
 from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
 from vsodpipe.pack.sources import flow_at_cuts
 from vsodpipe.pack.sources.file_rows import FrameFile, plan_file_rows
 from vsodpipe.pack.tasks import split_tasks
+from vsodpipe.resolve.store_inputs import (
+    FLOW_KIND,
+    MASK_READING,
+    VectorFolders,
+    find_vectors,
+    list_folder_files,
+    name_input,
+)
 from vsodpipe.runtime.background import check_cancelled
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import schema
 from vsodpipe.store.reader import Store
 
-VECTOR_FORMATS = ("raw", "flo", "kitti")
-"""The file formats that the vectors of a store are read from, in order of preference."""
-MASK_READING = "reading of masks"
-FLOW_KIND = "kind of flow"
 MAX_VIDEOS_PER_TASK = 64
 """Maximum videos whose files one task checks."""
-
-
-def name_input(name: str) -> str:
-    """Return what the record of a store calls the files of an array, after the name of a video."""
-    array = get_array(name)
-    return array.title if array.is_vectors else array.kind
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,15 +86,6 @@ class FileVideo:
     def list_present(self, array: str) -> Sequence[bool]:
         """Return whether each frame has `array`, which is one of the video's."""
         return self.present[array]
-
-
-@dataclass(frozen=True)
-class VectorFolders:
-    """Flow vectors beside the flow images: their format, their metadata, and a folder per video."""
-
-    form: str
-    record: dict[str, Any]
-    folders: Mapping[str, str]
 
 
 @dataclass(frozen=True)
@@ -421,48 +405,3 @@ def _flatten(inputs: Mapping[str, Mapping[str, str]]) -> dict[str, str]:
 
 def _hash_json(values: object) -> str:
     return hashlib.sha256(json.dumps(values).encode()).hexdigest()[:16]
-
-
-def list_folder_files(folder: str) -> dict[str, Path]:
-    """Return all files below `folder` by their relative paths."""
-    files = (path for path in Path(folder).rglob("*") if path.is_file())
-    return {path.relative_to(folder).as_posix(): path for path in files}
-
-
-def find_vectors(split: Split, root: str) -> VectorFolders:
-    """Find flow vectors written by `vsodpipe flow --format vectors|flo|kitti`."""
-    remedy = flow_record.format_remedy(split.original_name, root, " --format vectors")
-    if "://" in root:
-        raise DataError(f"{split.dataset}: raw flow needs a local data root. Copy the dataset.")
-    videos = _locate_videos(split, Path(root))
-    names = [video.name for video in split.videos]
-    if missing := [name for name in names if name not in videos]:
-        raise DataError(f"{split.dataset}: {missing[0]} is not in {root}. {REWRITE}")
-    for form in VECTOR_FORMATS:
-        folders = {name: videos[name].flow_beside(FLOW_FORMATS[form].folder) for name in names}
-        records = {name: flow_record.read_metadata(folder) for name, folder in folders.items()}
-        more = f" --format {name_format(form)}"
-        record = flow_record.get_common_metadata(split.original_name, records, root, more)
-        # a flow folder chosen by the user may hold any format, whatever its name
-        words = FLOW_FORMATS[form].words
-        if record is not None and record.get("format", words) == words:
-            return VectorFolders(form, record, {n: os.path.abspath(f) for n, f in folders.items()})
-    raise DataError(f"{split.dataset}: no raw flow (u, v) found. {remedy}")
-
-
-def _locate_videos(split: Split, root: Path) -> dict[str, catalogue.VideoFiles]:
-    """Return the videos of a dataset of the data root `root`, or of a list, by name."""
-    if split.files is not None:
-        return {video.name: video for video in catalogue.find(split.original_name, root).videos}
-    owners = {(root / f.img).as_posix(): video.name for video in split.videos for f in video.frames}
-    rows = list(map(ListRow, owners))
-    videos = group_rows(Path(split.dataset), rows, Reporter(quiet=True), are_stills=split.is_still)
-    return {owners[row.img]: video.place for video in videos for row in video.rows.values()}
-
-
-def has_vector_files(split: Split, root: str) -> bool:
-    """Return whether all videos of a dataset have the vectors that its flow images show."""
-    try:
-        return schema.is_same_flow(split.flow, find_vectors(split, root).record)
-    except DataError:
-        return False
