@@ -32,21 +32,42 @@ _KITTI_ZERO = 2**15
 """Zero flow in KITTI's unsigned numbers."""
 
 
-def read_flo(path: str | Path) -> Flow:
-    """Return the flow in the `.flo` file `path`: float32 (H, W, 2), (u, v) in pixels."""
+def read_flo(path: str | Path, *, allow_half: bool = False) -> Flow:
+    """Return the flow in the `.flo` file `path`: float32 (H, W, 2), (u, v) in pixels.
+
+    With `allow_half`, the file may have float16 after the usual header, as ProPainter writes it.
+    """
     try:
         with open(path, "rb") as file:
-            header = file.read(_HEADER_BYTES)
+            height, width = _parse_flo_header(file.read(_HEADER_BYTES), path)
             size = os.fstat(file.fileno()).st_size
-            height, width = _parse_flo_header(header, size, path)
-            values = np.fromfile(file, "<f4", height * width * 2)
+            count = height * width * 2
+            if size == _HEADER_BYTES + 4 * count:
+                values = np.fromfile(file, "<f4", count)
+                return values.reshape(height, width, 2).astype(np.float32, copy=False)
+            if allow_half and size == _HEADER_BYTES + 2 * count:
+                flow = np.fromfile(file, "<f2", count).reshape(height, width, 2).astype(np.float32)
+                if _is_plausible(flow):
+                    return flow
     except OSError as error:
         raise DataError(f"{path}: flow file cannot be read: {error.strerror}.") from error
-    return values.reshape(height, width, 2).astype(np.float32, copy=False)
+    expected = _HEADER_BYTES + 4 * count
+    raise DataError(
+        f"{path}: expected {expected} bytes for {width}x{height}, got {size}. {_REMEDY}"
+    )
 
 
-def _parse_flo_header(header: bytes, size: int, path: str | Path) -> tuple[int, int]:
-    """Return height and width. Raises DataError if they do not match the file's `size` in bytes."""
+def _is_plausible(flow: Flow) -> bool:
+    """Return whether values that were read as float16 are flow, and not half a file of float32.
+
+    There, u would be the last bits of each number: any value at all, or always 0.
+    """
+    is_bounded = (np.abs(flow) <= max(flow.shape)).all()
+    return bool(is_bounded and (flow[..., 0].any() or not flow.any()))
+
+
+def _parse_flo_header(header: bytes, path: str | Path) -> tuple[int, int]:
+    """Return height and width. Raises DataError for another header."""
     if len(header) < _HEADER_BYTES or not header.startswith(_MAGIC):
         raise DataError(
             f"{path}: expected Middlebury's header (PIEH, width, height), got {header!r}. {_REMEDY}"
@@ -55,11 +76,6 @@ def _parse_flo_header(header: bytes, size: int, path: str | Path) -> tuple[int, 
     if not (1 <= width <= _MAX_SIDE and 1 <= height <= _MAX_SIDE):
         raise DataError(
             f"{path}: expected sides of 1 to {_MAX_SIDE} px, got {width}x{height}. {_REMEDY}"
-        )
-    expected = _HEADER_BYTES + height * width * 8
-    if size != expected:
-        raise DataError(
-            f"{path}: expected {expected} bytes for {width}x{height}, got {size}. {_REMEDY}"
         )
     return height, width
 

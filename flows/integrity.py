@@ -4,8 +4,8 @@ from collections.abc import Collection, Mapping
 from pathlib import Path
 
 from vsodpipe.errors import DataError
+from vsodpipe.flows.files import read_flo, read_kitti
 from vsodpipe.flows.formats import OUTPUT_FORMATS
-from vsodpipe.flows.vector_files import read_vectors
 from vsodpipe.io import images
 
 CONTENT = "content"
@@ -34,9 +34,13 @@ def is_decodable(folder: Path, form: str, files: Mapping[str, Path]) -> bool:
             for number in range(len(names)):
                 raw.read_entry(folder, array, number)
         else:
-            read = read_vectors if form in ("flo", "kitti") else images.read_image
             for file in files.values():
-                read(file)
+                if form == "flo":
+                    read_flo(file)
+                elif form == "kitti":
+                    read_kitti(file)
+                else:
+                    images.read_image(file)
     except DataError:
         return False
     return True

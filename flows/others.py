@@ -4,7 +4,8 @@ datasets/Foo_train/bear/FLOW/00000.flo              the original file
 datasets/Foo_train/bear/FLOW_COLOUR/00000.jpg       its flow image, with a flow.json
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+import re
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
@@ -13,21 +14,18 @@ from typing import Any, TypeVar
 from vsodpipe.datasets import flat, folders, frame_names
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.errors import DataError, few
-from vsodpipe.flows import alignment, foreign_size, shared_folder
+from vsodpipe.flows import alignment, conversion, shared_folder
 from vsodpipe.flows import record as flow_record
-from vsodpipe.flows.colour import flow_to_picture
-from vsodpipe.flows.formats import FLOW_FORMATS, JPEG_QUALITY
 from vsodpipe.flows.vector_files import detect_format, read_vectors
-from vsodpipe.io import derived, images
-from vsodpipe.io.fingerprints import compute_digests
-from vsodpipe.runtime.background import map_in_threads
-from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
+from vsodpipe.io import images
 from vsodpipe.runtime.progress import Counter, Reporter
 
 T = TypeVar("T")
 
 UNKNOWN_METADATA = {"engine": {"engine": "unknown"}, "fingerprint": "published-pictures"}
 """The record for flow images without a flow.json."""
+_FORWARD_NAME = re.compile(r"(?i)(^|[_.-])(f|fw|fwd|forward)([_.-]|$)")
+_BACKWARD_NAME = re.compile(r"(?i)(^|[_.-])(b|bw|bwd|backward)([_.-]|$)")
 
 
 @dataclass(frozen=True)
@@ -129,16 +127,18 @@ def _attach_flow(
             f"{without_flow[0]}), but others do, such as {first}. Add the missing flow, "
             "or remove the rest."
         )
+    forward = {name: _drop_backward_files(files) for name, files in foreign.items()}
+    if forward != foreign:
+        reporter.say(f"note: {dataset.name}: has flow in both directions; the forward one is used")
     by_number = {
-        v.name: _match_files(v, foreign[v.name]) for v in dataset.videos if v.name in foreign
+        v.name: _match_files(v, forward[v.name]) for v in dataset.videos if v.name in forward
     }
     aligned = alignment.align_flow_files(dataset.name, by_number, reporter)
-    changes = _choose_changes(by_number.values())
-    for change in changes:
-        reporter.say(f"note: {dataset.name}: {foreign_size.NOTES[change]}")
+    changes = set(map(conversion.choose_change, by_number.values())) - {None}
+    conversion.report_changes(dataset.name, changes, reporter)
     repeated = 0
     videos = []
-    total = sum(map(len, foreign.values()))
+    total = sum(map(len, forward.values()))
     with reporter.task(f"flow of {dataset.name}", total, "frame") as counter:
         for video in dataset.videos:
             if video.name in foreign:
@@ -153,16 +153,6 @@ def _attach_flow(
                 video = replace(video, frames=tuple(frames))
             videos.append(video)
     return FoundFlow(replace(dataset, videos=tuple(videos)), records, repeated)
-
-
-def _choose_changes(videos: Iterable[alignment.VideoFlow]) -> list[foreign_size.Change]:
-    """Return what gives the flow of `videos` the size of their frames, by their first files."""
-    changes = set()
-    for video in videos:
-        name, file = next(iter(video.flows.items()))
-        size = video.read_vectors(file).shape[:2] if video.read_vectors else images.image_size(file)
-        changes.add(foreign_size.choose_change(size, images.image_size(video.frames[name])))
-    return [change for change in foreign_size.NOTES if change in changes]
 
 
 def fill_end_frame(names: Sequence[str], flows: Mapping[str, T]) -> dict[str, T]:
@@ -183,6 +173,14 @@ def _list_flow_files(folder: Path) -> list[Path]:
     """Return the flow files of a folder without a flow.json: vectors if any, else images."""
     files = sorted(folders.list_entries(folder))
     return [file for file in files if detect_format(file)] or sorted(folders.list_images(folder))
+
+
+def _drop_backward_files(files: list[Path]) -> list[Path]:
+    """Return the forward flow among `files` if their names tell two directions, else all."""
+    forward = [file for file in files if _FORWARD_NAME.search(file.stem)]
+    backward = [file for file in files if _BACKWARD_NAME.search(file.stem)]
+    is_divided = forward and backward and sorted(forward + backward) == sorted(files)
+    return forward if is_divided else files
 
 
 def _match_files(video: VideoFiles, files: Sequence[Path]) -> alignment.VideoFlow:
@@ -224,51 +222,11 @@ def _convert_to_images(
 
     If some flow of the dataset `needs_fitting` to its frames, images are converted too.
     """
-    kind = detect_format(next(iter(flows.values())))
-    if not kind and not needs_fitting:
+    first = next(iter(flows.values()))
+    if not detect_format(first) and not needs_fitting:
         counter.advance(len(flows))
         # an export links to flow of ours, and a renamed folder keeps its record
-        return flows, flow_record.read_beside(next(iter(flows.values()))) or UNKNOWN_METADATA
-    folder = video.flow_beside("_COLOUR")
-    suffix = "jpg" if kind else "png"  # images are not compressed a second time
-    settings = {
-        "version": 1,
-        "engine": {"engine": "unknown"},
-        "made_from": kind or "images",
-        **({"colour": "frame"} if kind else {}),
-        "format": FLOW_FORMATS[suffix].words,
-    }
-
-    def hash_sources() -> dict[str, str]:
-        names = (file.name for file in flows.values())
-        return dict(zip(names, compute_digests([*flows.values()]), strict=True))
-
-    record = {**flow_record.add_fingerprint(settings), "source": hash_sources()}
-    flow_images = {name: folder / f"{name}.{suffix}" for name in flows}
+        return flows, flow_record.read_beside(first) or UNKNOWN_METADATA
+    record_file = video.flow_beside("_COLOUR") / folders.FLOW_RECORD
     size = images.image_size(video.frames[0].img)
-    with derived.build_result(
-        folder / folders.FLOW_RECORD,
-        flow_record.make_derived_record(record, len(flows)),
-        hash_sources,
-        force=True,
-        is_whole=lambda _: all(file.is_file() for file in flow_images.values()),
-        say=say,
-    ) as draft:
-        if draft is None:
-            counter.advance(len(flows))
-            return flow_images, record
-
-        def convert_frame(name: str) -> None:
-            file = flows[name]
-            if kind:
-                image = flow_to_picture(foreign_size.fit_flow(file, read_vectors(file), size))
-                data = images.encode_jpeg(image, JPEG_QUALITY)
-            else:
-                data = images.encode_png(foreign_size.fit_flow(file, images.read_image(file), size))
-            (draft / flow_images[name].name).write_bytes(data)
-
-        threads = choose_threads(THREAD_BYTES_PER_PIXEL * size[0] * size[1])
-        with map_in_threads(convert_frame, flows, threads) as converted:
-            for _ in converted:
-                counter.advance()
-    return flow_images, record
+    return conversion.convert_flow(flows, size, record_file, counter, say)

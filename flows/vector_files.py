@@ -34,8 +34,8 @@ def detect_format(file: Path) -> str:
 def read_vectors(file: Path) -> Flow:
     """Return the flow in a file of vectors as float32 (H, W, 2), (u, v) in pixels, 0 where unknown.
 
-    `.npy` and `.npz` hold (H, W, 2) or (2, H, W), `.pfm` u and v as its first two channels. Raises
-    DataError for a file that does not hold flow.
+    `.flo` holds float32 or float16, `.npy` and `.npz` (H, W, 2) or (2, H, W), and `.pfm` u and v as
+    its first two channels. Raises DataError for a file that does not hold flow.
     """
     return read_with_validity(file)[0]
 
@@ -46,7 +46,7 @@ def read_with_validity(file: Path) -> tuple[Flow, NDArray[np.bool_]]:
     if kind == ".png":
         return read_kitti(file)
     if kind == ".flo":
-        flow = read_flo(file)
+        flow = read_flo(file, allow_half=True)
     else:
         values = _load_array(file)
         if values.ndim == 3 and values.shape[0] == 2 != values.shape[2]:

@@ -21,7 +21,7 @@ from vsodpipe.datasets import catalogue, own_maps
 from vsodpipe.datasets.catalogue import group_in as group_in
 from vsodpipe.datasets.importing import data_folder, own_masks
 from vsodpipe.errors import DataError, UsageError, shell, unwritable, use_slashes
-from vsodpipe.flows import alignment
+from vsodpipe.flows import alignment, conversion
 from vsodpipe.flows import others as flow_others
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io import images
@@ -318,9 +318,9 @@ def with_published_flow(
     folders = {posixpath.dirname(path): path for path in dataset.paths("flow")}
     if not folders:
         return dataset
-    # in a list, the user has paired flow and frames
-    aligned = {} if dataset.listed else _align_foreign_flow(dataset, root, reporter)
+    aligned = _adapt_foreign_flow(dataset, root, reporter)
     videos = {}
+    complete = {}
     repeated = 0
     for video, files in dataset.videos.items():
         flow = aligned.get(video, files.get("flow", {}))
@@ -332,7 +332,8 @@ def with_published_flow(
                 f"{missing[0]}). Add it, or remove all flow."
             )
         repeated += len(filled) > len(flow)
-        videos[video] = {**files, "flow": filled}
+        videos[video] = {**files, "flow": flow} if flow else files
+        complete[video] = {**files, "flow": filled}
     published = {**unknown, **({"tail": "repeat"} if repeated else {})}
     records = {
         folder: flow_record.read_beside(root / path) or published
@@ -341,23 +342,34 @@ def with_published_flow(
     record = flow_record.get_common_metadata(dataset.name, records, root)
     if repeated and record and record.get("tail") == "repeat":
         _report_repeated_flow(dataset.name, repeated, reporter)
-        dataset = replace(dataset, videos=videos)
-    return replace(dataset, flow=record)
+        videos = complete
+    return replace(dataset, videos=videos, flow=record)
 
 
-def _align_foreign_flow(
+def _adapt_foreign_flow(
     dataset: DatasetFiles, root: Path, reporter: Reporter
 ) -> dict[str, dict[str, str]]:
-    """Return video -> frame -> flow image, for the videos whose flow has no flow.json."""
+    """Return video -> frame -> flow image at its size, for the videos without a flow.json."""
     videos = {}
     for name, files in dataset.videos.items():
-        frames = {frame: root / path for frame, path in files.get("img", {}).items()}
-        flows = {frame: root / path for frame, path in files.get("flow", {}).items()}
-        if flows and flow_record.read_beside(next(iter(flows.values()))) is None:
+        key, first = next(iter(files.get("flow", {}).items()), ("", ""))
+        if not first:
+            continue
+        # A list may have millions of rows, which need not become paths.
+        if dataset.listed and not conversion.has_other_size(root / first, root / files["img"][key]):
+            continue
+        if flow_record.read_beside(root / first) is None:
+            frames = {frame: root / path for frame, path in files.get("img", {}).items()}
+            flows = {frame: root / path for frame, path in files["flow"].items()}
             videos[name] = alignment.VideoFlow(frames, flows)
+    adapted = {}
+    if not dataset.listed:  # in a list, the user has paired flow and frames
+        adapted = alignment.align_flow_files(dataset.name, videos, reporter)
+        videos = {name: replace(videos[name], flows=flows) for name, flows in adapted.items()}
+    adapted |= conversion.fit_flow_images(dataset.name, videos, reporter)
     return {
         name: {frame: file.relative_to(root).as_posix() for frame, file in flows.items()}
-        for name, flows in alignment.align_flow_files(dataset.name, videos, reporter).items()
+        for name, flows in adapted.items()
     }
 
 

@@ -6,7 +6,9 @@ import numpy as np
 import pytest
 
 from vsodpipe.errors import DataError
+from vsodpipe.flows.files import write_flo
 from vsodpipe.flows.foreign_size import fit_flow
+from vsodpipe.flows.vector_files import read_vectors
 
 FILE = Path("00000.flo")
 
@@ -26,3 +28,16 @@ def test_vectors_are_scaled_and_colours_are_not() -> None:
 def test_another_aspect_ratio_is_refused() -> None:
     with pytest.raises(DataError, match="expected 85x48 like its frame, got 32x32"):
         fit_flow(FILE, np.zeros((32, 32, 2), np.float32), (48, 85))
+
+
+def test_flo_may_have_float16_but_not_half_of_its_bytes(tmp_path: Path) -> None:
+    file = tmp_path / "0.flo"
+    random = np.random.default_rng(0).normal(0, 2, (20, 30, 2)).astype(np.float32)
+    for flow in (random, np.ones_like(random)):
+        write_flo(file, flow)
+        whole = file.read_bytes()
+        file.write_bytes(whole[:12] + flow.astype("<f2").tobytes())
+        assert np.allclose(read_vectors(file), flow, atol=0.01)
+        file.write_bytes(whole[: file.stat().st_size])
+        with pytest.raises(DataError, match="expected 4812 bytes"):
+            read_vectors(file)
