@@ -21,8 +21,11 @@ from vsodpipe.datasets.importing import own_masks
 from vsodpipe.datasets.importing.data_folder import ImportSettings
 from vsodpipe.datasets.importing.own import import_own
 from vsodpipe.errors import DataError
+from vsodpipe.flows.files import write_flo
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest import build
+from vsodpipe.manifest.layouts.read import read_layout
+from vsodpipe.manifest.txt import read_txt_manifest
 from vsodpipe.pack.sources import listing
 from vsodpipe.score import match_maps
 
@@ -338,3 +341,64 @@ def test_pack_keeps_the_clips_of_roboflow_apart(capsys: pytest.CaptureFixture[st
     assert [video["name"] for video in dataset["videos"]] == ["cat_mp4", "horse_mp4"]
     warnings = [line for line in capsys.readouterr().err.splitlines() if "warning" in line]
     assert all("leaks" in line for line in warnings)
+
+
+@pytest.mark.parametrize("form", ["layout", "list"])
+@pytest.mark.parametrize("flows", [3, 2])
+def test_padded_flow_of_layouts_and_lists_is_cropped(form: str, flows: int) -> None:
+    flow = np.random.default_rng(0).integers(0, 255, (37, 61, 3), dtype=np.uint8)
+    rows = []
+    for n, (frame, mask) in enumerate(render_discs(0, 3, (37, 61))):
+        folder = Path("data/TrainSet_Video")
+        row = [
+            save_image(folder / f"Imgs/bear_{n:05d}.jpg", frame),
+            save_image(folder / f"ground-truth/bear_{n:05d}.png", mask),
+        ]
+        padded = cv2.copyMakeBorder(flow, 1, 2, 1, 2, cv2.BORDER_CONSTANT)
+        row.append(save_image(folder / f"Flow/bear_{n:05d}.png", padded) if n < flows else "-")
+        rows.append(" ".join(row))
+    Path("rows.txt").write_text("\n".join(rows))
+    manifests = []
+    for _ in range(2):  # the copies are not taken for further flow
+        lines = KeptLines()
+        manifests.append(
+            read_layout(Path("data"), "smcf", lines)
+            if form == "layout"
+            else read_txt_manifest(Path("rows.txt"), None, None, None, lines)
+        )
+        assert sum("cropped" in note for note in lines.notes) == 1
+    assert manifests[0] == manifests[1]
+    (video,) = manifests[0].datasets[0].videos
+    for frame in video.frames:
+        assert np.array_equal(cv2.imread(f"{manifests[0].root}/{frame.flow}"), flow)
+
+
+def test_flow_of_both_directions_in_one_folder() -> None:
+    write_frames("datasets/my_train/clip/RGB", 3)
+    folder = Path("datasets/my_train/clip/FLOW")
+    flow = np.full((H, W, 2), (-1, 0), np.float32)
+    for n in range(2):
+        write_flo(folder / f"{n:05d}_{n + 1:05d}_f.flo", flow)
+        write_flo(folder / f"{n + 1:05d}_{n:05d}_b.flo", -flow)
+    lines = KeptLines()
+    build.split_of(catalogue.find("my_train", Path("datasets")), Path("datasets"), lines)
+    assert any("the forward one is used" in note for note in lines.notes) and not lines.warnings
+    record = json.loads(Path(f"{folder}_COLOUR/flow.json").read_text())
+    assert list(record["inputs"]) == ["00000_00001_f.flo", "00001_00002_f.flo"]
+    assert Path(f"{folder}_COLOUR/00000.jpg").is_file()
+
+
+def test_the_boxes_of_moca_are_named() -> None:
+    write_frames("MoCA/JPEGImages/crab")
+    header = b"# CSV_HEADER = metadata_id,file_list,flags,spatial_coordinates,metadata\n"
+    write_bytes(Path("MoCA/Annotations/annotations.csv"), header)
+    (warning,) = run_import("MoCA").warnings
+    assert "annotations.csv: not read" in warning and "boxes are not masks" in warning
+
+
+def test_boxes_among_the_polygons_of_yolo_are_named() -> None:
+    write_frames("clip")
+    write_bytes(Path("clip/00000.txt"), f"{format_yolo(0)}\n1 0.5 0.5 0.1 0.1\n".encode())
+    (warning,) = run_import("clip").warnings
+    assert "00000.txt: not read: the rows that are only boxes" in warning
+    assert np.array_equal(read("clip")["00000"] > 0, FIRST)

@@ -34,6 +34,11 @@ LABEL_SUFFIXES = (".json", ".xml")
 """Suffixes of the exports of labelling tools."""
 ARRAY_SUFFIXES = (".npy", ".npz")
 """Suffixes of masks in numpy arrays."""
+TABLE_SUFFIXES = (".csv", ".tsv", ".mat", ".xls", ".xlsx")
+"""Suffixes of label files that are not read; mostly, they have boxes."""
+VIA_COLUMN = b"spatial_coordinates"
+"""A column in the tables of the VGG Image Annotator."""
+VIA_HEADER_BYTES = 4096
 CVAT_POSITION_NAME = "cvat-{:06d}"
 """Name of the mask for the frame with this number in CVAT, which counts a video from 0."""
 LABEL_STUDIO_NAME = re.compile(
@@ -157,10 +162,23 @@ def convert_annotations(
                 classes.check(source, reporter)
             _report_unread(unread, reporter)
             return target
+    if not beside and not has_masks:
+        tables = (file for file in files if file.suffix.lower() in TABLE_SUFFIXES)
+        unread |= {file: _explain_table(file) for file in tables}
     _report_unread(unread, reporter)
     if chosen:
         classes.check(source, reporter)
     return None if beside else source
+
+
+def _explain_table(file: Path) -> str:
+    """Return why a table among the labels gives no masks."""
+    if VIA_COLUMN in read_bytes(file)[:VIA_HEADER_BYTES]:
+        return (
+            "a table of VIA, such as MoCA's, whose boxes are not masks; use MoCA-Mask, or draw "
+            "polygons and export them as COCO"
+        )
+    return "tables have no masks; export the labels as COCO, or save them as PNG"
 
 
 def _report_unread(reasons: dict[Path, str], reporter: Reporter) -> None:
@@ -242,6 +260,8 @@ def _read_yolo(
             unread[file] = "only boxes; export YOLO's labels for segmentation"
         elif rows and (size := footage.find_size(file)):
             frame = yolo.render_rows(rows, size, read_names(file.parent), classes)
+            if not all(yolo.has_polygons([row]) for row in rows):
+                unread[file] = "the rows that are only boxes, so the masks lack these objects"
             name = _prefix_video_folder(file.stem, file, source)
             yield _number_objects(name, frame, numbers, classes)
         elif rows:
