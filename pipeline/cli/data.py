@@ -80,7 +80,7 @@ def _format_count(count: int, expected: int | None) -> str:
 
 @app.command(
     "import",
-    job="datasets.importing.job:run",
+    job="curate.import_job:run",
     epilog="Example: vsodpipe import davis ~/Downloads/DAVIS",
 )
 def import_(

@@ -1,1 +1,1 @@
-"""The commands that select, split, join and export datasets: `manifest` and `export`."""
+"""The commands that add, select, join and export datasets: `import`, `manifest`, `export`."""

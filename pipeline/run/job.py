@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from dataclasses import asdict
 from pathlib import Path
 
-from vsodpipe.datasets.importing import job as import_job
+from vsodpipe.curate import import_job
 from vsodpipe.errors import DataError, Interrupted, VsodpipeError
 from vsodpipe.flows import job as flow_job
 from vsodpipe.io.files import remove, write_bytes

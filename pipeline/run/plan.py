@@ -12,8 +12,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Literal
 
+from vsodpipe.curate import import_job
 from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.importing import job as import_job
 from vsodpipe.errors import DataError, UsageError, counted
 from vsodpipe.flows import job as flow_job
 from vsodpipe.io.files import link_folder

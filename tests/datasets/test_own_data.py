@@ -13,8 +13,8 @@ from PIL import Image
 
 from helpers import ROOT, files_below, write_video
 from vsodpipe import synthetic
+from vsodpipe.curate import import_job
 from vsodpipe.datasets import card, catalogue, inventory, masks, next_step
-from vsodpipe.datasets.importing import job
 from vsodpipe.datasets.importing.data_folder import ImportedDataset, ImportSettings
 from vsodpipe.datasets.importing.official import import_dataset
 from vsodpipe.datasets.importing.own import import_own
@@ -594,8 +594,8 @@ def test_another_import_waits_until_the_summary_has_read_the_dataset(tmp_path, m
         return inspect_folder(name, root)
 
     monkeypatch.setattr(next_step, "inspect_folder", inspect_under_lock)
-    options = job.ImportOptions(
+    options = import_job.ImportOptions(
         name="mine", source=[str(tmp_path / "clip.avi")], data=root, own=True
     )
-    job.run(options, Reporter(quiet=True))
+    import_job.run(options, Reporter(quiet=True))
     assert inspected == ["mine"]

@@ -10,8 +10,8 @@ import pytest
 
 from helpers.moving_discs import KeptLines, render_discs, save_image
 from vsodpipe import commands
+from vsodpipe.curate import import_job
 from vsodpipe.datasets import pixel_check, pixel_measures, roboflow
-from vsodpipe.datasets.importing import job
 from vsodpipe.datasets.pixel_check import CheckedVideo
 
 
@@ -119,7 +119,7 @@ def test_commands_warn_of_clips_in_the_order_of_hashes(
             code = hashlib.md5(f"{clip}_mp4-{n:04d}".encode()).hexdigest()
             save_image(tmp_path / f"export/train/{clip}_mp4-{n:04d}_jpg.rf.{code}.jpg", frame)
     lines = KeptLines()
-    job.run(job.ImportOptions(name="mine", source=["export"], own=True), lines)
+    import_job.run(import_job.ImportOptions(name="mine", source=["export"], own=True), lines)
     assert any("the order is wrong" in warning for warning in lines.warnings)
     commands.manifest("mine")
     assert "the order is wrong" in capsys.readouterr().err
