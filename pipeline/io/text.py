@@ -56,9 +56,18 @@ def parse_toml(text: str, name: object) -> dict[str, Any]:
         return tomllib.loads(text)
     except (ValueError, RecursionError) as error:  # ValueError also for huge integers
         remedy = "Fix it." if text.isascii() else "Fix it; keys with letters like é need quotes."
+        if space := _find_unusual_space(text, error):
+            remedy = f"That line has a {unicodedata.name(space).lower()}. Type a plain space."
         raise DataError(
             f"{name}: not a valid TOML file: {summarise_error(error)}. {remedy}"
         ) from error
+
+
+def _find_unusual_space(text: str, error: Exception) -> str | None:
+    """Return a space that is not ASCII, as web pages have them, in the line of a TOML `error`."""
+    place = re.search(r"at line (\d+)", str(error))
+    line = text.split("\n")[int(place[1]) - 1 if place else -1]
+    return next((c for c in line if not c.isascii() and unicodedata.category(c) == "Zs"), None)
 
 
 def decode_text(data: bytes, name: object, *, file_names: bool = False) -> str:

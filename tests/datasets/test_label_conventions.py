@@ -23,6 +23,7 @@ from vsodpipe.datasets.importing.own import import_own
 from vsodpipe.errors import DataError
 from vsodpipe.flows.files import write_flo
 from vsodpipe.io.files import write_bytes
+from vsodpipe.io.text import parse_toml
 from vsodpipe.manifest import build
 from vsodpipe.manifest.layouts.read import read_layout
 from vsodpipe.manifest.txt import read_txt_manifest
@@ -402,3 +403,11 @@ def test_boxes_among_the_polygons_of_yolo_are_named() -> None:
     (warning,) = run_import("clip").warnings
     assert "00000.txt: not read: the rows that are only boxes" in warning
     assert np.array_equal(read("clip")["00000"] > 0, FIRST)
+
+
+def test_a_lone_header_and_a_no_break_space_are_named() -> None:
+    Path("videos.csv").write_text("path,caption\n")
+    with pytest.raises(DataError, match="got only the header"):
+        read_txt_manifest(Path("videos.csv"), None, None, None, KeptLines())
+    with pytest.raises(DataError, match="has a no-break space"):
+        parse_toml("# é\nepochs =\u00a01\n", "recipe.toml")

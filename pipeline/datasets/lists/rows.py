@@ -108,6 +108,11 @@ def _split_lines(file: Path) -> tuple[list[_Line], list[_Line]]:
             f"{file}: lists video files, not frames. Pack them, and then name the store: "
             f"{shell('vsodpipe', 'pack', file, '--engine', 'raft_large')}"
         )
+    if len(lines) == 1 and not suffixes[0]:
+        raise DataError(
+            f"{file}: row {lines[0].number}: expected `img gt flow` or a video file, got only the "
+            f"header {shown(lines[0].content)}. Add a row for each."
+        )
     if first is None:  # images of a rare format
         first = int(len(lines) > 1 and not suffixes[0])
     # lists that were joined repeat their header
