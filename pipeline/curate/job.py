@@ -90,14 +90,12 @@ def run(options: ManifestOptions, reporter: Reporter) -> Outcome:
     failures: list[DataError] = []
     for source in _collect_sources(options, root, reporter, failures):
         _protect_lists(source, options)
-        written = save_source(source, options.out, root, reporter)
-        if options.preview is not None:
-            from vsodpipe.manifest import preview
-
-            written.append(options.out / f"{source.manifest.name}.jpg")
-            preview.write_preview(written[-1], source, options.preview)
+        try:
+            written = _write_source(source, options, root, reporter)
+        except DataError as error:
+            failures.append(error)
+            continue
         files[source.manifest.name] = [str(file) for file in written]
-        _report_manifest(source, files[source.manifest.name], options, reporter)
         saved = replace(source, file=written[0], is_built=False)
         next_steps.append(_propose_flow_of_lists(source, source.manifest.datasets, options))
         next_steps.append(progress.propose_after(saved, command=_format_unrecorded(options, saved)))
@@ -106,6 +104,20 @@ def run(options: ManifestOptions, reporter: Reporter) -> Outcome:
             reporter.warn(str(error))
         raise failures[0]
     return Outcome(files, next=next(filter(None, next_steps), ""))
+
+
+def _write_source(
+    source: Source, options: ManifestOptions, root: Path, reporter: Reporter
+) -> list[Path]:
+    """Write a manifest with its lists and its preview, and report it; return the files."""
+    written = save_source(source, options.out, root, reporter)
+    if options.preview is not None:
+        from vsodpipe.manifest import preview
+
+        written.append(options.out / f"{source.manifest.name}.jpg")
+        preview.write_preview(written[-1], source, options.preview)
+    _report_manifest(source, [str(file) for file in written], options, reporter)
+    return written
 
 
 def save_source(source: Source, out: Path, root: Path, reporter: Reporter) -> list[Path]:
@@ -162,7 +174,7 @@ def _locate_manifest(name: str, out: Path) -> str:
 def _collect_sources(
     options: ManifestOptions, root: Path, reporter: Reporter, failures: list[DataError]
 ) -> list[Source]:
-    """Return the manifests to write. Of a whole data root, bad groups only add to `failures`."""
+    """Return the manifests to write. Bad datasets of the data root only add to `failures`."""
     names = [_shorten_name(name, root) for name in options.names]
     lists = [Path(name) for name in names if name.lower().endswith(LIST_SUFFIXES)]
     if options.start is not None and not lists:
@@ -185,10 +197,10 @@ def _collect_sources(
         folder = Path(options.names[0])
         manifest = read_layout(folder, options.layout, reporter, root, options.masks_as)
         return [Source(manifest, folder, manifest.root, is_built=True)]
-    if names:
-        sources = _open_names(options, names, root, reporter)
-    else:
-        sources = _open_each_group(options, root, reporter, failures)
+    in_root = [name for name in names if is_in_data_root(name, root)]
+    others = [name for name in names if name not in in_root]
+    sources = _open_good(options, in_root, root, reporter, failures) if in_root or not names else []
+    sources += _open_names(options, others, root, reporter) if others else []
     for name, count in Counter(source.manifest.name for source in sources).items():
         if count > 1:
             raise UsageError(f"{count} of these would be written to {name}.json. Add --name NAME.")
@@ -223,16 +235,34 @@ def _open_names(
     return [*groups.values(), *others]
 
 
-def _open_each_group(
-    options: ManifestOptions, root: Path, reporter: Reporter, failures: list[DataError]
+def _open_good(
+    options: ManifestOptions,
+    names: Sequence[str],
+    root: Path,
+    reporter: Reporter,
+    failures: list[DataError],
 ) -> list[Source]:
-    """Return the manifests of the good groups of the data root; `failures` gets the errors."""
-    sources: list[Source] = []
-    for group in build.select_datasets([], root, reporter, stores.open_stores(root)):
+    """Return the groups of the named datasets, by default of all, without those that are bad.
+
+    `failures` gets their errors.
+    """
+
+    def try_opening(datasets: Sequence[str]) -> list[Source]:
         try:
-            sources += open_groups([group], root, reporter, options.masks_as).values()
+            return list(open_groups(datasets, root, reporter, options.masks_as).values())
         except DataError as error:
-            failures.append(error)
+            if str(error) not in map(str, failures):
+                failures.append(error)
+            return []
+
+    sources = []
+    groups = build.select_datasets(names, root, reporter, stores.open_stores(root, names))
+    for group, datasets in groups.items():
+        whole = try_opening(datasets)
+        sources += whole
+        if not whole and len(datasets) > 1:
+            if parts := [part for dataset in datasets for part in try_opening([dataset])]:
+                sources.append(_keep_other_splits(subset.join_sources(parts, group), options.out))
     return sources
 
 
