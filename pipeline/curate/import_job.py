@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from vsodpipe.curate import read_back
 from vsodpipe.datasets import catalogue, flow_hints, next_step, pixel_check
 from vsodpipe.datasets.card import load_cards
 from vsodpipe.datasets.importing import update
@@ -59,6 +60,7 @@ def _import_and_summarize(options: ImportOptions, root: Path, reporter: Reporter
         card = load_cards(root)[name]
     lines = []
     for split in imported:
+        read_back.check_dataset(split)
         if split.videos:
             _warn_of_pixels(split.folder, reporter)
         count = counted(split.frames, "frame" if split.videos else "image")

@@ -264,14 +264,8 @@ def split_of(
     if record and flow.repeated:
         record = {**record, "tail": "repeat"}
         _report_repeated_flow(dataset.name, flow.repeated, reporter)
-    imported = data_folder.is_imported(dataset.root)
-    files = DatasetFiles(dataset.name, flow=record, imported=imported)
+    files = replace(list_files(flow.dataset, root), flow=record)
     for video in flow.dataset.videos:
-        own = files.videos[video.name] = {}
-        for frame in video.frames:
-            for kind, file in frame.files().items():
-                path = Path(os.path.abspath(file)).relative_to(base).as_posix()
-                own.setdefault(kind, {})[frame.name] = path
         # with --tail none the last frame has no flow
         end = -1 if record and record.get("tail") == "none" else None
         missing = [frame.name for frame in video.frames[:end] if frame.flow is None]
@@ -297,6 +291,19 @@ def split_of(
     if fault := current.find_flow_fault(split, root):
         raise DataError(fault)
     return split
+
+
+def list_files(dataset: catalogue.Dataset, root: Path) -> DatasetFiles:
+    """Return the files of a `dataset`, relative to the data root `root`."""
+    base = Path(os.path.abspath(root))
+    files = DatasetFiles(dataset.name, imported=data_folder.is_imported(dataset.root))
+    for video in dataset.videos:
+        own = files.videos[video.name] = {}
+        for frame in video.frames:
+            for kind, file in frame.files().items():
+                path = Path(os.path.abspath(file)).relative_to(base).as_posix()
+                own.setdefault(kind, {})[frame.name] = path
+    return files
 
 
 def _report_repeated_flow(dataset: str, videos: int, reporter: Reporter) -> None:

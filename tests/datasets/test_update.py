@@ -98,7 +98,8 @@ def test_settings_are_kept(update: Callable[..., str]) -> None:
     said = update("new", "--stride", 1, "--force")
     assert "have --stride 1, and ant, bee, cat, dog another" in said
     shutil.rmtree("painted")
-    assert "8 of 12 frames have a mask" in update("clips", "--stride", 2)
+    said = update("clips", "--stride", 2)
+    assert "8 of 12 frames have a mask" in said and "whose frame or source is gone" in said
 
 
 def test_a_removal_that_cannot_be_meant_is_refused(update: Callable[..., str]) -> None:

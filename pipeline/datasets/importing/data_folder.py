@@ -12,7 +12,7 @@ from pydantic import TypeAdapter
 from vsodpipe import arrays
 from vsodpipe.datasets import array_files, catalogue, cut_outs, folders, objects
 from vsodpipe.datasets.importing import mask_rules, source_record
-from vsodpipe.errors import DataError, few, shell
+from vsodpipe.errors import DataError, counted, few, shell
 from vsodpipe.io import derived, images
 from vsodpipe.io.files import (
     link_or_copy,
@@ -95,6 +95,10 @@ class ImportedDataset:
     frames: int
     notes: tuple[str, ...]
     """Differences from the card, and what was assumed."""
+    written: tuple[str, ...] = field(default=(), compare=False)
+    """The videos of this import."""
+    added: tuple[str, ...] = field(default=(), compare=False)
+    """Those of them that the dataset did not have."""
 
 
 @contextmanager
@@ -155,6 +159,35 @@ def import_video(
     # frames last: without RGB, the folder does not count as a video
     files = {frame.img.name: frame.img for frame in frames}
     _place_files(arrays.TABLE["img"], target, files, force)
+
+
+@contextmanager
+def drop_leftovers(target: Path, say: Callable[[str], None]) -> Iterator[None]:
+    """After the block has written the video in `target`, delete what no longer belongs to it.
+
+    That is links to masks and maps that are gone. If it has lost frames, it is also their masks and
+    maps, and all of its computed flow.
+    """
+    earlier = _list_frame_names(target)
+    yield
+    if not earlier:
+        return
+    lost = earlier - _list_frame_names(target)
+    for folder in folders.list_entries(target):
+        if lost and (folder / folders.FLOW_RECORD).is_file():
+            remove_atomically(folder)
+            say(f"{folder}: deleted, because the video has lost frames.")
+        elif folders.guess_kind(folder) not in (None, "img", "flow"):
+            files = folders.list_images(folder)
+            if stale := [file for file in files if file.stem in lost or not file.exists()]:
+                for path in [folder] if stale == files else stale:
+                    remove_atomically(path)
+                count = counted(len(stale), "file")
+                say(f"{folder}: deleted {count} whose frame or source is gone.")
+
+
+def _list_frame_names(target: Path) -> set[str]:
+    return {file.stem for file in folders.list_images(target / "RGB")}
 
 
 def import_maps(target: Path, frames: Sequence[ImportFrame], force: bool) -> None:

@@ -86,6 +86,8 @@ def _import_splits(
             reporter.say(f"note: {folder.name} is left out: {source} has none of its videos")
             continue
         videos, map_notes = _name_maps(videos)
+        written = tuple(filter(None, videos))
+        added = tuple(video for video in written if not (folder / video).exists())
         _write_split(videos, downloads[name].layout.mask, folder, reporter, settings)
         if card.kind == "video":
             masks = (mask for own in videos.values() for frame in own for mask in frame.masks)
@@ -93,7 +95,8 @@ def _import_splits(
             data_folder.write_record(folder, card.key, call, step, masks)
         count = len(videos) if card.kind == "video" else 0
         frames = sum(map(len, videos.values()))
-        imported.append(ImportedDataset(folder.name, folder, count, frames, notes + map_notes))
+        notes += map_notes
+        imported.append(ImportedDataset(folder.name, folder, count, frames, notes, written, added))
     return imported
 
 
@@ -331,6 +334,8 @@ def _write_split(
                 encoding = survey.reading
                 if masks:
                     surveys.append(survey)
-            data_folder.import_video(encoding, folder / video, frames, settings.force, reporter.say)
+            target = folder / video
+            with data_folder.drop_leftovers(target, reporter.say):
+                data_folder.import_video(encoding, target, frames, settings.force, reporter.say)
             counter.advance()
     mask_survey.report_surveys(folder.name, surveys, reporter)

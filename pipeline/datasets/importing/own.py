@@ -39,6 +39,7 @@ from vsodpipe.io import video as video_files
 from vsodpipe.io.files import read_link, remove
 from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.io.stacks import is_stack
+from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.progress import Counter, Reporter
 
 RECORD = ".source.json"
@@ -72,18 +73,19 @@ def import_own(
     """
     check_name(name, root)
     folder = root / name
-    if places:
-        notes = _add_videos(folder, places, reporter, settings)
-    else:
-        notes = []
+    if not places:
         update.remove_videos(folder, update.choose_removed(folder, settings.remove, ()), reporter)
-    return _summarize_dataset(folder, notes)
+        return _summarize_dataset(folder, ())
+    earlier = {make_name_key(path.name) for path in folders.list_entries(folder)}
+    written, notes = _add_videos(folder, places, reporter, settings)
+    added = tuple(video for video in written if make_name_key(video) not in earlier)
+    return replace(_summarize_dataset(folder, notes), written=written, added=added)
 
 
 def _add_videos(
     folder: Path, places: Sequence[str], reporter: Reporter, settings: ImportSettings
-) -> list[str]:
-    """Write the videos at `places` to the dataset in `folder`; return notes on what was assumed."""
+) -> tuple[tuple[str, ...], list[str]]:
+    """Write the videos at `places` to the dataset in `folder`; return their names, and notes."""
     name = folder.name
     mask_survey.check_choice(settings.masks_as)
     if settings.masks is not None and not settings.masks.exists():
@@ -123,7 +125,7 @@ def _add_videos(
         _note_unused_folders(name, places, video, maps, reporter)
     frames = [frame for video in videos for frame in video.frames.values()]
     notes = [_describe_map(own, frames) for own in map_folders]
-    return notes + [video.note for video in videos if video.note]
+    return call.videos or (), notes + [video.note for video in videos if video.note]
 
 
 def _choose_left_out(
@@ -233,6 +235,8 @@ def check_name(name: str, root: Path) -> None:
     """Raise UsageError if `name` is not possible for the user's own dataset."""
     if not re.fullmatch(r"\w[\w.-]*", name) or name == dataset_cards.PRIVATE_FOLDER:
         raise UsageError(f"{name!r}: expected a name of letters, digits, _, - and dots.")
+    if name.endswith(folders.STORE_SUFFIXES):
+        raise UsageError(f"{name}: is the name of a store. Choose one without this suffix.")
     for card in dataset_cards.load_cards(root).values():
         names = {card.key, card.name, *(card.get_dataset_name(split) for split in card.splits)}
         is_free = card.key in dataset_cards.LATER_CARDS and card.file is None
@@ -307,7 +311,8 @@ class _VideoImporter:
                 f"{video.place}: frame {series[0]} is followed by {series[1]}. If these are two "
                 "videos, put each into its own folder."
             )
-        return (self._link_frames if video.frames else self._decode_video)(video, target)
+        with data_folder.drop_leftovers(target, self.reporter.say):
+            return (self._link_frames if video.frames else self._decode_video)(video, target)
 
     def _survey_masks(self, video: OwnVideo) -> MaskEncoding:
         """Return how the masks of a video are encoded; they are matched to its frames."""
@@ -330,13 +335,13 @@ class _VideoImporter:
         )
         if not is_linked and not force and rgb.is_dir():
             links = [file for file in folders.list_images(rgb) if file.is_symlink()]
-            place = os.path.realpath(video.place)
+            places = set(map(os.path.realpath, {frame.img.parent for frame in frames}))
             if links and not any(file.exists() for file in links):
                 raise UsageError(
-                    f"{rgb}: its frames were in {os.path.dirname(read_link(links[0]))}, which is "
+                    f"{rgb}: its frames were in {_locate_origin(links[0])}, which is "
                     f"gone. To use those in {video.place}, add --force."
                 )
-            if not links or any(os.path.dirname(read_link(file)) != place for file in links):
+            if not links or not places.issuperset(map(_locate_origin, links)):
                 raise _make_conflict_error(video, rgb)
             self.reporter.say(
                 f"{rgb}: recreating it, because frames in {video.place} were added or removed."
@@ -390,6 +395,11 @@ class _VideoImporter:
             data_folder.import_masks(encoding, target, frames, settings.force, say)
             data_folder.import_maps(target, frames, settings.force)
         return video
+
+
+def _locate_origin(link: Path) -> str:
+    """Return the folder of the file that a link points to, be it relative or absolute."""
+    return os.path.realpath((link.parent / read_link(link)).parent)
 
 
 def _check_sizes(video: OwnVideo) -> None:

@@ -112,9 +112,20 @@ def list_left_out(folder: Path, places: Sequence[str], offered: Collection[str])
 
 def remove_videos(folder: Path, names: Collection[str], reporter: Reporter) -> None:
     """Delete videos of an imported dataset with their flow, and forget their sources."""
-    present = [name for name in list_videos(folder) if name in names]
-    if not present:
-        return
+    if present := [name for name in list_videos(folder) if name in names]:
+        _delete_videos(folder, present)
+        reporter.say(f"{folder}: removed {few(present)}")
+
+
+def undo_videos(folder: Path, names: Sequence[str]) -> None:
+    """Delete videos that were just imported, and the dataset if it has nothing else."""
+    _delete_videos(folder, names, stay_out=False)
+    if [path.name for path in folders.list_entries(folder)] == [data_folder.RECORD]:
+        remove_atomically(folder)
+
+
+def _delete_videos(folder: Path, present: Sequence[str], stay_out: bool = True) -> None:
+    """Delete videos, also from the records. If they `stay_out`, further imports skip them."""
     for name in present:
         remove_atomically(folder / name)
     calls = []
@@ -125,11 +136,11 @@ def remove_videos(folder: Path, names: Collection[str], reporter: Reporter) -> N
         if own and videos == ():
             dropped += call.list_paths()
         else:
-            calls.append(replace(call, videos=videos, removed=(*call.removed, *own)))
+            removed = (*call.removed, *own) if stay_out else call.removed
+            calls.append(replace(call, videos=videos, removed=removed))
     kept = [path for call in calls for path in call.list_paths()]
     source_record.forget_videos(folder, present, dropped, kept)
     data_folder.replace_calls(folder, calls)
-    reporter.say(f"{folder}: removed {few(present)}")
 
 
 def warn_of_differences(folder: Path, call: ImportCall, reporter: Reporter) -> None:
